@@ -68,10 +68,12 @@ pub struct Caller {
     pub says: String,
 }
 
-/// What a server that introduces itself is to a member.
+/// What a server that introduces itself is to the one it has reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// A member too, or one that must be listened to without knowing better.
+    /// The server reached belongs to no cluster itself.
+    Unborn,
+    /// A member of the cluster, or one that must be listened to without knowing better.
     Member,
     /// Its server id is a member's, but under another node id: it may ask to take that one's place.
     Replaceable {
@@ -89,7 +91,7 @@ pub enum Standing {
 }
 
 impl Standing {
-    /// What `node`, which says that it is `server`, is by this state. `is_born` says whether it belongs to the cluster.
+    /// What `node`, which says that it is `server`, is to a member with this state. `is_born` says whether it belongs to the cluster.
     pub fn of(server: ServerId, node: NodeId, is_born: bool, state: &State) -> Standing {
         let membership = state.membership();
         let is_node = membership.voters.contains(&node) || membership.learners.contains(&node);

@@ -8,7 +8,7 @@ use ostler_node::{Birth, Caller, Home, LostData, Nursery, Past, Standing};
 use crate::clock;
 use crate::config::EnsembleConfig;
 use crate::core_thread::CoreEvent;
-use crate::peers::{self, Hello, PeerEvent};
+use crate::peers::{Hello, PeerEvent};
 use crate::recovery::random_id;
 use crate::turn_away::WaitsFor;
 
@@ -41,7 +41,9 @@ pub(crate) fn wait(
         waits_for.lock().clone_from(&reason.text);
         let joined = match events.recv_timeout(LOOK) {
             Ok(CoreEvent::Peer(PeerEvent::Heard { hello, standing, .. })) => {
-                nursery.heard(caller(hello), standing.and_then(known), clock::now())
+                // Only a member knows what this server is.
+                let standing = standing.filter(|standing| *standing != Standing::Unborn);
+                nursery.heard(caller(hello), standing, clock::now())
             }
             Ok(_) | Err(RecvTimeoutError::Timeout) => None,
             Err(error @ RecvTimeoutError::Disconnected) => return Err(error),
@@ -73,17 +75,6 @@ pub(crate) fn wait(
 fn caller(hello: Hello) -> Caller {
     let from = hello.from;
     Caller { server: from.server_id, node: from.node_id, cluster_id: from.cluster_id, says: from.members }
-}
-
-/// What a member says of this server.
-fn known(standing: peers::Standing) -> Option<Standing> {
-    match standing {
-        peers::Standing::Member => Some(Standing::Member),
-        peers::Standing::Replaceable { node_id } => Some(Standing::Replaceable { node_id }),
-        peers::Standing::Unknown => Some(Standing::Unknown),
-        peers::Standing::NotMember { index } => Some(Standing::NotMember { index }),
-        peers::Standing::Unborn | peers::Standing::Refused(..) => None,
-    }
 }
 
 /// What is being waited for, and what the log says of it.

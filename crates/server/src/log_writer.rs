@@ -35,7 +35,7 @@ struct Desk {
     /// Handed over by the core, and not taken by a writer yet.
     handed: Mutex<Vec<Persist>>,
     writer: Mutex<Writer>,
-    /// Snapshots cover the log up to this index.
+    /// Snapshots cover the log up to this index. 0 if it is purged.
     purge_up_to: AtomicU64,
     /// How long the last write took, microseconds.
     took_us: AtomicU64,
@@ -219,16 +219,14 @@ impl LogWriter {
         // There is one such thread.
         let _ = desk.thread.set(std::thread::current());
         let core = desk.writer.lock().core.clone();
-        let mut purged = 0;
         loop {
             // The core hands nothing over after that.
             let is_over = desk.is_deserted.load(Ordering::Acquire);
             let mut writer = desk.writer.lock();
             // Before the next write, which may need the room.
-            let up_to = desk.purge_up_to.load(Ordering::Relaxed);
-            if up_to > purged {
+            let up_to = desk.purge_up_to.swap(0, Ordering::Relaxed);
+            if up_to > 0 {
                 writer.purge(up_to);
-                purged = up_to;
             }
             let written = writer.write(desk);
             drop(writer);
@@ -249,9 +247,11 @@ impl LogWriter {
                 Written::Nothing if desk.has_work() => {}
                 Written::Nothing if is_over => break,
                 Written::Nothing => {
-                    desk.writer.lock().watch_space();
-                    if !desk.has_work() && desk.purge_up_to.load(Ordering::Relaxed) <= purged {
-                        std::thread::park_timeout(RETRY);
+                    let since = Instant::now();
+                    std::thread::park_timeout(RETRY);
+                    // Each write looks too.
+                    if since.elapsed() >= RETRY {
+                        desk.writer.lock().watch_space();
                     }
                 }
             }

@@ -14,7 +14,7 @@ use ostler_types::{NodeId, ServerId};
 use parking_lot::Mutex;
 
 use crate::config::{EnsembleConfig, is_everywhere};
-use crate::peers::{Hello, KnownServers, PeerAddress, PeerTarget, Peers, RefusalCode, Standing};
+use crate::peers::{Hello, KnownServers, PeerAddress, PeerTarget, Peers, Refusal, RefusalCode, Standing};
 
 /// Addresses to try for one server at most.
 const MOST_ADDRESSES: usize = 8;
@@ -173,30 +173,20 @@ fn has_newer_entries(state: &State) -> bool {
 }
 
 impl KnownServers for Roster {
-    fn standing(&self, hello: &Hello) -> Standing {
+    fn standing(&self, hello: &Hello) -> Result<Standing, Refusal> {
         let from = &hello.from;
         let shared = self.state.lock().clone();
-        let Some(state) = shared else { return Standing::Unborn };
+        let Some(state) = shared else { return Ok(Standing::Unborn) };
         if hello.versions.newest < TELLS_TIME && has_newer_entries(&state.read()) {
             let reason = format!(
                 "server {} ({}) cannot read the log of this ensemble, which has entries of a newer release; remedy: \
                  upgrade that server",
                 from.server_id, hello.software
             );
-            return Standing::Refused(RefusalCode::Versions, reason);
+            return Err(Refusal { code: RefusalCode::Versions, reason });
         }
-        let standing = ostler_node::Standing::of(
-            from.server_id,
-            NodeId(from.node_id),
-            from.cluster_id.is_some(),
-            &state.read(),
-        );
-        match standing {
-            ostler_node::Standing::Member => Standing::Member,
-            ostler_node::Standing::Replaceable { node_id } => Standing::Replaceable { node_id },
-            ostler_node::Standing::Unknown => Standing::Unknown,
-            ostler_node::Standing::NotMember { index } => Standing::NotMember { index },
-        }
+        let (node, is_born) = (NodeId(from.node_id), from.cluster_id.is_some());
+        Ok(Standing::of(from.server_id, node, is_born, &state.read()))
     }
 
     /// A server of this cluster has introduced itself. If this one lags behind it may not know the other, which may lead by
@@ -323,7 +313,7 @@ mod tests {
             purpose: Purpose::Link,
             software: "ostler 0.1.0".to_owned(),
         };
-        assert_eq!(roster.standing(&hello(TELLS_TIME - 1)), Standing::Unknown);
+        assert_eq!(roster.standing(&hello(TELLS_TIME - 1)), Ok(Standing::Unknown));
         let now = Moment { time_ms: 1, witnessed_ms: 1 };
         state.write().begin_witnessed_entry(Term(1), LogIndex(1), now);
         let raised = SharedState::default();
@@ -331,8 +321,9 @@ mod tests {
         raised.write().apply(&Command::Configure(settings), None);
         for state in [state, raised] {
             roster.set_state(state);
-            assert_eq!(roster.standing(&hello(TELLS_TIME)), Standing::Unknown);
-            let Standing::Refused(RefusalCode::Versions, reason) = roster.standing(&hello(TELLS_TIME - 1))
+            assert_eq!(roster.standing(&hello(TELLS_TIME)), Ok(Standing::Unknown));
+            let Err(Refusal { code: RefusalCode::Versions, reason }) =
+                roster.standing(&hello(TELLS_TIME - 1))
             else {
                 panic!("it could not read what it would be sent")
             };

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::complaints::About;
 use super::frame::FrameReader;
 use super::greet::{self, Answer, GreetError, Said};
-use super::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode, Standing};
+use super::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode};
 use super::judge::judge;
 use super::links::{LinkEnd, LinkQueue};
 use super::proof::{self, Mark, Transcript};
@@ -22,7 +22,7 @@ use super::question::Linked;
 use super::secure;
 use super::shared::Shared;
 use super::socket::{self, Stream};
-use super::{PeerEvent, PeerTarget};
+use super::{PeerEvent, PeerTarget, Standing};
 
 /// Pauses between attempts: none, then this, doubling up to [`LONGEST_PAUSE`].
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);

@@ -4,11 +4,12 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ostler_node::Standing;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::frame::{FrameReader, ReadError, frame_header};
-use super::hello::{BadGreeting, Greeting, Hello, MAGIC, Refusal, Standing};
+use super::hello::{BadGreeting, Greeting, Hello, MAGIC, Refusal};
 use super::proof::{MAX_CONFIRM_BYTES, NoKey, Shown};
 
 /// How long the other side may take for its introduction.

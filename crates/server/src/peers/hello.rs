@@ -7,6 +7,7 @@
 
 use std::fmt;
 
+use ostler_node::Standing;
 use ostler_types::ServerId;
 
 /// What every connection between servers begins with, both ways.
@@ -79,31 +80,6 @@ pub enum Purpose {
     Snapshot,
     /// A question of the server that dials, and the answer.
     Question,
-}
-
-/// What a server that introduces itself is to the one it has reached. Whoever keeps the membership says it, through
-/// [`KnownServers`](super::KnownServers).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// The server reached belongs to no cluster itself.
-    Unborn,
-    /// A member of the cluster, or one that this server must listen to without knowing better.
-    Member,
-    /// Its server id is a member's, but under another node id: it may ask to take that one's place.
-    Replaceable {
-        /// The member's node id.
-        node_id: u64,
-    },
-    /// Neither its server id nor its node id is known here.
-    Unknown,
-    /// It has been in this cluster and is not among its nodes after this entry of the log. If it does not know that
-    /// entry yet, it has been removed.
-    NotMember {
-        /// The last entry that the server reached has applied.
-        index: u64,
-    },
-    /// It must not be talked to; the text says why and what to do, as a sentence without a full stop.
-    Refused(RefusalCode, String),
 }
 
 /// A server's introduction.
@@ -283,7 +259,6 @@ fn encode_hello(kind: u8, hello: &Hello, version: u16, standing: Option<&Standin
         Some(Standing::Replaceable { node_id }) => (3, *node_id),
         Some(Standing::Unknown) => (4, 0),
         Some(Standing::NotMember { index }) => (5, *index),
-        Some(Standing::Refused(..)) => unreachable!("a refusal is sent instead"),
     };
     let mut out = Vec::with_capacity(FIXED + software.len() + members.len());
     let ids = [from.server_id, *to_server_id];

@@ -51,11 +51,12 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 pub use frame::{BadFrame, FrameReader, MAX_FRAME_BYTES};
 pub use hello::{
     BadGreeting, Greeting, Hello, MAX_MEMBERS_BYTES, Myself, PROTOCOL, Purpose, Refusal, RefusalCode,
-    Standing, Versions,
+    Versions,
 };
 pub use incoming::Credit;
 pub(crate) use incoming::STRANGERS;
 pub use links::{Delivery, Sent};
+pub use ostler_node::Standing;
 pub(crate) use question::QUESTIONS;
 pub use question::{Answering, AskError, Asked, MAX_ANSWER_BYTES, MAX_QUESTION_BYTES};
 pub(crate) use secret::SECRET_FILE;
@@ -129,9 +130,12 @@ pub struct PeerAddress {
 /// Says what other servers are to this one. Asked on the peers' thread, for each connection: it must not wait.
 pub trait KnownServers: Send + Sync {
     /// What the server that says `hello` is to this one, which has a cluster. If `hello` has one too it is the same,
-    /// and every standing but [`Standing::Refused`] lets it in: a server that lags behind does not know every member
-    /// yet, and learns of them only by listening to them.
-    fn standing(&self, hello: &Hello) -> Standing;
+    /// and every standing lets it in: a server that lags behind does not know every member yet, and learns of them only
+    /// by listening to them.
+    ///
+    /// # Errors
+    /// It must not be talked to.
+    fn standing(&self, hello: &Hello) -> Result<Standing, Refusal>;
 
     /// A server of this cluster has introduced itself and is trusted.
     fn met(&self, _hello: &Hello) {}

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::complaints::{About, Complaints};
 use super::dialer::Dialer;
-use super::hello::{Hello, Myself, Purpose, Refusal, Standing};
+use super::hello::{Hello, Myself, Purpose, Refusal};
 use super::incoming::Connected;
 use super::links::Links;
 use super::listening::Listening;
@@ -24,7 +24,7 @@ use super::secret::Secret;
 use super::secure::Handshakes;
 use super::transfer::{self, Fetch};
 use super::trust::Trust;
-use super::{KnownServers, PeerAddress, PeerEvent, PeerSettings, PeerTarget};
+use super::{KnownServers, PeerAddress, PeerEvent, PeerSettings, PeerTarget, Standing};
 use crate::config::ListenAddress;
 use crate::pace::Pace;
 
@@ -145,10 +145,7 @@ impl Shared {
         if self.myself.borrow().cluster_id.is_none() {
             return Ok(Standing::Unborn);
         }
-        match self.membership.standing(hello) {
-            Standing::Refused(code, reason) => Err(Refusal { code, reason }),
-            standing => Ok(standing),
-        }
+        self.membership.standing(hello)
     }
 
     /// Whether the membership says that the server is there. A secret goes nowhere else.

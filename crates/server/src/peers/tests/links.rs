@@ -53,7 +53,7 @@ fn whoever_is_told_of_an_event_may_use_the_handle_at_once() {
         }
     };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let everybody = Arc::new(Everybody(Mutex::new(Standing::Member)));
+    let everybody = Arc::new(Everybody(Ok(Standing::Member)));
     let two =
         Arc::new(Peers::start(PeerSettings::default(), vec![listener], myself(2), everybody, echo).unwrap());
     handle.set(Arc::downgrade(&two)).unwrap();
@@ -90,7 +90,7 @@ fn a_server_that_ends_is_gone_and_one_that_returns_is_linked_again() {
     one.wait_down(2);
     one.wait_gone(2);
     assert_eq!(one.peers.send(myself(2).node_id, vec!["x".into()], Delivery::MayDrop), Sent::NoLink);
-    let everybody = Arc::new(Everybody(Mutex::new(Standing::Member)));
+    let everybody = Arc::new(Everybody(Ok(Standing::Member)));
     let myself_again = Myself { incarnation: 99, ..myself(2) };
     let mut two = Server::at(address, PeerSettings::default(), myself_again, everybody);
     two.peers.set_targets(vec![one.target()]);

@@ -31,11 +31,11 @@ pub(crate) struct Server {
 }
 
 /// Says the same of everybody.
-struct Everybody(Mutex<Standing>);
+struct Everybody(Result<Standing, Refusal>);
 
 impl KnownServers for Everybody {
-    fn standing(&self, _: &Hello) -> Standing {
-        self.0.lock().unwrap().clone()
+    fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
+        self.0.clone()
     }
 }
 
@@ -45,7 +45,7 @@ impl Server {
     }
 
     fn with(settings: PeerSettings, myself: Myself, standing: Standing) -> Server {
-        Server::asking(settings, myself, Arc::new(Everybody(Mutex::new(standing))))
+        Server::asking(settings, myself, Arc::new(Everybody(Ok(standing))))
     }
 
     fn asking(settings: PeerSettings, myself: Myself, membership: Arc<dyn KnownServers>) -> Server {

@@ -123,26 +123,24 @@ fn a_server_that_reaches_itself() {
     );
 }
 
+/// Server 1, whose membership refuses everybody.
+fn refusing(code: RefusalCode, reason: &str) -> Server {
+    let refusal = Refusal { code, reason: reason.to_owned() };
+    Server::asking(PeerSettings::default(), myself(1), Arc::new(Everybody(Err(refusal))))
+}
+
 #[test]
 fn what_the_membership_says() {
     let log = Log::start();
     let reason = "node 00000000000000d2 was removed from the ensemble; remedy: stop it";
-    let removed = Standing::Refused(RefusalCode::NotAMember, reason.to_owned());
-    let one = Server::with(PeerSettings::default(), myself(1), removed);
+    let one = refusing(RefusalCode::NotAMember, reason);
     refused(&log, &one, &Server::new(2), reason);
 }
 
 #[test]
 fn what_the_membership_of_the_dialing_server_says() {
     let log = Log::start();
-    let (mut one, two) = (
-        Server::with(
-            PeerSettings::default(),
-            myself(1),
-            Standing::Refused(RefusalCode::Data, "its log is too short".to_owned()),
-        ),
-        Server::new(2),
-    );
+    let (mut one, two) = (refusing(RefusalCode::Data, "its log is too short"), Server::new(2));
     one.peers.set_targets(vec![two.target()]);
     log.wait(&format!(
         "no link to a server: this server refuses {}: its log is too short server=2\n",

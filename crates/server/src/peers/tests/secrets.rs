@@ -18,8 +18,8 @@ struct Known {
 }
 
 impl KnownServers for Known {
-    fn standing(&self, _: &Hello) -> Standing {
-        Standing::Member
+    fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
+        Ok(Standing::Member)
     }
 
     fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {

@@ -25,8 +25,8 @@ struct Files {
 struct At(&'static str);
 
 impl KnownServers for At {
-    fn standing(&self, _: &Hello) -> Standing {
-        Standing::Member
+    fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
+        Ok(Standing::Member)
     }
 
     fn homes(&self, _: ServerId) -> Vec<PeerAddress> {

@@ -61,6 +61,10 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Writes all of `buf` at `offset`, extending the file if needed. After an error any part may be written.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
+    /// As [`write_all_at`](Self::write_all_at), for bytes that short writes will replace one after the other.
+    fn prepare_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
+        self.write_all_at(buf, offset)
+    }
     /// Makes the file's bytes and length durable (`fdatasync`).
     fn sync_data(&self) -> io::Result<()>;
     /// The file's length in bytes.
@@ -231,6 +235,10 @@ fn holder(file: &mut File) -> String {
     if read.is_err() || line.is_empty() { "another process".to_owned() } else { line }
 }
 
+/// Linux caches a file in pieces as large as the writes that made it, and each later write and sync goes through all blocks of its
+/// piece. With pieces of a megabyte that is a sixth of the processor time of a short durable write.
+const CACHED_PIECE: usize = 16 << 10;
+
 impl DiskFile for File {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let read = FileExt::read_at(self, buf, offset)?;
@@ -240,6 +248,11 @@ impl DiskFile for File {
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         FileExt::write_all_at(self, buf, offset)
+    }
+
+    fn prepare_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
+        let mut pieces = buf.chunks(CACHED_PIECE).zip((offset..).step_by(CACHED_PIECE));
+        pieces.try_for_each(|(piece, at)| FileExt::write_all_at(self, piece, at))
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -165,7 +165,7 @@ pub(crate) fn write_zeros(file: &dyn DiskFile, range: std::ops::Range<u64>) -> i
     let mut at = range.start;
     while at < range.end {
         let step = (range.end - at).min(ZERO_STEP as u64);
-        file.write_all_at(&zeros[..step as usize], at)?;
+        file.prepare_at(&zeros[..step as usize], at)?;
         at += step;
     }
     Ok(())

@@ -36,15 +36,19 @@ use crate::tls::{self, Encryption, Handshakes};
 
 mod dealer;
 mod encrypted;
+mod farewells;
 mod heard;
 mod readers;
+mod reads;
 mod stand_in;
 mod thread;
 mod turns;
 
 pub(crate) use dealer::{Arrival, Dealer};
+use farewells::Farewells;
 use heard::HeardThrough;
 use readers::Readers;
+use reads::LastReads;
 pub(crate) use stand_in::StandIn;
 pub(crate) use thread::serve;
 use thread::{Next, Room};
@@ -62,9 +66,6 @@ const FLUSHES_PER_TURN: usize = 64;
 const ACCEPTS_PER_TURN: usize = 64;
 /// Bytes written to one socket before the others have their turn.
 const FLUSH_BYTES: usize = 256 << 10;
-/// A client that was heard so short a time ago probably waits for an answer; those that come, go or wake up by the
-/// thousand do not.
-const ACTIVE_MS: Millis = 1_000;
 /// With more writes than this in one turn, the core's work is left to its own thread: sockets are read meanwhile, and the next batch
 /// becomes as large.
 const BULK: usize = 16;
@@ -154,8 +155,7 @@ struct Socket {
     readable: bool,
     /// The peer has ended its side: an edge that is not repeated, so the socket is read until it says so.
     read_closed: bool,
-    /// When, and in which turn of the loop, something was last read.
-    last_read: Option<(Millis, u64)>,
+    reads: LastReads,
     /// When it is closed whatever is left to be sent or read.
     close_by: Option<Millis>,
     /// The write side is shut; what is left is to wait for the peer.
@@ -181,9 +181,9 @@ impl Socket {
         Ok(count)
     }
 
-    fn is_active(&self, now: Millis) -> bool {
-        let is_open = !self.read_closed && self.close_by.is_none();
-        is_open && self.last_read.is_some_and(|(at, _)| now.saturating_sub(at) < ACTIVE_MS)
+    /// Whether it stays, and was [heard lately](LastReads::lately) so many times.
+    fn is_active(&self, times: usize, now: Millis) -> bool {
+        !self.read_closed && self.close_by.is_none() && self.reads.lately(now) >= times
     }
 }
 
@@ -202,6 +202,7 @@ pub(crate) struct Worker {
     flushes: Turns<ConnId>,
     /// Connections with more to write than they may in one turn.
     unwritten: Vec<ConnId>,
+    farewells: Farewells,
     /// Of the loop, counted.
     turn: u64,
     /// Whether messages are left for the next turn.
@@ -254,6 +255,7 @@ impl Worker {
             unfinished: Vec::new(),
             flushes: Turns::new(),
             unwritten: Vec::new(),
+            farewells: Farewells::default(),
             turn: 0,
             has_messages: false,
             has_mail: false,
@@ -283,7 +285,8 @@ impl Worker {
         let before = clock::now();
         let timeout = if self.is_idle() {
             let closing = [&self.last_output, &self.lingering].map(|queue| queue.front());
-            let closing = closing.into_iter().flatten().map(|&(until, _)| until).min();
+            let closing =
+                closing.into_iter().flatten().map(|&(until, _)| until).chain(self.farewells.due()).min();
             clock::until(self.frontend.next_deadline().min(closing.unwrap_or(Millis::MAX)), before)
         } else {
             Duration::ZERO
@@ -314,14 +317,15 @@ impl Worker {
         if self.take_messages(now).is_none() {
             return Next::End;
         }
-        for _ in 0..READS_PER_TURN {
-            let Some(id) = self.ready.next() else { break };
+        for taken in 0.. {
+            let Some(id) = self.ready.next_of_batch(taken, READS_PER_TURN) else { break };
             self.read(id, scratch, now);
         }
         self.has_mail = false;
         self.frontend.process_inbox(now);
         self.frontend.tick(now);
         self.perform(now);
+        self.see_off(scratch, now);
         self.end_closing(now);
         // Before those come again that have still more: they were read from, so they were heard.
         let heard_through = self.heard_through.after(&self.ready);
@@ -407,6 +411,7 @@ impl Worker {
                 Ok(WorkerMessage::Stop) => {
                     self.stopping = true;
                     self.stop_by = now + LINGER_MS * 2;
+                    self.farewells.hurry();
                     self.frontend.begin_shutdown();
                 }
                 Err(TryRecvError::Empty) => return Some(()),
@@ -446,7 +451,7 @@ impl Worker {
             encryption: None,
             readable: false,
             read_closed: false,
-            last_read: None,
+            reads: LastReads::default(),
             close_by: None,
             lingering: false,
             has_more: false,
@@ -464,7 +469,11 @@ impl Worker {
             socket.read_closed |= read_closed;
             if !socket.readable {
                 socket.readable = true;
-                self.ready.push(id, socket.is_active(now));
+                if socket.lingering {
+                    self.farewells.push(id, now);
+                } else {
+                    self.ready.push(id, socket.is_active(2, now));
+                }
             }
         }
     }
@@ -485,7 +494,7 @@ impl Worker {
             Ok(0) if self.frontend.input_ended(id) => socket.readable = false,
             Ok(0) => self.drop_connection(id, ConnectionEnd::PeerClosed, now),
             Ok(count) => {
-                let is_first = socket.last_read.replace((now, self.turn)).is_none();
+                let is_first = socket.reads.note(now, self.turn);
                 if is_first && scratch[0] == tls::FIRST_BYTE {
                     return self.begin_handshake(id, &scratch[..count], now);
                 }
@@ -517,11 +526,12 @@ impl Worker {
                     }
                     // Answers to what was just read go out at once, as few as they are. The log may bring answers and
                     // events by the thousand, and the ends of sessions, which are more work than another write.
-                    let is_closing = self.frontend.is_closing(id);
-                    if !is_closing && socket.last_read.is_some_and(|(_, turn)| turn == self.turn) {
+                    if self.frontend.is_closing(id) {
+                        self.farewells.push(id, now);
+                    } else if socket.reads.was_in(self.turn) {
                         self.flush(id, now);
                     } else {
-                        self.flushes.push(id, !is_closing && socket.is_active(now));
+                        self.flushes.push(id, socket.is_active(1, now));
                     }
                 }
                 Effect::Resume(id) => {
@@ -549,8 +559,8 @@ impl Worker {
             }
         }
         self.frontend.recycle(effects);
-        for _ in 0..FLUSHES_PER_TURN {
-            let Some(id) = self.flushes.next() else { break };
+        for taken in 0.. {
+            let Some(id) = self.flushes.next_of_batch(taken, FLUSHES_PER_TURN) else { break };
             if let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) {
                 socket.has_more = false;
             }
@@ -611,9 +621,12 @@ impl Worker {
             let _ = socket.stream.shutdown(Shutdown::Write);
             let until = now + LINGER_MS;
             (socket.lingering, socket.close_by) = (true, Some(until));
-            socket.readable = true;
             self.lingering.push_back((until, id));
-            self.unfinished.push(id);
+            // Otherwise an edge tells of what comes.
+            if socket.readable || socket.read_closed || socket.encryption.is_some() {
+                socket.readable = true;
+                self.farewells.push(id, now);
+            }
         }
     }
 
@@ -625,6 +638,18 @@ impl Worker {
             Err(error) if error.kind() == ErrorKind::Interrupted => self.unfinished.push(id),
             Err(error) if error.kind() == ErrorKind::WouldBlock => socket.readable = false,
             Ok(_) | Err(_) => self.drop_connection(id, ConnectionEnd::PeerClosed, now),
+        }
+    }
+
+    /// Takes the steps that are due of connections on their way out.
+    fn see_off(&mut self, scratch: &mut [u8], now: Millis) {
+        for _ in 0..FLUSHES_PER_TURN {
+            let Some(id) = self.farewells.next(now) else { break };
+            // The slot may have a new user by now, whom neither step harms.
+            match self.sockets.get(id.0 as usize) {
+                Some(Some(socket)) if socket.lingering => self.read_lingering(id, scratch, now),
+                _ => self.flush(id, now),
+            }
         }
     }
 

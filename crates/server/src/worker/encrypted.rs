@@ -22,7 +22,7 @@ impl Worker {
         let (has_unsent, has_ended) = (encryption.has_unsent(), encryption.has_peer_ended());
         socket.encryption = Some(Box::new(encryption));
         if !early.is_empty() {
-            socket.last_read = Some((now, self.turn));
+            socket.reads.note(now, self.turn);
             self.frontend.receive(id, &early, now);
         }
         if has_ended {
@@ -46,7 +46,7 @@ impl Worker {
         let reading = encryption.read(&mut socket.stream, scratch, &mut opened);
         let must_write = encryption.has_unsent();
         if !opened.is_empty() {
-            socket.last_read = Some((now, self.turn));
+            socket.reads.note(now, self.turn);
             self.readers.note(id);
             self.frontend.receive(id, &opened, now);
         }

@@ -2,6 +2,9 @@
 
 use std::collections::VecDeque;
 
+/// A worker serves no more things than this in one turn of its loop, unless urgent ones wait: a fraction of a millisecond.
+const FEW: usize = 16;
+
 /// Things that wait for their turn: the urgent ones and the others, each as they came.
 ///
 /// Every second turn is an urgent one's and every second one of the others', as long as there are both. So nobody waits
@@ -33,6 +36,13 @@ impl<T> Turns<T> {
             false => [&mut self.others, &mut self.urgent],
         };
         first.pop_front().or_else(|| second.pop_front()).map(|(_, thing)| thing)
+    }
+
+    /// The next of a batch that has so many already. It ends after `most`, or after a few if no urgent one waits: one may have come
+    /// meanwhile, of which only the next look at the sockets tells.
+    pub(super) fn next_of_batch(&mut self, taken: usize, most: usize) -> Option<T> {
+        let goes_on = taken < if self.urgent.is_empty() { FEW } else { most };
+        goes_on.then(|| self.next()).flatten()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -83,6 +93,16 @@ mod tests {
             waited += 1;
         }
         assert_eq!(waited, 50);
+    }
+
+    #[test]
+    fn a_batch_is_long_only_while_urgent_ones_wait() {
+        let batch = |urgent, others| {
+            let mut turns = Turns::new();
+            (0..urgent + others).for_each(|thing| turns.push(thing, thing < urgent));
+            (0..).map_while(|taken| turns.next_of_batch(taken, 100)).count()
+        };
+        assert_eq!([batch(0, 5), batch(1, 500), batch(30, 500), batch(500, 500)], [5, FEW, 59, 100]);
     }
 
     #[test]

@@ -103,6 +103,11 @@ impl BatchBuilder {
         self.count == 0 && self.closed.is_empty()
     }
 
+    /// Whether what was added fills an entry, or has at least so many bytes.
+    pub fn has(&self, bytes: usize) -> bool {
+        self.open.len() >= bytes || !self.closed.is_empty()
+    }
+
     /// Takes the oldest entries, at least one if there is any, up to `max_bytes`. They are stamped with the wall time
     /// in Unix milliseconds, and with the witnessed time if entries tell it. The other entries stay, in order.
     pub fn take(&mut self, max_bytes: usize, time_ms: i64, witnessed_ms: Option<i64>) -> Vec<Bytes> {

@@ -47,6 +47,10 @@ pub use ostler_replication::HardState;
 
 /// While this many rounds wait for the disk, further commands are collected: they become one entry.
 const MAX_ROUNDS_AT_DISK: usize = 2;
+/// While one round is at the disk, fewer bytes of commands than this wait too. As a round of their own they would take the next
+/// fsync, and all that come meanwhile would wait for the one after it. More are worth that: the disk writes them while the round
+/// before is applied.
+const SECOND_ROUND_BYTES: usize = 32 << 10;
 /// Bytes of entries in one proposal; a single entry may overshoot it. Bounds what one round writes and holds.
 const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 /// Commands in one forwarded frame, bytes; a single group of commands may overshoot it.
@@ -709,13 +713,14 @@ impl Core {
         }
     }
 
-    /// Whether collected commands become an entry now.
+    /// Whether there is room for another entry now.
     fn may_propose(&self) -> bool {
         self.replicator.may_propose() && self.rounds.at_disk() < MAX_ROUNDS_AT_DISK
     }
 
     fn propose(&mut self, now: Millis, wall_ms: i64) {
-        if self.batch.is_empty() || !self.may_propose() {
+        let is_due = self.rounds.at_disk() == 0 || self.batch.has(SECOND_ROUND_BYTES);
+        if self.batch.is_empty() || !is_due || !self.may_propose() {
             return;
         }
         let stamp = self.log_time(now, wall_ms);

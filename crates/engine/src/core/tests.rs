@@ -251,6 +251,25 @@ fn a_write_takes_two_messages_to_each_follower_and_one_back() {
 }
 
 #[test]
+fn while_the_disk_writes_few_commands_wait_for_more_and_many_do_not() {
+    let mut world = World::led_by_first(1);
+    let mut rounds = |sessions, done: Option<u64>| -> Vec<u64> {
+        (0..sessions).for_each(|_| world.ask_session(1));
+        done.into_iter().for_each(|number| world.core(1).persisted(number));
+        let now = world.now;
+        world.core(1).advance(now, now as i64).unwrap();
+        let number = |effect| if let CoreEffect::Persist(round) = effect { Some(round.number) } else { None };
+        world.core(1).take_effects().into_iter().filter_map(number).collect()
+    };
+    let [first] = rounds(1, None)[..] else { panic!("an idle disk begins at once") };
+    assert_eq!((rounds(1, None), rounds(1, None)), (vec![], vec![]));
+    let [_second] = rounds(1, Some(first))[..] else { panic!("all three share the next fsync") };
+    let [third] = rounds(1_000, None)[..] else { panic!("so many are written while others are applied") };
+    assert_eq!(rounds(1_000, None), [], "two rounds at most");
+    assert_eq!(rounds(0, Some(third)).len(), 1);
+}
+
+#[test]
 fn whatever_its_place_in_line_somebody_stands_when_the_leaders_process_has_died() {
     for lagging in 2..=3 {
         let mut world = World::led_by_first(3);

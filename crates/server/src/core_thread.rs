@@ -13,7 +13,7 @@ use ostler_engine::{
     Core, CoreEffect, CoreError, CoreStatus, FrontendId, FrontendRequests, Millis, News, Recorder,
     SessionEnd, SharedState,
 };
-use ostler_node::{SnapshotRequest, ticket_from};
+use ostler_node::{SnapshotRequest, Turns, ticket_from};
 use ostler_replication::SnapshotOffer;
 use ostler_storage::SnapshotStore;
 use ostler_tree::{EndCause, State};
@@ -34,11 +34,6 @@ use crate::roster::Roster;
 use crate::snapshots::SnapshotJob;
 use crate::worker::WorkerHandle;
 
-/// Events handled before the log and the frontends have their turn.
-const MAX_EVENTS_PER_TURN: usize = 4096;
-/// Events handled, and slices of work applied, in the turn of a visitor, who has other things to do: a millisecond at most.
-const VISITOR_EVENTS: usize = 64;
-const VISITOR_SLICES: usize = 4;
 /// A stopping leader tries to hand over for this long.
 const HAND_OVER_MS: Millis = 1_500;
 
@@ -130,7 +125,7 @@ pub(crate) struct CoreThread {
     later: Vec<CoreEffect>,
     /// Who asks when sessions expire, likewise.
     deadline_askers: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
-    next_tick: Millis,
+    turns: Turns,
     is_stopping: bool,
     /// Then it ends, whatever the log does.
     stop_by: Option<Millis>,
@@ -152,7 +147,6 @@ pub(crate) struct CoreThread {
     recorder: Arc<Recorder>,
     /// The time of the newest log entry that was applied, Unix milliseconds.
     newest_ms: i64,
-    tick_ms: Millis,
     /// Told once, when sessions can be served.
     serving: Option<SyncSender<()>>,
     /// The receiver of the news that leadership was handed over, and the deadline.
@@ -197,7 +191,7 @@ impl CoreThread {
             turned: Turned::default(),
             later: Vec::new(),
             deadline_askers: Vec::new(),
-            next_tick: clock::now() + tick_ms,
+            turns: Turns::new(tick_ms, clock::now()),
             is_stopping: false,
             stop_by: None,
             core,
@@ -216,7 +210,6 @@ impl CoreThread {
             stats,
             recorder,
             newest_ms: i64::MAX,
-            tick_ms,
             serving: Some(serving),
             handing_over: None,
             log_given_up: false,
@@ -231,7 +224,8 @@ impl CoreThread {
     pub(crate) fn turn(&mut self, by: By) -> Turned {
         (self.by, self.turned) = (by, Turned::default());
         let now = clock::now();
-        let mut most = if by == By::ItsThread { MAX_EVENTS_PER_TURN } else { VISITOR_EVENTS };
+        let is_visitor = by != By::ItsThread;
+        let mut most = Turns::events(is_visitor);
         while most > 0
             && let Ok(event) = self.events.try_recv()
         {
@@ -239,14 +233,11 @@ impl CoreThread {
             most -= 1;
         }
         self.has_events = most == 0;
-        let is_tick = by == By::ItsThread && now >= self.next_tick;
+        let is_tick = self.turns.tick(&mut self.core, is_visitor, now);
         if is_tick {
-            self.core.tick(now);
             self.judge_memory(now);
-            // Ticks missed in a stall are not made up for: a burst of them would depose a leader.
-            self.next_tick = now + self.tick_ms;
         }
-        if by == By::ItsThread {
+        if !is_visitor {
             std::mem::take(&mut self.later).into_iter().for_each(|effect| self.perform(effect));
             std::mem::take(&mut self.deadline_askers)
                 .iter()
@@ -270,14 +261,12 @@ impl CoreThread {
     /// When its own thread must take a turn, even if nothing happens.
     pub(crate) fn next_turn(&self) -> Millis {
         let has_long_work = !self.later.is_empty() || !self.deadline_askers.is_empty();
-        if self.has_events || self.core.has_backlog() || has_long_work {
+        if self.has_events || has_long_work {
             return 0;
         }
-        let soon = clock::now() + 1;
-        if self.is_stopping {
-            return soon;
-        }
-        self.core.next_deadline().map_or(self.next_tick, |at| at.max(soon).min(self.next_tick))
+        let now = clock::now();
+        let next = self.turns.next(&self.core, now);
+        if self.is_stopping { next.min(now + 1) } else { next }
     }
 
     /// Whether it was told to stop and the log is done.
@@ -445,10 +434,8 @@ impl CoreThread {
     /// Lets the core decide, and passes its decisions on.
     fn advance(&mut self, now: Millis) {
         let applied = self.core.applied();
-        let advanced = match self.by {
-            By::ItsThread => self.core.advance(now, clock::wall_ms()),
-            By::Visitor(_) => self.core.advance_briefly(now, clock::wall_ms(), VISITOR_SLICES),
-        };
+        let is_visitor = self.by != By::ItsThread;
+        let advanced = Turns::advance(&mut self.core, is_visitor, now, clock::wall_ms());
         self.or_die(advanced);
         if self.core.applied() != applied {
             self.note_propagation();

@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::path::Path;
 
 use ostler_engine::{ConnId, ConnectionEnd, CoreEffect, CoreError, Effect, News, PEER_VERSION, Persist};
-use ostler_node::{Durable, SnapshotInProgress, SnapshotRequest};
+use ostler_node::{Durable, SnapshotInProgress, SnapshotRequest, Turns};
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::{NodeId, SessionId};
 
 use crate::faults::{Kind, Moment};
 use crate::promises::Verdict;
-use crate::server::{Mail, Server, TICK_MS, known, lease_us};
+use crate::server::{Mail, Server, known, lease_us};
 use crate::world::{Event, World};
 use crate::{Micros, Plant, Scenario};
 
@@ -21,6 +21,8 @@ const REPORT: u8 = 4;
 const SETTLED_US: Micros = 5_000_000;
 /// Clocks differ, and a decision takes effect a moment after it was made.
 const SLACK_US: Micros = 20_000;
+/// So many per cent of the core's turns are taken by another thread than its own.
+const VISITORS: u64 = 30;
 /// How often a full disk is looked at again.
 const FULL_US: Micros = 500_000;
 
@@ -50,23 +52,10 @@ impl World {
         }
         process.turn_at = None;
         self.promises.lease.turn(server, now, at);
-        let is_tick = now >= process.next_tick;
-        if is_tick {
-            process.core.tick(now);
-            process.next_tick = now + TICK_MS;
-            process.core.judge_memory(is_short, now);
-            process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
-        }
-        if is_tick {
-            let pending = process.state.read().membership().pending.as_ref().map(|pending| pending.begun);
-            process.is_roster_stale |= std::mem::replace(&mut process.pending, pending) != pending;
-        }
-        if is_tick && std::mem::take(&mut process.is_roster_stale) {
-            self.retarget(server);
-        }
-        let process = self.servers[server].process.as_mut().expect("it lives");
-        let mail = std::mem::take(&mut process.mail);
-        for mail in mail {
+        // Whoever brings an event may take the turn himself.
+        let is_visitor = !process.mail.is_empty() && self.random.chance(VISITORS);
+        let first = Turns::events(is_visitor).min(process.mail.len());
+        for mail in process.mail.drain(..first).collect::<Vec<_>>() {
             if let Err(error) = self.open_mail(server, mail, now) {
                 return self.core_stopped(server, &error);
             }
@@ -75,7 +64,12 @@ impl World {
             }
         }
         let process = self.servers[server].process.as_mut().expect("it lives");
-        if let Err(error) = process.core.advance(now, wall_ms) {
+        let is_tick = process.turns.tick(&mut process.core, is_visitor, now);
+        if is_tick {
+            process.core.judge_memory(is_short, now);
+            process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
+        }
+        if let Err(error) = Turns::advance(&mut process.core, is_visitor, now, wall_ms) {
             return self.core_stopped(server, &error);
         }
         // A real server logs them.
@@ -90,15 +84,26 @@ impl World {
             }
         }
         self.observe(server);
-        let clock = self.servers[server].clock.clone();
-        let life = self.servers[server].life;
-        let Some(process) = &mut self.servers[server].process else { return };
-        let deadline =
-            process.core.next_deadline().map_or(process.next_tick, |at| at.clamp(now + 1, process.next_tick));
+        if is_tick {
+            self.watch_membership(server);
+        }
+        let Server { clock, life, process, .. } = &mut self.servers[server];
+        let (Some(process), life) = (process, *life) else { return };
+        let deadline = if process.mail.is_empty() { process.turns.next(&process.core, now) } else { 0 };
         let next = clock.when(deadline, at);
         if process.turn_at.is_none_or(|planned| planned > next) {
             process.turn_at = Some(next);
             self.at_time(next, Event::CoreTurn { server, life });
+        }
+    }
+
+    /// Dials other servers if the membership has changed.
+    fn watch_membership(&mut self, server: usize) {
+        let Some(process) = &mut self.servers[server].process else { return };
+        let pending = process.state.read().membership().pending.as_ref().map(|pending| pending.begun);
+        process.is_roster_stale |= std::mem::replace(&mut process.pending, pending) != pending;
+        if std::mem::take(&mut process.is_roster_stale) {
+            self.retarget(server);
         }
     }
 
@@ -570,8 +575,10 @@ impl World {
                 self.check(result);
             }
             let session = closed.session.and_then(|session| self.promises.chronicle.sessions.get(&session));
-            let has_installed =
-                self.servers[server].process.as_ref().is_some_and(|process| process.has_installed);
+            let process = self.servers[server].process.as_ref().expect("it lives");
+            let has_installed = process.has_installed;
+            // Its end may stand in an entry that is not applied to the last command, and the judges do not know that one yet.
+            let session = session.filter(|_| !process.core.has_backlog());
             let is_returning = self.has_session_on(client, socket);
             let result = self.promises.connections.is_true(closed.end, session, is_returning, has_installed);
             self.check(result);

@@ -9,7 +9,7 @@ use ostler_engine::{
     FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease, Millis, Recorder, Replica,
     ReplicaSettings, SharedState,
 };
-use ostler_node::{Home, LostData, Recovered, Rejoin, Rounds, SnapshotInProgress};
+use ostler_node::{Home, LostData, Recovered, Rejoin, Rounds, SnapshotInProgress, Turns};
 use ostler_replication::{EntryKind, LogEntry, Nodes, Recovered as LogTail, Replicator, SnapshotOffer};
 use ostler_storage::{
     DataDir, HardState, Identity, IncomingSnapshot, Log, LogOptions, SimDisk, SnapshotInfo, SnapshotStore,
@@ -26,7 +26,7 @@ use crate::trace::hashed;
 use crate::{Clock, Micros, Random};
 
 /// The unit of consensus' clock, as on a real server.
-pub(crate) const TICK_MS: Millis = 50;
+const TICK_MS: Millis = 50;
 /// Longest time before an election begins, as on a real server with 8 ticks of 50 ms.
 pub(crate) const ELECTION_MS: Millis = 800;
 
@@ -180,7 +180,7 @@ pub(crate) struct Process {
     pub(crate) workers: Vec<Worker>,
     pub(crate) mail: VecDeque<Mail>,
     pub(crate) turn_at: Option<Micros>,
-    pub(crate) next_tick: Millis,
+    pub(crate) turns: Turns,
     pub(crate) log: Log,
     pub(crate) store: SnapshotStore,
     /// What the core wants durable.
@@ -384,7 +384,7 @@ impl Server {
             workers,
             mail: VecDeque::new(),
             turn_at: None,
-            next_tick: now + TICK_MS,
+            turns: Turns::new(TICK_MS, now),
             log,
             store,
             rounds: Rounds::default(),

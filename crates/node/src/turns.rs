@@ -1,0 +1,61 @@
+//! The turns of a core: it handles what has come, ticks if it is time, and decides.
+//!
+//! The core has a thread for that. A *visitor* is another thread that brings an event and takes a turn itself, because that is quicker
+//! than to wake somebody. It has other things to do, so its turns are short, and the clock is not its business.
+
+use ostler_engine::{Core, CoreError, Millis};
+
+/// Events handled before the log and the frontends have their turn.
+const EVENTS: usize = 4_096;
+/// Events handled, and slices of work applied, in the turn of a visitor: a millisecond at most.
+const VISITOR_EVENTS: usize = 64;
+const VISITOR_SLICES: usize = 4;
+
+/// When a core has its turns.
+pub struct Turns {
+    tick_ms: Millis,
+    next_tick: Millis,
+}
+
+impl Turns {
+    /// `tick_ms` is the unit of raft's clock.
+    pub fn new(tick_ms: Millis, now: Millis) -> Turns {
+        Turns { tick_ms, next_tick: now + tick_ms }
+    }
+
+    /// How many events may come first in a turn.
+    pub fn events(is_visitor: bool) -> usize {
+        if is_visitor { VISITOR_EVENTS } else { EVENTS }
+    }
+
+    /// After the events: lets the core's clock tick if it is time, and returns whether it has.
+    pub fn tick(&mut self, core: &mut Core, is_visitor: bool, now: Millis) -> bool {
+        let is_tick = !is_visitor && now >= self.next_tick;
+        if is_tick {
+            core.tick(now);
+            // Ticks missed in a stall are not made up for: a burst of them would depose a leader.
+            self.next_tick = now + self.tick_ms;
+        }
+        is_tick
+    }
+
+    /// After the tick: lets the core decide. Its effects are to be carried out in order.
+    ///
+    /// # Errors
+    /// Going on would do harm.
+    pub fn advance(core: &mut Core, is_visitor: bool, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
+        if is_visitor {
+            core.advance_briefly(now, wall_ms, VISITOR_SLICES)
+        } else {
+            core.advance(now, wall_ms)
+        }
+    }
+
+    /// When the core's own thread must take a turn, even if nothing happens; 0 is at once.
+    pub fn next(&self, core: &Core, now: Millis) -> Millis {
+        if core.has_backlog() {
+            return 0;
+        }
+        core.next_deadline().map_or(self.next_tick, |at| at.max(now + 1).min(self.next_tick))
+    }
+}

@@ -23,6 +23,7 @@ CPU = workloads.Figure("server CPU, µs/operation", "server_process.cpu_us_per_o
 
 OURS = "Ostler"
 LIMIT = "limit"
+THREE_FILES = "limit with three files"
 ZOOKEEPER = rigs.NAMES["zookeeper"]
 BEFORE = "before"
 
@@ -101,7 +102,7 @@ class Least:
     """Programs of testing/limits: an echo server that makes each request durable, or has a second server do so."""
 
     def __init__(self) -> None:
-        self.first, self.second = (f"127.0.0.1:{port}" for port in servers.free_ports(2))
+        self.first, self.second, self.third = (f"127.0.0.1:{port}" for port in servers.free_ports(3))
         self.processes: list[subprocess.Popen[bytes]] = []
 
     def start(self, count: int, file: Path) -> None:
@@ -112,6 +113,12 @@ class Least:
             self.launch("second", self.second, "--file", str(file))
             self.launch("echo", self.first, "--second", self.second)
 
+    def start_with_three_files(self, file: Path) -> None:
+        """Each of three servers makes every request durable, as an ensemble does."""
+        self.launch("second", self.second, "--file", f"{file}-2")
+        self.launch("second", self.third, "--file", f"{file}-3")
+        self.launch("echo", self.first, "--file", f"{file}-1", "--second", self.second, "--third", self.third)
+
     def launch(self, *command: str) -> None:
         """Returns once it listens, which it says."""
         process = subprocess.Popen([program(command[0]), *command[1:]], stdout=subprocess.PIPE)
@@ -121,7 +128,7 @@ class Least:
 
     @property
     def pids(self) -> list[int]:
-        """Both, if there are two."""
+        """All of them."""
         return [process.pid for process in self.processes]
 
     def address(self, _row: Row) -> str:
@@ -159,6 +166,10 @@ def contenders(count: int, work: Path, before: Path | None) -> Iterator[dict[str
         stack.callback(least.close)
         least.start(count, work / "durable")
         found: dict[str, Contender] = {LIMIT: least, OURS: serve("ostler", "now")}
+        if count == 3:
+            found[THREE_FILES] = all_three = Least()
+            stack.callback(all_three.close)
+            all_three.start_with_three_files(work / "durable")
         if before:
             found[BEFORE] = serve("ostler", "before", before)
         else:
@@ -181,13 +192,13 @@ class Measured:
 
     def lines(self) -> list[str]:
         """The table."""
-        names = (*self.others, OURS)
+        names = (LIMIT, THREE_FILES, *self.others[1:], OURS)
         heads = [*names, *(f"{OURS} / {other}" for other in self.others)]
         lines = [f"| | | {' | '.join(heads)} | goal |", f"|---|---|{'---:|' * len(heads)}---|"]
         for row in dict.fromkeys(row for row, _ in self.reports):
             for figure in (RATE, P50, CPU):
                 cells = [row.label if figure is RATE else "", figure.name]
-                cells += [tables.cell(figure, self.reports[row, name]) for name in names]
+                cells += [tables.cell(figure, self.reports[row, name]) if (row, name) in self.reports else "–" for name in names]
                 ratios = {other: self.ratios(row, figure, other) for other in self.others}
                 cells += [text(found, with_range=other == BEFORE) for other, found in ratios.items()]
                 goals = [goal for goal in row.goals if goal.figure is figure and goal.beside in ratios]

@@ -21,7 +21,8 @@ pub struct DurableFile {
 impl DurableFile {
     pub fn create(path: &Path, length: u64) -> io::Result<DurableFile> {
         let mut file = File::create(path)?;
-        file.write_all(&vec![0; length as usize])?;
+        // In pieces, as Ostler does: the kernel has less to do for each later write.
+        vec![0; length as usize].chunks(16 << 10).try_for_each(|piece| file.write_all(piece))?;
         file.sync_all()?;
         Ok(DurableFile { file, length, at: 0 })
     }
@@ -41,24 +42,31 @@ impl DurableFile {
 pub struct Second {
     stream: TcpStream,
     out: Vec<u8>,
+    unanswered: usize,
 }
 
 impl Second {
     pub fn connect(address: SocketAddr) -> io::Result<Second> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        Ok(Second { stream, out: Vec::new() })
+        Ok(Second { stream, out: Vec::new(), unanswered: 0 })
     }
 
     fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.out.clear();
         self.out.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
         self.out.extend_from_slice(bytes);
+        self.unanswered += 1;
         self.stream.write_all(&self.out)
     }
 
-    fn wait(&mut self) -> io::Result<()> {
-        self.stream.read_exact(&mut [0; LENGTH_BYTES])
+    /// Waits until it is no more than so many writes behind.
+    fn wait(&mut self, behind: usize) -> io::Result<()> {
+        while self.unanswered > behind {
+            self.stream.read_exact(&mut [0; LENGTH_BYTES])?;
+            self.unanswered -= 1;
+        }
+        Ok(())
     }
 }
 
@@ -83,6 +91,8 @@ pub fn serve(mut stream: TcpStream, file: &mut DurableFile) -> io::Result<()> {
 pub struct Places {
     pub file: Option<DurableFile>,
     pub second: Option<Second>,
+    /// A majority does not need it, so it may be one write behind.
+    pub third: Option<Second>,
 }
 
 impl Places {
@@ -90,12 +100,13 @@ impl Places {
         self.file.is_none() && self.second.is_none()
     }
 
-    /// Returns when all places have the bytes.
+    /// Returns when the file and the second server have the bytes.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        // The second server writes while this one does.
-        self.second.as_mut().map_or(Ok(()), |second| second.send(bytes))?;
+        // The other servers write while this one does.
+        self.second.iter_mut().chain(&mut self.third).try_for_each(|other| other.send(bytes))?;
         self.file.as_mut().map_or(Ok(()), |file| file.write(bytes))?;
-        self.second.as_mut().map_or(Ok(()), Second::wait)
+        self.third.as_mut().map_or(Ok(()), |third| third.wait(1))?;
+        self.second.as_mut().map_or(Ok(()), |second| second.wait(0))
     }
 }
 
@@ -112,7 +123,8 @@ mod tests {
         let second = Second::connect(listener.local_addr().unwrap()).unwrap();
         let mut file = DurableFile::create(&other, 8).unwrap();
         let server = std::thread::spawn(move || serve(listener.accept().unwrap().0, &mut file).unwrap());
-        let mut places = Places { file: Some(DurableFile::create(&own, 8).unwrap()), second: Some(second) };
+        let mut places =
+            Places { file: Some(DurableFile::create(&own, 8).unwrap()), second: Some(second), third: None };
         // The third has no room behind the others.
         for (bytes, expected) in [("abc", b"abc\0\0\0\0\0"), ("de", b"abcde\0\0\0"), ("wxyz", b"wxyze\0\0\0")]
         {
@@ -123,5 +135,19 @@ mod tests {
         }
         drop(places);
         server.join().unwrap();
+    }
+
+    #[test]
+    fn the_third_server_may_be_one_write_behind() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let third = Some(Second::connect(listener.local_addr().unwrap()).unwrap());
+        let mut places = Places { third, ..Places::default() };
+        let (mut stream, _) = listener.accept().unwrap();
+        places.write(b"a").unwrap();
+        let mut got = [0; 5];
+        stream.read_exact(&mut got).unwrap();
+        assert_eq!(&got, b"\x01\0\0\0a");
+        drop(stream);
+        places.write(b"b").expect_err("the first was never answered");
     }
 }

@@ -52,13 +52,17 @@ struct Arguments {
     /// Answer requests when the program `second` at this address has made them durable; on one thread.
     #[arg(long)]
     second: Option<SocketAddr>,
+    /// Send requests to another program `second` too, which may be one write behind.
+    #[arg(long, requires = "second")]
+    third: Option<SocketAddr>,
 }
 
 fn main() -> std::io::Result<()> {
     let arguments = Arguments::parse();
     let file = arguments.file.map(|path| DurableFile::create(&path, FILE_BYTES)).transpose()?;
     let second = arguments.second.map(Second::connect).transpose()?;
-    let mut places = Places { file, second };
+    let third = arguments.third.map(Second::connect).transpose()?;
+    let mut places = Places { file, second, third };
     let processors = || std::thread::available_parallelism().map_or(1, usize::from).min(8);
     let workers = if places.is_empty() { arguments.workers.unwrap_or_else(processors).max(1) } else { 1 };
     let listener = TcpListener::bind(arguments.address)?;

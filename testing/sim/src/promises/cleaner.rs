@@ -39,10 +39,14 @@ impl Cleaner {
         for (path, znode) in chronicle.znodes.all() {
             let Some(lasts_ms) = znode.lasts_ms(chronicle.rules.never_used_ms) else { continue };
             let lasts = lasts_ms.unsigned_abs() * 1_000;
-            let due = (seen(znode.stat.mzxid.0) + lasts).max(seen(znode.stat.pzxid.0));
+            let due = (seen(znode.stat.mzxid.0) + lasts).max(seen(znode.stat.pzxid.0.max(znode.counted)));
             if znode.stat.num_children == 0 && due + PATIENCE_US < now {
                 let late_ms = (now - due) / 1_000;
-                return broken!(Cleaner, "{path} should have been removed {late_ms} ms ago and is there");
+                return broken!(
+                    Cleaner,
+                    "{path}, which lasts {lasts_ms} ms, should have been removed {late_ms} ms ago and is there: {:?}",
+                    znode.stat
+                );
             }
         }
         Ok(())

@@ -305,7 +305,12 @@ impl Transaction<'_> {
             Act::Count { next } => {
                 let Znode { created, stat, .. } = self.there(path)?;
                 let (created, there) = (later(*created, *next), stat.num_children);
-                self.znodes.edit(path, at, |znode| znode.count_children(created, there));
+                self.znodes.edit(path, at, |znode| {
+                    if znode.created == 0 && created != 0 {
+                        znode.counted = at.zxid;
+                    }
+                    znode.count_children(created, there);
+                });
             }
         }
         Ok(OpResult::Check)

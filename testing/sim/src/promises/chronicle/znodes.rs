@@ -22,6 +22,8 @@ pub(crate) struct Znode {
     pub(crate) lasts: Lasts,
     /// Children ever created: what sequential names are counted from.
     pub(crate) created: i32,
+    /// The transaction that put back its count of children, if it had had none before. The Stat does not tell.
+    pub(crate) counted: i64,
     /// When it was written, and when it lost its last child, by the clock that ages are measured with.
     written_ms: i64,
     emptied_ms: i64,
@@ -141,6 +143,7 @@ impl Default for Znodes {
                 created: 0,
                 written_ms: 0,
                 emptied_ms: 0,
+                counted: 0,
             };
             znode.count_children(0, children);
             paths.insert(path.to_owned(), BTreeMap::from([(0, Some(znode))]));
@@ -245,6 +248,7 @@ impl Znodes {
             created: 0,
             written_ms: at.age_clock_ms,
             emptied_ms: 0,
+            counted: 0,
         };
         self.put(at.zxid, &parent_path, Some(parent));
         self.put(at.zxid, path, Some(znode));

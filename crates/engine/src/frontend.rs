@@ -463,7 +463,12 @@ impl Frontend {
 
     /// Whether the connection is to be closed as soon as its output is written.
     pub fn is_closing(&self, id: ConnId) -> bool {
-        self.connections.get(id.0 as usize).is_some_and(|c| c.end.is_some())
+        self.end_of(id).is_some()
+    }
+
+    /// Why the connection is to be closed, if it is.
+    pub fn end_of(&self, id: ConnId) -> Option<ConnectionEnd> {
+        self.connections.get(id.0 as usize)?.end
     }
 
     /// Whether the connection is to be closed now, as its last output is written. To be asked after

@@ -20,6 +20,7 @@ use ostler_engine::{
     ConnId, ConnToken, ConnectionEnd, ConnectionFacts, Effect, Frontend, FrontendId, LoginAnswer, Millis,
     Output, PathFacts, WatchFacts,
 };
+use ostler_tree::EndCause;
 use ostler_types::ErrorCode;
 
 use crate::admission::Place;
@@ -59,10 +60,11 @@ const WAKE: Token = Token(usize::MAX);
 const READ_BYTES: usize = 64 << 10;
 /// Readiness events taken at once.
 const EVENTS: usize = 4 << 10;
-/// Sockets read, sockets written besides those that were read, and connections taken over in one turn: a millisecond or
+/// The most sockets read, written besides those that were read, seen off, and taken over in one turn: a millisecond or
 /// less each. When thousands of clients come or go at once, the others have their turn in between.
 const READS_PER_TURN: usize = 128;
 const FLUSHES_PER_TURN: usize = 64;
+const FAREWELLS_PER_TURN: usize = 32;
 const ACCEPTS_PER_TURN: usize = 64;
 /// Bytes written to one socket before the others have their turn.
 const FLUSH_BYTES: usize = 256 << 10;
@@ -325,7 +327,6 @@ impl Worker {
         self.frontend.process_inbox(now);
         self.frontend.tick(now);
         self.perform(now);
-        self.see_off(scratch, now);
         self.end_closing(now);
         // Before those come again that have still more: they were read from, so they were heard.
         let heard_through = self.heard_through.after(&self.ready);
@@ -411,7 +412,6 @@ impl Worker {
                 Ok(WorkerMessage::Stop) => {
                     self.stopping = true;
                     self.stop_by = now + LINGER_MS * 2;
-                    self.farewells.hurry();
                     self.frontend.begin_shutdown();
                 }
                 Err(TryRecvError::Empty) => return Some(()),
@@ -469,11 +469,7 @@ impl Worker {
             socket.read_closed |= read_closed;
             if !socket.readable {
                 socket.readable = true;
-                if socket.lingering {
-                    self.farewells.push(id, now);
-                } else {
-                    self.ready.push(id, socket.is_active(2, now));
-                }
+                self.ready.push(id, socket.is_active(2, now));
             }
         }
     }
@@ -526,12 +522,10 @@ impl Worker {
                     }
                     // Answers to what was just read go out at once, as few as they are. The log may bring answers and
                     // events by the thousand, and the ends of sessions, which are more work than another write.
-                    if self.frontend.is_closing(id) {
-                        self.farewells.push(id, now);
-                    } else if socket.reads.was_in(self.turn) {
-                        self.flush(id, now);
-                    } else {
-                        self.flushes.push(id, socket.is_active(1, now));
+                    match self.frontend.end_of(id) {
+                        Some(ConnectionEnd::SessionEnded(EndCause::Closed)) => self.farewells.push(id),
+                        None if socket.reads.was_in(self.turn) => self.flush(id, now),
+                        end => self.flushes.push(id, end.is_none() && socket.is_active(1, now)),
                     }
                 }
                 Effect::Resume(id) => {
@@ -564,6 +558,11 @@ impl Worker {
             if let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) {
                 socket.has_more = false;
             }
+            self.flush(id, now);
+        }
+        for _ in 0..FAREWELLS_PER_TURN {
+            // The slot may have a new user by now, whom it does no harm.
+            let Some(id) = self.farewells.next(now) else { break };
             self.flush(id, now);
         }
         self.unwritten.sort_unstable();
@@ -625,7 +624,7 @@ impl Worker {
             // Otherwise an edge tells of what comes.
             if socket.readable || socket.read_closed || socket.encryption.is_some() {
                 socket.readable = true;
-                self.farewells.push(id, now);
+                self.unfinished.push(id);
             }
         }
     }
@@ -638,18 +637,6 @@ impl Worker {
             Err(error) if error.kind() == ErrorKind::Interrupted => self.unfinished.push(id),
             Err(error) if error.kind() == ErrorKind::WouldBlock => socket.readable = false,
             Ok(_) | Err(_) => self.drop_connection(id, ConnectionEnd::PeerClosed, now),
-        }
-    }
-
-    /// Takes the steps that are due of connections on their way out.
-    fn see_off(&mut self, scratch: &mut [u8], now: Millis) {
-        for _ in 0..FLUSHES_PER_TURN {
-            let Some(id) = self.farewells.next(now) else { break };
-            // The slot may have a new user by now, whom neither step harms.
-            match self.sockets.get(id.0 as usize) {
-                Some(Some(socket)) if socket.lingering => self.read_lingering(id, scratch, now),
-                _ => self.flush(id, now),
-            }
         }
     }
 

@@ -1,57 +1,55 @@
-//! The pace at which connections are closed.
+//! The pace at which clients are seen off that have closed their sessions.
 //!
 //! To close a connection is the most work that the kernel does for a client. When thousands go at once, a worker that does it as fast
 //! as it can never sleeps. On a machine with few cores it then waits for the processor like any busy thread, and so do the clients
-//! that stay.
+//! that stay. So the pace begins slowly, and grows with the number that have gone lately. It soon outgrows any steady flow.
 
 use std::collections::VecDeque;
 
 use ostler_engine::{ConnId, Millis};
 
-/// So many that wait are no crowd, and need not wait.
-const FEW: usize = 64;
-/// Steps in a millisecond for a crowd that has just come. A step takes some 15 microseconds.
-const STEPS: u64 = 2;
-/// There is one step more in a millisecond for each such time that the first has waited. So 10,000 steps take 0.75 s, and ten times
-/// as many 2.5 s.
-const FASTER_AFTER_MS: Millis = 32;
+/// So many that wait are no crowd, and go at once.
+const NO_CROWD: usize = 64;
+/// One goes in a millisecond, and one more for so many that have gone in this second and the one before. So 5,000 take less than a
+/// second, and ten times as many less than two.
+const GONE_FOR_ONE_MORE: u64 = 256;
 
-/// Connections that wait for a step on their way out: for their last output, or to be dropped.
+/// Connections that wait for the answer to their closeSession.
 #[derive(Debug, Default)]
 pub(super) struct Farewells {
-    /// Since when each waits, oldest first.
-    waiting: VecDeque<(Millis, ConnId)>,
-    /// The millisecond of the last step, and the steps in it.
-    taken: (Millis, u64),
-    is_in_hurry: bool,
+    waiting: VecDeque<ConnId>,
+    /// When the last one went.
+    last: Millis,
+    /// How many went in that millisecond, in its second, and in the second before.
+    gone: [u64; 3],
 }
 
 impl Farewells {
-    pub(super) fn push(&mut self, id: ConnId, now: Millis) {
-        self.waiting.push_back((now, id));
+    pub(super) fn push(&mut self, id: ConnId) {
+        self.waiting.push_back(id);
     }
 
-    /// Nobody stays who could be spared.
-    pub(super) fn hurry(&mut self) {
-        self.is_in_hurry = true;
-    }
-
-    /// Whose step it is, if it is time for one.
+    /// Who goes now, if it is time for one.
     pub(super) fn next(&mut self, now: Millis) -> Option<ConnId> {
         if self.due()? > now {
             return None;
         }
-        let (at, steps) = self.taken;
-        self.taken = (now, if at == now { steps + 1 } else { 1 });
-        self.waiting.pop_front().map(|(_, id)| id)
+        let [in_ms, in_second, before] = self.gone;
+        self.gone = match now / 1_000 - self.last / 1_000 {
+            0 if now == self.last => [in_ms + 1, in_second + 1, before],
+            0 => [1, in_second + 1, before],
+            1 => [1, 1, in_second],
+            _ => [1, 1, 0],
+        };
+        self.last = now;
+        self.waiting.pop_front()
     }
 
-    /// When it is time for the next step, if anybody waits.
+    /// When it is time for the next one, if anybody waits.
     pub(super) fn due(&self) -> Option<Millis> {
-        let &(since, _) = self.waiting.front()?;
-        let (at, steps) = self.taken;
-        let has_room = steps < STEPS + at.saturating_sub(since) / FASTER_AFTER_MS;
-        Some(if has_room || self.is_in_hurry || self.waiting.len() <= FEW { at } else { at + 1 })
+        let [in_ms, in_second, before] = self.gone;
+        let has_room = in_ms <= (in_second + before) / GONE_FOR_ONE_MORE || self.waiting.len() <= NO_CROWD;
+        (!self.waiting.is_empty()).then_some(self.last + Millis::from(!has_room))
     }
 }
 
@@ -59,39 +57,47 @@ impl Farewells {
 mod tests {
     use super::*;
 
-    /// How many steps each millisecond has, when so many come at once.
-    fn steps(count: u32) -> Vec<usize> {
-        let mut farewells = Farewells::default();
-        (0..count).for_each(|id| farewells.push(ConnId(id), 7_000));
-        let (mut steps, mut ids) = (Vec::new(), Vec::new());
-        while let Some(due) = farewells.due() {
-            let (now, before) = (7_000 + steps.len() as Millis, ids.len());
-            assert!(due <= now);
-            ids.extend(std::iter::from_fn(|| farewells.next(now)).map(|id| id.0));
-            assert!(farewells.due().is_none_or(|due| due == now + 1), "the worker may sleep");
-            steps.push(ids.len() - before);
+    /// Lets so many come, and returns how many go in that millisecond.
+    fn go(farewells: &mut Farewells, coming: u32, now: Millis) -> usize {
+        (0..coming).for_each(|id| farewells.push(ConnId(id)));
+        let gone = std::iter::from_fn(|| farewells.next(now)).count();
+        assert!(farewells.due().is_none_or(|due| due == now + 1), "the worker may sleep until then");
+        gone
+    }
+
+    /// How many go in each millisecond, when so many come at once.
+    fn pace(farewells: &mut Farewells, coming: u32, from: Millis) -> Vec<usize> {
+        let mut gone = vec![go(farewells, coming, from)];
+        while farewells.due().is_some() {
+            gone.push(go(farewells, 0, from + gone.len() as Millis));
         }
-        assert!(ids.into_iter().eq(0..count));
-        steps
+        assert_eq!(gone.iter().sum::<usize>(), coming as usize);
+        gone
     }
 
     #[test]
     fn a_few_go_at_once() {
-        assert_eq!(steps(64), [64]);
-    }
-
-    #[test]
-    fn all_go_at_once_when_the_server_stops() {
-        let mut farewells = Farewells::default();
-        (0..1_000).for_each(|id| farewells.push(ConnId(id), 5));
-        farewells.hurry();
-        assert_eq!(std::iter::from_fn(|| farewells.next(5)).count(), 1_000);
+        assert_eq!(pace(&mut Farewells::default(), 64, 7_000), [64]);
     }
 
     #[test]
     fn a_crowd_goes_slowly_at_first_and_then_ever_faster() {
-        let (many, more) = (steps(10_000), steps(100_000));
-        assert_eq!([many[0], many[31], many[32], many[320]], [2, 2, 3, 12]);
-        assert_eq!([many.len() / 100, more.len() / 100], [7, 24]);
+        let mut farewells = Farewells::default();
+        for (coming, from, most_ms) in
+            [(5_000, 7_000, 1_000), (50_000, 20_900, 2_000), (5_000, 30_500, 1_000)]
+        {
+            let gone = pace(&mut farewells, coming, from);
+            assert_eq!([gone[0], gone[200], gone[300]], [1, 1, 2]);
+            assert!(gone.len() < most_ms, "{coming} in {} ms", gone.len());
+        }
+    }
+
+    #[test]
+    fn a_steady_flow_soon_waits_no_more() {
+        let mut farewells = Farewells::default();
+        for now in 0..6_000 {
+            go(&mut farewells, if now % 10 == 0 { 100 } else { 0 }, now);
+            assert!(now < 1_500 || farewells.due().is_none(), "{now}");
+        }
     }
 }

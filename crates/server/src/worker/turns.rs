@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 /// A worker serves no more things than this in one turn of its loop, unless urgent ones wait: a fraction of a millisecond.
-const FEW: usize = 16;
+const SHORT_BATCH: usize = 16;
 
 /// Things that wait for their turn: the urgent ones and the others, each as they came.
 ///
@@ -41,7 +41,7 @@ impl<T> Turns<T> {
     /// The next of a batch that has so many already. It ends after `most`, or after a few if no urgent one waits: one may have come
     /// meanwhile, of which only the next look at the sockets tells.
     pub(super) fn next_of_batch(&mut self, taken: usize, most: usize) -> Option<T> {
-        let goes_on = taken < if self.urgent.is_empty() { FEW } else { most };
+        let goes_on = taken < if self.urgent.is_empty() { SHORT_BATCH } else { most };
         goes_on.then(|| self.next()).flatten()
     }
 
@@ -102,7 +102,7 @@ mod tests {
             (0..urgent + others).for_each(|thing| turns.push(thing, thing < urgent));
             (0..).map_while(|taken| turns.next_of_batch(taken, 100)).count()
         };
-        assert_eq!([batch(0, 5), batch(1, 500), batch(30, 500), batch(500, 500)], [5, FEW, 59, 100]);
+        assert_eq!([batch(0, 5), batch(1, 500), batch(30, 500), batch(500, 500)], [5, SHORT_BATCH, 59, 100]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Sessions claimed, moved and ended over real sockets.
 
 use ostler_types::{SessionId, Zxid};
-use ostler_wire::{ConnectRequest, Request};
+use ostler_wire::{ConnectRequest, OpCode, Request};
 
 use crate::support::{TestServer, Wire, create, wait_for};
 
@@ -108,4 +108,20 @@ fn sessions_outlive_a_restart_with_their_id_and_password() {
     server.restart();
     let mut ended = Wire::resume(server.address, &wire);
     assert!(!ended.handshake(30_000), "a closed session stays closed");
+}
+
+#[test]
+fn a_crowd_that_closes_its_sessions_at_once_is_answered_and_leaves_nothing() {
+    let server = TestServer::start();
+    let mut stays = Wire::with_session(server.address);
+    let mut crowd: Vec<Wire> = (0..300).map(|_| Wire::with_session(server.address)).collect();
+    crowd.iter_mut().for_each(|wire| wire.send_frame(1, OpCode::CloseSession as i32, &[]));
+    stays.assert_alive();
+    // Some do not wait for their answer.
+    for mut wire in crowd.into_iter().skip(30) {
+        assert_eq!(wire.reply().unwrap().0.err, 0);
+        wire.assert_closed();
+    }
+    drop(stays);
+    server.wait_for_no_connections();
 }

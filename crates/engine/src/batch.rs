@@ -30,6 +30,7 @@ pub struct BatchBuilder {
     open: Vec<u8>,
     count: u32,
     closed: VecDeque<(Vec<u8>, u32)>,
+    is_urgent: bool,
     proposals: Proposals,
 }
 
@@ -103,15 +104,21 @@ impl BatchBuilder {
         self.count == 0 && self.closed.is_empty()
     }
 
-    /// Whether what was added fills an entry, or has at least so many bytes.
-    pub fn has(&self, bytes: usize) -> bool {
-        self.open.len() >= bytes || !self.closed.is_empty()
+    /// What was added is not to wait for more.
+    pub(crate) fn hurry(&mut self) {
+        self.is_urgent = true;
+    }
+
+    /// Whether what was added is in a hurry, fills an entry, or has at least so many bytes.
+    pub(crate) fn is_due(&self, bytes: usize) -> bool {
+        self.is_urgent || self.open.len() >= bytes || !self.closed.is_empty()
     }
 
     /// Takes the oldest entries, at least one if there is any, up to `max_bytes`. They are stamped with the wall time
     /// in Unix milliseconds, and with the witnessed time if entries tell it. The other entries stay, in order.
     pub fn take(&mut self, max_bytes: usize, time_ms: i64, witnessed_ms: Option<i64>) -> Vec<Bytes> {
         self.close();
+        self.is_urgent = false;
         let mut taken = Vec::new();
         let mut size = 0;
         while let Some((mut bytes, count)) = self.closed.pop_front() {

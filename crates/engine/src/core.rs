@@ -719,7 +719,7 @@ impl Core {
     }
 
     fn propose(&mut self, now: Millis, wall_ms: i64) {
-        let is_due = self.rounds.at_disk() == 0 || self.batch.has(SECOND_ROUND_BYTES);
+        let is_due = self.rounds.at_disk() == 0 || self.batch.is_due(SECOND_ROUND_BYTES);
         if self.batch.is_empty() || !is_due || !self.may_propose() {
             return;
         }

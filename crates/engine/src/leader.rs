@@ -101,6 +101,8 @@ impl Leader {
     pub(crate) fn collect_own(&mut self, batch: &mut BatchBuilder) {
         if !self.own.is_empty() {
             batch.append(&self.own.take_bytes());
+            // As a second round they keep further sessions from being ended while the disk stands still.
+            batch.hurry();
         }
     }
 }

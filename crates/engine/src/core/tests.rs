@@ -265,8 +265,22 @@ fn while_the_disk_writes_few_commands_wait_for_more_and_many_do_not() {
     assert_eq!((rounds(1, None), rounds(1, None)), (vec![], vec![]));
     let [_second] = rounds(1, Some(first))[..] else { panic!("all three share the next fsync") };
     let [third] = rounds(1_000, None)[..] else { panic!("so many are written while others are applied") };
-    assert_eq!(rounds(1_000, None), [], "two rounds at most");
+    assert!(rounds(1_000, None).is_empty(), "two rounds at most");
     assert_eq!(rounds(0, Some(third)).len(), 1);
+}
+
+#[test]
+fn the_end_of_a_session_does_not_wait_for_more_commands() {
+    let mut world = World::led_by_first(1);
+    world.ask_session(1);
+    world.settle();
+    world.stuck.insert(1);
+    world.ask_session(1);
+    world.settle();
+    assert!(world.core(1).may_propose());
+    world.pass(6_000);
+    assert_eq!(world.core(1).rounds.at_disk(), 2);
+    assert!(!world.core(1).may_propose(), "no other is ended meanwhile, whose client may come back");
 }
 
 #[test]

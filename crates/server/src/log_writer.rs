@@ -227,6 +227,7 @@ impl LogWriter {
             let up_to = desk.purge_up_to.swap(0, Ordering::Relaxed);
             if up_to > 0 {
                 writer.purge(up_to);
+                writer.watch_space();
             }
             let written = writer.write(desk);
             drop(writer);

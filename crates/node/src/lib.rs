@@ -8,7 +8,7 @@
 //!   damaged or old.
 //! * [`Nursery`] knows whether a server without data founds an ensemble or joins one; [`Home::begin_life`] makes its data then.
 //! * [`Recovered`] is what a start reads: the newest usable snapshot, and the log after it.
-//! * [`Turns`] says in which order a core is told of events and time, and when.
+//! * [`CoreTurns`] says in which order a core is told of events and time, and when.
 //! * [`Rounds`] has what the core wants durable, and the frames that must wait for it.
 //! * [`SnapshotInProgress`] writes a snapshot while the state goes on.
 //! * [`Rejoin`] knows when a running member must give its data up.
@@ -32,4 +32,4 @@ pub use recovery::{DataError, Recovered, log_entries, replicator, restore};
 pub use rejoin::Rejoin;
 pub use rounds::{Durable, Rounds};
 pub use snapshots::{SnapshotInProgress, SnapshotRequest, Written, offer, ticket_from};
-pub use turns::Turns;
+pub use turns::CoreTurns;

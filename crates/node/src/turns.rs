@@ -12,15 +12,15 @@ const VISITOR_EVENTS: usize = 64;
 const VISITOR_SLICES: usize = 4;
 
 /// When a core has its turns.
-pub struct Turns {
+pub struct CoreTurns {
     tick_ms: Millis,
     next_tick: Millis,
 }
 
-impl Turns {
+impl CoreTurns {
     /// `tick_ms` is the unit of raft's clock.
-    pub fn new(tick_ms: Millis, now: Millis) -> Turns {
-        Turns { tick_ms, next_tick: now + tick_ms }
+    pub fn new(tick_ms: Millis, now: Millis) -> CoreTurns {
+        CoreTurns { tick_ms, next_tick: now + tick_ms }
     }
 
     /// How many events may come first in a turn.

@@ -13,7 +13,7 @@ use ostler_engine::{
     Core, CoreEffect, CoreError, CoreStatus, FrontendId, FrontendRequests, Millis, News, Recorder,
     SessionEnd, SharedState,
 };
-use ostler_node::{SnapshotRequest, Turns, ticket_from};
+use ostler_node::{CoreTurns, SnapshotRequest, ticket_from};
 use ostler_replication::SnapshotOffer;
 use ostler_storage::SnapshotStore;
 use ostler_tree::{EndCause, State};
@@ -125,7 +125,7 @@ pub(crate) struct CoreThread {
     later: Vec<CoreEffect>,
     /// Who asks when sessions expire, likewise.
     deadline_askers: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
-    turns: Turns,
+    turns: CoreTurns,
     is_stopping: bool,
     /// Then it ends, whatever the log does.
     stop_by: Option<Millis>,
@@ -191,7 +191,7 @@ impl CoreThread {
             turned: Turned::default(),
             later: Vec::new(),
             deadline_askers: Vec::new(),
-            turns: Turns::new(tick_ms, clock::now()),
+            turns: CoreTurns::new(tick_ms, clock::now()),
             is_stopping: false,
             stop_by: None,
             core,
@@ -225,7 +225,7 @@ impl CoreThread {
         (self.by, self.turned) = (by, Turned::default());
         let now = clock::now();
         let is_visitor = by != By::ItsThread;
-        let mut most = Turns::events(is_visitor);
+        let mut most = CoreTurns::events(is_visitor);
         while most > 0
             && let Ok(event) = self.events.try_recv()
         {
@@ -435,7 +435,7 @@ impl CoreThread {
     fn advance(&mut self, now: Millis) {
         let applied = self.core.applied();
         let is_visitor = self.by != By::ItsThread;
-        let advanced = Turns::advance(&mut self.core, is_visitor, now, clock::wall_ms());
+        let advanced = CoreTurns::advance(&mut self.core, is_visitor, now, clock::wall_ms());
         self.or_die(advanced);
         if self.core.applied() != applied {
             self.note_propagation();

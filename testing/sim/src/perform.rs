@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::path::Path;
 
 use ostler_engine::{ConnId, ConnectionEnd, CoreEffect, CoreError, Effect, News, PEER_VERSION, Persist};
-use ostler_node::{Durable, SnapshotInProgress, SnapshotRequest, Turns};
+use ostler_node::{CoreTurns, Durable, SnapshotInProgress, SnapshotRequest};
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::{NodeId, SessionId};
 
@@ -54,7 +54,7 @@ impl World {
         self.promises.lease.turn(server, now, at);
         // Whoever brings an event may take the turn himself.
         let is_visitor = !process.mail.is_empty() && self.random.chance(VISITORS);
-        let first = Turns::events(is_visitor).min(process.mail.len());
+        let first = CoreTurns::events(is_visitor).min(process.mail.len());
         for mail in process.mail.drain(..first).collect::<Vec<_>>() {
             if let Err(error) = self.open_mail(server, mail, now) {
                 return self.core_stopped(server, &error);
@@ -69,7 +69,7 @@ impl World {
             process.core.judge_memory(is_short, now);
             process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
         }
-        if let Err(error) = Turns::advance(&mut process.core, is_visitor, now, wall_ms) {
+        if let Err(error) = CoreTurns::advance(&mut process.core, is_visitor, now, wall_ms) {
             return self.core_stopped(server, &error);
         }
         // A real server logs them.

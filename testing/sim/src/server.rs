@@ -9,7 +9,7 @@ use ostler_engine::{
     FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease, Millis, Recorder, Replica,
     ReplicaSettings, SharedState,
 };
-use ostler_node::{Home, LostData, Recovered, Rejoin, Rounds, SnapshotInProgress, Turns};
+use ostler_node::{CoreTurns, Home, LostData, Recovered, Rejoin, Rounds, SnapshotInProgress};
 use ostler_replication::{EntryKind, LogEntry, Nodes, Recovered as LogTail, Replicator, SnapshotOffer};
 use ostler_storage::{
     DataDir, HardState, Identity, IncomingSnapshot, Log, LogOptions, SimDisk, SnapshotInfo, SnapshotStore,
@@ -180,7 +180,7 @@ pub(crate) struct Process {
     pub(crate) workers: Vec<Worker>,
     pub(crate) mail: VecDeque<Mail>,
     pub(crate) turn_at: Option<Micros>,
-    pub(crate) turns: Turns,
+    pub(crate) turns: CoreTurns,
     pub(crate) log: Log,
     pub(crate) store: SnapshotStore,
     /// What the core wants durable.
@@ -384,7 +384,7 @@ impl Server {
             workers,
             mail: VecDeque::new(),
             turn_at: None,
-            turns: Turns::new(TICK_MS, now),
+            turns: CoreTurns::new(TICK_MS, now),
             log,
             store,
             rounds: Rounds::default(),

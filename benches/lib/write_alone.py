@@ -137,7 +137,7 @@ class Least:
 
     def close(self) -> None:
         """Ends them."""
-        for process in reversed(self.processes):
+        for process in self.processes:
             process.terminate()
             process.wait()
 

@@ -6,6 +6,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use ostler_storage::CACHED_PIECE;
+
 /// As a segment of Ostler's log.
 pub const FILE_BYTES: u64 = 64 << 20;
 const READ_BYTES: usize = 1 << 20;
@@ -22,7 +24,7 @@ impl DurableFile {
     pub fn create(path: &Path, length: u64) -> io::Result<DurableFile> {
         let mut file = File::create(path)?;
         // In pieces, as Ostler does: the kernel has less to do for each later write.
-        vec![0; length as usize].chunks(16 << 10).try_for_each(|piece| file.write_all(piece))?;
+        vec![0; length as usize].chunks(CACHED_PIECE).try_for_each(|piece| file.write_all(piece))?;
         file.sync_all()?;
         Ok(DurableFile { file, length, at: 0 })
     }

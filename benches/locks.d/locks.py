@@ -17,6 +17,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from kazoo.client import KazooClient  # type: ignore[import-not-found]
 
 WATCHED = "/watched"
+# Its own: the other clients leave containers, and kazoo does not make a path again that was cleaned away.
+ROOT = "/kazoo"
 BATCH = 20
 PAUSE_S = 0.004
 
@@ -29,7 +31,7 @@ class Client:
         self.kazoo.start()
         self.thread = ThreadPoolExecutor(1)
         # An election is a lock with a function to call.
-        self.locks = {"lock": self.kazoo.Lock("/lock"), "election": self.kazoo.Election("/election").lock}
+        self.locks = {"lock": self.kazoo.Lock(f"{ROOT}/lock"), "election": self.kazoo.Election(f"{ROOT}/election").lock}
 
     def win(self, what: str) -> Future[float]:
         """When it has it."""
@@ -70,7 +72,7 @@ def batch(what: str, clients: list[Client]) -> list[float]:
         giver, taker = clients[(number + 1) % 2], clients[number % 2]
         arrives = taker.watch() if what == "event" else taker.win(what)
         # If it has failed, that is told below.
-        while what != "event" and not arrives.done() and len(giver.kazoo.get_children(f"/{what}")) < 2:
+        while what != "event" and not arrives.done() and len(giver.kazoo.get_children(f"{ROOT}/{what}")) < 2:
             time.sleep(PAUSE_S)
         time.sleep(PAUSE_S)
         begun = giver.thread.submit(giver.give, what)

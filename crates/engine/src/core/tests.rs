@@ -274,11 +274,14 @@ fn the_end_of_a_session_does_not_wait_for_more_commands() {
     let mut world = World::led_by_first(1);
     world.ask_session(1);
     world.settle();
+    let now = world.now;
+    let [(_, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
     world.stuck.insert(1);
     world.ask_session(1);
     world.settle();
     assert!(world.core(1).may_propose());
-    world.pass(6_000);
+    assert!(world.core(1).kill(session, now, now as i64));
+    world.settle();
     assert_eq!(world.core(1).rounds.at_disk(), 2);
     assert!(!world.core(1).may_propose(), "no other is ended meanwhile, whose client may come back");
 }
@@ -743,6 +746,7 @@ fn what_a_leader_has_decided_ends_with_its_office() {
     world.stuck.insert(1);
     for _ in 0..5 {
         world.ask_session(2);
+        world.core(1).batch.hurry();
         world.settle();
     }
     assert!(world.core(1).kill(session, now, now as i64));

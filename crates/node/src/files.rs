@@ -78,3 +78,67 @@ pub(crate) fn sync_parent(disk: &dyn Disk, path: &Path) -> Result<(), DiskError>
 pub(crate) fn refused<'p>(op: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> DiskError + use<'p> {
     move |source| DiskError { op, path: path.to_owned(), source }
 }
+
+#[cfg(test)]
+mod tests {
+    use ostler_storage::{Fault, SimDisk};
+
+    use super::*;
+
+    /// A disk with the file `/d/f`.
+    fn disk_with(text: &str) -> (SimDisk, &'static Path) {
+        let (disk, path) = (SimDisk::new(1), Path::new("/d/f"));
+        disk.create_dir_all(Path::new("/d")).unwrap();
+        write(&disk, path, text).unwrap();
+        (disk, path)
+    }
+
+    #[test]
+    fn what_is_written_or_removed_stays_so_after_a_power_cut() {
+        for seed in 0..16 {
+            let (disk, path) = disk_with("old");
+            write(&disk, path, "new").unwrap();
+            disk.power_cut(seed);
+            assert_eq!(read(&disk, path).unwrap().as_deref(), Some("new"));
+            remove(&disk, path).unwrap();
+            disk.power_cut(seed);
+            assert_eq!(read(&disk, path).unwrap(), None);
+        }
+    }
+
+    #[test]
+    fn what_the_disk_refuses_is_not_taken_for_missing() {
+        let (disk, path) = disk_with("text");
+        let (dir, missing) = (Path::new("/d"), Path::new("/missing"));
+        assert_eq!(list(&disk, missing).unwrap(), [""; 0]);
+        remove(&disk, missing).unwrap();
+        remove_dir_all(&disk, missing).unwrap();
+
+        disk.fail_at(0, Fault::Crash);
+        assert!(disk.sync_dir(dir).is_err());
+        assert!(read(&disk, path).is_err());
+        assert!(list(&disk, dir).is_err());
+        assert!(remove(&disk, path).is_err());
+        assert!(remove_dir_all(&disk, dir).is_err());
+    }
+
+    #[test]
+    fn what_an_interrupted_write_has_left_is_replaced_unless_the_disk_refuses() {
+        let (disk, path) = disk_with("old");
+        write(&disk, Path::new("/d/f.tmp"), "left").unwrap();
+        write(&disk, path, "new").unwrap();
+        assert_eq!(list(&disk, Path::new("/d")).unwrap(), ["f"]);
+
+        write(&disk, Path::new("/d/f.tmp"), "left").unwrap();
+        disk.fail_at(0, Fault::Eio);
+        let error = write(&disk, path, "newer").unwrap_err();
+        assert_ne!(error.source.kind(), io::ErrorKind::AlreadyExists, "the first error is the cause");
+        assert_eq!(read(&disk, path).unwrap().as_deref(), Some("new"));
+    }
+
+    #[test]
+    fn of_a_long_file_only_the_beginning_is_read() {
+        let (disk, path) = disk_with(&"x".repeat(100_000));
+        assert_eq!(read(&disk, path).unwrap().unwrap().len(), 65_536);
+    }
+}

@@ -328,6 +328,7 @@ mod tests {
     struct Server {
         home: Home,
         last_id: u64,
+        aside: Vec<SetAside>,
     }
 
     impl Host for Server {
@@ -351,6 +352,10 @@ mod tests {
         fn fault(&mut self, error: &DataError) -> Option<String> {
             self.home.fault(error)
         }
+
+        fn has_set_aside(&mut self, aside: SetAside, _snapshot_dir: &Path) {
+            self.aside.push(aside);
+        }
     }
 
     fn server(disk: &SimDisk, data_log_dir: &str, last_id: u64) -> Server {
@@ -360,7 +365,7 @@ mod tests {
             data_log_dir: data_log_dir.into(),
             log: LogOptions::with_segment_bytes(4096),
         };
-        Server { home, last_id }
+        Server { home, last_id, aside: Vec::new() }
     }
 
     impl Server {
@@ -501,5 +506,115 @@ mod tests {
         drop(used);
         let data = server.data();
         assert_eq!((data.identity, data.log_tail.entries.len()), (identity, 2));
+    }
+
+    #[test]
+    fn a_birth_that_begins_again_removes_its_own_files_and_no_others() {
+        let disk = SimDisk::new(1);
+        let mut server = server(&disk, "/log", 100);
+        let node = server.unborn().node;
+        let dirs = ["/data", "/log"].map(|dir| Path::new(dir).join(SUBDIRECTORY));
+        for dir in &dirs {
+            for name in [SECRET_FILE, "1.wal", "1.snap", "1.tmp", "notes"] {
+                files::write(&disk, &dir.join(name), "x").unwrap();
+            }
+        }
+        assert_eq!(server.unborn().node, node);
+        let left =
+            |dir| disk.list(dir).unwrap().into_iter().filter(|name| name != "lock").collect::<Vec<_>>();
+        assert_eq!(left(&dirs[0]), ["notes", UNBORN]);
+        assert_eq!(left(&dirs[1]), ["notes"]);
+    }
+
+    #[test]
+    fn a_node_id_that_was_not_written_whole_is_drawn_again() {
+        for text in ["", "0000000", "?"] {
+            let disk = SimDisk::new(1);
+            let mut server = server(&disk, "/data", 100);
+            let node = server.unborn().node;
+            disk.damage(&Path::new("/data").join(SUBDIRECTORY).join(UNBORN), |bytes| *bytes = text.into());
+            assert_eq!(server.unborn().node, node + 1, "{text}");
+        }
+    }
+
+    /// A server whose birth was interrupted, and which has so many entries under the identity that this has left.
+    fn interrupted(disk: &SimDisk, entries: u64) -> Server {
+        let mut server = server(disk, "/data", 100);
+        let identity = Identity { cluster_id: 9, node_id: server.unborn().node };
+        let mut data = server.read(server.home.open().unwrap(), identity).unwrap();
+        let entries = (1..=entries).map(|index| Entry { term: 1, index, ..Entry::default() }).collect();
+        data.log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
+        server
+    }
+
+    #[test]
+    fn the_first_entry_of_a_cluster_is_no_history() {
+        assert!(matches!(interrupted(&SimDisk::new(1), 1).unborn().past, Past::New));
+    }
+
+    #[test]
+    fn a_log_that_cannot_be_read_at_the_moment_is_not_removed() {
+        let whole = SimDisk::new(1);
+        interrupted(&whole, 2);
+        for read in 0.. {
+            let disk = whole.fork();
+            let mut server = server(&disk, "/data", 200);
+            let before = disk.reads();
+            disk.fail_read_at(read);
+            drop(server.home.clone().start(&mut server));
+            if disk.reads() <= before + read {
+                break;
+            }
+            assert_eq!(server.data().log_tail.entries.len(), 2, "read {read}");
+        }
+    }
+
+    #[test]
+    fn data_that_is_void_is_not_used_and_is_set_aside_when_the_new_node_is_a_member() {
+        let disk = SimDisk::new(1);
+        let mut server = server(&disk, "/data", 100);
+        server.lose_data();
+        let unborn = server.unborn();
+        assert_eq!(unborn.past, Past::Lost("it is old".to_owned()));
+        assert_ne!(unborn.node, OLD.node_id);
+        assert_eq!(server.aside, []);
+        server.begin_life(unborn, false).unwrap();
+        let [aside] = &server.aside[..] else { panic!("{:?}", server.aside) };
+        assert_eq!(disk.contents(&aside.dir.join("reason")).unwrap(), b"it is old\n");
+    }
+
+    #[test]
+    fn data_of_zookeeper_keeps_only_a_server_from_starting_that_never_had_data() {
+        let disk = SimDisk::new(1);
+        let mut server = server(&disk, "/data", 100);
+        disk.create_dir_all(Path::new("/data/version-2")).unwrap();
+        files::write(&disk, Path::new("/data/version-2/log.1"), "x").unwrap();
+        let home = server.home.clone();
+        let refused = home.start(&mut server);
+        assert!(matches!(refused, Err(DataError::DataDir(DataDirError::ZooKeeperData { .. }))));
+        assert!(!LostData::is_marked(&disk, &home.data_dir));
+
+        let node = home.mark(&mut server, true, "it is old").unwrap().node;
+        let unborn = server.unborn();
+        assert_eq!(unborn.node, node);
+        assert_eq!(server.begin_life(unborn, false).unwrap().identity.node_id, node);
+    }
+
+    #[test]
+    fn an_operators_word_lasts_until_the_server_has_data() {
+        let disk = SimDisk::new(1);
+        let mut server = server(&disk, "/data", 100);
+        let say = || files::write(&disk, &Path::new("/data").join(WORD), "").unwrap();
+        drop(server.unborn());
+        assert!(!server.home.has_word());
+        say();
+        let unborn = server.unborn();
+        assert!(server.home.has_word());
+        server.begin_life(unborn, true).unwrap();
+        assert!(!server.home.has_word());
+        // Said again where it is of no use, it must not wait for the day on which the data is gone.
+        say();
+        server.data();
+        assert!(!server.home.has_word());
     }
 }

@@ -226,7 +226,7 @@ fn remove_data(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
 mod tests {
     use std::sync::Arc;
 
-    use ostler_storage::{LogOptions, SimDisk};
+    use ostler_storage::{Damage, LogOptions, SimDisk};
 
     use super::*;
 
@@ -326,5 +326,50 @@ mod tests {
         let gone = damaged(OpenError::MissingSegment { missing: "/log/2.wal".into() });
         let expected = "log segment /log/2.wal is missing, but later ones exist";
         assert_eq!(apart.fault(&gone).as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn snapshots_are_lost_data_only_if_all_are_damaged_and_the_log_does_not_help() {
+        let home = home(&SimDisk::new(1), "/data");
+        let damage = || SnapshotError::Damage(Damage { file: "/f".into(), offset: 1, found: "x".to_owned() });
+        let newer = || SnapshotError::Newer { file: "/f".into(), version: 9 };
+        let is_lost =
+            |log, unusable| home.fault(&RecoverError::NoUsableSnapshot { log, unusable }.into()).is_some();
+        let gap = || OpenError::Gap { dir: "/data".into(), first: 9, needed: 1 };
+        assert!(is_lost(gap(), vec![damage(), damage()]));
+        assert!(!is_lost(gap(), vec![damage(), newer()]));
+        let later = OpenError::Newer { file: "/f".into(), offset: 1, what: "x".to_owned() };
+        assert!(!is_lost(later, vec![damage()]));
+        assert!(home.fault(&damage().into()).is_some());
+        assert_eq!(home.fault(&newer().into()), None);
+    }
+
+    #[test]
+    fn data_is_kept_if_there_is_room_for_as_much_again_and_two_segments() {
+        let disk = SimDisk::new(1);
+        let home = home(&disk, "/data");
+        disk.create_dir_all(&home.data_dir).unwrap();
+        files::write(&disk, &home.data_dir.join("1.wal"), &"x".repeat(1_000)).unwrap();
+        for (free, has_room) in [(1_000 + (128 << 10), false), (1_001 + (128 << 10), true)] {
+            disk.set_capacity(Some(disk.used() + free));
+            assert_eq!(home.has_room_beside(&home.data_dir).unwrap(), has_room, "{free}");
+        }
+    }
+
+    #[test]
+    fn only_a_whole_time_in_its_name_makes_a_directory_ours() {
+        for other in ["20261220T0210Z", "2026T021000Z", "2026122xT021000Z", "20261220T021000"] {
+            assert_eq!(SetAside::stamp(Path::new(&format!("/data/{ASIDE}{other}"))), None);
+        }
+    }
+
+    #[test]
+    fn a_mark_is_there_unless_the_disk_says_that_it_is_not() {
+        let (disk, dir) = (SimDisk::new(1), Path::new("/data"));
+        disk.create_dir_all(dir).unwrap();
+        disk.fail_read_at(0);
+        assert!(LostData::is_marked(&disk, dir));
+        LostData::mark(&disk, dir, (false, "a bit flipped"), &mut || 1).unwrap();
+        assert!(LostData::is_marked(&disk, dir));
     }
 }

@@ -263,4 +263,91 @@ mod tests {
             "it has joined, and the leader tells it the rest"
         );
     }
+
+    /// A server that has founded a cluster with these others.
+    fn founder(disk: &SimDisk, others: &[u8]) -> Recovered {
+        let spec = ServerSpec::parse("a:1:2").unwrap();
+        let member = |&id: &u8| (id.into(), Member { node: Some(NodeId(id.into())), spec: spec.clone() });
+        let mut state = crate::founded([1].iter().chain(others).map(member).collect(), 7, 1);
+        crate::write_founding(&open(disk), ME, &mut state, options(), 1).unwrap();
+        start(disk)
+    }
+
+    /// A membership entry, whose step is 0 for a new voter, 1 for a node that goes, 2 for a new learner.
+    fn step(step: u8, node: u8) -> LogEntry {
+        let data = vec![1, step, 0, 0, 0, 0, 0, 0, 0, node].into();
+        LogEntry { kind: EntryKind::Membership, data, ..LogEntry::default() }
+    }
+
+    #[test]
+    fn others_come_and_go_with_entries_that_are_not_applied_yet() {
+        let has_others = |others: &[u8], entries: &[LogEntry]| {
+            let mut data = founder(&SimDisk::new(1), others);
+            data.log_tail.entries = entries.to_vec();
+            data.has_others()
+        };
+        assert!(has_others(&[], &[LogEntry::default(), step(0, 2)]).unwrap());
+        assert!(has_others(&[], &[step(2, 2)]).unwrap());
+        assert!(has_others(&[2, 3], &[step(1, 2)]).unwrap());
+        assert!(!has_others(&[2], &[step(1, 2)]).unwrap());
+        assert!(matches!(has_others(&[], &[step(9, 2)]), Err(DataError::Inconsistent(_))));
+    }
+
+    #[test]
+    fn a_server_that_has_written_alone_stays_its_own_voter_whatever_is_configured() {
+        let mut with_entry = start(&SimDisk::new(1));
+        with_entry.log_tail.entries.push(LogEntry::default());
+        assert_eq!(with_entry.membership(true).voters, [NodeId(1)]);
+        let mut with_snapshot = start(&SimDisk::new(1));
+        with_snapshot.log_tail.snapshot = (5, 1);
+        assert_eq!(with_snapshot.membership(true).voters, [NodeId(1)]);
+        let with_others = founder(&SimDisk::new(1), &[2]);
+        assert_eq!(with_others.membership(false).voters, [NodeId(1), NodeId(2)], "the data decides");
+    }
+
+    #[test]
+    fn the_snapshot_of_a_start_is_offered_to_who_has_nothing() {
+        let data = founder(&SimDisk::new(1), &[2]);
+        assert_eq!(data.last(), (1, 1));
+        let (nodes, info) = (data.membership(true), data.snapshot.unwrap());
+        let mut leader = replicator(Settings::new(NodeId(1)), data.log_tail, Some(&info), nodes).unwrap();
+        let mut empty =
+            replicator(Settings::new(NodeId(2)), LogTail::default(), None, Nodes::default()).unwrap();
+        leader.campaign();
+        let mut offered = None;
+        let mut carry = |from: &mut Replicator, to: &mut Replicator| {
+            while let Some(round) = from.poll() {
+                from.persisted(round.number);
+                for message in round.messages.into_iter().chain(round.persisted_messages) {
+                    offered = offered.take().or(message.snapshot());
+                    to.receive(message).unwrap();
+                }
+            }
+        };
+        for _ in 0..5 {
+            carry(&mut leader, &mut empty);
+            carry(&mut empty, &mut leader);
+        }
+        assert_eq!(snapshots::ticket_from(&offered.unwrap()), Some(info.ticket()));
+    }
+
+    #[test]
+    fn a_restore_tells_how_far_it_is_and_refuses_a_snapshot_of_another_index() {
+        let data = founder(&SimDisk::new(1), &[]);
+        let mut info = data.snapshot.unwrap();
+        let mut told = 0;
+        restore(data.snapshots.read(&info).unwrap(), &info, 7, &mut |bytes| told = bytes).unwrap();
+        assert_eq!(told, info.raw_bytes);
+        let reader = data.snapshots.read(&info).unwrap();
+        info.meta.index += 1;
+        assert!(matches!(restore(reader, &info, 7, &mut |_| {}), Err(DataError::Inconsistent(_))));
+    }
+
+    #[test]
+    fn entries_keep_their_kind_and_one_of_no_kind_is_refused() {
+        let entry = |kind| Entry { term: 2, index: 3, kind, data: step(0, 2).data };
+        let expected = LogEntry { term: Term(2), index: LogIndex(3), ..step(0, 2) };
+        assert_eq!(log_entries(vec![entry(1)]).unwrap(), [expected]);
+        assert!(matches!(log_entries(vec![entry(2)]), Err(DataError::Inconsistent(_))));
+    }
 }

@@ -67,6 +67,9 @@ fn has_only_begun(status: &CoreStatus) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ostler_replication::{LostLog, Nodes};
+    use ostler_types::{LogIndex, NodeId, Term};
+
     use super::*;
 
     #[test]
@@ -81,5 +84,55 @@ mod tests {
         assert!(is_left(3, 7));
         rejoin.is_here(2.into());
         assert!(!rejoin.is_left_alone(7));
+    }
+
+    /// A member that is configured with so many voters.
+    fn one_of(voters: u8) -> Rejoin {
+        Rejoin::new((1..=voters).map(ServerId::from).collect(), None)
+    }
+
+    /// The status of a core whose log ends here, in a cluster with so many voters.
+    fn status(last: u64, voters: u64) -> CoreStatus {
+        let membership = Nodes { voters: (1..=voters).map(NodeId).collect(), learners: vec![] };
+        CoreStatus { last: LogIndex(last), membership, ..CoreStatus::default() }
+    }
+
+    /// What a member says when it has heard that these servers belong to cluster 7.
+    fn hears(mut rejoin: Rejoin, servers: &[u8], status: &CoreStatus) -> Option<String> {
+        servers.iter().fold(None, |_, &server| rejoin.is_elsewhere(server.into(), 7, status))
+    }
+
+    #[test]
+    fn data_that_the_others_do_not_have_is_never_given_up() {
+        let why = hears(one_of(3), &[2, 3], &status(1, 3)).expect("it has only founded");
+        assert!(why.contains("cluster 0000000000000007"), "{why}");
+        assert!(hears(one_of(3), &[2, 3], &status(0, 0)).is_some(), "it has only joined");
+        assert_eq!(hears(one_of(3), &[2, 3], &status(2, 3)), None, "its cluster has had a leader");
+        assert_eq!(hears(one_of(3), &[2, 3], &status(1, 1)), None, "it may have been given data, alone");
+    }
+
+    #[test]
+    fn data_is_given_up_only_for_more_than_half_of_the_voters() {
+        let status = status(1, 3);
+        assert_eq!(hears(one_of(3), &[2, 4, 5], &status), None, "observers and strangers do not count");
+        assert_eq!(hears(one_of(4), &[2, 3], &status), None);
+        assert_eq!(hears(one_of(2), &[2], &status), None);
+        assert!(hears(one_of(5), &[2, 3, 4], &status).is_some());
+    }
+
+    #[test]
+    fn of_the_errors_of_a_core_only_a_lost_log_gives_the_data_up() {
+        let lost = LostLog { acknowledged: LogIndex(9), last: LogIndex(5) };
+        assert_eq!(Rejoin::stopped(&CoreError::History(lost.into())), Some(lost.to_string()));
+        // Here it is the leader that may have lost something.
+        let other = HistoryError::Contradicted { index: LogIndex(5), ours: Term(1), theirs: Term(2) };
+        assert_eq!(Rejoin::stopped(&CoreError::History(other)), None);
+    }
+
+    #[test]
+    fn a_member_that_was_removed_keeps_its_data_unless_it_has_asked_for_a_new_node() {
+        assert_eq!(one_of(3).removed(), None);
+        let why = Rejoin::new(BTreeSet::new(), Some("a bit flipped".to_owned())).removed().unwrap();
+        assert!(why.ends_with(": a bit flipped"), "{why}");
     }
 }

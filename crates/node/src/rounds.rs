@@ -197,4 +197,16 @@ mod tests {
         let expected = HardState { term: 12, vote: 9, commit: 10 };
         assert_eq!(recovered.hard_state, Some(expected));
     }
+
+    #[test]
+    fn nobody_hears_of_rounds_that_were_too_much_for_one_write() {
+        let mut log = log(&SimDisk::new(1));
+        let mut rounds = Rounds::default();
+        for (number, bytes) in [(1, MAX_APPEND_BYTES - 1), (2, 1), (3, 1)] {
+            rounds.push(round(number, bytes));
+        }
+        assert_eq!(told(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 1", "node 2"]);
+        assert_eq!(log.last_index(), 2);
+        assert_eq!(told(rounds.write(&mut log).unwrap().unwrap()), ["core 3", "node 3"]);
+    }
 }

@@ -133,3 +133,107 @@ impl SnapshotInProgress {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use ostler_storage::{DataDir, ExpectIdentity, LogOptions, RecoverError, SimDisk};
+    use ostler_types::NodeId;
+
+    use super::*;
+
+    const ME: Identity = Identity { cluster_id: 9, node_id: 1 };
+
+    fn recover(disk: &SimDisk) -> Result<SnapshotStore, RecoverError> {
+        let data_dir = DataDir::open(Arc::new(disk.clone()), Path::new("/d"), Path::new("/d")).unwrap();
+        let options = LogOptions::with_segment_bytes(4096);
+        Ok(data_dir.recover(ExpectIdentity::OrCreate(ME), options)?.snapshots)
+    }
+
+    fn nodes() -> Nodes {
+        Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![NodeId(3)] }
+    }
+
+    /// A state whose last entry is the fifth, of term 2, and a snapshot of it that has begun.
+    fn begun() -> (SharedState, SnapshotInProgress) {
+        let mut state = crate::founded(BTreeMap::new(), 7, 1);
+        state.begin_entry(Term(2), LogIndex(5), 1);
+        let request = SnapshotRequest::begin(&mut state, (LogIndex(5), Term(2)), nodes());
+        (Arc::new(state.into()), SnapshotInProgress::new(request, ME, 1))
+    }
+
+    /// Writes slices of one slot, until there is no more to do.
+    fn write_all(
+        snapshot: &mut SnapshotInProgress,
+        store: &SnapshotStore,
+        state: &SharedState,
+    ) -> Result<Written, SnapshotError> {
+        loop {
+            match snapshot.write(store, state, 1) {
+                Ok(Written::More) => assert!(is_held(snapshot, state)),
+                end => return end,
+            }
+        }
+    }
+
+    /// Whether the state still keeps old records for this snapshot.
+    fn is_held(snapshot: &mut SnapshotInProgress, state: &SharedState) -> bool {
+        state.read().walk_slice(&mut snapshot.walk, 0, &mut Vec::new()) != Progress::Ended
+    }
+
+    #[test]
+    fn a_snapshot_that_is_whole_is_offered_and_frees_the_state() {
+        let store = recover(&SimDisk::new(1)).unwrap();
+        let (state, mut snapshot) = begun();
+        assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::More)));
+        let Ok(Written::Whole(offer)) = write_all(&mut snapshot, &store, &state) else { panic!("not whole") };
+        assert!(!is_held(&mut snapshot, &state));
+
+        let info = store.newest().unwrap().usable.unwrap();
+        assert_eq!((offer.index, offer.term), (LogIndex(5), Term(2)));
+        assert_eq!(ticket_from(&offer), Some(info.ticket()));
+        assert_eq!(Nodes { voters: offer.voters, learners: offer.learners }, nodes());
+        let restored = crate::restore(store.read(&info).unwrap(), &info, 7, &mut |_| {}).unwrap();
+        assert_eq!(restored.agreement_digest(), state.read().agreement_digest());
+    }
+
+    #[test]
+    fn a_snapshot_without_room_frees_the_state() {
+        let disk = SimDisk::new(1);
+        let store = recover(&disk).unwrap();
+        let (state, mut snapshot) = begun();
+        disk.set_capacity(Some(disk.used()));
+        assert!(write_all(&mut snapshot, &store, &state).unwrap_err().is_full());
+        assert!(!is_held(&mut snapshot, &state), "every write would keep an old record from now on");
+    }
+
+    #[test]
+    fn a_snapshot_of_a_state_that_was_replaced_is_given_up() {
+        let store = recover(&SimDisk::new(1)).unwrap();
+        let (state, mut snapshot) = begun();
+        assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::More)));
+        *state.write() = State::new();
+        assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::GivenUp)));
+        assert!(store.list().unwrap().is_empty());
+    }
+
+    #[test]
+    fn an_own_snapshot_does_not_hide_that_the_log_has_lost_entries() {
+        let disk = SimDisk::new(1);
+        let (state, mut snapshot) = begun();
+        write_all(&mut snapshot, &recover(&disk).unwrap(), &state).unwrap();
+        // The log is empty. It has had those five entries, and maybe more that were acknowledged.
+        assert!(matches!(recover(&disk), Err(RecoverError::LogLostEntries { index: 5, .. })));
+    }
+
+    #[test]
+    fn a_ticket_of_another_length_makes_no_sense() {
+        let whole = offer(&SnapshotTicket { index: 5, term: 2, file_bytes: 3, digest: 4 }, nodes());
+        for length in [0, 23, 25] {
+            assert_eq!(ticket_from(&SnapshotOffer { ticket: vec![0; length].into(), ..whole.clone() }), None);
+        }
+    }
+}

@@ -1,3 +1,4 @@
+use ostler_tree::MembershipChange;
 use ostler_types::Zxid;
 
 use super::*;
@@ -123,6 +124,45 @@ fn where_there_is_a_cluster_no_other_is_founded() {
     assert!(nursery.reason().contains("ostler recover"), "{}", nursery.reason());
     let joined = Birth::Joined(Identity { cluster_id: 7, node_id: 101 });
     assert_eq!(hears(&mut nursery, born, Some(Standing::Member)), Some(joined));
+}
+
+/// The state of a cluster of the servers 1 to 3, whose disks are 101 to 103, and of the observer 4, which has not come yet.
+fn cluster() -> State {
+    let member = |(server, spec): (ServerId, ServerSpec), node| {
+        (server, Member { node: spec.votes().then_some(NodeId(node)), spec })
+    };
+    let servers = servers(&[LINES[0], LINES[1], LINES[2], LINES[4]]);
+    crate::founded(servers.into_iter().zip(101..).map(|(server, node)| member(server, node)).collect(), 7, 1)
+}
+
+#[test]
+fn a_new_disk_is_not_the_member_whose_server_id_it_has() {
+    let state = cluster();
+    let standing = |server: u8, node| Standing::of(server.into(), NodeId(node), false, &state);
+    assert_eq!(standing(2, 102), Standing::Member);
+    assert_eq!(standing(2, 202), Standing::Replaceable { node_id: 102 }, "it would vote without the log");
+    assert_eq!(standing(4, 104), Standing::Unknown);
+    assert_eq!(standing(9, 109), Standing::Unknown);
+}
+
+#[test]
+fn a_node_of_the_cluster_is_a_member_as_long_as_it_takes_part_or_is_some_servers_disk() {
+    let mut state = cluster();
+    let standing = |state: &State, node| Standing::of(2.into(), NodeId(node), true, state);
+    assert_eq!(standing(&state, 102), Standing::Member);
+    assert_eq!(standing(&state, 202), Standing::NotMember { index: 1 });
+    for change in
+        [MembershipChange::AddLearner { node: NodeId(202) }, MembershipChange::AddVoter { node: NodeId(202) }]
+    {
+        state.apply_membership(change, None);
+        assert_eq!(standing(&state, 202), Standing::Member, "{change:?}");
+    }
+}
+
+#[test]
+fn a_server_that_knows_no_members_yet_listens_to_its_cluster_and_takes_nobody_in() {
+    let standing = |is_born| Standing::of(2.into(), NodeId(102), is_born, &State::new());
+    assert_eq!((standing(true), standing(false)), (Standing::Member, Standing::Unknown));
 }
 
 /// One of three servers with this past, which says so first, and then `more`.
@@ -260,4 +300,81 @@ fn data_of_zookeeper_on_fewer_servers_needs_an_operators_word_and_all_servers() 
         reason.contains("data of ZooKeeper is only on server 3") && reason.contains("server 2 (b:1)"),
         "{reason}"
     );
+}
+
+#[test]
+fn a_majority_founds_when_the_word_is_said_here_and_nobody_has_come_for_five_seconds() {
+    let mut nursery = unborn(1, &LINES[..3], &Past::New);
+    let follower = caller(2, &LINES[..3], None, ",first=1");
+    nursery.heard(follower.clone(), None, BEGIN + 1_000);
+    nursery.heard(follower, None, BEGIN + 5_000);
+    let mut founds = |after, has_word| {
+        nursery.look(BEGIN + after, has_word);
+        assert_eq!(nursery.introduction().ends_with(",new"), has_word);
+        found(&nursery).is_some()
+    };
+    assert!(!founds(5_999, true));
+    assert!(!founds(6_000, false));
+    assert!(founds(6_000, true));
+    assert!(!founds(7_000, true), "server 2 is silent");
+}
+
+/// Server 1 of so many voters. It has this past, as have the others that follow it, and nobody has come for long.
+fn first_of(voters: usize, past: &Past, here: u8, more: &str) -> Nursery {
+    let lines = &["a:1:9", "b:1:9", "c:1:9", "d:1:9", "e:1:9"][..voters];
+    let mut nursery = unborn(1, lines, past);
+    for server in 2..=here {
+        let says = introduction(&servers(lines), server.into(), past) + ",first=1" + more;
+        nursery.heard(Caller { says, ..caller(server, lines, None, "") }, None, BEGIN);
+    }
+    nursery.unchanged_since -= AWAIT_OTHERS_MS;
+    nursery
+}
+
+#[test]
+fn a_majority_is_more_than_half() {
+    for (voters, here, is_enough) in [(4, 2, false), (4, 3, true), (5, 2, false), (5, 3, true)] {
+        let with_word = first_of(voters, &Past::New, here, ",new");
+        assert_eq!(found(&with_word).is_some(), is_enough, "{here} of {voters}");
+        let with_data = first_of(voters, &zookeeper(1, 9), here, "");
+        assert_eq!(found(&with_data).is_some(), is_enough, "{here} of {voters}");
+        assert_eq!(with_data.reason().contains("data of ZooKeeper is only on"), !is_enough);
+    }
+}
+
+#[test]
+fn the_reason_tells_whether_the_ensemble_begins_and_who_is_missing() {
+    let reason = |past, here, more| first_of(3, &past, here, more).reason();
+    assert!(reason(Past::New, 3, "").ends_with("the new ensemble is about to begin"));
+    for reason in [reason(Past::New, 2, ",new"), reason(zookeeper(1, 9), 2, "")] {
+        assert!(reason.ends_with("more than half of its voters; missing: server 3 (c:1)"), "{reason}");
+    }
+    let mut empty = unborn(1, &LINES[..3], &Past::New);
+    for server in [2, 3] {
+        empty.heard(caller_of(server, &zookeeper(1, 9), ""), None, BEGIN);
+    }
+    assert!(empty.reason().ends_with("about to begin with the newest data of ZooKeeper"));
+}
+
+/// The members that server 1 founds with, if it has the lines `mine` and server 2 has `theirs`.
+fn founded_with(mine: [&str; 2], theirs: [&str; 2]) -> Option<BTreeMap<ServerId, ServerSpec>> {
+    match hears(&mut unborn(1, &mine, &Past::New), caller(2, &theirs, None, ""), None)? {
+        Birth::Founded(_, members) => {
+            Some(members.into_iter().map(|(id, member)| (id, member.spec)).collect())
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn servers_that_differ_in_an_address_found_nothing() {
+    let mine = ["a:1:9", "b:1:9"];
+    for other in ["x:1:9", "b:2:9", "b:1:9|x:1:9"] {
+        assert_eq!(founded_with(mine, ["a:1:9", other]), None, "{other}");
+    }
+}
+
+#[test]
+fn a_server_that_calls_itself_everywhere_is_a_member_as_the_others_know_it() {
+    assert_eq!(founded_with(["0.0.0.0:1:9", "b:1:9"], ["a:1:9", "0.0.0.0:1:9"]), Some(servers(&LINES[..2])));
 }

@@ -621,11 +621,6 @@ impl Replicator {
         }
     }
 
-    /// First index of the log that is in memory.
-    pub fn first_in_memory(&self) -> LogIndex {
-        LogIndex(self.node.store().first())
-    }
-
     /// The next round of work, if there is any.
     pub fn poll(&mut self) -> Option<Output> {
         self.tell_commit();

@@ -61,12 +61,6 @@ impl PeerMessage {
         (self.0.get_msg_type() == MessageType::MsgSnapshot).then(|| offer(self.0.get_snapshot()))
     }
 
-    /// Whether it carries entries or a snapshot: what may be dropped when there is too much, because consensus will
-    /// notice and send it again.
-    pub fn is_bulk(&self) -> bool {
-        !self.0.entries.is_empty()
-    }
-
     /// Appends its bytes to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
         let m = &self.0;

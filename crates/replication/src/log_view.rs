@@ -253,4 +253,85 @@ mod tests {
         view.release(2, 0);
         assert_eq!((view.bytes, view.first(), view.last()), (0, 3, 2));
     }
+
+    fn entry(index: u64, term: u64, bytes: usize) -> LogEntry {
+        LogEntry {
+            term: Term(term),
+            index: LogIndex(index),
+            data: vec![7; bytes].into(),
+            ..LogEntry::default()
+        }
+    }
+
+    /// A log after a snapshot at index 10 of term 2.
+    fn recovered(entries: Vec<LogEntry>, hard_state: crate::HardState) -> Result<LogView, String> {
+        LogView::new(Recovered { snapshot: (10, 2), hard_state, entries }, &Nodes::default())
+    }
+
+    /// Such a log with the entries 11 to 14 of term 3, which have 10 bytes each.
+    fn four_entries() -> LogView {
+        recovered((11..=14).map(|index| entry(index, 3, 10)).collect(), Default::default()).unwrap()
+    }
+
+    #[test]
+    fn a_log_that_contradicts_itself_is_refused_with_the_entry_that_does() {
+        let refused = |entries| recovered(entries, Default::default()).err().unwrap();
+        assert_eq!(refused(vec![entry(11, 1, 0)]), "term goes back from 2 to 1 at entry 11");
+        let unreadable = refused(vec![LogEntry { kind: EntryKind::Membership, ..entry(11, 2, 1) }]);
+        assert!(unreadable.starts_with("entry 11: "), "{unreadable}");
+    }
+
+    #[test]
+    fn a_vote_outlasts_a_restart_unless_the_log_has_a_later_term() {
+        let after_restart = |term| {
+            let written = crate::HardState { term, vote: NodeId(7), commit: 9 };
+            let state =
+                recovered(vec![entry(11, 3, 0)], written).unwrap().initial_state().unwrap().hard_state;
+            (state.term, state.vote, state.commit)
+        };
+        assert_eq!([2, 3, 4].map(after_restart), [(3, 0, 10), (3, 7, 10), (4, 7, 10)]);
+    }
+
+    #[test]
+    fn applied_entries_are_released_until_no_more_than_the_limit_is_left() {
+        let mut view = four_entries();
+        view.release(14, 40);
+        assert_eq!(view.first(), 11);
+        view.release(14, 25);
+        assert_eq!(view.first(), 13);
+        view.release(13, 1);
+        assert_eq!((view.first(), view.last()), (14, 14), "it is not applied");
+        view.append(vec![to_raft(entry(15, 3, 0)).unwrap()]);
+        view.release(15, 0);
+        assert_eq!(view.first(), 16, "without a limit, empty ones go too");
+    }
+
+    #[test]
+    fn entries_that_are_replaced_count_no_more() {
+        let mut view = four_entries();
+        view.append(vec![to_raft(entry(13, 4, 3)).unwrap()]);
+        assert_eq!((view.bytes, view.last(), view.term(13)), (23, 13, Ok(4)));
+    }
+
+    #[test]
+    fn entries_are_read_up_to_a_size_but_one_at_least() {
+        let view = four_entries();
+        let read = |low, most: Option<u64>| {
+            let entries = view.entries(low, 15, most, GetEntriesContext::empty(false))?;
+            Ok(entries.iter().map(|entry| entry.index).collect::<Vec<_>>())
+        };
+        assert_eq!(read(12, None), Ok(vec![12, 13, 14]));
+        assert_eq!(read(11, Some(20)), Ok(vec![11, 12]));
+        assert_eq!(read(11, Some(1)), Ok(vec![11]));
+        assert_eq!(read(10, None), Err(Error::Store(StorageError::Compacted)));
+    }
+
+    #[test]
+    fn of_what_is_released_only_the_last_term_is_known() {
+        let view = four_entries();
+        assert_eq!((view.first_index(), view.last_index()), (Ok(11), Ok(14)));
+        assert_eq!(view.term(9), Err(Error::Store(StorageError::Compacted)));
+        assert_eq!((view.term(10), view.term(11)), (Ok(2), Ok(3)));
+        assert_eq!(view.term(15), Err(Error::Store(StorageError::Unavailable)));
+    }
 }

@@ -307,4 +307,31 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn a_message_tells_whose_it_is() {
+        let message = append();
+        assert_eq!((message.from(), message.to(), message.term()), (NodeId(1), NodeId(2), Term(5)));
+        assert_eq!(message.snapshot(), None);
+    }
+
+    #[test]
+    fn a_refusal_stays_one_and_unknown_flags_are_not_ignored() {
+        let mut refusal = Message { reject: true, reject_hint: 4, ..Default::default() };
+        refusal.set_msg_type(MessageType::MsgAppendResponse);
+        let mut bytes = encoded(&PeerMessage(refusal.clone())).to_vec();
+        assert_eq!(PeerMessage::decode(bytes.clone().into()), Ok(PeerMessage(refusal)));
+        bytes[2] = 4;
+        assert_eq!(PeerMessage::decode(bytes.into()), Err(MessageError("unknown flags")));
+    }
+
+    #[test]
+    fn a_long_message_takes_hardly_more_room_than_it_needs() {
+        let mut message = append();
+        message.0.entries.truncate(1);
+        message.0.entries[0].data = vec![7; 10_000].into();
+        let mut out = BytesMut::new();
+        message.encode(&mut out);
+        assert!(out.capacity() < out.len() + 100, "{} of {}", out.len(), out.capacity());
+    }
 }

@@ -170,4 +170,72 @@ mod tests {
         pace.answered(since);
         assert_eq!(pace.election_tick(ELECTION), 1);
     }
+
+    /// A round that the disk takes so long for.
+    fn write(pace: &mut Pace, ticks: u64) {
+        pace.handed(1);
+        pass(pace, ticks);
+        pace.persisted(1);
+    }
+
+    #[test]
+    fn a_disk_counts_as_slow_when_three_rounds_in_a_row_were() {
+        let mut pace = Pace::default();
+        write(&mut pace, 0);
+        let slowness = [(); 3].map(|()| {
+            write(&mut pace, 20);
+            pace.election_tick(ELECTION)
+        });
+        assert_eq!(slowness, [1, 1, 5]);
+    }
+
+    #[test]
+    fn a_disk_is_stuck_after_sixteen_election_timeouts_at_one_round() {
+        let mut pace = Pace::default();
+        pass(&mut pace, 1_000);
+        pace.handed(1);
+        pass(&mut pace, 128);
+        assert!(!pace.is_disk_stuck(ELECTION));
+        pass(&mut pace, 1);
+        assert!(pace.is_disk_stuck(ELECTION));
+        pace.persisted(1);
+        assert!(!pace.is_disk_stuck(ELECTION));
+    }
+
+    #[test]
+    fn the_two_fsyncs_of_a_vote_are_not_taken_for_its_way() {
+        let mut pace = Pace::default();
+        write(&mut pace, 12);
+        pace.stands(1);
+        pass(&mut pace, 2 * 12 + 8);
+        pace.voted(1, ELECTION);
+        assert_eq!(pace.election_tick(ELECTION), (2 * 12 + 2 * 8) / 8);
+    }
+
+    #[test]
+    fn a_vote_that_has_waited_for_long_counts_as_two_election_timeouts() {
+        let mut pace = Pace::default();
+        let since = pace.now();
+        pass(&mut pace, 12);
+        pace.answered(since);
+        assert_eq!(pace.election_tick(ELECTION), 3);
+        pace.stands(1);
+        pass(&mut pace, 10_000);
+        pace.voted(1, ELECTION);
+        assert_eq!(pace.election_tick(ELECTION), 12);
+    }
+
+    #[test]
+    fn the_last_eight_elections_are_remembered_however_often_each_asks() {
+        let mut pace = Pace::default();
+        for term in 1..=9 {
+            pace.stands(term);
+            pace.stands(term);
+        }
+        pass(&mut pace, 16);
+        pace.voted(1, ELECTION);
+        assert_eq!(pace.election_tick(ELECTION), 1);
+        pace.voted(2, ELECTION);
+        assert_eq!(pace.election_tick(ELECTION), 4);
+    }
 }

@@ -1,5 +1,8 @@
 //! Consensus between a few nodes without a network or a disk.
 
+mod elections;
+mod followers;
+
 use super::*;
 use MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse};
 
@@ -540,4 +543,92 @@ fn a_log_that_does_not_continue_its_snapshot_is_refused() {
     let hard_state = HardState { term: 3, vote: NodeId(1), commit: 20 };
     let recovered = Recovered { snapshot: (10, 3), hard_state, entries: vec![] };
     assert!(Replicator::new(Settings::new(NodeId(1)), recovered, &alone()).is_err());
+}
+
+/// A node that has nothing yet.
+fn fresh(id: u64, membership: &Nodes) -> Replicator {
+    Replicator::new(Settings::new(NodeId(id)), Recovered::default(), membership).unwrap()
+}
+
+/// A message that says nothing but its kind.
+fn bare(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
+    Message { msg_type: kind, from, to, term, ..Default::default() }
+}
+
+/// What a node has to say, when all is durable.
+fn said(node: &mut Replicator) -> Vec<PeerMessage> {
+    let mut messages = Vec::new();
+    while let Some(output) = node.poll() {
+        node.persisted(output.number);
+        messages.extend(output.messages.into_iter().chain(output.persisted_messages));
+    }
+    messages
+}
+
+#[test]
+fn each_thing_to_write_is_work_for_the_disk() {
+    let nothing = Output::default;
+    assert!(Output { must_sync: true, ..nothing() }.needs_disk());
+    assert!(Output { append: vec![LogEntry::default()], ..nothing() }.needs_disk());
+    assert!(Output { hard_state: Some(HardState::default()), ..nothing() }.needs_disk());
+    assert!(Output { install: Some((LogIndex(1), Term(1))), ..nothing() }.needs_disk());
+}
+
+#[test]
+fn a_round_has_sixteen_megabytes_to_apply_at_most() {
+    let mut node = led_by_first(1).remove(0);
+    let (_, first) = node.propose(vec![Bytes::from(vec![0; 6 << 20]); 3]).unwrap();
+    let write = node.poll().unwrap();
+    assert_eq!(node.durable().0, first.0 - 1);
+    node.persisted(write.number);
+    assert_eq!(node.durable().0, first.0 + 2);
+    assert_eq!([(); 2].map(|()| node.poll().unwrap().committed.len()), [2, 1]);
+}
+
+#[test]
+fn a_node_is_alone_without_other_voters_and_without_learners() {
+    assert!(fresh(1, &alone()).is_alone());
+    assert!(!fresh(2, &alone()).is_alone());
+    assert!(!fresh(1, &of(&[1, 2])).is_alone());
+    assert!(!fresh(1, &Nodes { learners: vec![NodeId(2)], ..alone() }).is_alone());
+}
+
+#[test]
+fn a_change_of_the_membership_leaves_the_leader_in_place_and_is_known_everywhere() {
+    let mut nodes = led_by_first(3);
+    let change = MembershipEntry { step: Step::AddLearner, node: NodeId(3), context: Bytes::new() };
+    assert_eq!(nodes[1].propose_membership(&change), Err(ProposeError::NotLeader));
+    nodes[0].propose_membership(&change).unwrap();
+    exchange(&mut nodes);
+    for node in &nodes {
+        assert_eq!(node.membership(), Nodes { learners: vec![NodeId(3)], ..of(&[1, 2]) });
+        assert_eq!(node.leader(), Some(NodeId(1)));
+    }
+}
+
+#[test]
+fn leadership_is_confirmed_by_a_majority_and_only_to_the_leader() {
+    let mut nodes = led_by_first(2);
+    assert!(!nodes[1].has_committed_in_term());
+    nodes[1].confirm_leadership(6);
+    assert!(nodes[1].poll().is_none());
+    nodes[0].confirm_leadership(7);
+    let asking = nodes[0].poll().unwrap();
+    assert_eq!(asking.confirmed, []);
+    asking.messages.into_iter().for_each(|message| nodes[1].receive(message).unwrap());
+    said(&mut nodes[1]).into_iter().for_each(|message| nodes[0].receive(message).unwrap());
+    assert_eq!(nodes[0].poll().unwrap().confirmed, [(7, nodes[0].committed())]);
+}
+
+#[test]
+fn a_heartbeat_of_the_leader_shows_a_log_that_has_lost_what_it_acknowledged() {
+    let mut node = led_by_first(2).remove(1);
+    let (last, Term(term)) = node.last();
+    let mut hears =
+        |kind, term, commit| node.receive(PeerMessage(Message { commit, ..bare(kind, 1, 2, term) }));
+    assert_eq!(hears(MsgHeartbeat, term, last.0), Ok(()));
+    let lost = LostLog { acknowledged: LogIndex(last.0 + 1), last };
+    assert_eq!(hears(MsgHeartbeat, term, last.0 + 1), Err(lost.into()));
+    assert_eq!(hears(MsgAppend, term + 1, last.0 + 1), Ok(()), "an append tells what others have");
+    assert_eq!(hears(MsgHeartbeat, term, last.0 + 1), Ok(()), "that leader's entries may have been replaced");
 }

@@ -1,0 +1,189 @@
+//! When a node stands for election, and when a leader stops leading.
+
+use super::*;
+use MessageType::{MsgRequestPreVote, MsgTimeoutNow};
+
+const ELECTION_TICKS: usize = 8;
+
+/// The ticks after which a node that hears nothing asks whether it would be elected.
+fn ticks_until_it_asks(node: &mut Replicator) -> usize {
+    let asks = |_: &usize| {
+        node.tick();
+        kinds(&said(node)).contains(&MsgRequestPreVote)
+    };
+    (1..1_000).find(asks).expect("it never asks")
+}
+
+/// Makes each tick of an election two ticks long.
+fn slow_down(node: &mut Replicator) {
+    let since = node.ticks();
+    (0..ELECTION_TICKS).for_each(|_| _ = node.pace.tick(ELECTION_TICKS));
+    node.answered(since);
+    assert_eq!(node.election_tick(), 2);
+}
+
+/// The seeds that the simulator has on record repeat their runs only as long as this stays.
+#[test]
+fn timeouts_follow_from_seed_node_and_term() {
+    let timeout = |seed, id, term| {
+        let settings = Settings { seed, election_ticks: 1_000_003, ..Settings::new(NodeId(id)) };
+        let recovered =
+            Recovered { hard_state: HardState { term, ..Default::default() }, ..Default::default() };
+        Replicator::new(settings, recovered, &of(&[1, 2])).unwrap().node.raft.randomized_election_timeout()
+    };
+    let seed = 0x0123_4567_89ab_cdef;
+    assert_eq!(
+        [timeout(seed, 1, 1), timeout(seed, 2, 1), timeout(seed, 1, 2), timeout(7, 1, 1)],
+        [1_202_656, 1_965_117, 1_745_929, 1_965_145]
+    );
+}
+
+#[test]
+fn elections_are_slower_where_answers_take_long() {
+    let (mut near, mut far) = (fresh(1, &of(&[1, 2])), fresh(1, &of(&[1, 2])));
+    slow_down(&mut far);
+    let ticks = ticks_until_it_asks(&mut near);
+    assert!((ELECTION_TICKS..2 * ELECTION_TICKS).contains(&ticks), "{ticks}");
+    assert_eq!(near.ticks(), ticks as u64);
+    assert_eq!(ticks_until_it_asks(&mut far), 2 * ticks);
+}
+
+#[test]
+fn a_leader_that_hears_nobody_gives_up_at_the_pace_of_elections_and_beats_as_ever() {
+    for slowness in [1, 2] {
+        let mut leader = led_by_first(2).remove(0);
+        if slowness == 2 {
+            slow_down(&mut leader);
+        }
+        let mut beats = 0;
+        let has_given_up = |_: &usize| {
+            leader.tick();
+            beats += kinds(&said(&mut leader)).iter().filter(|&&kind| kind == MsgHeartbeat).count();
+            !leader.is_leader()
+        };
+        // In the first timeout it has still heard the other one.
+        let ticks = (1..1_000).find(has_given_up).unwrap();
+        assert!((2 * ELECTION_TICKS - 2..=2 * ELECTION_TICKS).contains(&(ticks / slowness)), "{ticks}");
+        assert_eq!(beats, (ticks - 1) / 2);
+    }
+}
+
+#[test]
+fn a_vote_is_written_and_synced_before_it_is_sent() {
+    let mut node = fresh(2, &of(&[1, 2, 3]));
+    node.receive(PeerMessage(bare(MessageType::MsgRequestVote, 1, 2, 1))).unwrap();
+    let vote = node.poll().unwrap();
+    assert_eq!(
+        (vote.hard_state, vote.must_sync),
+        (Some(HardState { term: 1, vote: NodeId(1), commit: 0 }), true)
+    );
+    assert_eq!(kinds(&vote.messages), []);
+    assert_eq!(kinds(&vote.persisted_messages), [MessageType::MsgRequestVoteResponse]);
+}
+
+#[test]
+fn only_the_time_since_a_node_asked_for_votes_makes_its_elections_slower() {
+    let mut node = fresh(1, &of(&[1, 2]));
+    node.campaign();
+    said(&mut node);
+    node.receive(PeerMessage(bare(MessageType::MsgRequestPreVoteResponse, 2, 1, 1))).unwrap();
+    (0..100).for_each(|_| _ = node.pace.tick(ELECTION_TICKS));
+    assert_eq!(kinds(&said(&mut node)), [MessageType::MsgRequestVote]);
+    (0..ELECTION_TICKS).for_each(|_| _ = node.pace.tick(ELECTION_TICKS));
+    node.receive(PeerMessage(bare(MessageType::MsgRequestVoteResponse, 2, 1, 1))).unwrap();
+    assert_eq!(node.election_tick(), 2);
+}
+
+#[test]
+fn no_timeout_runs_while_a_vote_is_on_its_way_to_the_disk() {
+    let mut node = fresh(2, &of(&[1, 2, 3]));
+    node.receive(PeerMessage(bare(MessageType::MsgRequestVote, 1, 2, 1))).unwrap();
+    let vote = node.poll().unwrap();
+    (0..100).for_each(|_| node.tick());
+    assert!(node.poll().is_none());
+    node.persisted(vote.number);
+    assert!(ticks_until_it_asks(&mut node) >= ELECTION_TICKS);
+}
+
+#[test]
+fn asking_about_an_election_waits_for_no_disk() {
+    let mut node = fresh(1, &of(&[1, 2]));
+    node.campaign();
+    assert_eq!(kinds(&node.poll().unwrap().messages), [MsgRequestPreVote]);
+}
+
+#[test]
+fn a_leader_that_hands_over_takes_no_proposals_and_the_other_one_leads_at_once() {
+    let mut nodes = led_by_first(3);
+    assert!(!nodes[1].may_propose());
+    nodes[0].transfer_leadership(NodeId(2));
+    assert!(!nodes[0].may_propose());
+    assert_eq!(nodes[0].propose(vec![Bytes::new()]), Err(ProposeError::Dropped));
+    exchange(&mut nodes);
+    assert!(nodes.iter().all(|node| node.leader() == Some(NodeId(2))));
+}
+
+#[test]
+fn a_sole_voter_does_not_take_over_before_its_log_is_durable() {
+    let mut node = fresh(1, &alone());
+    let mut append = bare(MsgAppend, 2, 1, 1);
+    append.entries.push(Entry { index: 1, term: 1, ..Default::default() });
+    node.receive(PeerMessage(append)).unwrap();
+    node.receive(PeerMessage(bare(MsgTimeoutNow, 2, 1, 1))).unwrap();
+    assert_eq!(node.leader(), Some(NodeId(2)));
+    node.leader_is_gone();
+    assert_eq!(node.leader(), None);
+}
+
+#[test]
+fn a_new_leader_has_committed_nothing_in_its_term() {
+    let mut nodes = [1, 2].map(|id| fresh(id, &of(&[1, 2])));
+    nodes[0].campaign();
+    exchange_through(&mut nodes, None, |message| message.get_msg_type() != MsgAppend);
+    assert!(nodes[0].is_leader() && !nodes[0].has_committed_in_term());
+}
+
+/// Node 2 of three, whose leader has gone, and the ticks after which it would stand.
+fn without_leader() -> (Replicator, usize) {
+    let [node, mut twin] = [(); 2].map(|()| {
+        let mut node = led_by_first(3).remove(1);
+        node.leader_is_gone();
+        node
+    });
+    (node, ticks_until_it_asks(&mut twin))
+}
+
+/// Another node asks whether it would be elected, with a log that is as long as this node's, or empty.
+fn is_asked(node: &mut Replicator, other: u64, has_all: bool) {
+    let (LogIndex(index), Term(log_term)) = if has_all { node.last() } else { Default::default() };
+    let question = Message { index, log_term, ..bare(MsgRequestPreVote, other, 2, node.term().0 + 1) };
+    node.receive(PeerMessage(question)).unwrap();
+}
+
+#[test]
+fn a_node_that_has_promised_its_vote_waits_for_the_other_one_once_in_a_term() {
+    let (mut node, timeout) = without_leader();
+    for _ in 0..2 {
+        (0..3).for_each(|_| node.tick());
+        is_asked(&mut node, 3, true);
+    }
+    assert_eq!(ticks_until_it_asks(&mut node), timeout - 3);
+}
+
+#[test]
+fn a_node_that_has_refused_its_vote_does_not_wait() {
+    let (mut node, timeout) = without_leader();
+    (0..3).for_each(|_| node.tick());
+    is_asked(&mut node, 3, false);
+    assert_eq!(ticks_until_it_asks(&mut node), timeout - 3);
+}
+
+#[test]
+fn of_two_nodes_that_ask_each_other_the_lower_one_gives_way() {
+    for (other, state) in [(1, StateRole::PreCandidate), (3, StateRole::Follower)] {
+        let (mut node, _) = without_leader();
+        node.campaign();
+        is_asked(&mut node, other, true);
+        assert_eq!(node.node.raft.state, state);
+    }
+}

@@ -1,0 +1,125 @@
+//! What a leader sends to nodes that are behind, and what it keeps for them.
+
+use super::*;
+
+/// Three voters. The first leads, and node 3 has missed so many entries of one byte.
+fn with_one_behind(settings: impl Fn(Settings) -> Settings, missed: usize) -> Vec<Replicator> {
+    let new =
+        |id| Replicator::new(settings(Settings::new(NodeId(id))), Recovered::default(), &of(&[1, 2, 3]));
+    let mut nodes: Vec<Replicator> = (1..=3).map(|id| new(id).unwrap()).collect();
+    nodes[0].campaign();
+    exchange(&mut nodes);
+    (0..missed).for_each(|_| _ = write(&mut nodes[0]));
+    exchange(&mut nodes[..2]);
+    nodes
+}
+
+/// Lets the leader find out what node 3 lacks. Returns the snapshots that it offers, none of which arrives.
+fn offers(nodes: &mut [Replicator]) -> Vec<u64> {
+    let mut offered = Vec::new();
+    nodes[0].greet();
+    exchange_through(nodes, None, |message| {
+        offered.extend(message.has_snapshot().then(|| message.get_snapshot().get_metadata().index));
+        !message.has_snapshot()
+    });
+    offered
+}
+
+fn snapshot_at(index: u64) -> SnapshotOffer {
+    let Nodes { voters, learners } = of(&[1, 2, 3]);
+    SnapshotOffer { index: LogIndex(index), term: Term(1), voters, learners, ticket: Bytes::new() }
+}
+
+fn keeping(keep_bytes: usize) -> impl Fn(Settings) -> Settings {
+    move |settings| Settings { keep_bytes, ..settings }
+}
+
+/// The applied entries that a node has in memory.
+fn kept(node: &Replicator) -> u64 {
+    node.committed().0 + 1 - node.node.store().first()
+}
+
+#[test]
+fn a_node_that_is_a_little_behind_gets_all_it_lacks_in_one_message() {
+    let mut nodes = with_one_behind(|settings| settings, 5);
+    let mut sent = Vec::new();
+    nodes[0].greet();
+    exchange_through(&mut nodes, None, |message| {
+        sent.extend((!message.entries.is_empty()).then_some(message.entries.len()));
+        true
+    });
+    assert_eq!(sent, [5]);
+    assert_eq!(nodes[2].committed(), nodes[0].committed());
+}
+
+#[test]
+fn a_node_that_lacks_more_than_is_leaving_is_sent_more_with_the_news_of_a_commit() {
+    let mut nodes = with_one_behind(|settings| Settings { message_bytes: 1, ..settings }, 0);
+    write(&mut nodes[0]);
+    said(&mut nodes[0])
+        .into_iter()
+        .for_each(|message| nodes[message.to().0 as usize - 1].receive(message).unwrap());
+    // Each message has room for one of them.
+    let (_, LogIndex(first)) = nodes[0].propose(vec![Bytes::from_static(b"x"); 2]).unwrap();
+    said(&mut nodes[1]).into_iter().for_each(|answer| nodes[0].receive(answer).unwrap());
+    let to_third = said(&mut nodes[0]).into_iter().filter(|message| message.to() == NodeId(3));
+    let sent: Vec<u64> = to_third.flat_map(|message| message.0.entries).map(|entry| entry.index).collect();
+    assert_eq!(sent, [first, first + 1]);
+}
+
+#[test]
+fn a_node_that_does_not_answer_is_sent_sixty_four_messages_or_one_if_it_cannot_be_reached() {
+    for (is_unreachable, most) in [(false, 64), (true, 1)] {
+        let mut leader = led_by_first(2).remove(0);
+        if is_unreachable {
+            leader.unreachable(NodeId(2));
+        }
+        (0..100).for_each(|_| _ = write(&mut leader));
+        assert_eq!(said(&mut leader).len(), most);
+    }
+}
+
+#[test]
+fn a_node_that_is_far_behind_is_offered_the_newest_snapshot_again_when_it_has_failed() {
+    let mut nodes = with_one_behind(keeping(2), 5);
+    assert_eq!(nodes[0].wanted_snapshot(), None);
+    assert_eq!(offers(&mut nodes), []);
+    assert_eq!(nodes[0].wanted_snapshot(), Some(LogIndex(4)), "the entries after it are still there");
+    for index in [4, 5, 3] {
+        nodes[0].offer_snapshot(snapshot_at(index));
+    }
+    assert_eq!(offers(&mut nodes), [5]);
+    assert_eq!(offers(&mut nodes), [], "it is fetching it");
+    nodes[0].snapshot_failed(NodeId(3));
+    assert_eq!(offers(&mut nodes), [5]);
+}
+
+#[test]
+fn more_is_kept_while_a_node_fetches_a_snapshot_and_nothing_by_a_node_alone() {
+    let mut nodes = with_one_behind(keeping(2), 5);
+    assert_eq!(kept(&nodes[0]), 2);
+    nodes[0].offer_snapshot(snapshot_at(5));
+    assert_eq!(offers(&mut nodes), [5]);
+    (0..40).for_each(|_| _ = write(&mut nodes[0]));
+    exchange(&mut nodes[..2]);
+    assert_eq!((kept(&nodes[0]), kept(&nodes[1])), (32, 2));
+
+    let mut alone = led_by_first(1);
+    write(&mut alone[0]);
+    exchange(&mut alone);
+    assert_eq!(kept(&alone[0]), 0);
+}
+
+#[test]
+fn a_snapshot_is_taken_unless_the_log_has_passed_it() {
+    let mut node = with_one_behind(keeping(2), 5).remove(1);
+    let mut takes = |index, asked| {
+        let mut offer = bare(MessageType::MsgSnapshot, 1, 2, 1);
+        offer.set_snapshot(message::snapshot(&snapshot_at(index)));
+        node.receive(PeerMessage(offer)).unwrap();
+        node.has_taken_snapshot(LogIndex(asked))
+    };
+    assert!(!takes(4, 4));
+    assert!(takes(9, 9));
+    assert!(!takes(8, 8));
+}

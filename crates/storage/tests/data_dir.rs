@@ -199,6 +199,90 @@ fn a_damaged_snapshot_is_passed_over_only_if_the_log_reaches_back() {
 }
 
 #[test]
+fn snapshots_are_blamed_only_if_one_is_damaged_and_the_disk_answers() {
+    let disk = used();
+    for index in [20, 40] {
+        disk.lose(Path::new(&snap(index)));
+    }
+    assert!(matches!(recover(&disk), Err(RecoverError::Log(OpenError::Gap { .. }))));
+
+    let disk = used();
+    disk.damage(Path::new(&snap(40)), |bytes| bytes[90] ^= 1);
+    let operations = {
+        let copy = disk.fork();
+        recover(&copy).unwrap();
+        copy.ops()
+    };
+    for at in 0..operations {
+        let copy = disk.fork();
+        copy.fail_at(at, ostler_storage::Fault::Eio);
+        assert!(!matches!(recover(&copy), Err(RecoverError::NoUsableSnapshot { .. })), "operation {at}");
+    }
+}
+
+#[test]
+fn a_vote_in_the_term_of_a_received_snapshot_stays() {
+    let disk = SimDisk::new(1);
+    let mut data = recover(&disk).unwrap();
+    append(&mut data, 1..=5, 3);
+    snapshot(&data, 8, 3, Origin::Received);
+    drop(data);
+    let recovered = recover(&disk).unwrap().recovered;
+    assert_eq!(recovered.hard_state, Some(HardState { term: 3, vote: 1, commit: 8 }));
+    assert_eq!((recovered.first_index, recovered.last_index, recovered.term_before), (9, 8, Some(3)));
+}
+
+#[test]
+fn a_snapshot_at_the_end_of_the_log_needs_no_installation() {
+    let disk = SimDisk::new(1);
+    let mut data = recover(&disk).unwrap();
+    append(&mut data, 1..=5, 1);
+    snapshot(&data, 5, 1, Origin::Local);
+    drop(data);
+    assert!(!recover(&disk).unwrap().completed_install);
+}
+
+#[test]
+fn an_identity_file_that_cannot_be_opened_is_not_taken_for_none() {
+    let disk = used();
+    let data_dir = open(&disk).unwrap();
+    disk.fail_at(0, ostler_storage::Fault::Crash);
+    assert!(disk.sync_dir(Path::new(DATA)).is_err());
+    assert!(data_dir.identity().is_err());
+}
+
+#[test]
+fn zookeepers_directory_is_looked_into_unless_it_is_missing() {
+    let disk = SimDisk::new(1);
+    let version_2 = Path::new(DATA).join("version-2");
+    disk.create_dir_all(&version_2).unwrap();
+    disk.open(&version_2.join("log.1"), OpenMode::CreateNew).unwrap();
+    for read in 0..4 {
+        disk.fail_read_at(read);
+        assert!(open(&disk).is_err(), "read {read}");
+    }
+}
+
+#[test]
+fn an_identity_file_that_was_begun_is_replaced_unless_the_disk_refuses() {
+    let begun = || {
+        let disk = SimDisk::new(1);
+        disk.create_dir_all(Path::new("/data/ostler")).unwrap();
+        disk.open(Path::new("/data/ostler/identity.tmp"), OpenMode::CreateNew).unwrap();
+        disk
+    };
+    let disk = begun();
+    let before = disk.ops();
+    recover(&disk).unwrap();
+    for at in 0..disk.ops() - before {
+        let disk = begun();
+        disk.fail_at(at, ostler_storage::Fault::Eio);
+        let message = refused(&disk);
+        assert!(!message.contains("exists"), "the first error is the cause: {message}");
+    }
+}
+
+#[test]
 fn a_log_that_ends_before_a_snapshot_made_from_it_is_refused() {
     let disk = SimDisk::new(1);
     let mut data = recover(&disk).unwrap();

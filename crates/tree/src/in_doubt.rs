@@ -165,4 +165,15 @@ mod tests {
         assert_eq!(copy(&record), record);
         assert!(!copy(&record).restore(outcome(0, 0, 0)), "one too many");
     }
+
+    #[test]
+    fn an_empty_reply_stays_when_others_go() {
+        let mut record = InDoubt::new(Generation(1));
+        record.push(outcome(0, 0, 0));
+        record.push(outcome(1, 1, MAX_REPLY_BYTES + 1));
+        assert_eq!(
+            record.outcomes().map(|outcome| outcome.reply.is_some()).collect::<Vec<_>>(),
+            [true, false]
+        );
+    }
 }

@@ -118,6 +118,32 @@ mod tests {
         assert!((500..=500 + SPREAD_MS).contains(&found), "{found}");
     }
 
+    #[test]
+    fn a_clock_that_is_set_back_in_an_entry_that_does_not_tell_begins_an_era() {
+        let mut witness = Witness::default();
+        witness.begin_entry(Zxid(1), 1_000_000, Some(500));
+        witness.begin_entry(Zxid(2), 1_060_000, Some(60_500));
+        witness.begin_entry(Zxid(3), 1_060_000 - DAY_MS, None);
+        assert_eq!(witness.written_ms(1_060_000 - DAY_MS, Zxid(3)), 60_500 + SPREAD_MS / 2);
+    }
+
+    /// All servers must merge the same eras: they are part of the state.
+    #[test]
+    fn of_one_era_too_many_the_two_nearest_are_merged_but_never_the_newest() {
+        let mut ahead: Vec<i64> = (0..=MAX_ERAS as i64).map(|era| era * DAY_MS).collect();
+        ahead[101] = ahead[100] - 5_000;
+        ahead[MAX_ERAS] = ahead[MAX_ERAS - 1] + 2_000;
+        let mut witness = Witness::default();
+        let mut expected = Vec::new();
+        for (from, &ahead_ms) in (0..).map(Zxid).zip(&ahead) {
+            assert_eq!(witness.eras, expected);
+            witness.begin_entry(from, ahead_ms, Some(0));
+            expected.push(Era { from, ahead_ms: ahead_ms - SPREAD_MS / 2 });
+        }
+        expected[100].ahead_ms = expected.remove(101).ahead_ms;
+        assert_eq!(witness.eras, expected);
+    }
+
     proptest! {
         /// Clocks are set at random. No znode may count as older than it is. As long as there is room for every setting
         /// of the clock, none may count as much younger either.

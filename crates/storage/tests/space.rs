@@ -157,6 +157,13 @@ fn an_append_costs_one_write_and_one_sync() {
 }
 
 #[test]
+fn an_append_that_is_larger_than_a_segment_leaves_no_empty_one_behind() {
+    let mut log = open(&SimDisk::new(1));
+    log.append(&[batch(1, 100 << 10)]).unwrap();
+    assert_eq!(log.segments(), 1);
+}
+
+#[test]
 fn a_thread_prepares_segments_until_the_log_is_closed() {
     let dir = tempfile::tempdir().unwrap();
     let mut log =

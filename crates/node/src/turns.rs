@@ -59,3 +59,67 @@ impl CoreTurns {
         core.next_deadline().map_or(self.next_tick, |at| at.max(now + 1).min(self.next_tick))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ostler_engine::{CoreSettings, Lease, Replica, ReplicaSettings};
+    use ostler_replication::{Nodes, Replicator, Settings};
+    use ostler_tree::State;
+    use ostler_types::NodeId;
+
+    use super::*;
+
+    const BEGIN: Millis = 1_000;
+
+    /// The core of a server that is alone, and has done nothing yet.
+    fn core() -> Core {
+        let alone = Nodes { voters: vec![NodeId(1)], learners: vec![] };
+        let replicator = Replicator::new(Settings::new(NodeId(1)), Default::default(), &alone).unwrap();
+        let settings = ReplicaSettings {
+            server: 1.into(),
+            nonce: 1,
+            snap_count: 1_000,
+            snap_bytes: None,
+            recorder: Arc::default(),
+            audit: None,
+        };
+        let replica = Replica::new(settings, Arc::new(State::new().into()), vec![Arc::default()]);
+        let settings = CoreSettings {
+            replicated: Default::default(),
+            cleaner: Default::default(),
+            expiry: Default::default(),
+            own_members: Default::default(),
+            is_standalone: true,
+        };
+        Core::new(settings, replicator, replica, Arc::new(Lease::new(800)), 1, BEGIN)
+    }
+
+    #[test]
+    fn only_its_own_thread_lets_a_core_tick_and_not_for_ticks_that_it_missed() {
+        let (mut core, mut turns) = (core(), Turns::new(50, BEGIN));
+        assert!(!turns.tick(&mut core, true, BEGIN + 50));
+        let ticks = [49, 50, 50, 500, 549, 550].map(|after| turns.tick(&mut core, false, BEGIN + after));
+        assert_eq!(ticks, [false, true, false, true, false, true]);
+    }
+
+    #[test]
+    fn a_visitor_handles_fewer_events_and_lets_the_core_decide_too() {
+        assert!(Turns::events(true) < Turns::events(false));
+        for is_visitor in [false, true] {
+            let mut core = core();
+            core.take_effects();
+            Turns::advance(&mut core, is_visitor, BEGIN, 1).unwrap();
+            assert!(!core.take_effects().is_empty());
+        }
+    }
+
+    #[test]
+    fn a_deadline_that_has_passed_does_not_keep_the_thread_from_resting() {
+        let core = core();
+        let late = core.next_deadline().unwrap().max(BEGIN) + 10;
+        assert_eq!(Turns::new(50, late).next(&core, late), late + 1);
+        assert_eq!(Turns::new(50, late - 50).next(&core, late), late, "a tick is due");
+    }
+}

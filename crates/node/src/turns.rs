@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn only_its_own_thread_lets_a_core_tick_and_not_for_ticks_that_it_missed() {
-        let (mut core, mut turns) = (core(), Turns::new(50, BEGIN));
+        let (mut core, mut turns) = (core(), CoreTurns::new(50, BEGIN));
         assert!(!turns.tick(&mut core, true, BEGIN + 50));
         let ticks = [49, 50, 50, 500, 549, 550].map(|after| turns.tick(&mut core, false, BEGIN + after));
         assert_eq!(ticks, [false, true, false, true, false, true]);
@@ -106,11 +106,11 @@ mod tests {
 
     #[test]
     fn a_visitor_handles_fewer_events_and_lets_the_core_decide_too() {
-        assert!(Turns::events(true) < Turns::events(false));
+        assert!(CoreTurns::events(true) < CoreTurns::events(false));
         for is_visitor in [false, true] {
             let mut core = core();
             core.take_effects();
-            Turns::advance(&mut core, is_visitor, BEGIN, 1).unwrap();
+            CoreTurns::advance(&mut core, is_visitor, BEGIN, 1).unwrap();
             assert!(!core.take_effects().is_empty());
         }
     }
@@ -119,7 +119,7 @@ mod tests {
     fn a_deadline_that_has_passed_does_not_keep_the_thread_from_resting() {
         let core = core();
         let late = core.next_deadline().unwrap().max(BEGIN) + 10;
-        assert_eq!(Turns::new(50, late).next(&core, late), late + 1);
-        assert_eq!(Turns::new(50, late - 50).next(&core, late), late, "a tick is due");
+        assert_eq!(CoreTurns::new(50, late).next(&core, late), late + 1);
+        assert_eq!(CoreTurns::new(50, late - 50).next(&core, late), late, "a tick is due");
     }
 }

@@ -67,6 +67,12 @@ fn frames_that_arrive_twice_do_no_harm() {
 }
 
 #[test]
+fn every_bug_has_a_seed_but_one_that_a_test_of_the_engine_shows() {
+    let without: Vec<String> = BUGS.iter().filter(|bug| bug.known_seed().is_none()).map(Bug::name).collect();
+    assert_eq!(without, ["OldAcknowledgement"]);
+}
+
+#[test]
 fn every_judge_has_its_bug() {
     let judged: BTreeSet<Promise> = BUGS.iter().map(|bug| bug.promise).collect();
     // Logs that differ would take a bug in the consensus library.

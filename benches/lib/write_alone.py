@@ -198,7 +198,7 @@ class Measured:
         for row in dict.fromkeys(row for row, _ in self.reports):
             for figure in (RATE, P50, CPU):
                 cells = [row.label if figure is RATE else "", figure.name]
-                cells += [tables.cell(figure, self.reports[row, name]) if (row, name) in self.reports else "–" for name in names]
+                cells += [tables.cell(figure, self.reports[row, name]) if (row, name) in self.reports else "-" for name in names]
                 ratios = {other: self.ratios(row, figure, other) for other in self.others}
                 cells += [text(found, with_range=other == BEFORE) for other, found in ratios.items()]
                 goals = [goal for goal in row.goals if goal.figure is figure and goal.beside in ratios]

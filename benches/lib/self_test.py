@@ -91,8 +91,8 @@ class WriteAlone(unittest.TestCase):
             # The second round was slow for everybody.
             (row, write_alone.OURS): [report(900, 120, 60), report(90, 1200, 60), report(900, 150, 60)]}
         rate, p50, cpu = measured.lines()[2:]
-        self.assertEqual(rate, "| one server, 1 x 1 | operations/s | 1,000 | 500 | 900 | 0.90 | 1.80 |  |")
-        self.assertEqual(p50, "|  | p50, µs | 100 | 200 | 150 | 1.20 | 0.75 | ≤ 1.3 x limit: met |")
+        self.assertEqual(rate, "| one server, 1 x 1 | operations/s | 1,000 | - | 500 | 900 | 0.90 | 1.80 |  |")
+        self.assertEqual(p50, "|  | p50, µs | 100 | - | 200 | 150 | 1.20 | 0.75 | ≤ 1.3 x limit: met |")
         self.assertTrue(cpu.endswith("| 6.00 | 0.67 | ≤ 0.33 x ZooKeeper 3.9.5: **missed** |"), cpu)
 
 

@@ -160,10 +160,13 @@ impl World {
     fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes) -> bool {
         let bytes = self.planted_frame(bytes);
         let (now, node, life) = (self.now, self.servers[from].node, self.servers[to].life);
-        let delay = self.random.between(DELAY_US.0, DELAY_US.1) + self.options.scenario.distance_us();
+        let distance = self.options.scenario.distance_us();
+        let delay = self.random.between(DELAY_US.0, DELAY_US.1) + distance;
         let room = self.links.queue_bytes;
         let way = self.links.way(from, to);
-        if way.bytes_under_way > 0 && way.bytes_under_way + bytes.len() > room {
+        // An empty queue takes anything. Frames that are crossing the distance have left it, and on a long way there always are some.
+        let waits = |last: &Frame| last.at >= now + distance || way.blocked_until >= now;
+        if way.under_way.back().is_some_and(waits) && way.bytes_under_way + bytes.len() > room {
             return false;
         }
         let extra = if way.slow.0 > now { way.slow.1 } else { 0 };

@@ -28,6 +28,7 @@ mod entry;
 mod log_view;
 mod message;
 mod pace;
+mod retention;
 
 use bytes::Bytes;
 use ostler_types::{LogIndex, NodeId, Term};
@@ -38,6 +39,7 @@ use commit_news::is_commit_news;
 use entry::from_raft;
 use log_view::LogView;
 use pace::Pace;
+use retention::Returning;
 
 pub use entry::{EntryError, EntryKind, LogEntry, MembershipEntry, Step};
 pub use message::{MessageError, PeerMessage, SnapshotOffer};
@@ -46,9 +48,6 @@ pub use message::{MessageError, PeerMessage, SnapshotOffer};
 const MAX_ROUND_BYTES: u64 = 16 << 20;
 /// Most messages with entries under way to one follower.
 const MAX_INFLIGHT_MESSAGES: usize = 64;
-/// While a follower fetches a snapshot, this many times as many applied entries are kept, so that it does not need
-/// another snapshot afterwards.
-const KEEP_TIMES_CATCHING_UP: usize = 16;
 
 /// The part of consensus, beside the entries, that must survive a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -200,6 +199,7 @@ pub struct Replicator {
     /// index again. So it is written with the next entries and costs no write of its own.
     unwritten: Option<HardState>,
     applied: u64,
+    returning: Returning,
     /// The round and the index of a snapshot that is being installed. Until the round is durable, this node must not
     /// stand for election: the library would look for entries that the snapshot has replaced.
     installing: Option<(u64, u64)>,
@@ -264,6 +264,7 @@ impl Replicator {
             settings,
             unwritten: None,
             applied: snapshot_index,
+            returning: Returning::default(),
             installing: None,
             vote,
             vote_at_disk: None,
@@ -295,6 +296,7 @@ impl Replicator {
 
     /// One tick has passed.
     pub fn tick(&mut self) {
+        self.returning.tick();
         let counts_for_elections = self.pace.tick(self.settings.election_ticks);
         if self.is_leader() {
             // Heartbeats keep their pace when elections slow down.
@@ -348,6 +350,7 @@ impl Replicator {
     /// This node's log is shorter than what it has acknowledged, or differs from the leader's where it is committed.
     /// The server must stop.
     pub fn receive(&mut self, message: PeerMessage) -> Result<(), HistoryError> {
+        self.returning.heard(message.from());
         let message = message.0;
         let last = self.node.raft.raft_log.last_index();
         // The leader tells each follower only of entries that it has acknowledged.
@@ -739,14 +742,7 @@ impl Replicator {
         // A snapshot may have been installed meanwhile.
         self.applied = self.applied.max(index.0);
         self.node.advance_apply_to(self.applied);
-        let keep = if self.is_alone() {
-            0
-        } else if self.is_leader() && self.progress().iter().any(|p| p.in_snapshot) {
-            self.settings.keep_bytes.saturating_mul(KEEP_TIMES_CATCHING_UP)
-        } else {
-            self.settings.keep_bytes
-        };
-        self.node.mut_store().release(self.applied, keep);
+        self.release();
     }
 
     /// Sets the election timeout. The library's own are random; these come from the seed, so that a simulation can be

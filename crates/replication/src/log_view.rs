@@ -1,7 +1,7 @@
 //! The part of the log the consensus library can see, in memory.
 
-use std::cell::Cell;
-use std::collections::VecDeque;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
 
 use ostler_types::{LogIndex, NodeId};
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
@@ -24,6 +24,8 @@ pub(crate) struct LogView {
     offer: Option<SnapshotOffer>,
     /// The library asked for a snapshot that is not there: the lowest index that would do.
     wanted: Cell<Option<u64>>,
+    /// The nodes for which the library asked for a snapshot, since somebody took them.
+    far_behind: RefCell<BTreeSet<NodeId>>,
 }
 
 impl LogView {
@@ -71,6 +73,7 @@ impl LogView {
             conf_state,
             offer: None,
             wanted: Cell::new(None),
+            far_behind: RefCell::default(),
         })
     }
 
@@ -118,6 +121,16 @@ impl LogView {
     /// The lowest index a snapshot for somebody must have, if one is missing.
     pub(crate) fn wanted_snapshot(&self) -> Option<LogIndex> {
         self.wanted.get().map(LogIndex)
+    }
+
+    /// The nodes that were found to need a snapshot since the last call.
+    pub(crate) fn take_far_behind(&mut self) -> BTreeSet<NodeId> {
+        self.far_behind.take()
+    }
+
+    /// Bytes of data in its entries.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(crate) fn first(&self) -> u64 {
@@ -182,6 +195,7 @@ impl Storage for LogView {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
+        self.far_behind.borrow_mut().insert(NodeId(to));
         // The log after it must be here as well, or its receiver would need another one at once.
         let mut needed = request_index.max(self.released.0);
         if let Some(offer) = &self.offer

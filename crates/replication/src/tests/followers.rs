@@ -110,6 +110,58 @@ fn more_is_kept_while_a_node_fetches_a_snapshot_and_nothing_by_a_node_alone() {
     assert_eq!(kept(&alone[0]), 0);
 }
 
+/// So many entries that the first two nodes apply, one after the other.
+fn write_without_third(nodes: &mut [Replicator], count: usize) {
+    for _ in 0..count {
+        write(&mut nodes[0]);
+        exchange(&mut nodes[..2]);
+    }
+}
+
+#[test]
+fn entries_that_come_while_a_snapshot_is_written_are_kept_for_the_node_that_waits_for_it() {
+    let mut nodes = with_one_behind(keeping(2), 5);
+    assert_eq!(offers(&mut nodes), []);
+    write_without_third(&mut nodes, 10);
+    nodes[0].offer_snapshot(snapshot_at(6));
+    assert_eq!(offers(&mut nodes), [6]);
+}
+
+#[test]
+fn nothing_is_kept_for_a_node_that_waits_for_a_snapshot_and_falls_silent() {
+    let mut nodes = with_one_behind(keeping(2), 5);
+    assert_eq!(offers(&mut nodes), []);
+    let mut kept_after = |ticks: usize, heard: usize| {
+        write_without_third(&mut nodes, 1);
+        for _ in 0..ticks {
+            nodes[0].tick();
+            exchange(&mut nodes[..heard]);
+        }
+        write_without_third(&mut nodes, 1);
+        kept(&nodes[0])
+    };
+    assert_eq!([kept_after(300, 3), kept_after(200, 2), kept_after(1, 2)], [4, 6, 2]);
+}
+
+#[test]
+fn entries_behind_a_snapshot_are_kept_until_its_receiver_has_them() {
+    let mut nodes = with_one_behind(keeping(2), 5);
+    nodes[0].offer_snapshot(snapshot_at(6));
+    assert_eq!(offers(&mut nodes), [6]);
+    write_without_third(&mut nodes, 10);
+    let mut offer = bare(MessageType::MsgSnapshot, 1, 3, 1);
+    offer.set_snapshot(message::snapshot(&snapshot_at(6)));
+    nodes[2].receive(PeerMessage(offer)).unwrap();
+    said(&mut nodes[2]).into_iter().for_each(|answer| nodes[0].receive(answer).unwrap());
+    write_without_third(&mut nodes, 10);
+    assert_eq!(kept(&nodes[0]), 20, "none that the snapshot has");
+
+    assert_eq!(offers(&mut nodes), []);
+    assert_eq!(nodes[2].committed(), nodes[0].committed());
+    write_without_third(&mut nodes, 10);
+    assert_eq!(kept(&nodes[0]), 2);
+}
+
 #[test]
 fn a_snapshot_is_taken_unless_the_log_has_passed_it() {
     let mut node = with_one_behind(keeping(2), 5).remove(1);

@@ -18,7 +18,7 @@ pub(crate) struct Sizes {
     pub(crate) queue: usize,
     /// Log entries in one of them.
     pub(crate) message: usize,
-    /// Applied log entries that are kept for followers. While one fetches a snapshot there are 16 times as many.
+    /// Applied log entries that are kept for followers. While one catches up by a snapshot there are 16 times as many.
     pub(crate) entries: usize,
     /// A segment of the log. A start has two of them in memory.
     segment: u64,

@@ -50,7 +50,7 @@ const MAX_ROUNDS_AT_DISK: usize = 2;
 /// While one round is at the disk, fewer bytes of commands than this wait too. As a round of their own they would take the next
 /// fsync, and all that come meanwhile would wait for the one after it. More are worth that: the disk writes them while the round
 /// before is applied.
-const SECOND_ROUND_BYTES: usize = 32 << 10;
+const SECOND_ROUND_BYTES: usize = 8 << 10;
 /// Bytes of entries in one proposal; a single entry may overshoot it. Bounds what one round writes and holds.
 const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 /// Commands in one forwarded frame, bytes; a single group of commands may overshoot it.

@@ -26,7 +26,7 @@ const RETRY: Duration = Duration::from_millis(500);
 /// A worker writes himself only while that takes no longer, microseconds.
 const QUICK_US: u64 = 1_000;
 /// After so many bytes of entries, the core's work is left to its own thread, so that the next write can begin.
-const BULK_BYTES: usize = 16 << 10;
+const BULK_BYTES: usize = 64 << 10;
 /// The setting that says where the log is.
 const LOG_DIR: &str = "dataLogDir";
 

@@ -70,7 +70,7 @@ const ACCEPTS_PER_TURN: usize = 64;
 const FLUSH_BYTES: usize = 256 << 10;
 /// With more writes than this in one turn, the core's work is left to its own thread: sockets are read meanwhile, and the next batch
 /// becomes as large.
-const BULK: usize = 16;
+const BULK: usize = 64;
 /// When stopping, a connection has this long to take its last bytes and close (design, "Graceful stop").
 const LINGER_MS: Millis = 1_000;
 /// A connection that is to be closed has this long to take what was sent before the end; a client that has

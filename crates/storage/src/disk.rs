@@ -237,7 +237,7 @@ fn holder(file: &mut File) -> String {
 
 /// Linux caches a file in pieces as large as the writes that made it, and each later write and sync goes through all blocks of its
 /// piece. With pieces of a megabyte that is a sixth of the processor time of a short durable write.
-pub const CACHED_PIECE: usize = 16 << 10;
+pub const CACHED_PIECE: usize = 64 << 10;
 
 impl DiskFile for File {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {

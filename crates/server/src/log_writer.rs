@@ -424,6 +424,14 @@ mod tests {
         Persist { number, install: None, entries, hard_state: None, must_sync, then_send }
     }
 
+    fn wait_for_gate(gate: &Gate, allows_writes: bool) {
+        let since = Instant::now();
+        while gate.writes_allowed() != allows_writes {
+            assert!(since.elapsed() < Duration::from_secs(60), "writes are allowed: {}", !allows_writes);
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     impl LogWriterHandle {
         fn send(&self, round: Persist) {
             self.push(round);
@@ -440,9 +448,7 @@ mod tests {
         disk.set_capacity(Some(disk.used()));
         // More than a segment.
         handle.send(round(2, 100 << 10, true));
-        while gate.writes_allowed() {
-            std::thread::yield_now();
-        }
+        wait_for_gate(&gate, false);
         handle.give_up_if_full();
         assert!(matches!(core.recv(), Ok(CoreEvent::LogGivenUp)));
         thread.join().unwrap();
@@ -476,9 +482,7 @@ mod tests {
         }
         assert!(!gate.writes_allowed(), "whoever has his answer finds the door closed");
         disk.set_capacity(None);
-        while !gate.writes_allowed() {
-            std::thread::yield_now();
-        }
+        wait_for_gate(&gate, true);
         drop(handle);
         thread.join().unwrap();
     }
@@ -498,9 +502,7 @@ mod tests {
         assert_eq!(two.wait_frames(1, 1), ["has 1"]);
         disk.set_capacity(Some(disk.used()));
         handle.send(saying(2, 100 << 10, b"has 2"));
-        while gate.writes_allowed() {
-            std::thread::yield_now();
-        }
+        wait_for_gate(&gate, false);
         // Frames arrive in the order in which they were sent.
         say(b"full");
         assert_eq!(two.wait_frames(1, 1), ["full"]);

@@ -164,6 +164,11 @@ impl Pending {
         self.bytes
     }
 
+    /// How much of the window is used, bytes.
+    pub(crate) fn passed_on_bytes(&self) -> usize {
+        self.passed_on_bytes
+    }
+
     /// Number of chunks.
     pub(crate) fn len(&self) -> usize {
         self.chunks.len()

@@ -12,7 +12,9 @@ use ostler_storage::{DataDir, ExpectIdentity, Fault, Identity};
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 
+use crate::Promise;
 use crate::faults::Moment;
+use crate::promises::Broken;
 use crate::server::{FOUNDED_MS, Mail, Server};
 use crate::world::{Event, World};
 use crate::{Micros, Random};
@@ -33,10 +35,10 @@ pub(crate) struct Newborn {
 }
 
 /// A server and its disk, before it has anything else.
-struct Starting<'a> {
-    home: &'a Home,
-    random: &'a mut Random,
-    at: Micros,
+pub(crate) struct Starting<'a> {
+    pub(crate) home: &'a Home,
+    pub(crate) random: &'a mut Random,
+    pub(crate) at: Micros,
 }
 
 impl Host for Starting<'_> {
@@ -134,6 +136,11 @@ impl World {
 
     fn begin_to_introduce(&mut self, server: usize, unborn: Unborn) {
         match &unborn.past {
+            Past::Lost(why) if !self.servers[server].was_damaged => {
+                let why =
+                    format!("server {} cannot use its data, which nobody has damaged: {why}", server + 1);
+                return self.fail(Broken::new(Promise::Durable, why));
+            }
             Past::Lost(why) => {
                 self.note(format_args!("s{} cannot use its data: {why}", server + 1));
                 self.rare("servers that began again after a loss");
@@ -265,6 +272,7 @@ impl World {
     pub(crate) fn give_up(&mut self, server: usize, why: &str) {
         self.note(format_args!("s{} gives its data up: {why}", server + 1));
         self.rare("members that gave their data up");
+        self.servers[server].was_damaged = true;
         let home = self.servers[server].home();
         // If this cannot be noted, the next start goes on, and learns the same.
         let _ = LostData::mark(&*home.disk, &home.data_dir, (true, why), &mut || self.random.number() | 1);

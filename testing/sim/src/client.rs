@@ -589,7 +589,12 @@ impl World {
         if self.options.plant == Some(Plant::DroppedOnReattach) {
             paths[0].pop();
         }
-        let [data, exist, child, persistent, persistent_recursive] = paths;
+        let [data, mut exist, child, persistent, persistent_recursive] = paths;
+        // Servers take a request that is longer than this in another way, as it arrives.
+        if self.random.chance(15) {
+            let path = format!("/none/{}", "x".repeat(1_000));
+            exist.extend(std::iter::repeat_n(path.into(), 1 + self.max_frame.min(64 << 10) / 1_000));
+        }
         let one_shot = SetWatches { relative_zxid: Zxid(state.last_zxid), data, exist, child };
         state.table.returns(state.last_zxid);
         state.is_rearming = true;

@@ -22,6 +22,7 @@ impl World {
     /// The phases: faults, calm, silence, and the final checks.
     pub(crate) fn whole_run(mut self) -> Result<Outcome, Box<Failure>> {
         self.begin_faults();
+        self.look_at_sessions();
         self.run_until(self.options.faults_ms * 1_000);
         let faults = self.end_faults();
         self.run_until(faults + AFTERWARDS);

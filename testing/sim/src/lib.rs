@@ -31,11 +31,13 @@ mod program;
 mod promises;
 mod random;
 mod reach;
+mod rehearsal;
 mod search;
 mod server;
 mod shrink;
 mod snapshots;
 mod trace;
+mod turns;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};

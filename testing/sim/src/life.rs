@@ -53,7 +53,7 @@ impl World {
         self.check(result);
         self.servers[server].is_rotten = false;
         let process = self.servers[server].process.as_mut().expect("just started");
-        process.turn_at = Some(now);
+        process.next_turn.plan(now);
         self.at(0, Event::CoreTurn { server, life });
         for frontend in 0..frontends {
             self.wake_frontend(server, frontend);

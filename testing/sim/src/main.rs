@@ -23,6 +23,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Seeds that are run if nobody says which.
 const DEFAULT_SEEDS: u64 = 100;
+/// Runs that are spent on making a failure smaller if nobody says how many.
+const DEFAULT_SHRINK: u32 = 400;
 /// How long a search lasts if nobody says how long.
 const DEFAULT_SEARCH: Duration = Duration::from_secs(60);
 
@@ -110,17 +112,17 @@ struct Arguments {
     /// Lines of the trace shown after a failure.
     #[arg(long, value_name = "LINES", default_value_t = 40, help_heading = "What is printed")]
     tail: usize,
-    /// Runs spent on making a failure smaller; 0 leaves it as it is.
-    #[arg(long, value_name = "RUNS", default_value_t = 400, help_heading = "What is printed")]
-    shrink: u32,
+    /// Runs spent on making a failure smaller; 0 leaves it as it is. Without it 400, and none for a planted bug.
+    #[arg(long, value_name = "RUNS", conflicts_with_all = ["new_seeds", "race"], help_heading = "What is printed")]
+    shrink: Option<u32>,
     /// Print the summary as JSON.
     #[arg(long, help_heading = "What is printed")]
     json: bool,
     /// Instead: put bugs in on purpose, one after the other, or this one, and see that their judges notice. Heeds --seeds,
-    /// --jobs, and --for as the most processor time for a bug.
+    /// --jobs, --shrink, and --for as the most processor time for a bug.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "", conflicts_with_all = [
         "seed", "search", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only", "without",
-        "most_faults", "aim", "turns", "soak", "keep_going", "tail", "shrink", "json",
+        "most_faults", "aim", "turns", "soak", "keep_going", "tail", "json",
     ])]
     planted: Option<String>,
     /// With --planted: print a seed for each bug, as testing/sim/src/plant/seeds.txt has them.
@@ -292,7 +294,7 @@ impl Plan {
     fn explain(&self, failure: &Failure) {
         println!("FAILED seed {}: {}", failure.options.seed, failure.why);
         println!("  replay: cargo run -p ostler-sim --release -- {} --trace", failure.options);
-        let smaller = shrink(failure.clone(), self.arguments.shrink);
+        let smaller = shrink(failure.clone(), self.arguments.shrink.unwrap_or(DEFAULT_SHRINK));
         if smaller.options != failure.options {
             println!("  smaller: cargo run -p ostler-sim --release -- {} --trace", smaller.options);
             println!("  which fails with: {}", smaller.why);

@@ -9,10 +9,12 @@ use crate::promises::chronicle::{Found, Founding, Void};
 use crate::promises::replicas::members_of;
 use crate::promises::session_ends::EXPIRED;
 use crate::promises::{Promises, Verdict, broken};
-use crate::world::World;
+use crate::world::{Event, World};
 
 /// An ensemble begins with a state that contains this entry, which is in no log.
 const FOUNDED: u64 = 1;
+/// Digests are compared after one entry of so many. States that differ go on to differ.
+const DIGESTED: u64 = 4;
 
 impl World {
     /// After a turn of a core.
@@ -72,7 +74,10 @@ impl World {
         if state.applied_index().0 != applied {
             return Ok(());
         }
-        if takes_writes && process.digested.replace(applied) != Some(applied) {
+        if takes_writes
+            && applied.is_multiple_of(DIGESTED)
+            && process.digested.replace(applied) != Some(applied)
+        {
             judges.history.digest(server, applied, state.agreement_digest())?;
         }
         let found = judges.chronicle.read(cluster)?;
@@ -89,6 +94,18 @@ impl World {
             judges.replicas.caught_up(server, &state, &judges.chronicle)?;
         }
         Ok(())
+    }
+
+    /// Looks for sessions that should have ended, now and every second from now on.
+    pub(crate) fn look_at_sessions(&mut self) {
+        // A server does not blame a client for what it has not read.
+        for socket in self.sockets.iter().filter(|socket| socket.at_server.is_some() && socket.is_ready) {
+            self.promises.expiry.may_live(socket.session, self.now);
+        }
+        let steady_since = self.steady_since();
+        let result = self.promises.expiry.look(&self.promises.chronicle.sessions, steady_since, self.now);
+        self.check(result);
+        self.at(1_000_000, Event::SessionsLook);
     }
 
     /// At the end, when all servers have applied the same.
@@ -108,7 +125,6 @@ impl World {
         judges.acknowledged.finish(state.last_zxid().0)?;
         let sessions = state.sessions().map(|(session, _)| session).collect();
         judges.session_ends.compare(&sessions, &judges.chronicle)?;
-        judges.expiry.finish(&judges.chronicle.sessions, self.steady_since(), self.now)?;
         if self.leader().is_some() {
             let judges = &mut self.promises;
             judges.cleaner.finish(judges.expiry.led_since(), self.now, &judges.chronicle)?;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::path::Path;
 
 use ostler_engine::{ConnId, ConnectionEnd, CoreEffect, CoreError, Effect, News, PEER_VERSION, Persist};
-use ostler_node::{CoreTurns, Durable, SnapshotInProgress, SnapshotRequest};
+use ostler_node::{CoreTurns, Durable};
 use ostler_storage::{AppendError, HardState, SUBDIRECTORY, Space};
 use ostler_types::{NodeId, SessionId};
 
@@ -21,6 +21,8 @@ const REPORT: u8 = 4;
 const SETTLED_US: Micros = 5_000_000;
 /// Clocks differ, and a decision takes effect a moment after it was made.
 const SLACK_US: Micros = 20_000;
+/// After a pause a server knows the clocks of the others within this time (invariant 14).
+const DEAF_US: Micros = 2_000_000;
 /// So many per cent of the core's turns are taken by another thread than its own.
 const VISITORS: u64 = 30;
 /// How often a full disk is looked at again.
@@ -33,8 +35,7 @@ impl World {
         let life = self.servers[server].life;
         let Some(process) = &mut self.servers[server].process else { return };
         process.mail.push_back(mail);
-        if process.turn_at.is_none_or(|planned| planned > at) {
-            process.turn_at = Some(at);
+        if let Some(at) = process.next_turn.plan(at) {
             self.at_time(at, Event::CoreTurn { server, life });
         }
     }
@@ -46,11 +47,9 @@ impl World {
         let (now, wall_ms) = (skewed.now(at), skewed.wall_ms(at));
         let is_short = self.servers[server].short_until > at;
         let process = self.servers[server].process.as_mut().expect("it lives");
-        if process.turn_at.is_none_or(|planned| planned > at) {
-            // An earlier turn did what this one was for.
+        if !process.next_turn.begins(at) {
             return;
         }
-        process.turn_at = None;
         self.promises.lease.turn(server, now, at);
         // Whoever brings an event may take the turn himself.
         let is_visitor = !process.mail.is_empty() && self.random.chance(VISITORS);
@@ -90,9 +89,7 @@ impl World {
         let Server { clock, life, process, .. } = &mut self.servers[server];
         let (Some(process), life) = (process, *life) else { return };
         let deadline = if process.mail.is_empty() { process.turns.next(&process.core, now) } else { 0 };
-        let next = clock.when(deadline, at);
-        if process.turn_at.is_none_or(|planned| planned > next) {
-            process.turn_at = Some(next);
+        if let Some(next) = process.next_turn.plan_timer(deadline, clock, at) {
             self.at_time(next, Event::CoreTurn { server, life });
         }
     }
@@ -188,14 +185,7 @@ impl World {
             CoreEffect::Persist(round) => self.persist(server, round),
             CoreEffect::Wake(frontend) => self.wake_frontend(server, frontend.0 as usize),
             CoreEffect::WriteSnapshot { term, index, membership } => {
-                let identity = self.servers[server].identity();
-                let process = self.servers[server].process.as_mut().expect("it lives");
-                let request = SnapshotRequest::begin(&mut process.state.write(), (index, term), membership);
-                process.writing = Some(SnapshotInProgress::new(request, identity, 0));
-                self.note(format_args!("s{} snapshot of {index} begun", server + 1));
-                self.moment(server, Moment::Snapshot);
-                let life = self.servers[server].life;
-                self.at(500, Event::SnapshotStep { server, life });
+                self.begin_snapshot(server, (index, term), membership);
             }
             CoreEffect::FetchSnapshot { node: NodeId(node), offer } => self.fetch(server, node, offer),
             CoreEffect::Discard(_) => {}
@@ -280,11 +270,12 @@ impl World {
             .any(|&kind| self.faults.mix.has(kind))
     }
 
-    /// Whether most voters that a server knows have had the right time for a moment.
+    /// Whether most voters that a server knows have had the right time for a moment, and it can have heard them.
     fn are_most_clocks_right(&self, server: usize) -> bool {
         let voters = self.servers[server].process.as_ref().map_or(0, |process| process.voters.len());
         let wrong = self.servers.iter().filter(|server| !server.clock.is_right(self.now)).count();
-        wrong <= voters.saturating_sub(1) / 2
+        let paused_until = self.servers[server].paused_until;
+        wrong <= voters.saturating_sub(1) / 2 && (paused_until == 0 || paused_until + DEAF_US < self.now)
     }
 
     fn persist(&mut self, server: usize, mut round: Persist) {
@@ -362,6 +353,9 @@ impl World {
         let process = process.as_mut().expect("it lives");
         let votes: Vec<HardState> =
             process.rounds.gather().iter().filter_map(|batch| batch.hard_state).collect();
+        // The first round after a start, and one that goes on from a snapshot.
+        let is_special = !std::mem::replace(&mut process.has_written, true)
+            || process.rounds.gather().iter().any(|batch| batch.log_start.is_some());
         let durable = match process.rounds.write(&mut process.log) {
             Ok(durable) => durable.expect("there was something to do"),
             // The log of a dead process returns this error too.
@@ -386,6 +380,7 @@ impl World {
         }
         self.tell_durable(server, durable);
         if self.lives(server, life) {
+            self.may_rehearse(server, if is_special { 500 } else { 1 });
             self.run_log(server);
         }
     }
@@ -457,9 +452,7 @@ impl World {
         let at = self.now + self.random.below(40);
         let life = self.servers[server].life;
         let Some(process) = &mut self.servers[server].process else { return };
-        let worker = &mut process.workers[frontend];
-        if worker.turn_at.is_none_or(|planned| planned > at) {
-            worker.turn_at = Some(at);
+        if let Some(at) = process.workers[frontend].next_turn.plan(at) {
             self.at_time(at, Event::FrontendTurn { server, life, frontend });
         }
     }
@@ -470,10 +463,9 @@ impl World {
         let now = self.servers[server].clock.now(at);
         let process = self.servers[server].process.as_mut().expect("it lives");
         let worker = &mut process.workers[frontend];
-        if worker.turn_at.is_none_or(|planned| planned > at) {
+        if !worker.next_turn.begins(at) {
             return;
         }
-        worker.turn_at = None;
         let (ready, writable) = (std::mem::take(&mut worker.ready), std::mem::take(&mut worker.writable));
         for number in ready {
             self.read_socket(number);
@@ -513,11 +505,11 @@ impl World {
             }
             self.mail(server, Mail::Frontend(requests));
         }
-        let next = if is_busy { at + 20 } else { self.servers[server].clock.when(deadline.max(now + 1), at) };
-        let life = self.servers[server].life;
-        let worker = &mut self.servers[server].process.as_mut().expect("it lives").workers[frontend];
-        if worker.turn_at.is_none_or(|planned| planned > next) {
-            worker.turn_at = Some(next);
+        let Server { clock, life, process, .. } = &mut self.servers[server];
+        let (turn, life) = (&mut process.as_mut().expect("it lives").workers[frontend].next_turn, *life);
+        let next =
+            if is_busy { turn.plan(at + 20) } else { turn.plan_timer(deadline.max(now + 1), clock, at) };
+        if let Some(next) = next {
             self.at_time(next, Event::FrontendTurn { server, life, frontend });
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ostler_sim::{BUGS, Bug, Failure, Options, Scenario, Search, run};
+use ostler_sim::{BUGS, Bug, Failure, Options, Scenario, Search, run, shrink};
 
 use crate::work::on_threads;
 use crate::{Arguments, locked};
@@ -48,6 +48,8 @@ fn each<T: Sync, R: Send>(jobs: usize, of: &[T], work: impl Fn(&T) -> R + Sync) 
 struct Found {
     /// The first seed that shows it, and what the judge says.
     seed: Option<(u64, String)>,
+    /// Lines of its trace, if it was made smaller.
+    lines: Option<u64>,
     /// Judges that noticed something with earlier seeds.
     others: BTreeMap<&'static str, u64>,
     /// What judges say of clean code.
@@ -63,7 +65,8 @@ fn find(bug: &Bug, arguments: &Arguments) -> Found {
             if let Err(clean) = run(bug.clean(seed), false) {
                 found.complaints.push(format!("seed {seed} of {}: {}", bug.scenario, clean.why));
             } else if failure.promise == bug.promise {
-                found.seed = Some((seed, failure.why));
+                found.seed = Some((seed, failure.why.clone()));
+                found.lines = arguments.shrink.map(|runs| shrink(*failure, runs).outcome.lines);
                 break;
             } else {
                 *found.others.entry(failure.promise.name()).or_default() += 1;
@@ -80,8 +83,8 @@ fn find(bug: &Bug, arguments: &Arguments) -> Found {
 fn print_seeds(bugs: &[&Bug], arguments: &Arguments) -> bool {
     let all = each(arguments.jobs, bugs, |bug| find(bug, arguments));
     if !arguments.new_seeds {
-        println!("| bug | judge | seeds needed | scenario | others that noticed first |");
-        println!("|---|---|---|---|---|");
+        println!("| bug | judge | seeds needed | scenario | others that noticed first | lines when shrunk |");
+        println!("|---|---|---|---|---|---|");
     }
     for (bug, found) in bugs.iter().zip(&all) {
         let (name, seed) = (bug.name(), found.seed.as_ref().map(|(seed, _)| seed));
@@ -96,7 +99,9 @@ fn print_seeds(bugs: &[&Bug], arguments: &Arguments) -> bool {
             found.others.iter().map(|(name, count)| format!("{name} {count}")).collect();
         let needed = seed
             .map_or_else(|| "not found".to_owned(), |seed| (seed + 1 - arguments.seeds().start).to_string());
-        println!("| {name} | {} | {needed} | {} | {} |", bug.promise.name(), bug.scenario, others.join(", "));
+        let (judge, others) = (bug.promise.name(), others.join(", "));
+        let lines = found.lines.map(|lines| lines.to_string()).unwrap_or_default();
+        println!("| {name} | {judge} | {needed} | {} | {others} | {lines} |", bug.scenario);
         if let (Some((_, why)), [_]) = (&found.seed, bugs) {
             println!("{why}");
         }

@@ -23,6 +23,7 @@ use crate::birth::{Newborn, line};
 use crate::client::SUPER;
 use crate::gate::Gate;
 use crate::trace::hashed;
+use crate::turns::NextTurn;
 use crate::{Clock, Micros, Random};
 
 /// The unit of consensus' clock, as on a real server.
@@ -86,6 +87,8 @@ pub(crate) struct Server {
     pub(crate) is_suspect: bool,
     /// A snapshot of it was damaged while the server ran, which may find out at its next start.
     pub(crate) is_rotten: bool,
+    /// Its disk has been one of these two at some time, or it has given its data up.
+    pub(crate) was_damaged: bool,
     /// An old copy of the disk, and the node it belonged to.
     pub(crate) copy: Option<(SimDisk, u64)>,
     /// What its lease is made of: the longest time before an election begins.
@@ -152,7 +155,14 @@ pub(crate) struct Worker {
     pub(crate) ready: Vec<usize>,
     /// Sockets that take bytes again.
     pub(crate) writable: Vec<usize>,
-    pub(crate) turn_at: Option<Micros>,
+    pub(crate) next_turn: NextTurn,
+}
+
+/// A snapshot that is being written.
+pub(crate) struct Writing {
+    pub(crate) snapshot: SnapshotInProgress,
+    /// So many more of its slices are small and far apart. `None` if it is a quick one.
+    pub(crate) slow_slices: Option<u64>,
 }
 
 /// A snapshot on its way.
@@ -171,7 +181,7 @@ pub(crate) fn known(entry: &LogEntry) -> (u64, (u64, u64)) {
 }
 
 /// A term and a hash of each entry of a log, by index.
-type Mirror = BTreeMap<u64, (u64, u64)>;
+pub(crate) type Mirror = BTreeMap<u64, (u64, u64)>;
 
 /// A running server.
 pub(crate) struct Process {
@@ -179,7 +189,7 @@ pub(crate) struct Process {
     pub(crate) state: SharedState,
     pub(crate) workers: Vec<Worker>,
     pub(crate) mail: VecDeque<Mail>,
-    pub(crate) turn_at: Option<Micros>,
+    pub(crate) next_turn: NextTurn,
     pub(crate) turns: CoreTurns,
     pub(crate) log: Log,
     pub(crate) store: SnapshotStore,
@@ -187,9 +197,11 @@ pub(crate) struct Process {
     pub(crate) rounds: Rounds,
     /// The disk is at the first of them.
     pub(crate) is_writing: bool,
+    /// The disk has been at a round since the start.
+    pub(crate) has_written: bool,
     /// What a power cut could still take: terms and votes that were written.
     pub(crate) unsynced: Vec<HardState>,
-    pub(crate) writing: Option<SnapshotInProgress>,
+    pub(crate) writing: Option<Writing>,
     /// The one snapshot that is being fetched, and how many there were.
     pub(crate) fetch: Option<Fetch>,
     pub(crate) fetches: u64,
@@ -251,6 +263,7 @@ impl Server {
             short_until: 0,
             is_suspect: false,
             is_rotten: false,
+            was_damaged: false,
             copy: None,
             lease_ms: ELECTION_MS,
             plants: Default::default(),
@@ -284,6 +297,7 @@ impl Server {
         self.disk = SimDisk::new(random.number());
         self.node = random.number() | 1;
         (self.is_unborn, self.is_suspect, self.is_rotten, self.may_fail) = (true, false, false, false);
+        self.was_damaged = false;
     }
 
     /// Whether no process of it runs.
@@ -356,7 +370,7 @@ impl Server {
                 sockets: BTreeMap::new(),
                 ready: Vec::new(),
                 writable: Vec::new(),
-                turn_at: None,
+                next_turn: NextTurn::default(),
             });
             inboxes.push(inbox);
         }
@@ -383,12 +397,13 @@ impl Server {
             state,
             workers,
             mail: VecDeque::new(),
-            turn_at: None,
+            next_turn: NextTurn::default(),
             turns: CoreTurns::new(TICK_MS, now),
             log,
             store,
             rounds: Rounds::default(),
             is_writing: false,
+            has_written: false,
             unsynced: Vec::new(),
             writing: None,
             fetch: None,

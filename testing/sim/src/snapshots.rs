@@ -1,22 +1,42 @@
 //! The snapshot thread of a server: it writes snapshots slice by slice while writes go on, and takes over snapshots that
 //! are fetched from other servers piece by piece.
 
-use ostler_node::{DataError, Written, ticket_from};
-use ostler_replication::SnapshotOffer;
-use ostler_types::LogIndex;
+use ostler_node::{DataError, SnapshotInProgress, SnapshotRequest, Written, ticket_from};
+use ostler_replication::{Nodes, SnapshotOffer};
+use ostler_types::{LogIndex, Term};
 
+use crate::Micros;
 use crate::faults::Moment;
-use crate::server::{Fetch, Mail};
+use crate::promises::{Verdict, broken};
+use crate::server::{Fetch, Mail, Writing};
 use crate::world::{Event, World};
 
 /// Slots of the tree walked at a time: few, so that writes come in between.
 const SLICE_SLOTS: u32 = 64;
+/// So many snapshots of 100 take seconds, as those of a large tree do: znodes, ACLs and sessions come and go meanwhile.
+const SLOW_PERCENT: u64 = 30;
+/// The most slow slices of such a snapshot, and the longest pause after one.
+const SLOW_SLICES: u64 = 24;
+const SLOW_US: Micros = 200_000;
 /// Snapshots kept.
 const RETAIN: usize = 2;
 /// Fruitless attempts before a fetch is given up.
 const FRUITLESS: u32 = 10;
 
 impl World {
+    /// Begins a snapshot of the state as it is, whose last entry is this one.
+    pub(crate) fn begin_snapshot(&mut self, server: usize, last: (LogIndex, Term), membership: Nodes) {
+        let slow_slices = self.random.chance(SLOW_PERCENT).then(|| self.random.between(1, SLOW_SLICES));
+        let (identity, life) = (self.servers[server].identity(), self.servers[server].life);
+        let process = self.servers[server].process.as_mut().expect("it lives");
+        let request = SnapshotRequest::begin(&mut process.state.write(), last, membership);
+        process.writing =
+            Some(Writing { snapshot: SnapshotInProgress::new(request, identity, 0), slow_slices });
+        self.note(format_args!("s{} snapshot of {} begun", server + 1, last.0));
+        self.moment(server, Moment::Snapshot);
+        self.at(500, Event::SnapshotStep { server, life });
+    }
+
     /// A slice of the snapshot that is being written.
     pub(crate) fn snapshot_step(&mut self, server: usize) {
         let machine = &self.servers[server];
@@ -24,17 +44,57 @@ impl World {
         if machine.stalled_until > self.now {
             return self.at_time(machine.stalled_until, Event::SnapshotStep { server, life });
         }
+        if self.is_snapshot_awaited(server) {
+            self.trouble(self.now + SLOW_US);
+        }
         let process = self.servers[server].process.as_mut().expect("it lives");
         let Some(mut writing) = process.writing.take() else { return };
-        match writing.write(&process.store, &process.state, SLICE_SLOTS) {
+        let (slots, pause) = match &mut writing.slow_slices {
+            Some(left @ 1..) if !self.is_quiet => {
+                *left -= 1;
+                (self.random.between(1, 8) as u32, self.random.below(SLOW_US))
+            }
+            _ => (SLICE_SLOTS, 300),
+        };
+        match writing.snapshot.write(&process.store, &process.state, slots) {
             Ok(Written::More) => {
                 process.writing = Some(writing);
-                self.at(300, Event::SnapshotStep { server, life });
+                self.at(pause, Event::SnapshotStep { server, life });
             }
-            Ok(Written::Whole(offer)) => self.snapshot_written(server, offer),
+            Ok(Written::Whole(offer)) => {
+                if writing.slow_slices.is_some() {
+                    let result = self.judge_snapshot(server, offer.index);
+                    self.check(result);
+                }
+                self.snapshot_written(server, offer);
+            }
             // Another snapshot has replaced the state.
             Ok(Written::GivenUp) => self.mail(server, Mail::SnapshotFailed),
             Err(error) => self.snapshot_failed(server, &error.to_string()),
+        }
+    }
+
+    /// Whether another server cannot go on without a snapshot of this one. That one is not in touch.
+    fn is_snapshot_awaited(&self, server: usize) -> bool {
+        self.servers[server].process.as_ref().is_some_and(|process| process.core.is_snapshot_awaited())
+    }
+
+    /// Few snapshots are ever read, so this one is: it must have the state of its entry, whatever came while it was written.
+    fn judge_snapshot(&mut self, server: usize, index: LogIndex) -> Verdict {
+        let store = &self.servers[server].process.as_ref().expect("it lives").store;
+        // Its disk may be failing.
+        let mut all = store.list().into_iter().flatten().flatten();
+        let Some(info) = all.find(|info| info.meta.index == index.0) else { return Ok(()) };
+        let Ok(reader) = store.read(&info) else { return Ok(()) };
+        match ostler_node::restore(reader, &info, 0, &mut |_| {}) {
+            Ok(state) if self.writing == Some(self.servers[server].cluster) => {
+                self.rare("slow snapshots read again");
+                self.promises.history.digest(server, index.0, state.agreement_digest())
+            }
+            Err(why @ (DataError::Snapshot { .. } | DataError::Inconsistent(_))) => {
+                broken!(State, "server {} has written a snapshot of no use: {why}", server + 1)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -49,6 +109,7 @@ impl World {
             return self.disk_failed(server, "purging");
         }
         self.outcome.snapshots += 1;
+        self.may_rehearse(server, 200);
         self.mail(server, Mail::SnapshotWritten(offer));
     }
 

@@ -2,11 +2,14 @@
 
 use std::collections::VecDeque;
 use std::fmt::Arguments;
+use std::io::Write as _;
 
 use crate::Micros;
 
 /// Lines kept for the report of a failure.
 const TAIL: usize = 4_000;
+/// The status of a program that SIGPIPE has ended.
+const CLOSED_PIPE: i32 = 141;
 
 /// The hash of `bytes` behind those that gave `hash`, which is not 0 at the beginning. Eight bytes at a time, because every
 /// log entry is hashed on every server.
@@ -48,8 +51,9 @@ impl Trace {
         write!(self.line, "{ms:>7}.{us:03} {what}").expect("writing to memory does not fail");
         self.hash = hashed(self.hash, self.line.as_bytes());
         self.lines += 1;
-        if self.is_printed {
-            println!("{}", self.line);
+        // Whoever reads may have seen enough, as `head` does.
+        if self.is_printed && writeln!(std::io::stdout(), "{}", self.line).is_err() {
+            std::process::exit(CLOSED_PIPE);
         }
         if self.is_kept {
             if self.tail.len() == TAIL {

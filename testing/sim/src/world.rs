@@ -52,6 +52,8 @@ pub(crate) enum Event {
     ClientTurn { client: usize, number: u64 },
     /// A program has its turn.
     ProgramTurn { program: usize, number: u64 },
+    /// The judge of expiry looks at all sessions.
+    SessionsLook,
     /// A fault begins or ends.
     Fault(Fault),
 }
@@ -340,6 +342,7 @@ impl World {
                 self.client_turn(client, number);
             }
             Event::ProgramTurn { program, number } => self.program_turn(program, number),
+            Event::SessionsLook => self.look_at_sessions(),
             Event::Fault(fault) => self.fault(fault),
         }
     }

@@ -23,6 +23,11 @@ pub(super) enum Install {
 }
 
 impl Core {
+    /// Whether a follower needs a snapshot that is not written yet.
+    pub fn is_snapshot_awaited(&self) -> bool {
+        self.replicator.wanted_snapshot().is_some()
+    }
+
     /// Takes a message of consensus. One that offers a snapshot waits until the snapshot is fetched.
     pub(super) fn consensus(&mut self, node: NodeId, message: PeerMessage) -> Result<(), CoreError> {
         let Some(offer) = message.snapshot() else {

@@ -36,6 +36,7 @@ impl Replica {
         vec![
             ("commands of clients", pending.len()),
             ("bytes of commands of clients", pending.bytes()),
+            ("bytes that the leader was sent", pending.passed_on_bytes()),
             ("sessions that are over", attached.keys().filter(is_over).count()),
             ("handshakes that wait for a number", early.len()),
             ("changes of znodes", changes.len()),

@@ -328,6 +328,7 @@ impl World {
             let bytes = std::mem::take(&mut socket.received);
             if worker.frontend.wants_read(id) {
                 worker.frontend.receive(id, &bytes, now);
+                self.promises.expiry.may_live(socket.session, at);
                 let is_reading = deaf_until <= at && socket.at_client;
                 if socket.session != SessionId::NONE && is_reading && !worker.frontend.is_closing(id) {
                     self.promises.expiry.heard(socket.session, at);

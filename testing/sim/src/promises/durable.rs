@@ -34,6 +34,10 @@ pub(crate) struct Durable {
     pub(crate) judged: u64,
 }
 
+fn last_of(snapshot: u64, log: &BTreeMap<u64, Known>) -> u64 {
+    log.last_key_value().map_or(snapshot, |(&index, _)| index.max(snapshot))
+}
+
 impl Durable {
     /// A round is handed to the disk: a snapshot that the log goes on from, and entries.
     pub(crate) fn handed(
@@ -122,12 +126,27 @@ impl Durable {
 
     /// A node's process starts with this from its disk: the last entry in its snapshot, and the log.
     pub(crate) fn restarted(&mut self, node: u64, snapshot: u64, log: &BTreeMap<u64, Known>) -> Verdict {
-        let known = self.nodes.entry(node).or_default();
         self.judged += 1;
+        let verdict = self.are_kept(node, snapshot, log);
+        let known = self.nodes.entry(node).or_default();
+        *known = Node {
+            snapshot,
+            log: log.clone(),
+            on_disk: last_of(snapshot, log),
+            rounds: Vec::new(),
+            term: known.term,
+            told: known.told,
+        };
+        verdict
+    }
+
+    /// A node that starts with this snapshot and this log has all entries that it has confirmed.
+    pub(crate) fn are_kept(&self, node: u64, snapshot: u64, log: &BTreeMap<u64, Known>) -> Verdict {
+        let Some(known) = self.nodes.get(&node) else { return Ok(()) };
         let told = known.log.range(snapshot + 1..).take_while(|&(&index, _)| index <= known.told);
         let missing = told.into_iter().find(|&(index, entry)| log.get(index) != Some(entry));
-        let last = log.last_key_value().map_or(snapshot, |(&index, _)| index.max(snapshot));
-        let verdict = match missing {
+        let last = last_of(snapshot, log);
+        match missing {
             Some((index, _)) => broken!(
                 Durable,
                 "node {node:x} starts without entry {index}, and has told others that it has everything up to {}",
@@ -139,16 +158,7 @@ impl Durable {
                 known.told
             ),
             None => Ok(()),
-        };
-        *known = Node {
-            snapshot,
-            log: log.clone(),
-            on_disk: last,
-            rounds: Vec::new(),
-            term: known.term,
-            told: known.told,
-        };
-        verdict
+        }
     }
 
     /// A node has lost its disk, so nothing is expected of it.

@@ -21,7 +21,7 @@ const LONG_US: Micros = 1_500_000;
 /// disks may be slow.
 const UNDER_WAY_US: Micros = 3_000_000;
 /// Without faults, an expired session ends within this time after its deadline.
-const END_US: Micros = 2_000_000;
+const END_US: Micros = 1_000_000;
 
 /// Time since a client was heard, and how much of it the leader stood still.
 #[derive(Clone, Copy, Debug)]
@@ -30,8 +30,18 @@ struct Silence {
     stalled: Micros,
 }
 
+/// The last moment from which a server could count the timeout of a session, and how often the session had been attached then.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sign {
+    at: Micros,
+    attaches: usize,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
+    signs: BTreeMap<SessionId, Sign>,
+    /// The latest of all looks.
+    steady_since: Micros,
     /// When a client was last heard by a server that was allowed to serve it.
     heard: BTreeMap<SessionId, Micros>,
     /// Of each server, when it began to stand still and until when, oldest first.
@@ -160,28 +170,33 @@ impl Expiry {
         Ok(())
     }
 
-    /// The check at the end. There were no faults of servers and their network since `steady_since`. So no session may
-    /// be left whose client was last heard so long ago that every extension is over.
-    pub(crate) fn finish(
-        &self,
+    /// A server has a reason to believe that the client of a session lives.
+    pub(crate) fn may_live(&mut self, session: SessionId, now: Micros) {
+        self.signs.entry(session).or_default().at = now;
+    }
+
+    /// A look at all sessions. There were no faults of servers and their network since `steady_since`. So no session may be left
+    /// whose client gave its last sign so long ago that every extension is over.
+    pub(crate) fn look(
+        &mut self,
         sessions: &BTreeMap<SessionId, Session>,
         steady_since: Micros,
         now: Micros,
     ) -> Verdict {
-        let since = steady_since.max(self.led_since());
-        for (session, row) in sessions.iter().filter(|(_, row)| row.end.is_none()) {
-            // Sessions that were never heard, or that were attached again, are left out: the time from which their
-            // timeout counts is not known.
-            let Some(&heard) = self.heard.get(session).filter(|_| row.attached.len() == 1) else { continue };
+        self.steady_since = self.steady_since.max(steady_since).max(self.led_since());
+        for (&session, row) in sessions.iter().filter(|(_, row)| row.end.is_none()) {
+            let sign = self.signs.entry(session).or_default();
+            if sign.attaches != row.attached.len() {
+                *sign = Sign { at: now, attaches: row.attached.len() };
+            }
             let timeout = Micros::from(row.timeout_ms) * 1_000;
             let granted = timeout + timeout / 3;
-            let due = heard.max(since) + granted + granted * SLACK_PERCENT / 100 + END_US;
-            if now > due {
+            if now > sign.at.max(self.steady_since) + granted + granted * SLACK_PERCENT / 100 + END_US {
                 return broken!(
                     Expiry,
                     "session {session} of {} ms is there {} ms after its client was heard",
                     row.timeout_ms,
-                    (now - heard) / 1_000
+                    (now - sign.at) / 1_000
                 );
             }
         }

@@ -2,8 +2,8 @@
 //! numbers of sequential znodes, members and settings (invariants 4 and 16). That holds also for a server that has started from a
 //! snapshot, or has installed one.
 //!
-//! Every turn of every server would be too much to compare. So this judge looks when a state has come from a snapshot, as soon as the
-//! server has caught up, and at the end.
+//! Every turn of every server would be too much to compare. So this judge looks now and then, when a state has come from a snapshot, and
+//! at the end.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -21,6 +21,9 @@ use super::chronicle::{
 use super::{Broken, Verdict, broken};
 use crate::Promise;
 
+/// Entries between two comparisons of a server: a later write may mend what an earlier one has broken.
+const BETWEEN: u64 = 200;
+
 /// What is known of a server.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seen {
@@ -28,8 +31,8 @@ struct Seen {
     life: u64,
     /// Its entries up to here are compared with others', or come from a snapshot.
     compared: u64,
-    /// Its state has come from a snapshot and was not compared since.
-    is_due: bool,
+    /// Its state is compared next when it has caught up, at this entry or a later one.
+    due: u64,
 }
 
 #[derive(Debug, Default)]
@@ -50,7 +53,7 @@ impl Replicas {
     pub(crate) fn begins(&mut self, server: usize, life: u64, compared: u64) {
         let seen = self.seen.entry(server).or_default();
         if (seen.life, seen.compared) != (life, compared) {
-            *seen = Seen { life, compared, is_due: true };
+            *seen = Seen { life, compared, due: 0 };
         }
     }
 
@@ -61,8 +64,11 @@ impl Replicas {
 
     /// A server has applied what the log has. Its state is compared if that is due.
     pub(crate) fn caught_up(&mut self, server: usize, state: &State, chronicle: &Chronicle) -> Verdict {
-        let is_due = self.seen.get_mut(&server).is_some_and(|seen| std::mem::take(&mut seen.is_due));
-        if is_due { self.judge(server, state, chronicle) } else { Ok(()) }
+        let Some(seen) = self.seen.get_mut(&server).filter(|seen| seen.due <= chronicle.index) else {
+            return Ok(());
+        };
+        seen.due = chronicle.index + BETWEEN;
+        self.judge(server, state, chronicle)
     }
 
     /// Compares the state of a server that has applied what the log has.

@@ -96,9 +96,14 @@ impl Votes {
 
     /// A node's process starts with this term and vote from its disk.
     pub(crate) fn restarted(&mut self, node: u64, term: u64, vote: u64) -> Verdict {
-        let known = self.nodes.entry(node).or_default();
-        known.on_disk = (term, vote);
+        self.nodes.entry(node).or_default().on_disk = (term, vote);
         self.judged += 1;
+        self.are_kept(node, term, vote)
+    }
+
+    /// A node that starts with this term and vote has forgotten nothing that it has said.
+    pub(crate) fn are_kept(&self, node: u64, term: u64, vote: u64) -> Verdict {
+        let Some(known) = self.nodes.get(&node) else { return Ok(()) };
         if term < known.term {
             return broken!(
                 Votes,

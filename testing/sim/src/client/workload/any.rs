@@ -3,6 +3,8 @@
 //!
 //! Left out are setWatches with watches that may fire, which clients send when they return, and logins by SASL.
 
+use std::collections::BTreeMap;
+
 use ostler_types::{AddWatchMode, Perms, WatcherKind, Xid, Zxid};
 use ostler_wire::multi::{ReadOp, WriteOp};
 use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request, SetWatches};
@@ -161,6 +163,36 @@ impl<'d> Lots<'_, 'd> {
         }
     }
 
+    /// Writes that are likely to succeed one after the other, so that a failure behind them has much to undo.
+    fn fitting_writes(&mut self, exists: impl Fn(&str) -> bool) -> Vec<WriteOp<'d>> {
+        let mut changed: BTreeMap<&str, bool> = BTreeMap::new();
+        let mut ops = Vec::new();
+        for _ in 0..self.random.between(1, 8) {
+            let path = self.random.pick(&[&PATHS[1..], &QUOTA_PATHS]);
+            let path = self.random.pick(path);
+            let is_there = |path: &str| changed.get(path).copied().unwrap_or_else(|| exists(path));
+            let parent = |path: &'static str| path.rsplit_once('/').map_or("", |(parent, _)| parent);
+            let is_leaf = !PATHS.iter().any(|&other| parent(other) == path && is_there(other));
+            if !is_there(path) && is_there(parent(path)) {
+                let (data, acl, flags) = (self.data(path), self.acl(path), self.random.pick(&[0, 0, 0, 1]));
+                ops.push(WriteOp::Create(Create {
+                    form: CreateForm::Create,
+                    path: path.into(),
+                    data,
+                    acl,
+                    flags,
+                }));
+                changed.insert(path, true);
+            } else if is_there(path) && is_leaf && self.random.chance(50) {
+                ops.push(WriteOp::Delete { path: path.into(), version: -1 });
+                changed.insert(path, false);
+            } else if is_there(path) {
+                ops.push(WriteOp::SetData { path: path.into(), data: self.data(path), version: -1 });
+            }
+        }
+        ops
+    }
+
     fn read(&mut self) -> ReadOp<'static> {
         let path = self.path().into();
         if self.random.chance(50) { ReadOp::GetData { path } } else { ReadOp::GetChildren { path } }
@@ -204,6 +236,13 @@ impl World {
             OpCode::SetAcl => {
                 let path = lots.path();
                 Request::SetAcl { path: path.into(), acl: lots.acl(path), version: lots.version() }
+            }
+            OpCode::Multi if lots.random.chance(50) => {
+                let mut ops = lots.fitting_writes(|path| self.promises.chronicle.znodes.now(path).is_some());
+                if lots.random.chance(70) {
+                    ops.push(WriteOp::Check { path: ANYTHING.into(), version: i32::MAX });
+                }
+                Request::Multi(ops)
             }
             OpCode::Multi => {
                 let count = lots.random.pick(&[0, 1, 2, 2, 3, 3, 4, 6]);

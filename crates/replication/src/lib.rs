@@ -297,6 +297,7 @@ impl Replicator {
     /// One tick has passed.
     pub fn tick(&mut self) {
         self.returning.tick();
+        self.release();
         let counts_for_elections = self.pace.tick(self.settings.election_ticks);
         if self.is_leader() {
             // Heartbeats keep their pace when elections slow down.

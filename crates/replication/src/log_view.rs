@@ -11,6 +11,9 @@ use crate::entry::to_raft;
 use crate::message::{self, SnapshotOffer};
 use crate::{Nodes, Recovered, conf_state};
 
+/// Room for a few times so many entries is not worth giving back.
+const FEW_ENTRIES: usize = 1_000;
+
 /// Entries after `released`, oldest first. What lies before is applied and, on disk, covered by a snapshot
 /// or still in the log; the library only needs the term of the entry before the first.
 pub(crate) struct LogView {
@@ -98,6 +101,9 @@ impl LogView {
                 }
                 _ => break,
             }
+        }
+        if self.entries.capacity() / 4 > self.entries.len().max(FEW_ENTRIES) {
+            self.entries.shrink_to(2 * self.entries.len());
         }
     }
 
@@ -241,6 +247,18 @@ mod tests {
         view.offer(offer(6, &[NodeId(3)]));
         assert_eq!(view.snapshot(0, 3).unwrap().get_metadata().index, 6);
         assert_eq!(view.wanted_snapshot(), None);
+    }
+
+    #[test]
+    fn room_for_entries_is_given_back_when_a_quarter_of_it_is_used() {
+        let mut view = LogView::new(Recovered::default(), &Nodes::default()).unwrap();
+        let entry = |index| Entry { index, data: Bytes::from_static(b"x"), ..Entry::default() };
+        view.append((1..=16_000).map(entry).collect());
+        let mut room_with = |entries| {
+            view.release(u64::MAX, entries);
+            view.entries.capacity()
+        };
+        assert_eq!([4_000, 3_999, 2_000, 1_990, 1].map(&mut room_with), [16_000, 7_998, 7_998, 3_980, 3_980]);
     }
 
     #[test]

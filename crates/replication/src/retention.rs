@@ -11,7 +11,7 @@ use crate::Replicator;
 
 /// For such a follower so many times as many bytes are kept as usual.
 const TIMES: usize = 16;
-/// Nothing is kept for one that was silent for more ticks.
+/// Nothing is kept for one that was silent for more ticks, unless it still counts as fetching.
 const SILENT_TICKS: u32 = 200;
 
 /// The nodes that needed a snapshot and have not caught up since, and for how many ticks each has been silent.
@@ -26,10 +26,7 @@ impl Returning {
     }
 
     pub(crate) fn tick(&mut self) {
-        self.0.retain(|_, silent| {
-            *silent += 1;
-            *silent <= SILENT_TICKS
-        });
+        self.0.values_mut().for_each(|silent| *silent = silent.saturating_add(1));
     }
 }
 
@@ -41,7 +38,9 @@ impl Replicator {
             self.returning.0.entry(node).or_default();
         }
         let mut peers = if self.returning.0.is_empty() { Vec::new() } else { self.progress() };
-        peers.retain(|peer| self.returning.0.contains_key(&peer.node));
+        peers.retain(|peer| {
+            self.returning.0.get(&peer.node).is_some_and(|&silent| silent <= SILENT_TICKS || peer.in_snapshot)
+        });
         let log = self.node.mut_store();
         log.release(peers.iter().map(|peer| peer.matched.0).fold(self.applied, u64::min), usual);
         log.release(self.applied, usual.saturating_mul(TIMES));

@@ -127,20 +127,33 @@ fn entries_that_come_while_a_snapshot_is_written_are_kept_for_the_node_that_wait
     assert_eq!(offers(&mut nodes), [6]);
 }
 
+/// What the leader keeps after one more entry and so many ticks, in which so many nodes are heard.
+fn kept_after(nodes: &mut [Replicator], ticks: usize, heard: usize) -> u64 {
+    write_without_third(nodes, 1);
+    for _ in 0..ticks {
+        nodes[0].tick();
+        exchange(&mut nodes[..heard]);
+    }
+    kept(&nodes[0])
+}
+
 #[test]
 fn nothing_is_kept_for_a_node_that_waits_for_a_snapshot_and_falls_silent() {
     let mut nodes = with_one_behind(keeping(2), 5);
     assert_eq!(offers(&mut nodes), []);
-    let mut kept_after = |ticks: usize, heard: usize| {
-        write_without_third(&mut nodes, 1);
-        for _ in 0..ticks {
-            nodes[0].tick();
-            exchange(&mut nodes[..heard]);
-        }
-        write_without_third(&mut nodes, 1);
-        kept(&nodes[0])
-    };
-    assert_eq!([kept_after(300, 3), kept_after(200, 2), kept_after(1, 2)], [4, 6, 2]);
+    assert_eq!(kept_after(&mut nodes, 300, 3), 3);
+    assert_eq!(kept_after(&mut nodes, 200, 2), 4);
+    assert_eq!(kept_after(&mut nodes, 1, 2), 2);
+}
+
+#[test]
+fn entries_are_kept_for_a_silent_node_until_its_fetch_is_given_up() {
+    let mut nodes = with_one_behind(keeping(2), 5);
+    nodes[0].offer_snapshot(snapshot_at(5));
+    assert_eq!(offers(&mut nodes), [5]);
+    assert_eq!(kept_after(&mut nodes, 300, 2), 3);
+    nodes[0].snapshot_failed(NodeId(3));
+    assert_eq!(kept_after(&mut nodes, 0, 2), 2);
 }
 
 #[test]

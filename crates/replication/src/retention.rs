@@ -44,8 +44,8 @@ impl Replicator {
         let log = self.node.mut_store();
         log.release(peers.iter().map(|peer| peer.matched.0).fold(self.applied, u64::min), usual);
         log.release(self.applied, usual.saturating_mul(TIMES));
-        // Who has caught up needs no more than is kept for everybody.
-        peers.retain(|peer| peer.matched.0 + 1 < log.first() || log.bytes() > usual);
+        // The others need no more than is kept for everybody. If one waits for a snapshot, the library asks for it again.
+        peers.retain(|peer| peer.in_snapshot || log.bytes() > usual);
         self.returning.0.retain(|&node, _| peers.iter().any(|peer| peer.node == node));
     }
 }

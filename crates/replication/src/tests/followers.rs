@@ -151,6 +151,7 @@ fn entries_are_kept_for_a_silent_node_until_its_fetch_is_given_up() {
     let mut nodes = with_one_behind(keeping(2), 5);
     nodes[0].offer_snapshot(snapshot_at(5));
     assert_eq!(offers(&mut nodes), [5]);
+    nodes[0].tick();
     assert_eq!(kept_after(&mut nodes, 300, 2), 3);
     nodes[0].snapshot_failed(NodeId(3));
     assert_eq!(kept_after(&mut nodes, 0, 2), 2);

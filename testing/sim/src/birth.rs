@@ -136,7 +136,7 @@ impl World {
 
     fn begin_to_introduce(&mut self, server: usize, unborn: Unborn) {
         match &unborn.past {
-            Past::Lost(why) if !self.servers[server].was_damaged => {
+            Past::Lost(why) if self.servers[server].damaged.is_none() => {
                 let why =
                     format!("server {} cannot use its data, which nobody has damaged: {why}", server + 1);
                 return self.fail(Broken::new(Promise::Durable, why));
@@ -272,7 +272,7 @@ impl World {
     pub(crate) fn give_up(&mut self, server: usize, why: &str) {
         self.note(format_args!("s{} gives its data up: {why}", server + 1));
         self.rare("members that gave their data up");
-        self.servers[server].was_damaged = true;
+        self.servers[server].damaged = Some(self.servers[server].node);
         let home = self.servers[server].home();
         // If this cannot be noted, the next start goes on, and learns the same.
         let _ = LostData::mark(&*home.disk, &home.data_dir, (true, why), &mut || self.random.number() | 1);

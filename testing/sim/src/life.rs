@@ -45,6 +45,7 @@ impl World {
         let sizes = (frontends, self.options.servers);
         let machine = &mut self.servers[server];
         let life = machine.life;
+        machine.damaged = machine.damaged.filter(|&node| node == machine.node);
         let started = machine.run(data, sizes, replicated, max_frame, &mut self.random, now);
         if let Err(why) = started {
             return self.does_not_start(server, &why);

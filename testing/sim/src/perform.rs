@@ -21,7 +21,7 @@ const REPORT: u8 = 4;
 const SETTLED_US: Micros = 5_000_000;
 /// Clocks differ, and a decision takes effect a moment after it was made.
 const SLACK_US: Micros = 20_000;
-/// After a pause a server knows the clocks of the others within this time (invariant 14).
+/// After a pause, a start or a cut, a server knows the clocks of the others within this time (invariant 14).
 const DEAF_US: Micros = 2_000_000;
 /// So many per cent of the core's turns are taken by another thread than its own.
 const VISITORS: u64 = 30;
@@ -270,12 +270,22 @@ impl World {
             .any(|&kind| self.faults.mix.has(kind))
     }
 
-    /// Whether most voters that a server knows have had the right time for a moment, and it can have heard them.
-    fn are_most_clocks_right(&self, server: usize) -> bool {
-        let voters = self.servers[server].process.as_ref().map_or(0, |process| process.voters.len());
-        let wrong = self.servers.iter().filter(|server| !server.clock.is_right(self.now)).count();
-        let paused_until = self.servers[server].paused_until;
-        wrong <= voters.saturating_sub(1) / 2 && (paused_until == 0 || paused_until + DEAF_US < self.now)
+    /// Whether a server can know the time: most voters have had the right one for a moment. If some have not, it must hear most.
+    fn are_most_clocks_right(&mut self, server: usize) -> bool {
+        let now = self.now;
+        let voters =
+            self.servers[server].process.as_ref().map_or(Vec::new(), |process| process.voters.clone());
+        let is_awake = |machine: &Server| machine.paused_until == 0 || machine.paused_until + DEAF_US < now;
+        if self.servers.iter().all(|machine| machine.clock.is_right(now)) {
+            return is_awake(&self.servers[server]);
+        }
+        let right = (0..self.servers.len()).filter(|&other| {
+            let is_cut = self.links.way(other, server).is_held_up(now.saturating_sub(DEAF_US));
+            let machine = &self.servers[other];
+            let is_there = machine.process.is_some() && machine.started + DEAF_US < now && is_awake(machine);
+            voters.contains(&machine.node) && machine.clock.is_right(now) && is_there && !is_cut
+        });
+        right.count() > voters.len() / 2 && is_awake(&self.servers[server])
     }
 
     fn persist(&mut self, server: usize, mut round: Persist) {

@@ -50,7 +50,7 @@ use std::collections::BTreeMap;
 use ostler_client::State;
 
 use crate::program::{Answer, Note};
-use crate::{Micros, Options, Scenario};
+use crate::{Kind, Micros, Options, Scenario};
 
 macro_rules! promises {
     ($($(#[$doc:meta])* $variant:ident = $name:literal, $source:literal;)*) => {
@@ -403,6 +403,8 @@ fn may_be_idle(promise: Promise, options: &Options) -> bool {
         }
         // Judged in some runs only, to save time, and only in ensembles that are well.
         Promise::Available => true,
+        // Most clocks may be wrong from the first entry on.
+        Promise::Dates => options.mix().has(Kind::WallJump),
         // Only this scenario always loses the majority for long.
         Promise::ReadOnly => options.scenario != Scenario::NoQuorum || options.only.is_some(),
         Promise::ClientStates

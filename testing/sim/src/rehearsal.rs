@@ -24,7 +24,7 @@ impl World {
         let machine = &self.servers[server];
         let is_due =
             random.below(1_000) < per_mille && random.below(machine.disk.used().max(1)) < SMALL_BYTES;
-        if is_due && !machine.was_damaged && !machine.disk.crashed() {
+        if is_due && machine.damaged.is_none() && !machine.disk.crashed() {
             self.rare("power cuts on trial");
             let result = self.rehearse(server, &mut random);
             self.check(result);

@@ -87,8 +87,8 @@ pub(crate) struct Server {
     pub(crate) is_suspect: bool,
     /// A snapshot of it was damaged while the server ran, which may find out at its next start.
     pub(crate) is_rotten: bool,
-    /// Its disk has been one of these two at some time, or it has given its data up.
-    pub(crate) was_damaged: bool,
+    /// The node whose data was old, damaged or given up, until the server runs as another one.
+    pub(crate) damaged: Option<u64>,
     /// An old copy of the disk, and the node it belonged to.
     pub(crate) copy: Option<(SimDisk, u64)>,
     /// What its lease is made of: the longest time before an election begins.
@@ -163,6 +163,8 @@ pub(crate) struct Writing {
     pub(crate) snapshot: SnapshotInProgress,
     /// So many more of its slices are small and far apart. `None` if it is a quick one.
     pub(crate) slow_slices: Option<u64>,
+    /// Of the state when it began.
+    pub(crate) digest: u64,
 }
 
 /// A snapshot on its way.
@@ -263,7 +265,7 @@ impl Server {
             short_until: 0,
             is_suspect: false,
             is_rotten: false,
-            was_damaged: false,
+            damaged: None,
             copy: None,
             lease_ms: ELECTION_MS,
             plants: Default::default(),
@@ -297,7 +299,7 @@ impl Server {
         self.disk = SimDisk::new(random.number());
         self.node = random.number() | 1;
         (self.is_unborn, self.is_suspect, self.is_rotten, self.may_fail) = (true, false, false, false);
-        self.was_damaged = false;
+        self.damaged = None;
     }
 
     /// Whether no process of it runs.

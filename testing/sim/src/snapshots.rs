@@ -29,9 +29,10 @@ impl World {
         let slow_slices = self.random.chance(SLOW_PERCENT).then(|| self.random.between(1, SLOW_SLICES));
         let (identity, life) = (self.servers[server].identity(), self.servers[server].life);
         let process = self.servers[server].process.as_mut().expect("it lives");
+        let digest = process.state.read().agreement_digest();
         let request = SnapshotRequest::begin(&mut process.state.write(), last, membership);
         process.writing =
-            Some(Writing { snapshot: SnapshotInProgress::new(request, identity, 0), slow_slices });
+            Some(Writing { snapshot: SnapshotInProgress::new(request, identity, 0), slow_slices, digest });
         self.note(format_args!("s{} snapshot of {} begun", server + 1, last.0));
         self.moment(server, Moment::Snapshot);
         self.at(500, Event::SnapshotStep { server, life });
@@ -63,7 +64,7 @@ impl World {
             }
             Ok(Written::Whole(offer)) => {
                 if writing.slow_slices.is_some() {
-                    let result = self.judge_snapshot(server, offer.index);
+                    let result = self.judge_snapshot(server, offer.index, writing.digest);
                     self.check(result);
                 }
                 self.snapshot_written(server, offer);
@@ -74,22 +75,25 @@ impl World {
         }
     }
 
-    /// Whether another server cannot go on without a snapshot of this one. That one is not in touch.
+    /// Whether another server waits for a snapshot of this one, and so is not in touch.
     fn is_snapshot_awaited(&self, server: usize) -> bool {
         self.servers[server].process.as_ref().is_some_and(|process| process.core.is_snapshot_awaited())
     }
 
     /// Few snapshots are ever read, so this one is: it must have the state of its entry, whatever came while it was written.
-    fn judge_snapshot(&mut self, server: usize, index: LogIndex) -> Verdict {
+    fn judge_snapshot(&self, server: usize, index: LogIndex, digest: u64) -> Verdict {
         let store = &self.servers[server].process.as_ref().expect("it lives").store;
         // Its disk may be failing.
         let mut all = store.list().into_iter().flatten().flatten();
         let Some(info) = all.find(|info| info.meta.index == index.0) else { return Ok(()) };
         let Ok(reader) = store.read(&info) else { return Ok(()) };
         match ostler_node::restore(reader, &info, 0, &mut |_| {}) {
-            Ok(state) if self.writing == Some(self.servers[server].cluster) => {
-                self.rare("slow snapshots read again");
-                self.promises.history.digest(server, index.0, state.agreement_digest())
+            Ok(state) if state.agreement_digest() != digest => {
+                broken!(
+                    State,
+                    "server {} has written a snapshot of another state than after entry {index}",
+                    server + 1
+                )
             }
             Err(why @ (DataError::Snapshot { .. } | DataError::Inconsistent(_))) => {
                 broken!(State, "server {} has written a snapshot of no use: {why}", server + 1)

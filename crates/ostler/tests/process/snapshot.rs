@@ -261,3 +261,23 @@ fn whoever_owns_the_data_saves_it_without_a_configuration() {
     assert_eq!(text(&read.stdout), "hello\n");
     new.stop();
 }
+
+#[test]
+fn a_snapshot_that_has_failed_is_not_the_last() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), "snapCount=20");
+    let data = dir.path().join("data/ostler");
+    // Directories have the names that the first snapshots need while they are written.
+    (0..100).for_each(|index| std::fs::create_dir(data.join(format!("{index:016x}.snap.tmp"))).unwrap());
+    block_on(async {
+        let client = server.client().await;
+        for count in [40, 200] {
+            for _ in 0..count {
+                client.set_data("/", b"", -1).await.unwrap();
+            }
+            server.wait_for_log("snapshot failed");
+        }
+    });
+    server.wait_for_log("snapshot written");
+    server.stop();
+}

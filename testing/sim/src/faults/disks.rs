@@ -150,7 +150,7 @@ impl World {
         copy.kill();
         let machine = &mut self.servers[server];
         (machine.disk, machine.node, machine.is_suspect) = (copy, node, true);
-        machine.was_damaged = true;
+        machine.damaged = Some(node);
         let down = self.faults.between(50_000, 2 * SECOND);
         self.at(down, Event::Fault(Fault::Start { server }));
         if is_replaced {
@@ -216,7 +216,7 @@ impl World {
         let most = if self.faults.chance(50) { length.min(4_096) } else { length };
         let (at, bit) = (self.faults.random.below(most) as usize, self.faults.random.below(8));
         disk.damage(file, |bytes| bytes[at] ^= 1 << bit);
-        self.servers[server].was_damaged = true;
+        self.servers[server].damaged = Some(self.servers[server].node);
         self.note(format_args!("bit {bit} of byte {at} of {} of s{} flips", name_of(file), server + 1));
         true
     }

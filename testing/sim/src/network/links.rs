@@ -93,6 +93,11 @@ pub(crate) struct Links {
 }
 
 impl Way {
+    /// Whether nothing got through at some time since then.
+    pub(crate) fn is_held_up(&self, since: Micros) -> bool {
+        self.blocked_until > since
+    }
+
     /// Whether the receiver has let another disk in, and has not noticed that it is gone.
     pub(crate) fn is_another(&self, node: u64) -> bool {
         self.incoming.is_some_and(|other| other != node)

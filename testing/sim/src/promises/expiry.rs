@@ -40,7 +40,7 @@ struct Sign {
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
     signs: BTreeMap<SessionId, Sign>,
-    /// The latest of all looks.
+    /// The latest time since which all was steady, of any look.
     steady_since: Micros,
     /// When a client was last heard by a server that was allowed to serve it.
     heard: BTreeMap<SessionId, Micros>,

@@ -119,7 +119,7 @@ pub(crate) struct Expiry {
     clocks: BTreeMap<Slot, SenderClock>,
     last_observed: Millis,
     stalled: Millis,
-    /// The last stalls: when each was over, and the total of those before it.
+    /// The last stalls: when each began and when it was over.
     last_stalls: VecDeque<(Millis, Millis)>,
     /// Sessions not heard since then have a timeout and a third from then.
     grace_from: Option<Millis>,
@@ -199,9 +199,10 @@ impl Expiry {
             && liveness.last_heard < at
         {
             liveness.last_heard = at;
-            // Reports from before a stall often come after it.
-            let later = self.last_stalls.iter().find(|&&(over, _)| over > at);
-            liveness.stalled_when_heard = later.map_or(self.stalled, |&(_, before)| before);
+            // Reports from before a stall, or from its middle, often come after it.
+            let later = self.last_stalls.iter().rev().take_while(|&&(_, over)| over > at);
+            let since: Millis = later.map(|&(began, over)| over - began.max(at)).sum();
+            liveness.stalled_when_heard = self.stalled - since;
             self.late -= usize::from(std::mem::take(&mut liveness.is_late));
         }
     }
@@ -253,7 +254,7 @@ impl Expiry {
             if self.last_stalls.len() == STALLS_KEPT {
                 self.last_stalls.pop_front();
             }
-            self.last_stalls.push_back((now, self.stalled));
+            self.last_stalls.push_back((now - gap, now));
             self.stalled += gap;
             // Reports that came meanwhile are still unread.
             for reports in self.reports.values_mut() {

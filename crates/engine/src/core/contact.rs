@@ -337,6 +337,8 @@ impl Core {
         }
         // Nothing can be counted before the term has begun here. Then all sessions get more time.
         let Some(leader) = &mut self.leader else { return };
+        // After a stall, reports come before the leader's own work. What they tell of is no older for that stall.
+        leader.expiry.observe(now);
         let sent = match report.clock {
             Some(clock) => leader.expiry.sent_at(server, clock, now),
             None => now,

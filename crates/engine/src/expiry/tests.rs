@@ -237,6 +237,17 @@ fn a_stall_is_credited_to_who_was_heard_just_before_it_and_told_of_after_it() {
 }
 
 #[test]
+fn who_was_heard_during_a_stall_is_credited_with_the_rest_of_it() {
+    let mut expiry = expiry(ME);
+    assert_eq!(run(&mut expiry, 10_000, 10_100, Some(ME)), None);
+    expiry.observe(10_900);
+    expiry.observe(11_100);
+    expiry.touch(S, 10_700);
+    assert_eq!(expiry.stalled_ms_of(S), Some(400));
+    assert_eq!(run(&mut expiry, 11_100, 20_000, Some(ME)), Some(12_100));
+}
+
+#[test]
 fn after_a_long_stall_everybody_has_a_timeout_and_a_third() {
     let mut expiry = expiry(ME);
     assert_eq!(run(&mut expiry, 10_000, 10_100, Some(ME)), None);

@@ -291,3 +291,19 @@ fn a_barrier_of_a_leader_that_loses_its_office_is_asked_for_by_the_follower() {
     assert_eq!(world.core(1).known.0, Some(NodeId(2)));
     assert_eq!(passed(&world, 1), [1]);
 }
+
+#[test]
+fn a_report_that_is_the_first_thing_after_a_stall_earns_no_credit_for_it() {
+    let mut world = World::led_by_first(3);
+    world.ask_session(2);
+    world.pass(200);
+    world.now += 60_000;
+    let now = world.now;
+    let [(_, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
+    let (applied, touches) = (world.core(2).applied(), vec![(session, 0)]);
+    let report =
+        Report { number: 99, clock: Some(now), heard_through_age_ms: 0, applied, checkpoint: None, touches };
+    world.deliver(2, 1, PeerFrame::Report(report).encode());
+    world.settle();
+    assert_eq!(world.core(1).deadlines(now), [(now + 4_000 + 4_000 / 3, session)]);
+}

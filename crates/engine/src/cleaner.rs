@@ -200,6 +200,28 @@ mod tests {
     }
 
     #[test]
+    fn a_znode_that_is_due_is_found_behind_many_that_are_not() {
+        let mut state = state(true);
+        let (session, _) = state.sessions().next().unwrap();
+        let lasting = (0..2 * ROUND_SCAN).map(|number| (format!("/{number}"), HOUR_MS));
+        for (sequence, (path, ttl_ms)) in (2..).zip(lasting.chain([("/due".into(), 1)])) {
+            let (acl, kind) = (Some(AclEntry::open()), NodeKind::Ttl(ttl_ms));
+            let operation =
+                Operation::Create { path: &path, data: None, acl, flags: 5, kind, want_stat: false };
+            let id = WriteId { session, generation: Generation(1), sequence: Sequence(sequence) };
+            state.apply(&Command::Write { id, auth: &[], operation }, None);
+        }
+        let (mut cleaner, mut out) = (Cleaner::new(CleanerSettings::default(), 0), CommandBuffer::default());
+        let time = Moment { time_ms: WALL_MS + 1_000, witnessed_ms: 1_000 };
+        for _ in 0..3 {
+            cleaner.propose_due(60_000, time, &state, &mut out);
+        }
+        let (due, mut expected) = (state.lookup("/due").unwrap().stat(), CommandBuffer::default());
+        expected.push_command(&Command::Clean { path: "/due", czxid: due.czxid, mzxid: due.mzxid });
+        assert_eq!(out.take_bytes(), expected.take_bytes());
+    }
+
+    #[test]
     fn without_witnessed_time_it_may_last_longer() {
         assert_eq!(removed_after(false, |_| 0), Some(62));
         let jump = |minute| if minute > 5 { 2 * HOUR_MS } else { 0 };

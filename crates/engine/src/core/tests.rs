@@ -19,7 +19,7 @@ use ostler_types::{
     ErrorCode, Generation, LogIndex, NodeId, Sequence, ServerId, SessionId, Slot, Term, WriteId,
 };
 
-use super::{Core, CoreEffect, CoreSettings, News};
+use super::{Core, CoreEffect, CoreSettings, News, TURN_SLICES};
 use crate::cleaner::CleanerSettings;
 use crate::command::CommandBuffer;
 use crate::expiry::ExpirySettings;
@@ -44,6 +44,8 @@ struct World {
     dead: BTreeSet<u64>,
     /// Whose disk does nothing.
     stuck: BTreeSet<u64>,
+    /// Who has no time to apply entries.
+    behind: BTreeSet<u64>,
     /// Snapshots that were begun; none of them is ever written.
     snapshots: u64,
     /// What wall clocks are ahead, milliseconds.
@@ -114,6 +116,7 @@ impl World {
             news: Vec::new(),
             dead: BTreeSet::new(),
             stuck: BTreeSet::new(),
+            behind: BTreeSet::new(),
             snapshots: 0,
             ahead: BTreeMap::new(),
         };
@@ -138,7 +141,8 @@ impl World {
             {
                 let now = self.now;
                 let ahead = self.ahead.get(&node).copied().unwrap_or(0);
-                self.core(node).advance(now, now as i64 + ahead).unwrap();
+                let slices = if self.behind.contains(&node) { 0 } else { TURN_SLICES };
+                self.core(node).advance_briefly(now, now as i64 + ahead, slices).unwrap();
                 for effect in self.core(node).take_effects() {
                     is_busy = true;
                     match effect {
@@ -417,6 +421,30 @@ fn a_new_disk_that_had_its_place_and_lost_it_again_gets_it_without_asking() {
 }
 
 #[test]
+fn a_change_of_membership_has_new_patience_each_time_a_server_is_missing() {
+    let mut world = World::led_by_first(3);
+    let is_pending = |world: &mut World| world.core(1).replica.state().read().membership().pending.is_some();
+    world.dead.extend([3, 4]);
+    let now = world.now;
+    world.core(1).link_down(NodeId(3), true, now);
+    world.pass(6_000);
+    let now = world.now;
+    world.core(1).unborn(3.into(), NodeId(4), now);
+    world.pass(1_000);
+    // The new disk connects late, and takes long to catch up.
+    let now = world.now;
+    world.core(1).link_up(NodeId(4), 3.into(), PEER_VERSION, now);
+    world.pass(31_000);
+    assert!(is_pending(&mut world));
+    let now = world.now;
+    world.core(1).link_down(NodeId(4), false, now);
+    world.pass(29_000);
+    assert!(is_pending(&mut world), "the first wait does not count");
+    world.pass(2_000);
+    assert!(!is_pending(&mut world));
+}
+
+#[test]
 fn an_empty_disk_does_not_stand_for_the_voter_it_replaces() {
     let mut world = World::led_by_first(3);
     world.dead.extend([3, 4]);
@@ -469,6 +497,23 @@ fn a_leader_whose_disk_has_stopped_hands_over() {
     assert!(world.news.iter().any(|(node, news)| *node == 1 && matches!(news, News::DiskStuck { .. })));
     assert_ne!(world.core(2).known.0, Some(NodeId(1)));
     assert_eq!((world.sessions(2), world.sessions(3)), (5, 5));
+}
+
+#[test]
+fn a_leader_whose_state_differs_from_both_followers_stops_serving() {
+    let mut world = World::led_by_first(3);
+    for _ in 0..64 {
+        world.ask_session(1);
+        world.settle();
+    }
+    let leader = world.core(1);
+    let (index, ours) = leader.replica.last_checkpoint().unwrap();
+    leader.compare(NodeId(2), index, !ours);
+    assert!(leader.is_serving(), "one follower is no majority");
+    leader.compare(NodeId(3), index, !ours);
+    assert!(!leader.is_serving());
+    world.settle();
+    assert!(world.news.contains(&(1, News::Diverged { index, ours, expected: !ours })));
 }
 
 #[test]
@@ -589,6 +634,43 @@ fn requests_from_before_a_snapshot_are_dropped_with_their_connections() {
             FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs };
         world.core(2).receive(requests, now);
         assert_eq!(world.core(2).replica.pending().1, groups);
+    }
+}
+
+#[test]
+fn a_snapshot_in_the_middle_of_an_entry_leaves_the_next_entry_whole() {
+    let mut world = World::led_by_first(2);
+    let (term, now) = (world.core(1).replicator.term(), world.now);
+    world.behind.insert(2);
+    (0..2_000).for_each(|_| world.ask_session(1));
+    world.settle();
+    world.core(2).advance_briefly(now, now as i64, 1).unwrap();
+    assert!(world.core(2).turn.done > 0, "a part of the entry is applied");
+    // It misses an entry, and gets a snapshot instead.
+    world.dead.insert(2);
+    world.ask_session(1);
+    world.settle();
+    world.dead.clear();
+    let index = world.core(1).replicator.last().0;
+    offer(&mut world, index.0);
+    world.core(2).snapshot_fetched(index, state_at(index.0, term)).unwrap();
+    world.settle();
+    assert!(world.news.contains(&(2, News::Installed { index })));
+    world.behind.clear();
+    let settings = Settings { extended_types_enabled: true, ..Settings::default() };
+    world.core(1).leader.as_mut().unwrap().propose(&Command::Configure(settings));
+    world.settle();
+    assert!(world.core(2).replica.state().read().settings().extended_types_enabled);
+}
+
+#[test]
+fn a_snapshot_that_could_not_be_fetched_is_fetched_when_it_is_offered_again() {
+    let mut world = World::led_by_first(2);
+    let is_fetch = |effect: &CoreEffect| matches!(effect, CoreEffect::FetchSnapshot { .. });
+    for attempt in 1..=2 {
+        offer(&mut world, 500);
+        assert!(world.core(2).take_effects().iter().any(is_fetch), "attempt {attempt}");
+        world.core(2).fetch_failed(LogIndex(500));
     }
 }
 

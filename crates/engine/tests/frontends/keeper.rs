@@ -1,5 +1,6 @@
 //! Clients of ClickHouse Keeper, beside ZooKeeper's.
 
+use ostler_engine::CHILDREN_AT_ONCE;
 use ostler_types::{ErrorCode, EventType};
 use ostler_wire::multi::{OpResult, ReadOp};
 use ostler_wire::{AclEntry, OpCode, Request, Response};
@@ -274,6 +275,33 @@ fn others_are_served_during_long_reads_which_show_one_state() {
     world.must(other.peer, &create("/p/later", 0));
     let events: Vec<_> = world.frames(reader.peer).iter().filter_map(Frame::event).collect();
     assert_eq!(events, [(EventType::NodeChildrenChanged, "/p".into())]);
+}
+
+#[test]
+fn a_long_list_with_data_begins_again_when_a_child_is_written() {
+    let mut world = World::with(&Options { outstanding_limit: 1 << 20, ..Options::default() });
+    let (reader, other) = (world.connect(0, 40_000), world.connect(0, 40_000));
+    world.must(other.peer, &create("/p", 0));
+    for child in 0..5 * CHILDREN_AT_ONCE {
+        world.ask(other.peer, 1, &create_with(&format!("/p/{child}"), b"old", 0));
+    }
+    world.settle();
+    let list = body("/p", &[0, 0, 0, 1]);
+    let names = Fields(&world.call_raw(reader.peer, 506, &list).body).texts();
+    world.ask_raw(reader.peer, 5, 506, &list);
+    world.turn_after(0);
+    // One is in the answer already, the other is not.
+    for name in [&names[0], &names[names.len() - 1]] {
+        world.ask(other.peer, 1, &set(&format!("/p/{name}"), b"new"));
+    }
+    world.turn_after(0);
+    assert_eq!(world.frames(reader.peer), []);
+    world.settle();
+    let frames = world.frames(reader.peer);
+    let mut fields = Fields(&frames[0].body);
+    assert_eq!(fields.texts().len(), names.len());
+    fields.take(68 + 4);
+    assert_eq!(fields.texts().iter().filter(|data| *data == "new").count(), 2);
 }
 
 #[test]

@@ -163,6 +163,8 @@ impl World {
         let is_its = found.is_some_and(|found| {
             (Some(found.session), found.op, &found.body) == (state.session(), sent.code, &sent.body)
         });
+        // The same request may have been sent twice.
+        let is_its = is_its && !self.promises.order.is_answered(header.zxid.0);
         if is_its { ErrorCode::QuotaExceeded.code() } else { ErrorCode::ThrottledOp.code() }
     }
 

@@ -176,6 +176,11 @@ pub(crate) struct Work {
 }
 
 impl Work {
+    /// Asks for the shared znodes once more.
+    pub(super) fn begin_again(&mut self) {
+        self.begun = 0;
+    }
+
     /// A write of its own is answered.
     pub(super) fn answered(&mut self, answer: &Result<Response, i32>, request: &Request<'_>) {
         if let (Ok(Response::Path { path }), Request::Create(create)) = (answer, request)

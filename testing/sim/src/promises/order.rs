@@ -32,6 +32,11 @@ impl Order {
         if after == 0 { self.forgotten } else { self.largest[after - 1].1 }
     }
 
+    /// Whether a client has been told of its write with this zxid.
+    pub(crate) fn is_answered(&self, zxid: i64) -> bool {
+        self.answered.contains_key(&zxid)
+    }
+
     /// A write is answered that was sent when `floor` was the largest.
     pub(crate) fn wrote(&mut self, client: usize, zxid: i64, floor: i64, now: Micros) -> Verdict {
         self.judged += 1;

@@ -17,7 +17,7 @@ use ostler_sim::{Aim, Failure, Kind, Moment, Options, Outcome, Scenario, Search,
 use report::Summary;
 use work::{Progress, on_threads};
 
-/// Runs are a tenth faster with it than with the C library's.
+/// The server's allocator. Runs are a little faster with it.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

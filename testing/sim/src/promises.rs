@@ -432,6 +432,7 @@ mod tests {
             let must_work = |promise| match promise {
                 Promise::ReadOnly => has_read_only,
                 Promise::Available => false,
+                Promise::Dates => !options.mix().has(Kind::WallJump),
                 Promise::Expiry | Promise::Ephemerals | Promise::ClientExpiry | Promise::Continuity => {
                     scenario != Scenario::SlowDisks
                 }

@@ -60,11 +60,16 @@ impl Secured {
 
     /// What a four-letter word says, in plain text.
     pub fn word(&self, word: &str) -> String {
-        let mut stream = tcp(self.server.address());
-        stream.write_all(word.as_bytes()).unwrap();
-        let mut text = String::new();
-        stream.read_to_string(&mut text).unwrap();
-        text
+        // The connections of earlier words have their places until the server has seen them end.
+        for _ in 0..500 {
+            let (mut stream, mut text) = (tcp(self.server.address()), String::new());
+            if let Ok(1..) = stream.write_all(word.as_bytes()).and_then(|()| stream.read_to_string(&mut text))
+            {
+                return text;
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        panic!("{word} gets no answer");
     }
 
     /// A figure of `mntr`.

@@ -524,9 +524,15 @@ mod tests {
 
     #[test]
     fn what_planted_does_not_heed_is_refused() {
-        for option in
-            ["--seed 1", "--scenario calm", "--servers 3", "--soak 2", "--json", "--minutes 1", "--shrink 0"]
-        {
+        for option in [
+            "--seed 1",
+            "--scenario calm",
+            "--servers 3",
+            "--soak 2",
+            "--json",
+            "--minutes 1",
+            "--shrink 9 --race 1",
+        ] {
             let line = format!("sim --planted LostEvent {option}");
             assert!(parse(&line).is_err(), "{line}");
         }

@@ -118,8 +118,9 @@ cases.acl_and_auth = async (root) => {
     const [acls, stat] = await owner.getACL(`${root}/mine`);
     same('acl', [acls.length, acls[0].permission, acls[0].id.scheme, acls[0].id.id.split(':')[0], stat.aversion],
         [1, 31, 'digest', 'pat', 0]);
-    await fails(other.getData(`${root}/mine`), 'NO_AUTH');
+    // The write first: before it, a read on another server may not find the znode yet.
     await fails(other.setData(`${root}/mine`, Buffer.from('w')), 'NO_AUTH');
+    await fails(other.getData(`${root}/mine`), 'NO_AUTH');
     await fails(other.getACL(`${root}/mine`), 'NO_AUTH');
     await fails(other.exists(`${root}/mine`), 'NO_AUTH');
     other.raw.addAuthInfo('digest', Buffer.from('pat:secret'));

@@ -541,6 +541,7 @@ impl Core {
     /// fraction of a millisecond. [`has_backlog`](Self::has_backlog) says whether more is left.
     pub fn advance_briefly(&mut self, now: Millis, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
         self.replica.recorder().observe(now, wall_ms);
+        // A stall is noticed before anything is applied or decided.
         if let Some(leader) = &mut self.leader {
             leader.expiry.observe(now);
         }

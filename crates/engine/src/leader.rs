@@ -68,7 +68,6 @@ impl Leader {
         now: Millis,
         time: Moment,
     ) {
-        self.expiry.observe(now);
         if self.next_session.is_some() {
             self.tell_sessions(&state.read(), now);
         }

@@ -273,19 +273,21 @@ impl World {
     /// Whether a server can know the time: most voters have had the right one for a moment. If some have not, it must hear most.
     fn are_most_clocks_right(&mut self, server: usize) -> bool {
         let now = self.now;
-        let voters =
-            self.servers[server].process.as_ref().map_or(Vec::new(), |process| process.voters.clone());
         let is_awake = |machine: &Server| machine.paused_until == 0 || machine.paused_until + DEAF_US < now;
-        if self.servers.iter().all(|machine| machine.clock.is_right(now)) {
-            return is_awake(&self.servers[server]);
+        if !is_awake(&self.servers[server]) {
+            return false;
         }
+        if self.servers.iter().all(|machine| machine.clock.is_right(now)) {
+            return true;
+        }
+        let voters = self.servers[server].process.as_ref().map_or(&[][..], |process| &process.voters);
         let right = (0..self.servers.len()).filter(|&other| {
             let is_cut = self.links.way(other, server).is_held_up(now.saturating_sub(DEAF_US));
             let machine = &self.servers[other];
             let is_there = machine.process.is_some() && machine.started + DEAF_US < now && is_awake(machine);
             voters.contains(&machine.node) && machine.clock.is_right(now) && is_there && !is_cut
         });
-        right.count() > voters.len() / 2 && is_awake(&self.servers[server])
+        right.count() > voters.len() / 2
     }
 
     fn persist(&mut self, server: usize, mut round: Persist) {

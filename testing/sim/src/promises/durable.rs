@@ -63,7 +63,7 @@ impl Durable {
             }
             node.log.insert(index, entry);
         }
-        let last = node.log.last_key_value().map_or(node.snapshot, |(&index, _)| index);
+        let last = last_of(node.snapshot, &node.log);
         // An entry that was replaced while it waited never reaches the disk.
         node.rounds.iter_mut().for_each(|(_, end)| *end = last.min(*end));
         node.rounds.push((round, last));

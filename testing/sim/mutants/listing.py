@@ -1,0 +1,124 @@
+"""The copy of the sources, and the mutants that cargo-mutants finds in it."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from programs import COPY, ROOT, WORK, fail
+
+# Another version makes other mutants.
+TOOL_VERSION = "27.1.0"
+# Lines that ask whether one of the simulator's own bugs is put in.
+PLANTED = re.compile(r"\bPlanted::|\bplants\b|\bis_planted\b")
+
+
+@dataclass(frozen=True)
+class Body:
+    """The statements of a function: characters of a file."""
+
+    file: str
+    start: int
+    end: int
+    returns: str
+
+
+@dataclass(frozen=True)
+class Mutant:
+    # File, function and change, without a line number.
+    name: str
+    file: str
+    line: int
+    # The characters of the file that are replaced, and by what.
+    start: int
+    end: int
+    replacement: str
+    # A constant has none.
+    body: Body | None
+
+    @property
+    def crate(self) -> str:
+        return self.file.split("/")[1]
+
+    def within(self, source: str, start: int, end: int) -> str:
+        """A part of the file, with the change."""
+        return source[start : self.start] + self.replacement + source[self.end : end]
+
+
+def tool() -> Path:
+    """cargo-mutants, which is installed if it is missing."""
+    tools = WORK / f"cargo-mutants-{TOOL_VERSION}"
+    program = tools / "bin" / "cargo-mutants"
+    if not program.exists():
+        print(f"installing cargo-mutants {TOOL_VERSION}")
+        places = ["--root", str(tools), "--target-dir", str(tools / "build")]
+        install = ["cargo", "install", "--quiet", "--debug", "--locked", *places, f"cargo-mutants@{TOOL_VERSION}"]
+        if subprocess.run(install, env={**os.environ, "CARGO_PROFILE_DEV_DEBUG": "false"}).returncode:
+            fail("cargo-mutants cannot be installed")
+        shutil.rmtree(tools / "build")
+    return program
+
+
+def copy_sources() -> None:
+    """Makes the copy equal to the sources. Files that are equal keep their time, so that cargo does not build them again."""
+    git = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "Cargo.*", ".cargo", "crates", "testing", "docs"]
+    names = subprocess.run(git, cwd=ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout.split("\0")
+    wanted = {COPY / name: (ROOT / name).read_bytes() for name in names if (ROOT / name).is_file()}
+    for path in list(COPY.rglob("*")):
+        if path.is_file() and path not in wanted:
+            path.unlink()
+    # An empty directory would count as a crate.
+    for path in sorted(COPY.rglob("*"), reverse=True):
+        if path.is_dir() and not any(path.iterdir()):
+            path.rmdir()
+    for path, content in wanted.items():
+        if not path.exists() or path.read_bytes() != content:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(content)
+
+
+def characters(lines: list[str], span: dict[str, Any]) -> tuple[int, int]:
+    start, end = (sum(len(line) + 1 for line in lines[: at["line"] - 1]) + at["column"] - 1 for at in (span["start"], span["end"]))
+    return start, end
+
+
+def mutants_of(crates: list[str], program: Path) -> list[Mutant]:
+    command = [str(program), "mutants", "--list", "--json", *(f"--package=ostler-{crate}" for crate in crates)]
+    listed = subprocess.run(command, cwd=COPY, stdout=subprocess.PIPE)
+    if listed.returncode:
+        fail("cargo-mutants cannot list the mutants")
+    mutants = []
+    names: Counter[str] = Counter()
+    bodies: dict[tuple[str, str], Body] = {}
+    # Those that replace a whole body come before the others of their function.
+    for found in sorted(json.loads(listed.stdout), key=lambda found: crates.index(found["file"].split("/")[1])):
+        file, replacement, first, last = found["file"], found["replacement"], found["span"]["start"], found["span"]["end"]
+        lines = (COPY / file).read_text().split("\n")
+        start, end = characters(lines, found["span"])
+        line = lines[first["line"] - 1]
+        function = (found["function"] or {}).get("function_name", "")
+        key = file, str(found["function"])
+        if found["genre"] == "FnValue":
+            bodies[key] = Body(file, start, end, found["function"]["return_type"])
+            change = f"return {replacement}"
+        elif PLANTED.search(line):
+            continue
+        elif found["genre"].endswith("Operator"):
+            change = f"{line[: first['column'] - 1]}{replacement}{line[last['column'] - 1 :]}".strip()
+        else:
+            change = found["name"].split(": ", 1)[1].removesuffix(f" in {function}")
+        name = ": ".join(part for part in (file, function, change) if part)
+        names[name] += 1
+        if names[name] > 1:
+            name += f" ({names[name]})"
+        # Lines keep their numbers, which are in the code of each panic: the compiler has less to do again.
+        replacement += " " + "\n" * (last["line"] - first["line"])
+        mutants.append(Mutant(name, file, first["line"], start, end, replacement, bodies.get(key)))
+    return mutants

@@ -1,0 +1,135 @@
+"""Builds and runs programs in the copy of the sources, within limits."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import math
+import os
+import resource
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NoReturn
+
+ROOT = Path(__file__).resolve().parents[3]
+WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "mutants"
+COPY = WORK / "sources"
+SCRATCH = WORK / "tmp"
+
+# A program hangs if it takes this many times what it takes without a mutant, and some seconds more. Time on the clock depends on
+# what else the machine does, so its limit is wide: it only ends programs that wait for ever.
+HANG_TIMES, HANG_SECONDS, HANG_CLOCK_SECONDS = 3, 1, 20
+# Bytes of memory, and of one file, at which a mutant that takes them without end is stopped.
+MOST_MEMORY, MOST_FILE = 4 << 30, 4 << 30
+
+# Cargo's profiles with their opt-level. They inherit from `release`, because `dev` has levels of its own for single crates.
+PLAIN, OPTIMISED = "mutant-plain", "mutant-optimised"
+PROFILES = {PLAIN: 0, OPTIMISED: 1}
+PROFILE = ['inherits="release"', "debug=false", "incremental=true", "debug-assertions=true", "overflow-checks=true", 'panic="unwind"']
+ENVIRONMENT = {
+    "CARGO_TARGET_DIR": str(WORK / "build"),
+    "CARGO_INCREMENTAL": "1",
+    "RUSTFLAGS": "--cap-lints=allow",
+    "RUST_BACKTRACE": "0",
+    # A function with all its mutants has the variables of them all.
+    "RUST_MIN_STACK": str(32 << 20),
+    # The same cases each time, and no time spent on making a failure smaller.
+    "PROPTEST_RNG_SEED": "1",
+    "PROPTEST_MAX_SHRINK_ITERS": "0",
+    "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
+}
+
+running: set[int] = set()
+
+
+@dataclass(frozen=True)
+class Cost:
+    """Seconds of the processor, and on the clock."""
+
+    processor: float = 0
+    clock: float = 0
+
+    def __add__(self, other: Cost) -> Cost:
+        return Cost(self.processor + other.processor, self.clock + other.clock)
+
+
+@dataclass(frozen=True)
+class Ended:
+    passed: bool
+    output: str
+    cost: Cost
+
+
+@dataclass(frozen=True)
+class Built:
+    # The name of each target with its program.
+    programs: dict[str, str]
+    # File and line of each place that an error of the compiler points at.
+    errors: list[list[tuple[str, int]]]
+    said: str
+
+
+def fail(message: str) -> NoReturn:
+    print(message, file=sys.stderr)
+    sys.exit(2)
+
+
+def end(group: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(group, signal.SIGKILL)
+
+
+def end_all() -> None:
+    for group in list(running):
+        end(group)
+
+
+def execute(command: list[str], directory: Path, environment: dict[str, str], usual: Cost | None = None) -> Ended:
+    """Runs a program, and leaves none of its processes behind. With its `usual` cost it has limits."""
+    limits = {resource.RLIMIT_CORE: 0}
+    if usual:
+        seconds = math.ceil(usual.processor * HANG_TIMES + HANG_SECONDS)
+        limits |= {resource.RLIMIT_CPU: seconds, resource.RLIMIT_DATA: MOST_MEMORY, resource.RLIMIT_FSIZE: MOST_FILE}
+    with tempfile.TemporaryDirectory(dir=SCRATCH) as scratch, tempfile.TemporaryFile("w+", errors="replace", dir=SCRATCH) as output:
+        began = time.monotonic()
+        environment = {**os.environ, **ENVIRONMENT, "TMPDIR": scratch, **environment}
+        process = subprocess.Popen(command, cwd=directory, env=environment, stdout=output, stderr=output, start_new_session=True)
+        running.add(process.pid)
+        timer = threading.Timer(usual.clock * HANG_TIMES**2 + HANG_CLOCK_SECONDS if usual else threading.TIMEOUT_MAX, end, [process.pid])
+        try:
+            timer.start()
+            for kind, most in limits.items():
+                resource.prlimit(process.pid, kind, (most, most))
+            _, process.returncode, used = os.wait4(process.pid, 0)
+        finally:
+            timer.cancel()
+            end(process.pid)
+            running.discard(process.pid)
+        output.seek(0)
+        return Ended(process.returncode == 0, output.read(64 << 20), Cost(used.ru_utime + used.ru_stime, time.monotonic() - began))
+
+
+def places(span: dict[str, Any]) -> list[tuple[str, int]]:
+    """Where a span is, and where the macros that made it were called."""
+    return [(span["file_name"], span["line_start"]), *(places(span["expansion"]["span"]) if span["expansion"] else [])]
+
+
+def build(profile: str, *arguments: str) -> Built:
+    settings = [f"--config=profile.{profile}.{setting}" for setting in [*PROFILE, f"opt-level={PROFILES[profile]}"]]
+    ended = execute(["cargo", *arguments, "--locked", "--quiet", "--message-format=json", f"--profile={profile}", *settings], COPY, {})
+    lines = ended.output.splitlines()
+    messages = [json.loads(line) for line in lines if line.startswith('{"reason"')]
+    said = [message["message"] for message in messages if message["reason"] == "compiler-message"]
+    spans = [sorted(error["spans"], key=lambda span: not span["is_primary"]) for error in said if error["level"] == "error"]
+    errors = [[place for span in error for place in places(span)] for error in spans if error]
+    text = "\n".join([error["rendered"] for error in said] + [line for line in lines if not line.startswith("{")])
+    # A full disk, or a compiler that was killed, says nothing about a mutant.
+    if not ended.passed and not errors:
+        fail(f"cargo has failed:\n{text}")
+    return Built({message["target"]["name"]: message["executable"] for message in messages if message.get("executable")}, errors, text)

@@ -144,6 +144,7 @@ impl Server {
             cleaner: CleanerSettings::default(),
             own_members: Default::default(),
             is_standalone: false,
+            queue_bytes: 64 << 20,
             expiry: ExpirySettings::default(),
         };
         let core = Core::new(settings, replicator, replica, lease, 1, NOW);

@@ -77,6 +77,8 @@ pub struct CoreSettings {
     /// Whether its configuration makes it a standalone server. If it is also the only member, the membership is
     /// removed.
     pub is_standalone: bool,
+    /// How many bytes may wait in the queue for another server.
+    pub queue_bytes: usize,
 }
 
 /// Something the server must do. The order counts.
@@ -703,7 +705,9 @@ impl Core {
         let term = self.known.1;
         let mut frames = Vec::new();
         let mut commands = Vec::new();
-        for chunk in self.replica.take_new_commands(FORWARD_WINDOW_BYTES) {
+        // More than the queue takes would break the link, and again each time it is back.
+        let window = FORWARD_WINDOW_BYTES.min(self.settings.queue_bytes / 2);
+        for chunk in self.replica.take_new_commands(window) {
             if !commands.is_empty() && commands.len() + chunk.len() > FORWARD_BYTES {
                 frames.push(Bytes::from(std::mem::take(&mut commands)));
             }

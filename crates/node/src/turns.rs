@@ -92,6 +92,7 @@ mod tests {
             expiry: Default::default(),
             own_members: Default::default(),
             is_standalone: true,
+            queue_bytes: 0,
         };
         Core::new(settings, replicator, replica, Arc::new(Lease::new(800)), 1, BEGIN)
     }

@@ -41,12 +41,12 @@ impl World {
             feature_level: Settings::KEEPER,
             ..Settings::default()
         };
-        let max_frame = self.max_frame;
+        let bytes = (self.max_frame, self.links.queue_bytes);
         let sizes = (frontends, self.options.servers);
         let machine = &mut self.servers[server];
         let life = machine.life;
         machine.damaged = machine.damaged.filter(|&node| node == machine.node);
-        let started = machine.run(data, sizes, replicated, max_frame, &mut self.random, now);
+        let started = machine.run(data, sizes, replicated, bytes, &mut self.random, now);
         if let Err(why) = started {
             return self.does_not_start(server, &why);
         }

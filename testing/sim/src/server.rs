@@ -340,7 +340,7 @@ impl Server {
         mut recovered: Recovered,
         (frontends, voters): (usize, u8),
         replicated: Settings,
-        max_frame: usize,
+        (max_frame, queue_bytes): (usize, usize),
         random: &mut Random,
         at: Micros,
     ) -> Result<(), String> {
@@ -392,6 +392,7 @@ impl Server {
             expiry: ExpirySettings::default(),
             own_members: BTreeMap::new(),
             is_standalone: false,
+            queue_bytes,
         };
         let core = Core::new(settings, replicator, replica, lease.clone(), frontends, now);
         self.process = Some(Process {

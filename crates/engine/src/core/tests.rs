@@ -92,6 +92,7 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
         expiry: ExpirySettings::default(),
         own_members: BTreeMap::new(),
         is_standalone: false,
+        queue_bytes: 64 << 20,
     };
     let lease = Arc::new(Lease::new(800));
     (Core::new(settings, replicator, replica, lease, 1, 1_000), inbox)
@@ -635,6 +636,24 @@ fn requests_from_before_a_snapshot_are_dropped_with_their_connections() {
         world.core(2).receive(requests, now);
         assert_eq!(world.core(2).replica.pending().1, groups);
     }
+}
+
+#[test]
+fn a_follower_passes_on_no_more_than_its_queue_takes() {
+    let mut world = World::led_by_first(3);
+    world.core(2).settings.queue_bytes = 4_000;
+    world.muted.insert(2);
+    (0..500).for_each(|_| world.ask_session(2));
+    world.settle();
+    let forwarded = world.sent.iter().map(|(.., frame)| match frame {
+        PeerFrame::Forward { commands, .. } => commands.len(),
+        _ => 0,
+    });
+    assert!((2_000..2_100).contains(&forwarded.sum::<usize>()));
+    world.muted.clear();
+    world.core(2).pass_on_again();
+    world.settle();
+    assert_eq!(world.sessions(2), 500, "the rest follows");
 }
 
 #[test]

@@ -259,6 +259,7 @@ impl World {
             expiry: ExpirySettings::default(),
             own_members: options.is_ensemble.then(own_member).into_iter().collect(),
             is_standalone: false,
+            queue_bytes: 64 << 20,
         };
         let core = Core::new(settings, replicator, replica, lease, frontends.len(), now);
         let mut world = World {

@@ -125,6 +125,7 @@ pub(super) fn core_settings(config: &ServerConfig, node_id: NodeId) -> CoreSetti
         },
         own_members: config.ensemble.iter().map(own_member).collect(),
         is_standalone: config.ensemble.is_none(),
+        queue_bytes: Sizes::new(config).queue,
     }
 }
 

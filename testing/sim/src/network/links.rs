@@ -22,6 +22,8 @@ const DEAD_AFTER_US: Micros = 5_000_000;
 const CONNECT_TIMEOUT_US: Micros = 1_000_000;
 /// Longest pause between attempts.
 const LONGEST_PAUSE_US: Micros = 500_000;
+/// Commands are forwarded in groups of this size. A real queue has room for the last group, a small simulated one would not.
+const OVERSHOOT_BYTES: usize = 256 << 10;
 /// Of frames that may come twice: consensus and forwarded commands (`docs/peer-protocol.md`).
 const TWICE: [u8; 2] = [1, 2];
 
@@ -89,7 +91,7 @@ pub(crate) struct Links {
     servers: usize,
     ways: Vec<Way>,
     /// Bytes that may wait for one server.
-    queue_bytes: usize,
+    pub(crate) queue_bytes: usize,
 }
 
 impl Way {
@@ -143,7 +145,8 @@ impl World {
         if self.links.way(from, to).link != link {
             return;
         }
-        if !self.queue_frame(from, to, bytes) {
+        let room = self.links.queue_bytes + if must_deliver { OVERSHOOT_BYTES } else { 0 };
+        if !self.queue_frame(from, to, bytes, room) {
             if must_deliver {
                 self.note(format_args!("s{} has too much for s{}: the link breaks", from + 1, to + 1));
                 self.lose_link(from, to);
@@ -157,17 +160,16 @@ impl World {
     pub(crate) fn send_late_frame(&mut self, from: usize, node: u64, bytes: Bytes) {
         let Some(to) = self.servers.iter().position(|server| server.node == node) else { return };
         if self.links.way(from, to).link % 2 == 1 {
-            self.queue_frame(from, to, bytes);
+            self.queue_frame(from, to, bytes, self.links.queue_bytes);
         }
     }
 
     /// Whether there was room.
-    fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes) -> bool {
+    fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes, room: usize) -> bool {
         let bytes = self.planted_frame(bytes);
         let (now, node, life) = (self.now, self.servers[from].node, self.servers[to].life);
         let distance = self.options.scenario.distance_us();
         let delay = self.random.between(DELAY_US.0, DELAY_US.1) + distance;
-        let room = self.links.queue_bytes;
         let way = self.links.way(from, to);
         // An empty queue takes anything. Frames that are crossing the distance have left it, and on a long way there always are some.
         let waits = |last: &Frame| last.at >= now + distance || way.blocked_until >= now;

@@ -46,6 +46,9 @@ impl World {
         let is_first = judges.committed.is_known(status.committed.0, now);
         let voters: Vec<u64> = status.membership.voters.iter().map(|node| node.0).collect();
         let before = std::mem::replace(&mut process.voters, voters.clone());
+        if before != voters {
+            process.voters_since = now;
+        }
         if is_first && status.is_leader && !is_suspect {
             judges.durable.committed(status.node.0, status.committed.0, [&before, &voters])?;
         }

@@ -21,7 +21,7 @@ const REPORT: u8 = 4;
 const SETTLED_US: Micros = 5_000_000;
 /// Clocks differ, and a decision takes effect a moment after it was made.
 const SLACK_US: Micros = 20_000;
-/// After a pause, a start or a cut, a server knows the clocks of the others within this time (invariant 14).
+/// After a pause, a start, a cut or a change of voters, a server knows the clocks of the others within this time (invariant 14).
 const DEAF_US: Micros = 2_000_000;
 /// So many per cent of the core's turns are taken by another thread than its own.
 const VISITORS: u64 = 30;
@@ -280,7 +280,8 @@ impl World {
         if self.servers.iter().all(|machine| machine.clock.is_right(now)) {
             return true;
         }
-        let voters = self.servers[server].process.as_ref().map_or(&[][..], |process| &process.voters);
+        let settled = self.servers[server].process.as_ref().filter(|it| it.voters_since + DEAF_US < now);
+        let voters = settled.map_or(&[][..], |process| &process.voters);
         let right = (0..self.servers.len()).filter(|&other| {
             let is_cut = self.links.way(other, server).is_held_up(now.saturating_sub(DEAF_US));
             let machine = &self.servers[other];

@@ -227,6 +227,8 @@ pub(crate) struct Process {
     pub(crate) started_on: (u64, u64, u64),
     /// The voters when its core had its last turn.
     pub(crate) voters: Vec<u64>,
+    /// When it saw them change last.
+    pub(crate) voters_since: Micros,
     /// Entries up to here have been compared with the other servers'.
     pub(crate) compared: u64,
     /// The last entry after which the state's digest was.
@@ -421,6 +423,7 @@ impl Server {
             mirror,
             started_on,
             voters: Vec::new(),
+            voters_since: at,
             compared,
             digested: None,
             stopping: false,

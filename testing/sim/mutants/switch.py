@@ -89,6 +89,11 @@ def woven(file: str, mutants: dict[Body, list[Mutant]], switches: Switches) -> t
     return "\n".join(text for text, _ in pieces), [None] + [owner for text, owner in pieces for _ in text.split("\n")]
 
 
+def owner_of(error: list[tuple[str, int]], owners: dict[str, list[Mutant | Body | None]]) -> Mutant | Body | None:
+    found = (owners[file][line] for file, line in error if line < len(owners.get(file, [])))
+    return next(filter(None, found), None)
+
+
 def build_with(mutants: list[Mutant], build: Callable[[], Built]) -> Switches:
     """Builds with all the mutants, and again without those that the compiler refuses."""
     bodies = {mutant.body for mutant in mutants if mutant.body}
@@ -113,7 +118,7 @@ def build_with(mutants: list[Mutant], build: Callable[[], Built]) -> Switches:
         if not built.errors:
             switches.programs = built.programs
             break
-        guilty = {next(filter(None, (owners[file][line] for file, line in error if line < len(owners.get(file, [])))), None) for error in built.errors}
+        guilty = {owner_of(error, owners) for error in built.errors}
         if guilty == {None}:
             fail(f"this does not compile without any mutant:\n{built.said}")
         for mutant in list(switches.numbers):

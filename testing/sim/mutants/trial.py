@@ -83,23 +83,27 @@ class Simulator:
         return ["--shrink", "0", "--seeds", *names]
 
 
-def run(judge: Tests | Simulator, program: str, names: list[str], environment: dict[str, str], usual: Cost | None = None) -> Ended:
+Judge = Tests | Simulator
+
+
+def run(judge: Judge, program: str, names: list[str], environment: dict[str, str], usual: Cost | None = None) -> Ended:
     # The stable harness has --fail-fast, but does not promise it.
     environment = {"RUSTC_BOOTSTRAP": "1", "CARGO_MANIFEST_DIR": str(judge.directory), **environment}
     return execute([program, *judge.arguments(names)], judge.directory, environment, usual)
 
 
-def without_mutants(judge: Tests | Simulator) -> dict[str, str]:
+def without_mutants(judge: Judge) -> dict[str, str]:
     built = judge.build()
     if built.errors:
         fail(f"this does not compile without any mutant:\n{built.said}")
     return built.programs
 
 
-def measured(judge: Tests | Simulator, target: str, program: str, name: str) -> Case | None:
+def measured(judge: Judge, target: str, program: str, name: str) -> Case | None:
     """None for a test that is left out."""
     with tempfile.NamedTemporaryFile("r", dir=SCRATCH) as reached:
-        ended = run(judge, program, [name], {REACHED: reached.name}, Cost(judge.longest, judge.longest) if judge.longest < math.inf else None)
+        most = Cost(judge.longest, judge.longest) if judge.longest < math.inf else None
+        ended = run(judge, program, [name], {REACHED: reached.name}, most)
         if ended.cost.processor > judge.longest:
             return None
         if not ended.passed:
@@ -107,7 +111,7 @@ def measured(judge: Tests | Simulator, target: str, program: str, name: str) -> 
         return Case(target, name, ended.cost, frozenset(map(int, reached)))
 
 
-def verdict(judge: Tests | Simulator, programs: dict[str, str], cases: list[Case], environment: dict[str, str]) -> str:
+def verdict(judge: Judge, programs: dict[str, str], cases: list[Case], environment: dict[str, str]) -> str:
     for (_, target), group in groupby(sorted(cases, key=lambda case: case.group), key=lambda case: case.group):
         together = list(group)
         usual = sum((case.cost for case in together), Cost())
@@ -122,7 +126,7 @@ class Trial:
     # What is left of the time for mutants. The build with them all takes nothing of it, or a short run would only build.
     seconds: float
 
-    def outcomes(self, judge: Tests | Simulator, mutants: list[Mutant]) -> Iterator[tuple[Mutant, str]]:
+    def outcomes(self, judge: Judge, mutants: list[Mutant]) -> Iterator[tuple[Mutant, str]]:
         if not mutants or self.seconds <= 0:
             return
         print(f"building {judge} with {len(mutants)} mutants")
@@ -148,7 +152,7 @@ class Trial:
             pool.shutdown(wait=False, cancel_futures=True)
             end_all()
 
-    def meet(self, judge: Tests | Simulator, switches: Switches, cases: list[Case], pool: ThreadPoolExecutor) -> Iterator[tuple[Mutant, str]]:
+    def meet(self, judge: Judge, switches: Switches, cases: list[Case], pool: ThreadPoolExecutor) -> Iterator[tuple[Mutant, str]]:
         def switched(mutant: Mutant) -> tuple[Mutant, str]:
             reaching = [case for case in cases if switches.functions[mutant.body] in case.functions]
             return mutant, verdict(judge, switches.programs, reaching, {CHOSEN: str(switches.numbers[mutant])})

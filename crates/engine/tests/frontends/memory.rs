@@ -91,3 +91,41 @@ fn the_writes_of_clickhouse_are_judged_alike() {
     world.must(client.peer, &delete("/a"));
     assert!(!world.exists("/b"));
 }
+
+#[test]
+fn names_count_as_data_do_and_quotas_may_still_be_set() {
+    let mut world = World::new();
+    let peer = world.connect(0, 10_000).peer;
+    world.must(peer, &create("/long-name", 0));
+    world.set_memory(false);
+    let refused = code(ErrorCode::ThrottledOp);
+    for (request, err) in [
+        (multi([delete("/long-name"), create("/longer-name", 0)]), refused),
+        // Eight bytes less of a name, and sixteen more for data.
+        (multi([delete("/long-name"), create_with("/a", &[b'x'; 20], 0)]), refused),
+        (create_with("/zookeeper/quota/a", &[b'x'; 257], 0), refused),
+        (create_with("/zookeeper/quota/a", &[b'x'; 256], 0), 0),
+        (create("/zookeeper/quota/b", 0), 0),
+    ] {
+        assert_eq!(world.call(peer, 1, &request)[0].err, err, "{request:?}");
+    }
+}
+
+#[test]
+fn after_a_subtree_is_removed_what_was_in_it_is_new_and_the_rest_is_as_it_was() {
+    let mut world = world_with_writes();
+    let peer = world.connect(0, 40_000).peer;
+    for path in ["/a", "/a/child", "/b"] {
+        world.must(peer, &create(path, 0));
+    }
+    world.set_memory(false);
+    let large = [b'x'; 1_000];
+    for rest in [multi([create("/a", 0), create_with("/a/child", &large, 0)]), multi([set("/b", &large)])] {
+        let Request::Multi(rest) = rest else { panic!() };
+        let remove = AnyWrite::Keeper(Write::RemoveRecursive { path: "/a".into(), limit: 10 });
+        let mut body = vec![];
+        Writes::Multi([remove].into_iter().chain(rest.into_iter().map(AnyWrite::ZooKeeper)).collect())
+            .encode_body(&mut body);
+        assert_eq!(world.call_raw(peer, 14, &body).err, code(ErrorCode::ThrottledOp));
+    }
+}

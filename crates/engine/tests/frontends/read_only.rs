@@ -157,6 +157,27 @@ fn only_a_client_that_allows_it_gets_one_and_only_when_the_server_is_cut_off() {
     let mut off = self::frontend(false);
     let id = connect(&mut off, SessionId::NONE, true, START + 5_000);
     assert!(off.is_closing(id));
+    let mut empty = frontend_of(State::with_index_seed(7), true, Arc::default(), Arc::new(Lease::new(800)));
+    let id = connect(&mut empty, SessionId::NONE, true, START + 5_000);
+    assert!(empty.is_closing(id), "it has no data to show");
+}
+
+#[test]
+fn its_id_is_made_of_the_server_the_frontend_and_a_count() {
+    let (mut frontend, _, first) = read_only();
+    let id = connect(&mut frontend, SessionId::NONE, true, START + 5_000);
+    let second = ConnectResponse::decode(&answer(&mut frontend, id)).unwrap().session;
+    assert_eq!([first.0, second.0], [0x0081_8001_0000_0001, 0x0081_8001_0000_0002]);
+}
+
+#[test]
+fn a_client_that_asks_for_linearizable_reads_can_only_close_it() {
+    let (mut frontend, id, _) = read_only();
+    let wish = Request::Auth { scheme: Some("ostler".into()), auth: Some(b"reads=linearizable") };
+    let read = Request::GetData { path: "/".into(), watch: false };
+    for (request, err) in [(wish, 0), (read, -119), (Request::CloseSession, 0)] {
+        assert_eq!(ask(&mut frontend, id, &request, START + 5_000), err, "{request:?}");
+    }
 }
 
 #[test]
@@ -255,8 +276,10 @@ fn it_is_closed_after_what_was_asked_before() {
     let mut bytes = Vec::new();
     // Two children are listed in two parts.
     Request::GetChildren { path: "/zookeeper".into(), watch: false }.encode(Xid(1), &mut bytes);
-    Request::CloseSession.encode(Xid(2), &mut bytes);
+    Request::Delete { path: "/a".into(), version: -1 }.encode(Xid(2), &mut bytes);
+    Request::CloseSession.encode(Xid(3), &mut bytes);
     frontend.receive(id, &bytes, now);
+    assert!(frontend.leftovers(now).contains(&("requests", 3)));
     assert!(answer(&mut frontend, id).is_empty());
     (0..10).for_each(|_| frontend.tick(now));
     assert!(frontend.is_closing(id));

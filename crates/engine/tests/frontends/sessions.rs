@@ -5,6 +5,7 @@ use ostler_tree::{Command, EndCause, SecretChange};
 use ostler_types::{ErrorCode, Generation, Slot};
 use ostler_wire::{OpCode, Request, Response};
 
+use crate::keeper::greeting;
 use crate::world::{EPHEMERAL, World, code, create, delete, get, set};
 
 /// Sends a ping every `every_ms` for `ms`.
@@ -205,6 +206,18 @@ fn a_wrong_password_is_told_expired_and_disturbs_nobody() {
     }
     assert_eq!(world.closed(s.peer), None);
     world.must(s.peer, &create("/a", 0));
+}
+
+#[test]
+fn a_client_of_keeper_is_told_expired_in_its_own_version() {
+    let mut world = World::new();
+    let (peer, mut bytes) = (world.open(0), greeting(12, &[1, 0]));
+    // The last byte of the session's id.
+    bytes[29] = 7;
+    world.send(peer, &bytes);
+    world.settle();
+    assert_eq!(world.received(peer)[4..12], [0, 0, 0, 12, 0, 0, 0, 0]);
+    assert_eq!(world.closed(peer), Some(ConnectionEnd::SessionRefused));
 }
 
 #[test]

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use ostler_engine::{ConnId, Frontend, Inbox, Lease, Publication, Published, SharedState};
 use ostler_tree::long::{self, Hold};
 use ostler_tree::{AclEntry, Change, Command, Operation, State};
-use ostler_types::{Generation, NodeKind, Sequence, SessionId, WriteId, Xid};
+use ostler_types::{Generation, NodeKind, Sequence, SessionId, WatcherKind, WriteId, Xid};
+use ostler_wire::multi::ReadOp;
 use ostler_wire::{OpCode, ReplyHeader, Request, Response, SetWatches};
 use parking_lot::{RwLock, RwLockWriteGuard};
 
@@ -56,7 +57,7 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
     let state: SharedState = Arc::new(RwLock::new(state));
     let inbox = Arc::new(Inbox::default());
     let mut frontend = frontend_on(state.clone(), true, inbox.clone(), Arc::new(Lease::new(800)));
-    let [other, changed, all, watching] = [(); 4].map(|()| {
+    let [other, changed, several, all, watching] = [(); 5].map(|()| {
         let id = connect(&mut frontend, SessionId::NONE, true, START + 5_000);
         answer(&mut frontend, id);
         id
@@ -68,20 +69,31 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
     let operation = Operation::Multi(names.iter().map(|name| create(name)).collect());
     let id = WriteId { session, generation: Generation(1), sequence: Sequence(2) };
     let command = Command::Write { id, auth: &[], operation };
+    let reads = |paths: [&'static str; 2]| {
+        Request::MultiRead(paths.map(|path| ReadOp::GetData { path: path.into() }).into())
+    };
+    let untouched = [
+        Request::Ping,
+        Request::GetData { path: "/mine".into(), watch: false },
+        reads(["/mine", "/zookeeper"]),
+        Request::WhoAmI,
+        Request::RemoveWatches { path: "/".into(), kind: WatcherKind::Any },
+    ];
     let mut pauses = 0;
     let turn = || {
         pauses += 1;
-        for request in [&Request::Ping, &Request::GetData { path: "/mine".into(), watch: false }] {
+        for request in &untouched {
             ask(&mut frontend, other, request);
             assert!(!answer(&mut frontend, other).is_empty(), "{request:?}");
         }
         if pauses == 1 {
+            ask(&mut frontend, several, &reads(["/mine", "/"]));
             ask(&mut frontend, changed, &Request::GetChildren { path: "/".into(), watch: false });
             ask(&mut frontend, all, &Request::GetAllChildrenNumber { path: "/".into() });
             let exist = (0..10_000).map(|i| format!("/n{i}").into()).collect();
             ask(&mut frontend, watching, &Request::SetWatches(SetWatches { exist, ..SetWatches::default() }));
         }
-        for waiting in [changed, all, watching] {
+        for waiting in [changed, several, all, watching] {
             assert!(answer(&mut frontend, waiting).is_empty());
         }
     };
@@ -96,7 +108,7 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
     // One child in each.
     (0..2_000).for_each(|_| frontend.tick(START + 5_000));
     assert_eq!(children(&answer(&mut frontend, changed)), 2 + names.len());
-    assert!(!answer(&mut frontend, all).is_empty());
+    assert!(!answer(&mut frontend, several).is_empty() && !answer(&mut frontend, all).is_empty());
     // Events that tell of a thousand new znodes, and the reply.
     assert!(answer(&mut frontend, watching).len() > 1_000 * 30);
 }

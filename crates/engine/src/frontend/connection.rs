@@ -573,9 +573,23 @@ mod tests {
         assert_eq!(busy[0].bytes().capacity(), 0);
         for output in &mut busy {
             output.make_room(1_000, &mut spares);
+            assert_eq!(spares.bytes, spares.buffers.iter().map(Vec::capacity).sum::<usize>());
             assert!(output.unsent().is_empty());
         }
         assert!(busy[0].bytes().capacity() >= 60 << 10);
         assert_eq!((spares.bytes, busy[99].bytes().capacity()), (0, 0), "there are not enough for all");
+    }
+
+    #[test]
+    fn what_is_sent_is_not_kept_for_a_client_that_never_catches_up() {
+        const PIECE: usize = 300_000;
+        let mut output = Output::default();
+        output.append(vec![0; 4 * PIECE]);
+        for piece in 1..20 {
+            output.append(vec![piece; PIECE]);
+            output.advance(PIECE);
+            assert_eq!((output.len(), output.unsent()[0]), (4 * PIECE, piece.saturating_sub(3)));
+            assert!(output.bytes().len() <= 3 << 20, "{} bytes are kept", output.bytes().len());
+        }
     }
 }

@@ -179,3 +179,135 @@ impl Frontend {
         self.answered(id, OpCode::Sasl, xid, Zxid(0), now, now);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ostler_sasl::jaas::JaasFile;
+    use ostler_sasl::{ClientSession, ClientStep, Credentials, Mechanism, ServerSettings};
+
+    use super::*;
+    use crate::SaslSettings;
+    use crate::frontend::tests::{START, answers, end, get, send, with_session};
+
+    const FAILED: Option<ErrorCode> = Some(ErrorCode::AuthFailed);
+    const REQUIRED: Option<ErrorCode> = Some(ErrorCode::SessionClosedRequireSaslAuth);
+
+    fn mechanism() -> Mechanism {
+        let text = r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required
+            user_bob="secret" user_root="secret"; };"#;
+        let file = JaasFile::parse(text, &|_| None).unwrap();
+        Mechanism::of_server(file.section("Server").unwrap(), &ServerSettings::default()).unwrap()
+    }
+
+    /// A frontend with a session, at which bob and the super user root may log in.
+    fn requiring(schemes: &[&str], keeps_failed: bool) -> (Frontend, ConnId) {
+        let (mut frontend, _, id) = with_session();
+        let auth = &mut frontend.settings.auth;
+        auth.sasl =
+            Some(SaslSettings { mechanism: mechanism(), super_users: vec!["root".into()], keeps_failed });
+        auth.required = schemes.iter().map(ToString::to_string).collect();
+        (frontend, id)
+    }
+
+    fn call(frontend: &mut Frontend, id: ConnId, request: &Request<'_>) -> (Option<ErrorCode>, Vec<u8>) {
+        send(frontend, id, request, START);
+        let [(err, body)] = answers(frontend, id).try_into().unwrap();
+        (ErrorCode::from_code(err), body)
+    }
+
+    /// Returns the error of the last answer.
+    fn log_in(frontend: &mut Frontend, id: ConnId, user: &str, password: &str) -> Option<ErrorCode> {
+        let mut client = ClientSession::new(&Credentials::password(user, password), "here", [2; 16]);
+        let mut token = Vec::new();
+        while let ClientStep::Send(next) = client.step(&token) {
+            let (error, body) = call(frontend, id, &Request::Sasl { token: Some(&next) });
+            token = body[4..].to_vec();
+            if error.is_some() {
+                return error;
+            }
+        }
+        None
+    }
+
+    #[test]
+    fn who_has_logged_in_is_served_as_that_user() {
+        for (user, is_super) in [("bob", false), ("root", true)] {
+            let (mut frontend, id) = requiring(&["sasl"], false);
+            assert_eq!(log_in(&mut frontend, id, user, "secret"), None);
+            assert!(
+                call(&mut frontend, id, &Request::WhoAmI)
+                    .1
+                    .windows(user.len())
+                    .any(|name| name == user.as_bytes())
+            );
+            let records = call(&mut frontend, id, &get("/zookeeper/ostler", false)).0;
+            assert_eq!(records, (!is_super).then_some(ErrorCode::NoAuth));
+        }
+    }
+
+    #[test]
+    fn a_failed_login_ends_the_connection_unless_that_is_tolerated_and_no_login_is_required() {
+        for (required, keeps_failed, error) in [
+            (&[][..], false, FAILED),
+            (&[], true, None),
+            (&["digest"], false, FAILED),
+            (&["digest"], true, None),
+            (&["sasl"], false, REQUIRED),
+            (&["digest", "sasl"], true, REQUIRED),
+        ] {
+            let (mut frontend, id) = requiring(required, keeps_failed);
+            assert_eq!(log_in(&mut frontend, id, "bob", "wrong"), error, "{required:?} {keeps_failed}");
+            assert_eq!(frontend.end_of(id), error.and(Some(ConnectionEnd::AuthFailed)));
+            assert_eq!(frontend.stats.auth_failed.get(), 1);
+            let is_told =
+                |effect: &Effect| matches!(effect, Effect::LoginFailed(_, Failure::WrongPassword { .. }));
+            assert!(frontend.take_effects().iter().any(is_told));
+        }
+    }
+
+    #[test]
+    fn a_client_without_the_required_identity_is_refused_with_a_code_that_it_knows() {
+        let digest = Request::Auth { scheme: Some("digest".into()), auth: Some(b"bob:x") };
+        for (request, error) in [
+            (get("/", false), REQUIRED),
+            (Request::Delete { path: "/a".into(), version: -1 }, REQUIRED),
+            (Request::Exists { path: FEATURE_FLAGS.into(), watch: false }, REQUIRED),
+            // So Keeper's clients begin.
+            (get(FEATURE_FLAGS, false), FAILED),
+        ] {
+            let (mut frontend, id) = requiring(&["sasl"], false);
+            assert_eq!(call(&mut frontend, id, &digest).0, None);
+            assert_eq!(call(&mut frontend, id, &request).0, error, "{request:?}");
+            assert_eq!(frontend.end_of(id), Some(ConnectionEnd::AuthFailed));
+        }
+        let (mut frontend, id) = requiring(&["sasl", "digest"], false);
+        call(&mut frontend, id, &digest);
+        assert_eq!(call(&mut frontend, id, &get("/", false)).0, None, "one of them is enough");
+    }
+
+    /// The first step of a login, under way as with Kerberos, which needs a server of its own.
+    fn with_step_away() -> (Frontend, ConnId, LoginStep) {
+        let (mut frontend, id) = requiring(&[], false);
+        frontend.connections[id.0 as usize].login = Login::Away(Xid(5));
+        let login = Box::new(ServerSession::new(&mechanism(), [1; 16]));
+        let step = LoginStep { connection: frontend.token(id), login, token: Vec::new() };
+        (frontend, id, step)
+    }
+
+    #[test]
+    fn a_step_that_was_taken_elsewhere_is_answered_if_its_client_still_waits() {
+        let (mut frontend, id, step) = with_step_away();
+        frontend.answer_login(step.take(), START);
+        assert!(matches!(&answers(&mut frontend, id)[..], [(0, challenge)] if challenge.len() > 4));
+
+        let (mut frontend, id, step) = with_step_away();
+        assert_eq!(call(&mut frontend, id, &Request::Sasl { token: Some(b"too early") }).0, FAILED);
+        frontend.answer_login(step.take(), START);
+        assert_eq!(answers(&mut frontend, id), []);
+
+        let (mut frontend, id, step) = with_step_away();
+        end(&mut frontend, id, START);
+        frontend.answer_login(step.take(), START);
+        assert!(!frontend.has_effects());
+    }
+}

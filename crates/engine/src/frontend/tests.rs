@@ -1,15 +1,19 @@
-//! A frontend whose serving lease is over, and clients that have seen more than this server.
+//! A frontend alone, for which the test plays the core and the sockets. Here are its serving lease and its barriers.
 
-use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings};
+mod facts;
+mod greetings;
+mod pressure;
+
+use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings, hash_secret};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::replica::Handshake;
 use crate::{AuthSettings, ConnId, FrontendId, Lease, Millis, SharedState};
-use ostler_tree::{EndCause, State};
-use ostler_types::{Generation, LogIndex, Sequence, SessionId, Term, WriteId, Xid, Zxid};
-use ostler_wire::{ConnectRequest, Limits, Request};
+use ostler_tree::{Command, EndCause, State};
+use ostler_types::{Generation, LogIndex, Sequence, SessionId, Slot, Term, WriteId, Xid, Zxid};
+use ostler_wire::{ConnectRequest, Limits, ReplyHeader, Request, frame};
 use std::sync::Arc;
 
-const START: Millis = 1_000_000;
+pub(super) const START: Millis = 1_000_000;
 const TIMEOUT_MS: u32 = 6_000;
 /// A third of the timeout.
 const LEASE_MS: Millis = 2_000;
@@ -27,10 +31,16 @@ impl Admission for Open {
     }
 }
 
-/// A frontend of a server that is in touch with the others at START.
+/// A frontend of a server that is in touch with the others at START, and knows the session S.
 fn frontend() -> (Frontend, Arc<Inbox>) {
     let mut state = State::with_index_seed(7);
     state.begin_entry(Term(1), LogIndex(1), 0);
+    let (server, boot, secret_hash) = (Slot(3), 1, hash_secret(&[9; 16]));
+    state.apply(&Command::RegisterBoot { server, boot, nonce: 1 }, None);
+    state.apply(
+        &Command::CreateSession { server, boot, number: 1, timeout_ms: TIMEOUT_MS, secret_hash },
+        None,
+    );
     let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
     let lease = Arc::new(Lease::new(800));
     lease.renew(START);
@@ -63,38 +73,78 @@ fn publish(frontend: &mut Frontend, inbox: &Inbox, zxid: i64, item: Published, n
     frontend.process_inbox(now);
 }
 
-fn connect_request(bytes: &mut Vec<u8>) {
+fn open(frontend: &mut Frontend) -> ConnId {
+    frontend.open("127.0.0.1:1".parse().unwrap(), START)
+}
+
+/// A new connection that has sent its ConnectRequest.
+fn ask_session(frontend: &mut Frontend, session: SessionId, last_zxid_seen: Zxid) -> ConnId {
+    let mut bytes = Vec::new();
     ConnectRequest {
         protocol_version: 0,
-        last_zxid_seen: Zxid::ZERO,
+        last_zxid_seen,
         timeout_ms: TIMEOUT_MS as i32,
-        session: SessionId::NONE,
+        session,
         password: Some(&[9; 16]),
         read_only: None,
     }
-    .encode(bytes);
+    .encode(&mut bytes);
+    let id = open(frontend);
+    frontend.receive(id, &bytes, START);
+    id
 }
 
-/// A client asks for a session, and the log gives it one at zxid 5.
+/// A client asks for a session, and the log gives it one at zxid 5. The first is S.
 fn connect(frontend: &mut Frontend, inbox: &Inbox) -> ConnId {
-    let mut bytes = Vec::new();
-    connect_request(&mut bytes);
-    let id = frontend.open("127.0.0.1:1".parse().unwrap(), START);
-    frontend.receive(id, &bytes, START);
+    let id = ask_session(frontend, SessionId::NONE, Zxid::ZERO);
     let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
     let [Handshake::Create { connection, .. }] = handshakes[..] else { panic!("one handshake") };
-    let (generation, timeout_ms) = (Generation(1), TIMEOUT_MS);
-    let ready = Published::SessionReady { connection, session: S, generation, timeout_ms };
+    let (session, generation, timeout_ms) = (SessionId(S.0 + i64::from(id.0)), Generation(1), TIMEOUT_MS);
+    let ready = Published::SessionReady { connection, session, generation, timeout_ms };
     publish(frontend, inbox, 5, ready, START);
+    assert!(take_output(frontend, id) > 0, "the handshake is answered");
+    frontend.output_progress(id, START);
+    frontend.take_effects();
     id
 }
 
 /// A frontend with a session.
-fn with_session() -> (Frontend, Arc<Inbox>, ConnId) {
-    let (mut frontend, inbox) = frontend();
-    let id = connect(&mut frontend, &inbox);
-    assert!(take_output(&mut frontend, id) > 0, "the handshake is answered");
+pub(super) fn with_session() -> (Frontend, Arc<Inbox>, ConnId) {
+    let (frontend, inbox, [id]) = with_sessions();
     (frontend, inbox, id)
+}
+
+fn with_sessions<const N: usize>() -> (Frontend, Arc<Inbox>, [ConnId; N]) {
+    let (mut frontend, inbox) = frontend();
+    let ids = [(); N].map(|()| connect(&mut frontend, &inbox));
+    (frontend, inbox, ids)
+}
+
+/// The client takes its output: the error and the body of each answer.
+pub(super) fn answers(frontend: &mut Frontend, id: ConnId) -> Vec<(i32, Vec<u8>)> {
+    let (mut rest, mut answers) = (frontend.output(id).unwrap().unsent(), Vec::new());
+    while let frame::Scan::Frame(range) = frame::scan(rest, usize::MAX) {
+        let (header, body) = ReplyHeader::decode(&rest[range.clone()]).unwrap();
+        answers.push((header.err, body.to_vec()));
+        rest = &rest[range.end..];
+    }
+    take_output(frontend, id);
+    frontend.output_progress(id, START);
+    answers
+}
+
+pub(super) fn get(path: &str, watch: bool) -> Request<'_> {
+    Request::GetData { path: path.into(), watch }
+}
+
+fn sync() -> Request<'static> {
+    Request::Sync { path: Some("/".into()) }
+}
+
+fn encoded(request: &Request<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    request.encode(Xid(5), &mut bytes);
+    bytes
 }
 
 fn take_output(frontend: &mut Frontend, id: ConnId) -> usize {
@@ -104,13 +154,11 @@ fn take_output(frontend: &mut Frontend, id: ConnId) -> usize {
     length
 }
 
-fn send(frontend: &mut Frontend, id: ConnId, request: &Request<'_>, now: Millis) {
-    let mut bytes = Vec::new();
-    request.encode(Xid(5), &mut bytes);
-    frontend.receive(id, &bytes, now);
+pub(super) fn send(frontend: &mut Frontend, id: ConnId, request: &Request<'_>, now: Millis) {
+    frontend.receive(id, &encoded(request), now);
 }
 
-fn end(frontend: &mut Frontend, id: ConnId, now: Millis) -> Option<ConnectionEnd> {
+pub(super) fn end(frontend: &mut Frontend, id: ConnId, now: Millis) -> Option<ConnectionEnd> {
     Some(frontend.remove(id, ConnectionEnd::PeerClosed, now)?.end)
 }
 
@@ -175,6 +223,19 @@ fn a_barrier_counts_for_the_reads_that_came_before_it() {
 }
 
 #[test]
+fn a_barrier_does_not_count_for_another_connection_that_asked_later() {
+    let (mut frontend, inbox, ids) = with_sessions::<2>();
+    let tickets = ids.map(|id| {
+        send(&mut frontend, id, &sync(), START);
+        frontend.take_requests(START, START).unwrap().barrier.unwrap()
+    });
+    for (ticket, expected) in tickets.into_iter().zip([[1, 0], [0, 1]]) {
+        publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+        assert_eq!(ids.map(|id| answers(&mut frontend, id).len()), expected);
+    }
+}
+
+#[test]
 fn a_closing_connection_is_not_shown_a_state_whose_events_it_is_not_told() {
     let (mut frontend, inbox, id) = with_session();
     // Its client takes no answers for now.
@@ -196,10 +257,7 @@ fn what_was_asked_before_a_snapshot_does_not_go_to_the_log_after_it() {
     let (mut frontend, inbox, id) = with_session();
     // Numbered in the turn in which the frontend hears of the snapshot.
     send(&mut frontend, id, &Request::Delete { path: "/a".into(), version: -1 }, START);
-    let other = frontend.open("127.0.0.1:1".parse().unwrap(), START);
-    let mut bytes = Vec::new();
-    connect_request(&mut bytes);
-    frontend.receive(other, &bytes, START);
+    let other = ask_session(&mut frontend, SessionId::NONE, Zxid::ZERO);
     publish(&mut frontend, &inbox, 9, Published::SnapshotInstalled, START);
     // There is a report by then in any case.
     let requests = frontend.take_requests(START, START + 1_000).unwrap();

@@ -1,0 +1,132 @@
+//! The first bytes of a connection: four-letter words, and ConnectRequests.
+
+use ostler_tree::SecretChange;
+use ostler_types::{AuthId, ErrorCode};
+
+use super::*;
+use crate::{ConnToken, Effect};
+
+/// The four-letter word that the server is asked to answer.
+fn word(frontend: &mut Frontend) -> Option<(ConnToken, Vec<u8>)> {
+    frontend.take_effects().into_iter().find_map(|effect| match effect {
+        Effect::Text(token, word) => Some((token, word)),
+        _ => None,
+    })
+}
+
+#[test]
+fn a_word_is_answered_when_it_is_whole_and_nothing_behind_it() {
+    for whole in [&b"ruok"[..], b"stmk\0\0\0\0\0\0\0\x07"] {
+        let (mut frontend, _) = frontend();
+        let id = open(&mut frontend);
+        for byte in whole {
+            assert!(!frontend.has_effects());
+            frontend.receive(id, &[*byte], START);
+        }
+        assert!(frontend.has_effects());
+        let (token, text) = word(&mut frontend).unwrap();
+        assert_eq!(text, whole);
+        frontend.receive(id, b"\nstat", START);
+        assert_eq!(word(&mut frontend), None);
+        assert_eq!(frontend.connection_facts(START)[0].received, 1);
+        frontend.answer_text(token, b"imok");
+        assert_eq!(frontend.output(id).unwrap().unsent(), b"imok");
+        assert_eq!(end(&mut frontend, id, START), Some(ConnectionEnd::TextAnswered));
+        let requests = frontend.take_requests(START, START).unwrap();
+        assert_eq!(requests.touches, [], "no session was heard");
+    }
+}
+
+#[test]
+fn who_closes_his_side_is_answered_only_after_a_word() {
+    for (sent, is_answered) in
+        [(&b"ruok"[..], true), (b"stmk\n", true), (b"ruo", false), (b"\0\0\0\x2d", false)]
+    {
+        let (mut frontend, _) = frontend();
+        let id = open(&mut frontend);
+        frontend.receive(id, sent, START);
+        assert_eq!(frontend.input_ended(id), is_answered, "{sent:?}");
+        assert_eq!(word(&mut frontend).map(|(_, text)| text), is_answered.then(|| sent.to_vec()));
+    }
+}
+
+#[test]
+fn the_answer_to_a_word_does_not_go_to_the_next_connection_in_its_place() {
+    let (mut frontend, _) = frontend();
+    let id = open(&mut frontend);
+    frontend.receive(id, b"dump", START);
+    let (token, _) = word(&mut frontend).unwrap();
+    end(&mut frontend, id, START);
+    assert_eq!(open(&mut frontend), id);
+    frontend.answer_text(token, b"sessions");
+    assert_eq!((take_output(&mut frontend, id), frontend.end_of(id)), (0, None));
+}
+
+#[test]
+fn a_client_is_refused_only_when_this_server_knows_all_that_was_committed() {
+    let unknown = SessionId(S.0 + 1);
+    let (ahead, refused) = (Some(ConnectionEnd::ClientAhead), Some(ConnectionEnd::SessionRefused));
+    // By how many transactions the client is ahead.
+    let cases =
+        [(SessionId::NONE, 0, None), (S, -1, None), (S, 0, None), (S, 1, ahead), (unknown, 0, refused)];
+    for is_alone in [false, true] {
+        for (session, lead, end) in cases {
+            let (mut frontend, inbox) = frontend();
+            frontend.settings.lease.set_alone(is_alone, START);
+            let seen = Zxid(frontend.state.read().last_zxid().0 + lead);
+            let id = ask_session(&mut frontend, session, seen);
+            let requests = frontend.take_requests(START, START).unwrap();
+            assert_eq!(requests.handshakes.len(), usize::from(end.is_none()), "{session} {lead}");
+            assert_eq!(requests.barrier.is_some(), end.is_some() && !is_alone, "{session} {lead}");
+            if let Some(ticket) = requests.barrier {
+                assert_eq!(frontend.end_of(id), None);
+                publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+            }
+            assert_eq!(frontend.end_of(id), end, "{session} {lead}");
+        }
+    }
+}
+
+#[test]
+fn the_first_secret_that_a_client_was_offered_is_taken_as_the_new_one() {
+    let (mut frontend, _) = frontend();
+    let hash = hash_secret(&[9; 16]);
+    let (seen, server, secret) = (Generation(1), Slot(3), SecretChange::Offer(hash));
+    frontend
+        .state
+        .write()
+        .apply(&Command::Attach { session: S, seen, timeout_ms: TIMEOUT_MS, server, secret }, None);
+    ask_session(&mut frontend, S, Zxid::ZERO);
+    let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
+    assert!(
+        matches!(handshakes[..], [Handshake::Attach { secret: SecretChange::Confirm(shown), .. }] if shown == hash)
+    );
+}
+
+#[test]
+fn a_connection_without_a_session_is_closed_at_the_deadline_that_was_named() {
+    let (mut frontend, _) = frontend();
+    let id = open(&mut frontend);
+    frontend.take_requests(START, START + 9_950);
+    let deadline = frontend.next_deadline();
+    assert_eq!(deadline, START + 10_000);
+    assert_eq!(frontend.leftovers(deadline), []);
+    assert_eq!(frontend.leftovers(deadline + 1), [("connections that are late with a session", 1)]);
+    frontend.tick(deadline);
+    let closed = frontend.remove(id, ConnectionEnd::PeerClosed, deadline).unwrap();
+    assert_eq!((closed.end, closed.session), (ConnectionEnd::NoSession, None));
+}
+
+#[test]
+fn the_identities_of_a_certificate_count_if_there_is_room_for_them() {
+    let (mut frontend, _, id) = with_session();
+    let (root, long) = (AuthId::new("super", ""), AuthId::new("x509", "n".repeat(16 << 10)));
+    let denied = ErrorCode::NoAuth.code();
+    for (identities, fit, err) in
+        [(vec![], true, denied), (vec![root.clone(), long], false, denied), (vec![root], true, 0)]
+    {
+        assert_eq!(frontend.identify(id, identities), fit);
+        send(&mut frontend, id, &get("/zookeeper/ostler", false), START);
+        assert_eq!(answers(&mut frontend, id)[0].0, err);
+    }
+}

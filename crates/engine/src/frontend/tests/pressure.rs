@@ -1,0 +1,165 @@
+//! Connections that wait for room or for others to read, and when they go on.
+
+use ostler_types::ErrorCode;
+
+use super::*;
+use crate::Effect;
+
+/// The connections that the server is told to read from again.
+fn resumed(frontend: &mut Frontend) -> Vec<ConnId> {
+    let effects = frontend.take_effects().into_iter();
+    effects.filter_map(|effect| if let Effect::Resume(id) = effect { Some(id) } else { None }).collect()
+}
+
+/// For each connection, how many requests are taken and not answered.
+fn outstanding(frontend: &Frontend) -> Vec<usize> {
+    frontend.connection_facts(START).iter().map(|facts| facts.outstanding).collect()
+}
+
+fn left(frontend: &Frontend, name: &str) -> Option<usize> {
+    frontend.leftovers(START).into_iter().find_map(|(what, count)| (what == name).then_some(count))
+}
+
+fn set(data: &[u8]) -> Request<'_> {
+    Request::SetData { path: "/".into(), data: Some(data), version: -1 }
+}
+
+#[test]
+fn room_goes_to_the_connection_that_has_waited_longest() {
+    let (mut frontend, _, [greedy, gone, first, second, idle]) = with_sessions();
+    frontend.settings.outstanding_limit = 4;
+    for (id, count) in [(greedy, 5), (gone, 3), (first, 3), (second, 3)] {
+        frontend.receive(id, &encoded(&sync()).repeat(count), START);
+        assert!(!frontend.wants_read(id));
+    }
+    assert_eq!(outstanding(&frontend), [4, 1, 1, 1, 0]);
+    send(&mut frontend, idle, &get("/", false), START);
+    assert_eq!(answers(&mut frontend, idle).len(), 1, "it has nothing else under way");
+    // One that waits for its session takes no place in the queue.
+    let early = ask_session(&mut frontend, SessionId::NONE, Zxid::ZERO);
+    frontend.receive(early, &vec![0; 64 << 10], START);
+    assert!(!frontend.wants_read(early));
+    assert_eq!(left(&frontend, "connections that wait for room"), Some(4));
+    end(&mut frontend, early, START);
+
+    end(&mut frontend, gone, START);
+    end(&mut frontend, greedy, START);
+    assert_eq!((outstanding(&frontend), resumed(&mut frontend)), (vec![3, 1, 0], vec![]));
+    end(&mut frontend, first, START);
+    assert_eq!((outstanding(&frontend), resumed(&mut frontend)), (vec![3, 0], vec![second]));
+}
+
+#[test]
+fn far_past_the_limit_of_bytes_only_small_requests_are_taken() {
+    let (mut frontend, _, [greedy, large, small]) = with_sessions();
+    frontend.settings.held_limit = 10_000;
+    for request in [set(b"x"), sync(), set(&[0; 40_000])] {
+        send(&mut frontend, greedy, &request, START);
+    }
+    send(&mut frontend, large, &set(&[0; 5_000]), START);
+    send(&mut frontend, small, &set(&[0; 4_000]), START);
+    assert_eq!(outstanding(&frontend), [3, 0, 1]);
+    end(&mut frontend, greedy, START);
+    assert_eq!(outstanding(&frontend), [1, 1]);
+    end(&mut frontend, small, START);
+    assert!(left(&frontend, "bytes of requests") > Some(5_000));
+    end(&mut frontend, large, START);
+    assert_eq!(left(&frontend, "bytes of requests"), None);
+}
+
+/// The first client has more unsent output than all may have, so the ping of the second waits.
+fn with_too_much_unsent() -> (Frontend, ConnId, ConnId) {
+    let (mut frontend, _, [slow, other]) = with_sessions();
+    frontend.settings.unsent_limit = 50;
+    send(&mut frontend, slow, &get("/", false), START);
+    send(&mut frontend, other, &Request::Ping, START);
+    assert_eq!((take_output(&mut frontend, other), frontend.wants_read(other)), (0, false));
+    (frontend, slow, other)
+}
+
+#[test]
+fn others_go_on_when_much_unsent_output_is_taken_or_its_client_is_gone() {
+    for is_taken in [true, false] {
+        let (mut frontend, slow, other) = with_too_much_unsent();
+        if is_taken {
+            answers(&mut frontend, slow);
+        } else {
+            end(&mut frontend, slow, START);
+        }
+        assert!(resumed(&mut frontend).contains(&other));
+        assert_eq!(answers(&mut frontend, other).len(), 1);
+    }
+}
+
+#[test]
+fn connections_that_give_up_waiting_are_forgotten_and_the_others_are_not() {
+    let (mut frontend, slow, other) = with_too_much_unsent();
+    let crowd: Vec<_> = (0..1_201).map(|_| open(&mut frontend)).collect();
+    for &id in &crowd {
+        frontend.receive(id, &[0], START);
+    }
+    let waiting = |frontend: &Frontend| left(frontend, "connections that wait for others to read").unwrap();
+    assert_eq!(waiting(&frontend), 2 + crowd.len());
+    for id in crowd {
+        end(&mut frontend, id, START);
+    }
+    assert!(waiting(&frontend) < 1_100, "{}", waiting(&frontend));
+    answers(&mut frontend, slow);
+    assert_eq!(answers(&mut frontend, other).len(), 1);
+}
+
+#[test]
+fn past_the_limit_of_output_clients_that_do_not_read_are_closed_until_an_eighth_is_free() {
+    let (mut frontend, _, ids) = with_sessions::<9>();
+    send(&mut frontend, ids[0], &Request::Ping, START);
+    frontend.settings.unsent_limit = 8 * take_output(&mut frontend, ids[0]);
+    let closed = ids.map(|id| {
+        send(&mut frontend, id, &Request::Ping, START);
+        frontend.output_progress(id, START);
+        ids.iter().filter(|&&id| frontend.end_of(id) == Some(ConnectionEnd::NotReading)).count()
+    });
+    assert_eq!(closed, [0, 0, 0, 0, 0, 0, 0, 0, 2]);
+}
+
+#[test]
+fn a_write_inside_an_oversized_frame_is_not_carried_out() {
+    let (mut frontend, _, id) = with_session();
+    frontend.settings.max_frame = 100;
+    let inner = encoded(&Request::Delete { path: "/a".into(), version: -1 });
+    let outer = encoded(&set(&inner.repeat(10)));
+    // The last piece has the data, and the version behind them.
+    let (head, data) = outer.split_at(outer.len() - 10 * inner.len() - 4);
+    frontend.receive(id, head, START);
+    frontend.receive(id, data, START);
+    assert_eq!(answers(&mut frontend, id), [(ErrorCode::BadArguments.code(), vec![])]);
+    assert_eq!(outstanding(&frontend), [0]);
+}
+
+#[test]
+fn a_stopping_server_takes_no_request_when_earlier_ones_have_gone_on() {
+    let (mut frontend, inbox, id) = with_session();
+    send(&mut frontend, id, &sync(), START);
+    send(&mut frontend, id, &set(b"x"), START);
+    let ticket = frontend.take_requests(START, START).unwrap().barrier.unwrap();
+    frontend.begin_shutdown();
+    publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+    assert_eq!((answers(&mut frontend, id).len(), frontend.wants_read(id)), (1, false));
+    send(&mut frontend, id, &set(b"late"), START);
+    assert_eq!(outstanding(&frontend), [1]);
+}
+
+#[test]
+fn who_admits_by_the_log_alone_keeps_no_reserve_and_has_no_lack_of_memory() {
+    struct Full;
+    impl Admission for Full {
+        fn writes_allowed(&self) -> bool {
+            false
+        }
+
+        fn connect_allowed(&self, _renew: bool, _now: Millis) -> bool {
+            true
+        }
+    }
+    assert!(Open.deletes_allowed() && !Full.deletes_allowed());
+    assert_eq!((Full.growth_allowed(), Full.memory_left()), (true, u64::MAX));
+}

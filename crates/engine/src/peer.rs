@@ -132,7 +132,8 @@ pub enum FrameError {
 impl PeerFrame {
     /// The frame's bytes.
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::new();
+        // Room for a heartbeat, an answer or a short report: most frames are one of these.
+        let mut out = BytesMut::with_capacity(128);
         out.put_u8(match self {
             PeerFrame::Report(Report { clock: Some(_), .. }) => layout::WITH_CLOCK,
             _ => layout::FIRST,

@@ -44,13 +44,14 @@ impl World {
             });
         }
         let is_first = judges.committed.is_known(status.committed.0, now);
-        let voters: Vec<u64> = status.membership.voters.iter().map(|node| node.0).collect();
-        let before = std::mem::replace(&mut process.voters, voters.clone());
-        if before != voters {
+        let voters = || status.membership.voters.iter().map(|node| node.0);
+        let before = voters().ne(process.voters.iter().copied()).then(|| {
             process.voters_since = now;
-        }
+            std::mem::replace(&mut process.voters, voters().collect())
+        });
         if is_first && status.is_leader && !is_suspect {
-            judges.durable.committed(status.node.0, status.committed.0, [&before, &voters])?;
+            let either = [before.as_ref().unwrap_or(&process.voters), &process.voters];
+            judges.durable.committed(status.node.0, status.committed.0, either.map(Vec::as_slice))?;
         }
         judges.lease.is_in_touch(server, status.contact, applied, &judges.committed)?;
         for index in process.compared + 1..=applied {

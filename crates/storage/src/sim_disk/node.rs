@@ -1,24 +1,28 @@
 //! One file of a [`super::SimDisk`]: what is durable, what a reader sees, and the writes in between.
 
+use std::sync::Arc;
+
 use super::Random;
 
 const SECTOR: usize = 512;
 
 #[derive(Clone, Default)]
 pub(super) struct Node {
-    /// The medium without the writes in `synced`, which are applied when somebody looks at it: few disks ever lose power.
-    medium: Vec<u8>,
-    synced: Vec<Write>,
-    durable_len: usize,
-    current: Vec<u8>,
+    /// Copies of a disk share it until one of them writes.
+    current: Arc<Vec<u8>>,
     /// Writes since the last sync, oldest first.
     pending: Vec<Write>,
+    durable_len: usize,
+    /// Only after a sync has failed. Otherwise the medium has `current` without the pending writes.
+    medium: Option<Vec<u8>>,
 }
 
 #[derive(Clone)]
 struct Write {
     offset: usize,
     bytes: Vec<u8>,
+    /// What was there, as far as the file went.
+    before: Vec<u8>,
 }
 
 impl Node {
@@ -35,66 +39,68 @@ impl Node {
         if bytes.is_empty() {
             return;
         }
-        let write = Write { offset, bytes: bytes.to_vec() };
-        write.apply(&mut self.current);
+        let rest = self.current.get(offset..).unwrap_or_default();
+        let write =
+            Write { offset, bytes: bytes.to_vec(), before: rest[..bytes.len().min(rest.len())].to_vec() };
+        write.apply(Arc::make_mut(&mut self.current));
         self.pending.push(write);
     }
 
     pub(super) fn set_len(&mut self, len: usize) {
-        if let Some(cut) = self.current.len().checked_sub(len).filter(|cut| *cut > 0) {
-            self.pending.push(Write { offset: len, bytes: vec![0; cut] });
+        if let Some(cut) = self.current.get(len..).filter(|cut| !cut.is_empty()) {
+            self.pending.push(Write { offset: len, bytes: vec![0; cut.len()], before: cut.to_vec() });
         }
-        self.current.resize(len, 0);
+        Arc::make_mut(&mut self.current).resize(len, 0);
     }
 
     pub(super) fn sync(&mut self) {
-        self.synced.append(&mut self.pending);
-        let before = std::mem::replace(&mut self.durable_len, self.current.len());
-        if self.durable_len < before {
-            // What is cut off must not come back when the file grows again.
-            self.durable();
+        self.durable_len = self.current.len();
+        if let Some(medium) = &mut self.medium {
+            self.pending.iter().for_each(|write| write.apply(medium));
+            medium.resize(self.durable_len, 0);
         }
+        self.pending.clear();
     }
 
     /// The bytes on the medium.
-    fn durable(&mut self) -> &[u8] {
-        for write in self.synced.drain(..) {
-            write.apply(&mut self.medium);
+    fn durable(&self) -> Vec<u8> {
+        if let Some(medium) = &self.medium {
+            return medium.clone();
         }
-        self.medium.resize(self.durable_len, 0);
-        &self.medium
-    }
-
-    /// The medium has these bytes now.
-    fn replace(&mut self, durable: Vec<u8>) {
-        self.synced.clear();
-        self.pending.clear();
-        self.durable_len = durable.len();
-        self.medium = durable;
+        let mut medium = self.current.to_vec();
+        for write in self.pending.iter().rev().filter(|write| !write.before.is_empty()) {
+            put(&mut medium, write.offset, &write.before);
+        }
+        medium.resize(self.durable_len, 0);
+        medium
     }
 
     /// Some sectors reach the medium. The others are forgotten, but readers still see them.
     pub(super) fn fail_sync(&mut self, random: &mut Random) {
         let survivors = self.survivors(random);
-        self.replace(survivors);
+        self.pending.clear();
+        (self.durable_len, self.medium) = (survivors.len(), Some(survivors));
     }
 
     pub(super) fn power_cut(&mut self, random: &mut Random) {
-        self.current = self.survivors(random);
-        self.replace(self.current.clone());
+        if self.medium.is_some() || !self.is_synced() {
+            let survivors = self.survivors(random);
+            self.damage(|current| *current = survivors);
+        }
     }
 
     pub(super) fn damage(&mut self, change: impl FnOnce(&mut Vec<u8>)) {
-        change(&mut self.current);
-        self.replace(self.current.clone());
+        change(Arc::make_mut(&mut self.current));
+        self.medium = None;
+        self.sync();
     }
 
     /// The content of the medium if the pending writes reach it in part. The page cache writes a sector as it is at
     /// some moment, so the sector shows all writes up to that moment and none after.
-    fn survivors(&mut self, random: &mut Random) -> Vec<u8> {
+    fn survivors(&self, random: &mut Random) -> Vec<u8> {
         let style = random.below(4);
         let new_len = if random.below(2) == 0 { self.durable_len } else { self.current.len() };
-        let mut medium = self.durable().to_vec();
+        let mut medium = self.durable();
         let sectors = self.pending.iter().map(Write::end).max().unwrap_or(0).div_ceil(SECTOR);
         for sector in 0..sectors {
             let range = sector * SECTOR..(sector + 1) * SECTOR;
@@ -134,13 +140,17 @@ impl Write {
 
     fn apply_within(&self, file: &mut Vec<u8>, range: &std::ops::Range<usize>) {
         let (start, end) = (self.offset.max(range.start), self.end().min(range.end));
-        let bytes = &self.bytes[start - self.offset..end - self.offset];
-        if file.len() == start {
-            return file.extend_from_slice(bytes);
-        }
-        if file.len() < end {
-            file.resize(end, 0);
-        }
-        file[start..end].copy_from_slice(bytes);
+        put(file, start, &self.bytes[start - self.offset..end - self.offset]);
     }
+}
+
+fn put(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
+    let end = offset + bytes.len();
+    if file.len() == offset {
+        return file.extend_from_slice(bytes);
+    }
+    if file.len() < end {
+        file.resize(end, 0);
+    }
+    file[offset..end].copy_from_slice(bytes);
 }

@@ -85,3 +85,65 @@ pub fn replay_until(
     }
     Ok(false)
 }
+
+#[cfg(test)]
+mod tests {
+    use ostler_tree::Command;
+    use ostler_types::{LogIndex, Slot, Term};
+
+    use super::*;
+    use crate::batch::BatchBuilder;
+    use crate::command::CommandBuffer;
+
+    fn entry(index: u64, data: Bytes) -> LogEntry {
+        LogEntry { term: Term(1), index: LogIndex(index), kind: EntryKind::Normal, data }
+    }
+
+    /// The entry that opens a term, and one of the time 77 with three boots of a server.
+    fn log() -> [LogEntry; 2] {
+        let (mut commands, mut batch) = (CommandBuffer::default(), BatchBuilder::default());
+        for boot in 1..=3 {
+            commands.push_command(&Command::RegisterBoot { server: Slot(1), boot, nonce: 0 });
+        }
+        batch.append(&commands.take_bytes());
+        [entry(1, Bytes::new()), entry(2, batch.take(usize::MAX, 77, None).remove(0))]
+    }
+
+    fn empty() -> SharedState {
+        Arc::new(State::new().into())
+    }
+
+    fn boot(state: &State) -> u32 {
+        state.lane(Slot(1)).map_or(0, |(boot, _)| boot)
+    }
+
+    #[test]
+    fn a_log_is_applied_up_to_the_entry_that_cannot_be_read() {
+        let (state, [first, second]) = (empty(), log());
+        let error = replay(&state, &[first, second, entry(3, Bytes::from_static(&[9]))]);
+        assert!(matches!(error, Err(CoreError::Entry { index: LogIndex(3), .. })), "{error:?}");
+        assert_eq!(boot(&state.read()), 3);
+    }
+
+    #[test]
+    fn a_replay_shows_the_state_after_each_command_and_can_end_there() {
+        for (wanted, shown, is_found) in [(2, &[0, 1, 2][..], true), (9, &[0, 1, 2, 3], false)] {
+            let (state, mut seen) = (empty(), Vec::new());
+            let mut is_enough = |state: &State| {
+                seen.push(boot(state));
+                boot(state) == wanted
+            };
+            let found = log().map(|entry| replay_until(&state, &entry, &mut is_enough).unwrap());
+            assert_eq!((found, &seen[..]), ([false, is_found], shown));
+            assert_eq!(Some(&boot(&state.read())), shown.last());
+        }
+    }
+
+    #[test]
+    fn only_entries_with_commands_tell_their_time() {
+        let [opening, commands] = log();
+        let membership = LogEntry { kind: EntryKind::Membership, ..commands.clone() };
+        let times = [opening, commands, membership].map(|entry| time_of(&entry).unwrap());
+        assert_eq!(times, [None, Some(77), None]);
+    }
+}

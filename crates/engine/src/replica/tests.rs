@@ -1,43 +1,113 @@
 //! A replica by itself. The tests decide when its commands become entries.
 
+mod audit;
+mod outcomes;
+mod put_back;
+mod slices;
+mod snapshots;
+
 use super::*;
 use crate::ConnId;
+use crate::audit::AuditEntry;
 use crate::batch::BatchBuilder;
 use crate::command::{EncodedAuth, NumberedWrite};
-use ostler_types::Slot;
-use ostler_wire::{OpCode, Request};
+use ostler_types::{Perms, Sequence, Slot, Xid};
+use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request};
 
 const NOW: Millis = 1_000;
 
+#[derive(Debug, Default)]
+struct AuditLog(parking_lot::Mutex<Vec<AuditEntry>>);
+
+impl Audit for AuditLog {
+    fn record(&self, entry: AuditEntry) {
+        self.0.lock().push(entry);
+    }
+}
+
 struct World {
     replica: Replica,
+    leader: Option<Leader>,
+    audited: Arc<AuditLog>,
     index: u64,
+    /// The stamp of the next entries.
+    time_ms: i64,
 }
 
 impl World {
     fn new() -> World {
+        let audited = Arc::<AuditLog>::default();
         let settings = ReplicaSettings {
             server: 1.into(),
             nonce: 7,
             snap_count: 100,
             snap_bytes: None,
             recorder: Arc::default(),
-            audit: None,
+            audit: Some(audited.clone()),
         };
         let state = Arc::new(parking_lot::RwLock::new(State::with_index_seed(7)));
-        World { replica: Replica::new(settings, state, vec![Arc::default()]), index: 0 }
+        let replica = Replica::new(settings, state, vec![Arc::default()]);
+        World { replica, leader: None, audited, index: 0, time_ms: 0 }
+    }
+
+    /// A server with one client, which has been told of its session.
+    fn with_client() -> (World, Client) {
+        let mut world = World::new();
+        world.replica.register();
+        world.ask_session();
+        world.settle();
+        world.told();
+        let client = world.newest_client();
+        (world, client)
+    }
+
+    fn newest_client(&self) -> Client {
+        Client::of(self.replica.state.read().sessions().last().unwrap().0)
+    }
+
+    fn entry(&self, commands: &[Bytes]) -> Bytes {
+        let mut batch = BatchBuilder::default();
+        commands.iter().for_each(|commands| batch.append(commands));
+        let [entry] = batch.take(usize::MAX, self.time_ms, None).try_into().unwrap();
+        entry
     }
 
     /// An entry of these commands is applied.
     fn apply(&mut self, commands: &[Bytes]) {
-        let mut batch = BatchBuilder::default();
-        commands.iter().for_each(|commands| batch.append(commands));
-        for entry in batch.take(usize::MAX, 0, None) {
-            self.index += 1;
-            let at = (Term(1), LogIndex(self.index));
-            let mut turn = Turn::endless();
-            assert!(self.replica.apply(at, &entry, &mut turn, None, NOW, &mut Vec::new()).unwrap());
+        assert_eq!(self.apply_in_turns(&self.entry(commands), usize::MAX), [0; 0]);
+    }
+
+    /// Applies an entry in turns of so many slices. Returns how many commands were done after each turn but the last.
+    fn apply_in_turns(&mut self, entry: &[u8], slices: usize) -> Vec<u32> {
+        self.index += 1;
+        let (at, mut done) = ((Term(1), LogIndex(self.index)), Vec::new());
+        loop {
+            let mut turn = Turn { slices, done: done.last().copied().unwrap_or(0) };
+            if self.replica.apply(at, entry, &mut turn, self.leader.as_mut(), NOW, &mut Vec::new()).unwrap() {
+                return done;
+            }
+            done.push(turn.done);
         }
+    }
+
+    /// The frontend hands in commands, and they are applied.
+    fn carry_out(&mut self, commands: &[Bytes]) {
+        self.replica.pending.push(commands.concat().into(), None);
+        self.settle();
+    }
+
+    /// What the frontend finds in its inbox, publication by publication.
+    fn told(&mut self) -> Vec<Vec<&'static str>> {
+        let name = |item: &Published| match item {
+            Published::Replied { .. } => "reply",
+            Published::Changed(_) => "change",
+            Published::Settled => "settled",
+            Published::SessionReady { .. } => "session",
+            Published::AttachRefused { exists: true, .. } => "try again",
+            other => panic!("{other:?}"),
+        };
+        self.replica.publish_now(&mut Vec::new());
+        self.replica.inboxes[0].take().iter().map(|told| told.items.iter().map(name).collect()).collect()
     }
 
     fn take_new(&mut self) -> Vec<Bytes> {
@@ -53,10 +123,15 @@ impl World {
     }
 
     fn ask_session(&mut self) {
+        self.ask_session_late(4_000, 0);
+    }
+
+    /// The request comes to the replica so long after it was read.
+    fn ask_session_late(&mut self, timeout_ms: u32, late: Millis) {
         let connection = ConnToken { id: ConnId(0), serial: 1 };
-        let create = Handshake::Create { connection, timeout_ms: 4_000, secret_hash: [0; 32], received: NOW };
+        let create = Handshake::Create { connection, timeout_ms, secret_hash: [0; 32], received: NOW };
         let installs = self.replica.installs;
-        self.replica.receive(FrontendId(0), CommandBuffer::default(), vec![create], installs, NOW);
+        self.replica.receive(FrontendId(0), CommandBuffer::default(), vec![create], installs, NOW + late);
     }
 
     fn boot(&self) -> Option<u32> {
@@ -64,11 +139,92 @@ impl World {
     }
 }
 
+/// The super user, who writes on a session's first connection.
+struct Client {
+    last: WriteId,
+    introduction: Option<Introduction>,
+}
+
+impl Client {
+    fn of(session: SessionId) -> Client {
+        Client {
+            last: WriteId { session, generation: Generation(1), sequence: Sequence(0) },
+            introduction: None,
+        }
+    }
+
+    fn next_id(&mut self) -> WriteId {
+        self.last.sequence.0 += 1;
+        self.last
+    }
+
+    fn encode(
+        &mut self,
+        request: &Request<'_>,
+        push: impl FnOnce(&mut CommandBuffer, &NumberedWrite<'_>, &[u8]),
+    ) -> Bytes {
+        let (mut frame, mut buffer) = (Vec::new(), CommandBuffer::default());
+        request.encode(Xid(1), &mut frame);
+        let (id, auth, introduction) =
+            (self.next_id(), &EncodedAuth::new(&[AuthId::new("super", "")]), self.introduction);
+        push(&mut buffer, &NumberedWrite { id, auth, xid: None, any_id: false, introduction }, &frame[12..]);
+        buffer.take_bytes()
+    }
+
+    fn write(&mut self, op: OpCode, request: &Request<'_>) -> Bytes {
+        self.encode(request, |buffer, write, body| buffer.push_write(write, op, body))
+    }
+
+    /// Sets the data of the root.
+    fn set(&mut self) -> Bytes {
+        self.write(OpCode::SetData, &Request::SetData { path: "/".into(), data: Some(b""), version: -1 })
+    }
+
+    fn create(&mut self, path: &str, data: &[u8], flags: i32) -> Bytes {
+        let (form, acl) = (CreateForm::Create, Some(anyone(Perms::ALL)));
+        self.write(
+            OpCode::Create,
+            &Request::Create(Create { form, path: path.into(), data: Some(data), acl, flags }),
+        )
+    }
+
+    /// Asks for the steps in `/steps-0` and so on.
+    fn put_back(&mut self) -> Bytes {
+        let path = ostler_wire::put_back::PATH.into();
+        self.encode(
+            &Request::SetData { path, data: Some(b"/steps-"), version: -1 },
+            CommandBuffer::push_put_back,
+        )
+    }
+
+    fn close(&mut self) -> Bytes {
+        let WriteId { session, generation, sequence } = self.next_id();
+        let (condition, cause) = (EndCondition::InSequence(generation, sequence), EndCause::Closed);
+        encoded(&Command::EndSession { session, condition, cause, last_heard_ms: 0, owner: Slot(1) })
+    }
+}
+
+fn anyone(perms: Perms) -> Vec<AclEntry<'static>> {
+    vec![AclEntry { perms, scheme: Some("world".into()), id: Some("anyone".into()) }]
+}
+
+fn encoded(command: &Command<'_>) -> Bytes {
+    let mut buffer = CommandBuffer::default();
+    buffer.push_command(command);
+    buffer.take_bytes()
+}
+
 /// Another run of the same server registers this boot.
 fn registered_by_another(boot: u32) -> Bytes {
-    let mut buffer = CommandBuffer::default();
-    buffer.push_command(&Command::RegisterBoot { server: Slot(1), boot, nonce: 99 });
-    buffer.take_bytes()
+    encoded(&Command::RegisterBoot { server: Slot(1), boot, nonce: 99 })
+}
+
+/// The first run of a server registers its boot and opens so many sessions.
+fn sessions_of(server: Slot, count: u64) -> Vec<Bytes> {
+    let create =
+        |number| Command::CreateSession { server, boot: 1, number, timeout_ms: 4_000, secret_hash: [0; 32] };
+    let register = Command::RegisterBoot { server, boot: 1, nonce: 99 };
+    [register].into_iter().chain((1..=count).map(create)).map(|command| encoded(&command)).collect()
 }
 
 #[test]
@@ -95,8 +251,13 @@ fn the_number_after_the_last_boots_is_tried_first() {
     world.apply(&[registered_by_another(1)]);
     world.replica.register();
     let ours = world.take_new();
+    let nonce = world.replica.nonce();
+    assert_eq!(ours, [encoded(&Command::RegisterBoot { server: Slot(1), boot: 2, nonce })]);
     world.apply(&ours);
     assert!(world.replica.is_registered());
+    // A command of the last run arrives late.
+    world.apply(&[registered_by_another(2)]);
+    assert!(world.replica.is_registered() && world.replica.is_settled());
 }
 
 #[test]
@@ -163,15 +324,7 @@ fn a_large_tree_is_written_more_rarely() {
 
 /// A write of a session's client, which is a program of this name.
 fn introduction(session: SessionId, introduction: Introduction) -> Bytes {
-    let mut frame = Vec::new();
-    Request::SetData { path: "/".into(), data: Some(b""), version: -1 }
-        .encode(ostler_types::Xid(1), &mut frame);
-    let id = WriteId { session, generation: Generation(1), sequence: ostler_types::Sequence(1) };
-    let auth = EncodedAuth::new(&[]);
-    let write = NumberedWrite { id, auth: &auth, xid: None, any_id: false, introduction: Some(introduction) };
-    let mut buffer = CommandBuffer::default();
-    buffer.push_write(&write, OpCode::SetData, &frame[12..]);
-    buffer.take_bytes()
+    Client { introduction: Some(introduction), ..Client::of(session) }.set()
 }
 
 #[test]
@@ -179,13 +332,7 @@ fn a_program_finds_its_former_session_gone_although_the_server_has_started_too()
     let mut world = World::new();
     // In the log of an earlier run: a program has started twice, and no frontend had time to say that its first connection
     // was closed.
-    world.apply(&[registered_by_another(1)]);
-    let mut create = CommandBuffer::default();
-    for number in 1..=2 {
-        let (server, boot, timeout_ms, secret_hash) = (Slot(1), 1, 4_000, [0; 32]);
-        create.push_command(&Command::CreateSession { server, boot, number, timeout_ms, secret_hash });
-    }
-    world.apply(&[create.take_bytes()]);
+    world.apply(&sessions_of(Slot(1), 2));
     let sessions = |world: &World| -> Vec<SessionId> {
         world.replica.state.read().sessions().map(|(session, _)| session).collect()
     };
@@ -202,36 +349,4 @@ fn a_program_finds_its_former_session_gone_although_the_server_has_started_too()
     world.apply(&[introduction(newest, Introduction::Started)]);
     world.settle();
     assert_eq!(sessions(&world), [newest]);
-}
-
-#[test]
-fn an_entry_may_take_several_turns() {
-    let mut create = CommandBuffer::default();
-    let count = 5 * SLICE as u64;
-    for number in 1..=count {
-        let (server, boot, timeout_ms, secret_hash) = (Slot(1), 1, 4_000, [0; 32]);
-        create.push_command(&Command::CreateSession { server, boot, number, timeout_ms, secret_hash });
-    }
-    let create = create.take_bytes();
-    let (mut at_once, mut in_turns) = (World::new(), World::new());
-    for world in [&mut at_once, &mut in_turns] {
-        world.apply(&[registered_by_another(1)]);
-    }
-    at_once.apply(std::slice::from_ref(&create));
-    let mut batch = BatchBuilder::default();
-    batch.append(&create);
-    let entry = &batch.take(usize::MAX, 0, None)[0];
-    let (at, mut done, mut turns) = ((Term(1), LogIndex(2)), 0, 0);
-    loop {
-        turns += 1;
-        let mut turn = Turn { slices: 2, done };
-        if in_turns.replica.apply(at, entry, &mut turn, None, NOW, &mut Vec::new()).unwrap() {
-            break;
-        }
-        done = turn.done;
-        assert_eq!(in_turns.replica.state.read().sessions().len(), done as usize);
-    }
-    assert_eq!(turns, 3);
-    let digest = |world: &World| world.replica.state.read().agreement_digest();
-    assert_eq!(digest(&in_turns), digest(&at_once));
 }

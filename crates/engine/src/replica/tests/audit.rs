@@ -1,0 +1,29 @@
+//! Which server tells its audit log of a command.
+
+use super::*;
+
+const EPHEMERAL: i32 = 1;
+
+fn operations(world: &World) -> Vec<&'static str> {
+    world.audited.0.lock().iter().flat_map(|entry| &entry.acts).map(|act| act.operation).collect()
+}
+
+#[test]
+fn a_server_tells_of_the_writes_of_its_own_clients_and_of_the_ephemerals_of_all() {
+    let (mut world, mut ours) = World::with_client();
+    world.apply(&sessions_of(Slot(2), 1));
+    let mut theirs = world.newest_client();
+    world.carry_out(&[ours.set()]);
+    world.apply(&[theirs.create("/e", b"", EPHEMERAL), theirs.close()]);
+    assert_eq!(operations(&world), ["setData", "ephemeralZNodeDeletionOnSessionCloseOrExpire"]);
+}
+
+#[test]
+fn a_restart_tells_nothing_again() {
+    let mut world = World::new();
+    world.apply(&sessions_of(Slot(1), 1));
+    let mut client = world.newest_client();
+    world.apply(&[client.create("/e", b"", EPHEMERAL), client.close()]);
+    assert_eq!(world.replica.take_ended()[0].ephemerals, 1);
+    assert_eq!(operations(&world), [""; 0]);
+}

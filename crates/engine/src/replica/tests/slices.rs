@@ -1,0 +1,72 @@
+//! When readers and other work have their turn while an entry is applied (invariants 7a and 9).
+
+use ostler_wire::multi::WriteOp;
+
+use super::*;
+
+fn long_multi(client: &mut Client) -> Bytes {
+    let check = WriteOp::Check { path: "/".into(), version: -1 };
+    client.write(OpCode::Multi, &Request::Multi(vec![check; 3 * SLICE]))
+}
+
+#[test]
+fn an_entry_may_take_several_turns() {
+    let (mut at_once, mut in_turns) = (World::new(), World::new());
+    let commands = sessions_of(Slot(1), 300);
+    at_once.apply(&commands);
+    let entry = in_turns.entry(&commands);
+    assert_eq!(in_turns.apply_in_turns(&entry, 2), [128, 256]);
+    let result = |World { replica, .. }: &World| {
+        (replica.state.read().agreement_digest(), replica.bytes_since_snapshot, replica.replayed_bytes)
+    };
+    assert_eq!(result(&in_turns), result(&at_once));
+}
+
+#[test]
+fn the_steps_of_a_long_command_use_up_a_turn() {
+    let (mut world, mut client) = World::with_client();
+    let entry = world.entry(&[long_multi(&mut client), client.set()]);
+    assert_eq!(world.apply_in_turns(&entry, 3), [1]);
+}
+
+#[test]
+fn what_came_before_a_long_command_is_published_first_and_readers_are_told_of_its_end() {
+    let (mut world, mut client) = World::with_client();
+    world.carry_out(&[client.set(), client.set(), long_multi(&mut client), client.set()]);
+    assert_eq!(world.told(), [&["reply", "reply"][..], &["settled", "reply"], &["reply"]]);
+    world.carry_out(&[client.set(), client.put_back()]);
+    assert_eq!(world.told(), [["reply"], ["reply"]]);
+}
+
+/// Lets other threads run after each write, while the lock is held. So a reader comes to wait for it on one processor too.
+#[derive(Debug)]
+struct Yields;
+
+impl Audit for Yields {
+    fn record(&self, _: AuditEntry) {
+        std::thread::yield_now();
+    }
+}
+
+#[test]
+fn a_reader_never_sees_a_state_that_is_ahead_of_its_inbox() {
+    let (mut world, mut client) = World::with_client();
+    world.replica.settings.audit = Some(Arc::new(Yields));
+    let (state, inbox) = (world.replica.state.clone(), world.replica.inboxes[0].clone());
+    let mut told = state.read().last_zxid();
+    let reader = std::thread::spawn(move || {
+        let mut looks = 0;
+        while looks < 10 {
+            std::thread::yield_now();
+            let state = state.read();
+            if let Some(newest) = inbox.take().pop_back() {
+                (told, looks) = (newest.zxid, looks + 1);
+            }
+            assert_eq!(state.last_zxid(), told);
+        }
+    });
+    while !reader.is_finished() {
+        world.carry_out(&[(); SLICE].map(|()| client.set()));
+    }
+    reader.join().unwrap();
+}

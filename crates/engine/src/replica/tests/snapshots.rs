@@ -1,0 +1,34 @@
+//! What makes a snapshot due beside `snapCount`.
+
+use super::*;
+
+/// Begins a snapshot, and counts the writes until the next is due if the log needs so much memory beside them.
+fn writes_until_due(world: &mut World, client: &mut Client, replayed_bytes: u64) -> Option<u64> {
+    world.replica.snapshot_taken();
+    world.replica.replayed_bytes = replayed_bytes;
+    (1..100).find(|_| {
+        world.carry_out(&[client.set()]);
+        world.replica.snapshot_due()
+    })
+}
+
+#[test]
+fn with_many_records_a_snapshot_waits_for_more_writes_unless_the_log_is_large() {
+    let (mut world, mut client) = World::with_client();
+    world.replica.settings.snap_count = 5;
+    world.apply(&sessions_of(Slot(2), 59));
+    let records = 60 + world.replica.state.read().node_count() as u64;
+    let writes = writes_until_due(&mut world, &mut client, 511 << 20).unwrap();
+    assert!((records / 2..records).contains(&writes), "{writes} writes, {records} records");
+    assert_eq!(writes_until_due(&mut world, &mut client, 512 << 20), Some(5));
+}
+
+#[test]
+fn a_snapshot_is_due_when_the_log_has_reached_its_size_limit() {
+    let (mut world, mut client) = World::with_client();
+    let one = world.entry(&[world.newest_client().set()]).len() as u64;
+    for (limit, writes) in [(3 * one, 3), (3 * one + 1, 4)] {
+        world.replica.settings.snap_bytes = Some(limit);
+        assert_eq!(writes_until_due(&mut world, &mut client, 0), Some(writes));
+    }
+}

@@ -1,3 +1,5 @@
+mod lists;
+
 use std::collections::BTreeSet;
 
 use ostler_tree::{Command, EndCause, Outcome};
@@ -40,6 +42,26 @@ fn end_by(recorder: &Recorder, session: i64, cause: EndCause, at_ms: i64) {
         ..Ended::unknown(at_ms)
     };
     recorder.ended(SessionId(session), end.with_paths(vec!["/a".to_owned(), "/é".repeat(500)]));
+}
+
+/// A state with so many sessions of the recorder's server, and their ids.
+fn with_sessions(count: u64) -> (State, Vec<SessionId>) {
+    let (mut state, server) = (State::new(), Slot(3));
+    state.apply(&Command::RegisterBoot { server, boot: 1, nonce: 0 }, None);
+    let create = |number| {
+        let create =
+            Command::CreateSession { server, boot: 1, number, timeout_ms: 9_000, secret_hash: [0; 32] };
+        let Outcome::SessionCreated { session, .. } = state.apply(&create, None) else { panic!() };
+        session
+    };
+    let sessions = (1..=count).map(create).collect();
+    (state, sessions)
+}
+
+/// A connection whose address and identity are as long as they can be.
+fn connect_at_length(recorder: &Recorder, session: SessionId) {
+    let peer = SocketAddr::from(([0x2001; 8], 65_535));
+    recorder.connected(session, Generation(1), peer, 9_000, &[AuthId::new("x".repeat(300), "")], 1_000);
 }
 
 fn described(recorder: &Recorder, session: i64) -> Option<Value> {
@@ -178,27 +200,96 @@ fn stalls_are_told_to_those_who_lived_through_them() {
     let stalls = |session| described(&recorder, session).unwrap()["stalls"].clone();
     assert_eq!(stalls(1), json!([{ "until_ms": T0 + 7_000, "for_ms": 6_600 }]));
     assert_eq!(stalls(2), json!([]));
+    recorder.observe(10_100, T0 + 9_100);
+    recorder.observe(20_000, T0 + 19_000);
+    assert_eq!(
+        stalls(2),
+        json!([{ "until_ms": T0 + 9_100, "for_ms": 2_100 }]),
+        "the last began after its end"
+    );
+}
+
+#[test]
+fn the_newest_64_gaps_of_more_than_half_a_second_are_kept_as_stalls() {
+    let recorder = recorder(10);
+    connect(&recorder, 1, 1, 1_000);
+    let mut passed_ms = 0;
+    for gap_ms in (501..=570).chain([500]) {
+        passed_ms += gap_ms;
+        recorder.observe(1_000 + passed_ms as Millis, T0 + passed_ms);
+    }
+    end(&recorder, 1, T0 + passed_ms);
+    let told = described(&recorder, 1).unwrap();
+    let lengths: Vec<_> =
+        told["stalls"].as_array().unwrap().iter().map(|stall| stall["for_ms"].clone()).collect();
+    assert_eq!(lengths, (507..=570).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_connection_tells_when_it_was_last_heard_until_it_has_ended() {
+    let recorder = recorder(10);
+    connect(&recorder, 1, 1, 1_000);
+    recorder.disconnected(SessionId(1), Generation(1), ConnectionEnd::Moved, 0, 2_000);
+    connect(&recorder, 1, 2, 2_000);
+    for generation in [1, 2] {
+        recorder.heard(SessionId(1), Generation(generation), 10, 3_000);
+    }
+    end(&recorder, 1, T0 + 9_000);
+    let told = &described(&recorder, 1).unwrap()["connections"];
+    assert_eq!(
+        [&told[0]["closed_ms"], &told[1]["heard_ms"]],
+        [T0 + 1_000, T0 + 2_000].map(Value::from).each_ref()
+    );
+}
+
+#[test]
+fn the_end_of_the_last_connection_is_known_also_when_the_session_is_over() {
+    let (recorder, session) = (recorder(10), SessionId(1));
+    assert_eq!(recorder.last_end(session), None);
+    connect(&recorder, 1, 1, 1_000);
+    assert_eq!(recorder.last_end(session), Some(None));
+    recorder.disconnected(session, Generation(1), ConnectionEnd::PeerClosed, 0, 2_000);
+    assert_eq!(recorder.last_end(session), Some(Some("peer_closed")));
+    recorder.came_ahead(session, Generation(2), "10.0.0.7:4712".parse().unwrap(), 9_000, 3_000);
+    end(&recorder, 1, T0 + 9_000);
+    assert_eq!(recorder.last_end(session), Some(Some("client_ahead")));
+}
+
+#[test]
+fn a_replayed_end_takes_nothing_from_what_is_known() {
+    let recorder = recorder(10);
+    end(&recorder, 1, T0);
+    recorder.asked_again(SessionId(1), 2_000);
+    let before = described(&recorder, 1);
+    end(&recorder, 1, T0);
+    assert_eq!(described(&recorder, 1), before);
+}
+
+#[test]
+fn everything_but_a_punctual_heartbeat_is_a_reason_to_save() {
+    let (recorder, session, generation) = (recorder(10), SessionId(1), Generation(1));
+    let mut before = recorder.changes();
+    let mut has_changed = || std::mem::replace(&mut before, recorder.changes()) < recorder.changes();
+    connect(&recorder, 1, 1, 1_000);
+    assert!(has_changed());
+    recorder.heard(session, generation, 4_500, 5_500);
+    assert!(!has_changed());
+    recorder.heard(session, generation, 4_501, 10_001);
+    assert!(has_changed());
+    recorder.disconnected(session, generation, ConnectionEnd::PeerClosed, 0, 11_000);
+    assert!(has_changed());
+    end(&recorder, 1, T0 + 20_000);
+    assert!(has_changed());
+    recorder.asked_again(session, 22_000);
+    assert!(has_changed());
 }
 
 #[test]
 fn a_list_fits_into_the_buffers_of_stock_clients() {
-    let (recorder, mut state) = (recorder(5_000), State::new());
-    state.apply(&Command::RegisterBoot { server: Slot(3), boot: 1, nonce: 0 }, None);
-    let auth = [AuthId::new("digest", "x".repeat(300))];
-    let peer = "[2001:db8:1111:2222:3333:4444:5555:6666]:65535".parse().unwrap();
-    for number in 1..=5_000 {
-        let create = Command::CreateSession {
-            server: Slot(3),
-            boot: 1,
-            number,
-            timeout_ms: 9_000,
-            secret_hash: [0; 32],
-        };
-        let Outcome::SessionCreated { session, generation, .. } = state.apply(&create, None) else {
-            panic!()
-        };
-        recorder.connected(session, generation, peer, 9_000, &auth, 1_000);
-        end(&recorder, -(number as i64), T0);
+    let (recorder, (state, sessions)) = (recorder(5_000), with_sessions(5_000));
+    for (number, session) in (1..).zip(sessions) {
+        connect_at_length(&recorder, session);
+        end(&recorder, -number, T0);
     }
     let (mut parts, mut listed) = (vec![Part::First], BTreeSet::new());
     while let Some(part) = parts.pop() {
@@ -269,6 +360,7 @@ fn what_is_saved_is_known_to_the_next_run() {
     end(&old, 1, T0 + 500);
     old.asked_again(SessionId(1), 2_000);
     connect(&old, 2, 1, 1_500);
+    end(&old, 3, T0 + 600);
     let saved = old.save(3_000);
 
     let new = recorder(10);
@@ -280,6 +372,7 @@ fn what_is_saved_is_known_to_the_next_run() {
     before["connections"][0]["closed_ms"] = heard_ms.unwrap();
     before["connections"][0]["silent_ms"] = json!(0);
     assert_eq!(described(&new, 1).unwrap(), before);
+    assert_eq!(described(&new, 3), described(&old, 3), "its client has not come back");
     // Session 2 ended in what this server never saw of the log.
     new.caught_up(&State::new());
     let told = described(&new, 2).unwrap();

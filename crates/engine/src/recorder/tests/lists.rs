@@ -1,0 +1,90 @@
+//! Sessions in short, and their names.
+
+use super::*;
+
+fn list(recorder: &Recorder, part: Part, state: &State) -> Value {
+    serde_json::from_slice(&recorder.list(part, state, 1_000)).unwrap()
+}
+
+#[test]
+fn a_list_tells_of_a_client_only_what_this_server_knows() {
+    let (recorder, (state, live)) = (recorder(10), with_sessions(2));
+    connect(&recorder, live[0].0, 1, 1_100);
+    connect(&recorder, 1, 1, 1_200);
+    // It was opened on another server.
+    connect(&recorder, 2, 2, 1_300);
+    end(&recorder, 1, T0 + 500);
+    end(&recorder, 2, T0 + 600);
+    let (peer, who) = ("10.0.0.7:4711", "digest:alice");
+    assert_eq!(
+        list(&recorder, Part::First, &state)["sessions"],
+        json!([
+            {
+                "session": "0x300000100000001", "state": "live", "owner": 3, "timeout_ms": 9_000, "ephemerals": 0,
+                "peer": peer, "identities": who, "opened_ms": T0 + 100,
+            },
+            { "session": "0x300000100000002", "state": "live", "owner": 3, "timeout_ms": 9_000, "ephemerals": 0 },
+            {
+                "session": "0x2", "state": "ended", "owner": 3, "timeout_ms": 9_000, "ephemerals": 7,
+                "peer": peer, "identities": who, "cause": "expired", "ended_ms": T0 + 600,
+            },
+            {
+                "session": "0x1", "state": "ended", "owner": 3, "timeout_ms": 9_000, "ephemerals": 7,
+                "peer": peer, "identities": who, "opened_ms": T0 + 200, "cause": "expired", "ended_ms": T0 + 500,
+            },
+        ])
+    );
+}
+
+#[test]
+fn a_part_begins_with_the_session_that_names_it_and_counts_the_rest() {
+    let (recorder, (state, live)) = (recorder(10), with_sessions(3));
+    for session in 1..=4 {
+        end(&recorder, session, T0 + session);
+    }
+    for (part, expected) in [
+        (Part::Live(live[1]), vec![live[1], live[2]]),
+        (Part::Ended(SessionId(3)), [3, 2, 1].map(SessionId).to_vec()),
+        (Part::Ended(SessionId(77)), vec![]),
+    ] {
+        let list = list(&recorder, part, &state);
+        let sessions = list["sessions"].as_array().unwrap().iter();
+        let listed: Vec<_> = sessions.filter_map(|row| parse_session(row["session"].as_str()?)).collect();
+        assert_eq!((&listed, &list["left_out"]), (&expected, &json!(7 - expected.len())), "{part:?}");
+    }
+}
+
+#[test]
+fn a_part_that_would_be_too_long_has_fewer_sessions_of_both_kinds() {
+    let (recorder, (state, live)) = (recorder(5_000), with_sessions(2_700));
+    live.iter().for_each(|&session| connect_at_length(&recorder, session));
+    for session in 1..=1_000 {
+        recorder.ended(SessionId(session), Ended::unknown(T0));
+    }
+    let list = String::from_utf8(recorder.list(Part::First, &state, 1_000)).unwrap();
+    assert!((500_000..=1_000_000).contains(&list.len()), "{} bytes", list.len());
+    let (_, next) = list.rsplit_once('[').unwrap();
+    assert!(next.contains("live/") && next.contains("ended/"), "the rest is in further parts");
+}
+
+#[test]
+fn sessions_can_be_visited_a_few_at_a_time() {
+    let (recorder, (state, live)) = (recorder(10), with_sessions(4));
+    end(&recorder, 1, T0);
+    end(&recorder, 2, T0);
+    let mut seen = Vec::new();
+    let mut visit =
+        |listed: ListedSession<'_>| seen.push((parse_session(&listed.session).unwrap(), listed.state));
+    assert_eq!(recorder.live(&state, live[1], 2, &mut visit), Some(live[3]));
+    assert_eq!(recorder.live(&state, live[3], 2, &mut visit), None);
+    recorder.ended_among(&state, &[live[0], SessionId(2), SessionId(77)], &mut visit);
+    assert_eq!(seen, [(live[1], "live"), (live[2], "live"), (live[3], "live"), (SessionId(2), "ended")]);
+}
+
+#[test]
+fn among_the_names_there_is_room_for_ended_sessions_however_many_live() {
+    let (recorder, (state, live)) = (recorder(10), with_sessions(19_001));
+    end(&recorder, 1, T0 + 1);
+    end(&recorder, 2, T0 + 2);
+    assert_eq!(recorder.names(&state)[18_999..], [&live[18_999].to_string(), "0x2", "0x1"]);
+}

@@ -329,8 +329,26 @@ mod tests {
             entry(Perms::ALL, "digest", "bob:5w9W4eL3797Y4Wq8AcKUPPk8ha4="),
             entry(Perms::READ | Perms::CREATE, "world", "anyone"),
             entry(Perms::ADMIN, "auth", "bob:his password"),
+            entry(Perms::WRITE, "ip", "fe80::1"),
         ];
         let request = Request::SetAcl { path: "/a".into(), acl: Some(acl), version: -1 };
-        assert_eq!(acts(&request)[0].acl.as_deref(), Some("digest:bob:x:cdrwaworld:anyone:crauth:bob:x:a"));
+        assert_eq!(
+            acts(&request)[0].acl.as_deref(),
+            Some("digest:bob:x:cdrwaworld:anyone:crauth:bob:x:aip:fe80::1:w")
+        );
+    }
+
+    #[test]
+    fn a_refused_reconfig_is_named_whether_it_can_be_read_or_not() {
+        let request = Request::Reconfig { joining: None, leaving: None, new_members: None, config_id: -1 };
+        for request in [Some(&request), None] {
+            assert_eq!(AuditedAct::refused(OpCode::Reconfig, request).operation, "reconfig");
+        }
+    }
+
+    #[test]
+    fn what_a_stranger_can_cause_is_told_apart_from_the_rest() {
+        assert!(AuditEntry::of_stranger([10, 0, 0, 7].into(), "no certificate").is_login());
+        assert!(!AuditEntry::of_server("serverStart", AuditResult::Success).is_login());
     }
 }

@@ -135,4 +135,30 @@ mod tests {
         let hashes = ["u:tBXHUAUzZXYCqAcMeZihzl82Xwo=", "u:evNurclUsW05W4EtHF/3vt3JUI0="];
         assert_eq!(ids, Some(hashes.map(|id| AuthId::new("digest", id)).into()));
     }
+
+    #[test]
+    fn an_identity_is_the_user_and_the_configured_hash_of_user_and_password() {
+        for (digest_algorithm, hash) in [
+            (DigestAlgorithm::Sha1, "EYXFEV9aApPD3KKCbSfRkMYZNy4="),
+            (DigestAlgorithm::Sha224, "Gl6uFkkwhGQWfTAW4B+nZaReVdfaZwn0Vxuk/g=="),
+            (DigestAlgorithm::Sha256, "CdZk5rE3CvKu2fxyECBIK/vfOaEdfNhQRnIXeKCNtxo="),
+            (DigestAlgorithm::Sha384, "3sybb9sgZZ7iHWw01Dy9tApOmnLgLyDCiy6mN6YWnZ9PxNLUOusPNuRezgCKCs6o"),
+            (
+                DigestAlgorithm::Sha512,
+                "DsuTZIbBwnARyWsd6Btu9cJF7M3cyJ9bJyVtQXtg/PWzGMs8VxV79jNlPuRpsHo3hywIjL0mwDTFzlBVvHDRpA==",
+            ),
+        ] {
+            let settings = AuthSettings { digest_algorithm, ..AuthSettings::default() };
+            let ids = settings.authenticate("digest", b"ann:a:b", Ipv4Addr::LOCALHOST.into());
+            assert_eq!(ids, Some(vec![AuthId::new("digest", format!("ann:{hash}"))]));
+        }
+    }
+
+    #[test]
+    fn without_digests_a_client_has_only_the_address_that_it_comes_from() {
+        let settings = AuthSettings { digest_enabled: false, ..AuthSettings::default() };
+        let peer = Ipv4Addr::new(10, 0, 0, 7).into();
+        assert_eq!(settings.authenticate("digest", b"ann:secret", peer), None);
+        assert_eq!(settings.authenticate("ip", b"10.0.0.1", peer), Some(vec![AuthId::new("ip", "10.0.0.7")]));
+    }
 }

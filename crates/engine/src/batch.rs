@@ -242,6 +242,59 @@ mod tests {
     use super::*;
     use crate::command::CommandBuffer;
 
+    /// Commands of so many bytes each.
+    fn commands(sizes: &[usize]) -> Bytes {
+        let mut buffer = CommandBuffer::default();
+        for size in sizes {
+            let path = "x".repeat(size - 21);
+            buffer.push_command(&Command::Clean { path: &path, czxid: Zxid(0), mzxid: Zxid(0) });
+        }
+        assert_eq!((buffer.count(), buffer.len()), (sizes.len(), sizes.iter().sum()));
+        buffer.take_bytes()
+    }
+
+    #[test]
+    fn entries_and_rounds_are_filled_to_the_last_byte() {
+        const MIB: usize = 1 << 20;
+        for (last, round, expected) in
+            [(100, usize::MAX, &[MIB][..]), (101, MIB + 22, &[MIB - 100, 122]), (101, MIB + 21, &[MIB - 100])]
+        {
+            let mut builder = BatchBuilder::default();
+            // A header has 21 bytes.
+            builder.append(&commands(&[MIB - 121, last]));
+            let sizes: Vec<usize> = builder.take(round, 0, Some(0)).iter().map(Bytes::len).collect();
+            assert_eq!(sizes, expected);
+        }
+    }
+
+    #[test]
+    fn proposals_are_counted_in_all_terms_and_measured_in_this_one() {
+        let mut builder = BatchBuilder::default();
+        for sizes in [&[50, 30, 90][..], &[40, 60]] {
+            builder.append(&commands(sizes));
+            builder.take(usize::MAX, 0, None);
+        }
+        let sizes = Some(ProposalSizes { last: 60, min: 30, max: 90 });
+        assert_eq!(builder.proposals(), Proposals { count: 5, sizes });
+        builder.append(&commands(&[70]));
+        builder.clear();
+        assert_eq!(builder.proposals(), Proposals { count: 5, sizes: None });
+        builder.reset_proposals();
+        assert_eq!(builder.proposals(), Proposals { count: 0, sizes: None });
+    }
+
+    #[test]
+    fn a_reader_knows_how_many_commands_are_left_and_whether_the_next_is_long() {
+        let mut builder = BatchBuilder::default();
+        builder.append(&commands(&[100, 100_000, 100]));
+        let entries = builder.take(usize::MAX, 0, None);
+        let mut batch = Batch::parse(&entries[0]).unwrap();
+        for expected in [(3, false), (2, true), (1, false), (0, false)] {
+            assert_eq!((batch.left(), batch.is_next_long()), expected);
+            batch.next(&mut AuthCache::default()).unwrap();
+        }
+    }
+
     #[test]
     fn batches_are_closed_before_they_grow_too_large() {
         let mut builder = BatchBuilder::default();

@@ -110,6 +110,8 @@ mod tests {
     use super::*;
     use crate::batch::{Batch, BatchBuilder};
     use crate::command::{AuthCache, DecodedCommand};
+    use crate::expiry::ExpirySettings;
+    use crate::leader::Leader;
     use ostler_tree::{AclEntry, Operation, Outcome, Settings};
     use ostler_types::{Generation, LogIndex, NodeKind, Sequence, Slot, Term, WriteId};
 
@@ -145,6 +147,23 @@ mod tests {
         state.apply(&Command::Write { id, auth: &[], operation }, None);
         assert!(state.lookup("/an-hour").is_some());
         state
+    }
+
+    /// Adds znodes with these TTLs.
+    fn create(state: &mut State, znodes: impl Iterator<Item = (String, i64)>) {
+        let (session, _) = state.sessions().next().unwrap();
+        for (sequence, (path, ttl_ms)) in (2..).zip(znodes) {
+            let (acl, kind) = (Some(AclEntry::open()), NodeKind::Ttl(ttl_ms));
+            let operation =
+                Operation::Create { path: &path, data: None, acl, flags: 5, kind, want_stat: false };
+            let id = WriteId { session, generation: Generation(1), sequence: Sequence(sequence) };
+            state.apply(&Command::Write { id, auth: &[], operation }, None);
+        }
+    }
+
+    /// So long after the beginning, by clocks that are right.
+    fn after(passed_ms: i64) -> Moment {
+        Moment { time_ms: WALL_MS + passed_ms, witnessed_ms: passed_ms }
     }
 
     fn begin(state: &mut State, is_witnessed: bool, passed_ms: i64, set_ms: i64) {
@@ -202,19 +221,11 @@ mod tests {
     #[test]
     fn a_znode_that_is_due_is_found_behind_many_that_are_not() {
         let mut state = state(true);
-        let (session, _) = state.sessions().next().unwrap();
         let lasting = (0..2 * ROUND_SCAN).map(|number| (format!("/{number}"), HOUR_MS));
-        for (sequence, (path, ttl_ms)) in (2..).zip(lasting.chain([("/due".into(), 1)])) {
-            let (acl, kind) = (Some(AclEntry::open()), NodeKind::Ttl(ttl_ms));
-            let operation =
-                Operation::Create { path: &path, data: None, acl, flags: 5, kind, want_stat: false };
-            let id = WriteId { session, generation: Generation(1), sequence: Sequence(sequence) };
-            state.apply(&Command::Write { id, auth: &[], operation }, None);
-        }
+        create(&mut state, lasting.chain([("/due".into(), 1)]));
         let (mut cleaner, mut out) = (Cleaner::new(CleanerSettings::default(), 0), CommandBuffer::default());
-        let time = Moment { time_ms: WALL_MS + 1_000, witnessed_ms: 1_000 };
         for _ in 0..3 {
-            cleaner.propose_due(60_000, time, &state, &mut out);
+            cleaner.propose_due(60_000, after(1_000), &state, &mut out);
         }
         let (due, mut expected) = (state.lookup("/due").unwrap().stat(), CommandBuffer::default());
         expected.push_command(&Command::Clean { path: "/due", czxid: due.czxid, mzxid: due.mzxid });
@@ -230,17 +241,62 @@ mod tests {
 
     #[test]
     fn an_entry_tells_how_much_time_has_passed_when_nobody_writes() {
-        let state = state(true);
+        let mut state = state(true);
         let mut cleaner = Cleaner::new(CleanerSettings::default(), 0);
-        let mut told = |passed_ms: i64| {
+        let mut told = |state: &State, passed_ms: i64| {
             let mut out = CommandBuffer::default();
-            let time = Moment { time_ms: WALL_MS + passed_ms, witnessed_ms: passed_ms };
-            cleaner.propose_due(passed_ms as Millis, time, &state, &mut out);
+            cleaner.propose_due(passed_ms as Millis, after(passed_ms), state, &mut out);
             !out.is_empty()
         };
-        assert!(!told(59_000));
-        assert!(told(60_000));
-        assert!(!told(60_050));
-        assert!(told(120_000));
+        assert!(!told(&state, 59_000));
+        assert!(told(&state, 60_000));
+        assert!(!told(&state, 60_050));
+        assert!(told(&state, 120_000));
+        begin(&mut state, true, 150_000, 0);
+        assert!(!told(&state, 180_000), "a client's write has told it");
+    }
+
+    #[test]
+    fn without_witnessed_time_a_clock_may_be_off_by_ten_seconds_and_znodes_get_twice_that() {
+        for (over_ms, set_ms, is_due) in
+            [(19_999, 0, false), (20_001, 0, true), (20_001, 10_000, true), (20_001, 10_001, false)]
+        {
+            let (mut cleaner, mut out) =
+                (Cleaner::new(CleanerSettings::default(), 0), CommandBuffer::default());
+            // The leader has seen its clock run evenly since an hour before the znode was written.
+            cleaner.propose_due(HOUR_MS as Millis, after(-HOUR_MS), &State::new(), &mut out);
+            let now = (3 * HOUR_MS + over_ms) as Millis;
+            cleaner.propose_due(now, after(HOUR_MS + over_ms + set_ms), &state(false), &mut out);
+            assert_eq!(!out.is_empty(), is_due, "{over_ms} ms over its time, clock set by {set_ms} ms");
+        }
+    }
+
+    #[test]
+    fn removals_are_spread_as_the_operator_has_set() {
+        let mut state = state(true);
+        create(&mut state, (0..3).map(|number| (format!("/{number}"), 1)));
+        let mut cleaner = Cleaner::new(CleanerSettings { interval_ms: 10_000, per_minute: 120 }, 0);
+        let mut out = CommandBuffer::default();
+        for (now, removals) in [(10_000, 1), (10_500, 2), (11_000, 3)] {
+            assert_eq!(cleaner.next_deadline(), Some(now));
+            for (now, removals) in [(now - 1, removals - 1), (now, removals)] {
+                cleaner.propose_due(now, after(now as i64), &state, &mut out);
+                assert_eq!(out.count(), removals, "at {now}");
+            }
+        }
+        assert_eq!(cleaner.next_deadline(), Some(20_000));
+    }
+
+    #[test]
+    fn the_leader_cleans_when_the_interval_is_over() {
+        let state = state(true);
+        let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
+        let mut leader = Leader::new(Slot(1), state.settings(), cleaner, &expiry, &state, 0);
+        let (state, mut batch) = (parking_lot::RwLock::new(state), BatchBuilder::default());
+        for (now, is_due) in [(59_999, false), (60_000, true)] {
+            leader.tick(&state, true, now, after(2 * HOUR_MS));
+            leader.collect_own(&mut batch);
+            assert_eq!(!batch.is_empty(), is_due, "at {now}");
+        }
     }
 }

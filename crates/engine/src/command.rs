@@ -953,4 +953,14 @@ mod tests {
             assert_eq!(operation, Some(Operation::Delete { path: "/a", version: 3 }));
         }
     }
+
+    #[test]
+    fn writes_in_a_request_of_reads_are_malformed() {
+        let delete = ostler_wire::multi::WriteOp::Delete { path: "/a".into(), version: -1 };
+        let mut frame = Vec::new();
+        Request::Multi(vec![delete]).encode(Xid(1), &mut frame);
+        let read = |op: OpCode| LoggedRequest::decode(op.code(), &frame[12..]).map(drop);
+        assert_eq!(read(OpCode::Multi), Ok(()));
+        assert_eq!(read(OpCode::MultiRead), Err(CommandError::Malformed("operation")));
+    }
 }

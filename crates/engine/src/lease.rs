@@ -135,7 +135,7 @@ mod tests {
         assert!(!lease.holds(40_000, 5), "nothing has been heard yet");
         lease.renew(1_000);
         assert!(lease.holds(3_000, 1_900) && !lease.holds(3_000, 2_000));
-        assert!(lease.holds_for_all(1_700) && !lease.holds_for_all(1_800));
+        assert!(lease.holds_for_all(1_779) && !lease.holds_for_all(1_780));
         lease.renew(900);
         assert_eq!(lease.contact(), 1_000, "contact never goes back");
     }
@@ -155,7 +155,7 @@ mod tests {
         assert!(!lease.is_cut_off(5_000, 12_379) && lease.is_cut_off(5_000, 12_380));
         assert!(lease.holds(u32::MAX, 12_379) && !lease.holds(u32::MAX, 12_380));
         lease.end();
-        assert!(!lease.is_cut_off(5_000, 99_000) && !lease.holds(30_000, 10));
+        assert!(!lease.is_cut_off(5_000, 99_000) && !lease.holds(30_000, 10) && !lease.holds_for_all(10));
         lease.renew(100_000);
         assert!(lease.holds(30_000, 100_001));
     }
@@ -166,5 +166,13 @@ mod tests {
         assert!(lease.is_alone() && lease.holds(1, Millis::MAX - 1));
         lease.set_alone(false, 7);
         assert!(!lease.is_alone() && lease.contact() == 7);
+    }
+
+    #[test]
+    fn any_server_id_may_be_used_until_the_core_has_heard_of_a_server_that_would_not_understand() {
+        let lease = Lease::new(800);
+        assert!(lease.is_any_id_known());
+        lease.set_any_id_known(false);
+        assert!(!lease.is_any_id_known());
     }
 }

@@ -331,6 +331,17 @@ mod tests {
     }
 
     #[test]
+    fn only_whole_commands_of_clients_may_be_forwarded() {
+        let whole = frames()[0].encode();
+        let mut of_a_leader = CommandBuffer::default();
+        of_a_leader.push_command(&Command::ForgetMembers);
+        let with_more = [whole.clone(), of_a_leader.take_bytes()].concat();
+        for bytes in [whole.slice(..whole.len() - 1), with_more.into()] {
+            assert_eq!(PeerFrame::decode(bytes), Err(CommandError::Malformed("forwarded commands").into()));
+        }
+    }
+
+    #[test]
     fn the_encoding_stays() {
         let report = &frames()[2];
         let bytes = report.encode();

@@ -234,6 +234,24 @@ mod tests {
     }
 
     #[test]
+    fn a_judged_command_makes_room_for_as_much_as_it_took() {
+        let mut pending = Pending::default();
+        for number in 1..=5 {
+            pending.push(refused(number..=number), None);
+        }
+        let one = refused(1..=1).len();
+        let sizes = |pending: &Pending| (pending.bytes(), pending.passed_on_bytes());
+        assert_eq!((pending.take_new(3 * one).count(), sizes(&pending)), (3, (5 * one, 3 * one)));
+        pending.judged(key(1)).unwrap();
+        assert_eq!(sizes(&pending), (4 * one, 2 * one));
+        // The last leader had taken the next one. The new leader has been sent nothing yet.
+        pending.pass_on_again();
+        pending.judged(key(2)).unwrap();
+        assert_eq!(sizes(&pending), (3 * one, 0));
+        assert_eq!(pending.take_new(one).collect::<Vec<_>>(), [refused(3..=3)]);
+    }
+
+    #[test]
     fn many_commands_are_kept_in_pieces_of_whole_ones() {
         let mut pending = Pending::default();
         let count = 3 * CHUNK_BYTES as u64 / refused(1..=1).len() as u64;

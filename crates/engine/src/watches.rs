@@ -485,6 +485,12 @@ mod tests {
     }
 
     #[test]
+    fn all_watches_but_those_of_children_count_as_data_watches() {
+        let all = [Modes::DATA, Modes::CHILD, Modes::PERSISTENT, Modes::RECURSIVE];
+        assert_eq!(all.map(Modes::is_data), [true, false, true, true]);
+    }
+
+    #[test]
     fn a_watched_path_takes_no_more_than_it_must() {
         assert_eq!(size_of::<paths::Entry<Holders>>(), 40);
     }

@@ -71,6 +71,19 @@ fn a_touch_moves_the_deadline() {
 }
 
 #[test]
+fn a_session_is_looked_at_when_a_third_of_its_time_may_be_left_and_when_none_is() {
+    let mut expiry = expiry(ME);
+    let mut seen = Vec::new();
+    for now in (10_000..11_500).step_by(50) {
+        seen.push((expiry.next_deadline(), expiry.status().about_to_expire));
+        expiry.touch(S, now.min(10_500));
+        turn(&mut expiry, now);
+    }
+    seen.dedup();
+    assert_eq!(seen, [(Some(10_667), 0), (Some(11_167), 0), (Some(11_500), 1)]);
+}
+
+#[test]
 fn silence_counts_only_as_far_as_the_server_has_listened() {
     let mut expiry = expiry(OTHER);
     for now in (10_000..=11_500).step_by(50) {
@@ -114,6 +127,13 @@ fn a_leader_that_stood_still_has_not_missed_reports() {
     // The clients' heartbeats of these 700 ms are still unread in its sockets.
     expiry.observe(11_200);
     assert_eq!(run(&mut expiry, 11_250, 20_000, Some(OTHER)), Some(11_700), "no third is granted for them");
+}
+
+#[test]
+fn a_server_that_is_lost_while_the_leader_stands_still_counts_as_lost_from_the_end_of_that() {
+    let mut expiry = expiry(OTHER);
+    assert_eq!(run(&mut expiry, 10_000, 10_500, Some(OTHER)), None);
+    assert_eq!(run(&mut expiry, 10_900, 20_000, None), Some(12_250), "a timeout and a third after 10,900");
 }
 
 #[test]
@@ -206,9 +226,24 @@ fn nothing_ends_without_a_later_round_of_confirmation() {
         let mut out = CommandBuffer::default();
         expiry.propose_due(now, 0, &mut out);
         assert!(out.is_empty());
+        assert!(expiry.next_deadline() > Some(now), "it waits, and does not spin");
     }
+    expiry.confirmed(10_999);
     assert!(expiry.wants_confirmation(12_000));
     assert_eq!(run(&mut expiry, 12_050, 13_000, Some(ME)), Some(12_050));
+    assert!(!expiry.wants_confirmation(12_050));
+}
+
+#[test]
+fn more_than_two_ticks_are_a_stall_and_more_than_a_second_is_told_once() {
+    for (gap, stalled, told) in
+        [(100, 0, None), (101, 101, None), (1_000, 1_000, None), (1_001, 1_001, Some(1_001))]
+    {
+        let mut expiry = Expiry::new(ME, &ExpirySettings::default(), 10_000);
+        expiry.observe(10_000 + gap);
+        assert_eq!((expiry.stalled_ms(), expiry.take_long_stall()), (stalled, told));
+        assert_eq!(expiry.take_long_stall(), None);
+    }
 }
 
 #[test]

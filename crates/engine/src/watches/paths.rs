@@ -181,6 +181,19 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn directories_that_come_and_go_leave_nothing_behind() {
+        let mut paths = Paths::<u8>::default();
+        paths.intern("/stays/x");
+        for number in 0..100 {
+            for id in ["a", "b"].map(|name| paths.intern(&format!("/{number}/{name}"))) {
+                paths.remove(id);
+            }
+        }
+        let Directories { index, entries, .. } = &paths.directories;
+        assert_eq!((index.len(), entries.len(), paths.places()), (1, 2, 3));
+    }
+
     proptest! {
         #[test]
         fn behaves_like_a_map(steps in prop::collection::vec((any::<bool>(), 0usize..9, 0u8..100), 1..100)) {

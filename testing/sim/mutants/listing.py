@@ -1,4 +1,4 @@
-"""The copy of the sources, and the mutants that cargo-mutants finds in it."""
+"""The copy of the sources, and the mutants of it."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from programs import COPY, ROOT, WORK, fail
+from statements import statements
 
 # Another version makes other mutants.
 TOOL_VERSION = "27.1.0"
@@ -97,16 +98,32 @@ def mutants_of(crates: list[str], program: Path) -> list[Mutant]:
     mutants = []
     names: Counter[str] = Counter()
     bodies: dict[tuple[str, str], Body] = {}
+
+    def add(file: str, function: str, change: str, span: tuple[int, int], replacement: str, body: Body | None) -> None:
+        name = ": ".join(part for part in (file, function, change) if part)
+        names[name] += 1
+        if names[name] > 1:
+            name += f" ({names[name]})"
+        # Lines keep their numbers, which are in the code of each panic: the compiler has less to do again.
+        replacement += " " + "\n" * source.count("\n", *span)
+        mutants.append(Mutant(name, file, source.count("\n", 0, span[0]) + 1, *span, replacement, body))
+
     # Those that replace a whole body come before the others of their function.
     for found in sorted(json.loads(listed.stdout), key=lambda found: crates.index(found["file"].split("/")[1])):
         file, replacement, first, last = found["file"], found["replacement"], found["span"]["start"], found["span"]["end"]
-        lines = (COPY / file).read_text().split("\n")
-        start, end = characters(lines, found["span"])
-        line = lines[first["line"] - 1]
+        source = (COPY / file).read_text()
+        lines = source.split("\n")
+        span, line = characters(lines, found["span"]), lines[first["line"] - 1]
         function = (found["function"] or {}).get("function_name", "")
         key = file, str(found["function"])
         if found["genre"] == "FnValue":
-            bodies[key] = Body(file, start, end, found["function"]["return_type"])
+            if key not in bodies:
+                bodies[key] = Body(file, *span, found["function"]["return_type"])
+                for start, end in statements(source, *span):
+                    # The whole body has a mutant already.
+                    if (start, end) != span and not PLANTED.search(source, start, end):
+                        shown = " ".join(source[start:end].split())[:100].rstrip()
+                        add(file, function, f"leave out {shown}", (start, end), "", bodies[key])
             change = f"return {replacement}"
         elif PLANTED.search(line):
             continue
@@ -114,11 +131,5 @@ def mutants_of(crates: list[str], program: Path) -> list[Mutant]:
             change = f"{line[: first['column'] - 1]}{replacement}{line[last['column'] - 1 :]}".strip()
         else:
             change = found["name"].split(": ", 1)[1].removesuffix(f" in {function}")
-        name = ": ".join(part for part in (file, function, change) if part)
-        names[name] += 1
-        if names[name] > 1:
-            name += f" ({names[name]})"
-        # Lines keep their numbers, which are in the code of each panic: the compiler has less to do again.
-        replacement += " " + "\n" * (last["line"] - first["line"])
-        mutants.append(Mutant(name, file, first["line"], start, end, replacement, bodies.get(key)))
+        add(file, function, change, span, replacement, bodies.get(key))
     return mutants

@@ -6,8 +6,8 @@ use crate::{Failure, Options, Outcome, run};
 
 /// So many events can be read at a sitting.
 const FEW_LINES: u64 = 100;
-/// Other seeds that are tried with the same options.
-const SEEDS: u64 = 30;
+/// Virtual milliseconds for a few faults and what follows from them.
+const SHORT_MS: u64 = 12_000;
 
 /// Looks for a smaller run with the same kind of failure: fewer faults, clients and servers, less time, and if that is not enough
 /// another seed. Tries at most `runs` runs. Returns the one with the shortest trace.
@@ -15,8 +15,10 @@ pub fn shrink(failure: Failure, runs: u32) -> Failure {
     let mut shrinking =
         Shrinking { kind: kind_of(&failure.why), best: failure, runs, tried: BTreeSet::new() };
     shrinking.leave_out();
-    while shrinking.best.outcome.lines > FEW_LINES && shrinking.try_seeds() {
-        shrinking.leave_out();
+    for seed in 0..u64::from(runs) {
+        if shrinking.best.outcome.lines > FEW_LINES && shrinking.try_seed(seed) {
+            shrinking.leave_out();
+        }
     }
     shrinking.best
 }
@@ -62,13 +64,17 @@ impl Shrinking {
         }
     }
 
-    /// Looks for a seed that fails sooner.
-    fn try_seeds(&mut self) -> bool {
-        let before = self.best.outcome.lines;
-        for seed in 0..SEEDS {
-            self.attempt(Options { seed, without: BTreeSet::new(), ..self.best.options.clone() });
+    /// Whether another seed fails sooner. Most get less than the best run has: what one seed needs, another may not.
+    fn try_seed(&mut self, seed: u64) -> bool {
+        let mut options = Options { seed, without: BTreeSet::new(), ..self.best.options.clone() };
+        if seed & 1 != 0 {
+            (options.clients, options.programs) = (options.clients.div_ceil(3), options.programs.div_ceil(3));
         }
-        self.best.outcome.lines < before
+        if seed & 2 != 0 {
+            options.servers = options.servers.min(3);
+            options.faults_ms = options.faults_ms.min(SHORT_MS);
+        }
+        self.attempt(options)
     }
 }
 

@@ -298,6 +298,25 @@ mod tests {
     }
 
     #[test]
+    fn of_five_clocks_three_are_most() {
+        for (third, expected) in [(0, 1_000), (DAY_MS, DAY_MS + 1_000)] {
+            let clock = clock(&[(2, DAY_MS), (3, DAY_MS), (4, third), (5, 0)]);
+            assert_eq!(time(&clock, WALL_MS + 1_000, &[1, 2, 3, 4, 5]).0, expected);
+        }
+    }
+
+    #[test]
+    fn a_leader_counts_on_from_an_applied_entry_only_if_that_has_seen_more_time_pass() {
+        for (witnessed_ms, expected) in [(500, 2_000), (60_000, 61_000)] {
+            let (mut clock, mut state) = (clock(&[]), State::new());
+            let stamp = Moment { time_ms: WALL_MS, witnessed_ms };
+            state.begin_witnessed_entry(Term(1), ostler_types::LogIndex(1), stamp);
+            clock.applied(&state, true, 2_000);
+            assert_eq!(clock.witnessed(3_000), expected);
+        }
+    }
+
+    #[test]
     fn a_server_alone_has_its_own_clock_only() {
         for day in [DAY_MS, -DAY_MS] {
             assert_eq!(time(&clock(&[]), WALL_MS + day, &[1]), (day, 0));

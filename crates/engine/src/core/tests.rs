@@ -1,11 +1,18 @@
 //! Cores that talk to each other without a network or a disk: every frame arrives at once, every round is durable at
 //! once. What chance does to them is the simulator's affair.
 
+mod agreement;
+mod clients;
 mod clock;
 mod contact;
+mod failover;
+mod forwarding;
 mod mass_expiry;
 mod memory;
 mod programs;
+mod reconfig;
+mod snapshots;
+mod status;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -182,6 +189,20 @@ impl World {
                 self.core(node).tick(now);
             }
             self.settle();
+        }
+    }
+
+    /// Time passes without a tick of consensus.
+    fn skip(&mut self, ms: Millis) {
+        self.now += ms;
+        self.settle();
+    }
+
+    /// There is a new link between two nodes, on which they speak this version.
+    fn link(&mut self, a: u64, b: u64, version: u16) {
+        let now = self.now;
+        for (a, b) in [(a, b), (b, a)] {
+            self.core(a).link_up(NodeId(b), (b as u8).into(), version, now);
         }
     }
 

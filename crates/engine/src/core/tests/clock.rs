@@ -1,16 +1,14 @@
 //! A wrong clock does not change the times in entries, as long as most clocks are right (invariant 14).
 
-use ostler_types::{NodeId, Slot};
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
-use ostler_replication::{Recovered, SnapshotOffer};
 use ostler_tree::{Command, Moment, State};
+use ostler_types::{NodeId, Slot};
 
-use super::{World, recovered};
+use super::World;
+use super::contact::frames;
+use super::snapshots::{finish_snapshot, with_third_far_behind};
 use crate::core::News;
 use crate::core::clock::LogClock;
-use crate::peer::{TELLS_TIME, VERSION};
+use crate::peer::{PeerFrame, TELLS_TIME, VERSION};
 
 const DAYS_MS: i64 = 3 * 86_400_000;
 
@@ -109,13 +107,7 @@ fn a_new_leader_knows_the_time_before_its_first_entry() {
 #[test]
 fn entries_tell_what_has_passed_when_every_member_has_shown_that_it_can_read_it() {
     let mut world = World::new(3);
-    let link = |world: &mut World, version| {
-        let now = world.now;
-        for (a, b) in [(1, 3), (3, 1)] {
-            world.core(a).link_up(NodeId(b), (b as u8).into(), version, now);
-        }
-    };
-    link(&mut world, TELLS_TIME - 1);
+    world.link(1, 3, TELLS_TIME - 1);
     world.core(1).replicator.campaign();
     world.settle();
     world.pass(500);
@@ -126,7 +118,7 @@ fn entries_tell_what_has_passed_when_every_member_has_shown_that_it_can_read_it(
     world.core(1).link_down(NodeId(3), false, now);
     write(&mut world, 1);
     assert_eq!(told(&mut world, 1).1, None);
-    link(&mut world, VERSION);
+    world.link(1, 3, VERSION);
     write(&mut world, 1);
     assert!(told(&mut world, 3).1.is_some());
 }
@@ -149,26 +141,11 @@ fn entries_do_not_begin_to_tell_while_a_server_joins() {
 #[test]
 fn a_state_that_is_installed_tells_what_time_it_is() {
     const TIME_MS: i64 = 1_700_000_000_000;
-    let mut world = World::new(3);
-    let voters: BTreeSet<u64> = (1..=3).collect();
-    (world.cores[2], world.inboxes[2]) = recovered(&voters, 3, Recovered::default());
-    let now = world.now;
-    for other in [1, 2] {
-        world.core(3).link_up(NodeId(other), (other as u8).into(), VERSION, now);
-    }
-    world.core(1).replicator.campaign();
-    world.pass(500);
+    let mut world = with_third_far_behind();
     let (index, term) = (world.core(1).applied(), world.core(1).replicator.term());
-    let offer = SnapshotOffer {
-        index,
-        term,
-        voters: vec![NodeId(1), NodeId(2), NodeId(3)],
-        learners: Vec::new(),
-        ticket: Bytes::new(),
-    };
-    world.core(1).snapshot_written(offer);
+    finish_snapshot(&mut world);
     world.pass(500);
-    let mut state = State::founded(7, Default::default(), voters.into_iter().map(NodeId).collect(), 0);
+    let mut state = State::founded(7, Default::default(), (1..=3).map(NodeId).collect(), 0);
     state.begin_witnessed_entry(term, index, Moment { time_ms: TIME_MS, witnessed_ms: 7 });
     // No entry follows that would tell it.
     world.dead.extend([1, 2]);
@@ -181,4 +158,76 @@ fn a_state_that_is_installed_tells_what_time_it_is() {
     let time = world.core(3).log_time(now, TIME_MS + DAYS_MS);
     assert!((TIME_MS + 6_000..TIME_MS + 7_000).contains(&time.time_ms), "{time:?}");
     assert!((6_007..7_000).contains(&time.witnessed_ms), "{time:?}");
+}
+
+/// By how much an entry of the leader would be dated ahead now, if its wall clock were so much ahead.
+fn dated_ahead(world: &mut World, ahead_ms: i64) -> i64 {
+    let now = world.now;
+    world.core(1).log_time(now, now as i64 + ahead_ms).time_ms - now as i64
+}
+
+/// The times that node 2 has told its leader.
+fn times_told(world: &World) -> Vec<i64> {
+    let times = frames(world, 2, 1).filter_map(|frame| match frame {
+        PeerFrame::Time { wall_ms } => Some(*wall_ms),
+        _ => None,
+    });
+    times.collect()
+}
+
+#[test]
+fn a_leaders_clock_may_be_off_by_five_seconds_and_an_alarm_ends_at_half_of_that() {
+    let mut world = World::led_by_first(3);
+    for (ahead_ms, dated_ms, is_news) in [
+        (5_000, 5_000, false),
+        (5_001, 0, true),
+        (2_501, 2_501, false),
+        (5_001, 0, false),
+        (2_500, 2_500, false),
+        (5_001, 0, true),
+    ] {
+        world.news.clear();
+        world.ahead.insert(1, ahead_ms);
+        world.settle();
+        assert_eq!(world.news, Vec::from_iter(is_news.then_some((1, News::ClockAlarm(ahead_ms)))));
+        assert_eq!(dated_ahead(&mut world, ahead_ms), dated_ms);
+    }
+}
+
+#[test]
+fn a_follower_tells_its_time_each_second_and_at_once_on_a_new_link_or_when_its_clock_is_set() {
+    let mut world = World::led_by_first(2);
+    world.pass(2_000);
+    assert_eq!((world.now, times_told(&world)), (3_500, vec![2_000, 3_000]));
+    world.sent.clear();
+    world.link(1, 2, VERSION);
+    world.settle();
+    for ahead_ms in [2_499, 2_500] {
+        world.ahead.insert(2, ahead_ms);
+        world.settle();
+    }
+    assert_eq!(times_told(&world), [3_500, 6_000]);
+}
+
+#[test]
+fn among_earlier_releases_nobody_tells_the_time_and_the_leaders_clock_counts() {
+    let mut world = World::led_by_first(3);
+    for other in [2, 3] {
+        world.link(1, other, TELLS_TIME - 1);
+    }
+    world.skip(6_000);
+    assert_eq!((times_told(&world), dated_ahead(&mut world, DAYS_MS)), (vec![], DAYS_MS));
+}
+
+#[test]
+fn times_that_may_have_waited_for_the_end_of_a_stall_are_not_believed() {
+    let mut world = World::led_by_first(3);
+    for (after_ms, dated_ms) in [(10_000, 0), (499, 0), (1, DAYS_MS)] {
+        world.now += after_ms;
+        let time = PeerFrame::Time { wall_ms: world.now as i64 + DAYS_MS };
+        for other in [2, 3] {
+            world.deliver(other, 1, time.encode());
+        }
+        assert_eq!(dated_ahead(&mut world, 0), dated_ms, "after {after_ms} ms more");
+    }
 }

@@ -11,12 +11,12 @@ use crate::peer::{PeerFrame, Report, VERSION};
 use crate::{FrontendId, Millis};
 
 /// The frames that one node has sent to another one, also those that did not arrive.
-fn frames(world: &World, from: u64, to: u64) -> impl Iterator<Item = &PeerFrame> {
+pub(super) fn frames(world: &World, from: u64, to: u64) -> impl Iterator<Item = &PeerFrame> {
     world.sent.iter().filter(move |sent| (sent.0, sent.1) == (from, to)).map(|(.., frame)| frame)
 }
 
 /// A client of `node` waits for a barrier, so that it reports at once.
-fn ask_barrier(world: &mut World, node: u64, ticket: u64) {
+pub(super) fn ask_barrier(world: &mut World, node: u64, ticket: u64) {
     let now = world.now;
     world.core(node).contact.heard(FrontendId(0), vec![(SessionId(5), now)], now, Some(ticket));
 }
@@ -279,8 +279,11 @@ fn a_barrier_of_a_leader_that_loses_its_office_is_asked_for_by_the_follower() {
     let mut world = World::led_by_first(3);
     passed(&world, 1);
     world.muted.extend([2, 3]);
-    ask_barrier(&mut world, 1, 1);
-    world.settle();
+    // Each has a round of its own.
+    for ticket in [1, 2] {
+        ask_barrier(&mut world, 1, ticket);
+        world.skip(30);
+    }
     assert!(passed(&world, 1).is_empty());
     world.muted.clear();
     for node in 1..=3 {
@@ -289,7 +292,7 @@ fn a_barrier_of_a_leader_that_loses_its_office_is_asked_for_by_the_follower() {
     world.core(2).replicator.campaign();
     world.pass(200);
     assert_eq!(world.core(1).known.0, Some(NodeId(2)));
-    assert_eq!(passed(&world, 1), [1]);
+    assert_eq!(passed(&world, 1), [2], "the newest speaks for both");
 }
 
 #[test]
@@ -306,4 +309,36 @@ fn a_report_that_is_the_first_thing_after_a_stall_earns_no_credit_for_it() {
     world.deliver(2, 1, PeerFrame::Report(report).encode());
     world.settle();
     assert_eq!(world.core(1).deadlines(now), [(now + 4_000 + 4_000 / 3, session)]);
+}
+
+#[test]
+fn a_core_with_nothing_to_do_wants_its_next_turn_when_a_report_is_due() {
+    let mut not_in_office = World::new(1);
+    not_in_office.stuck.insert(1);
+    for (what, mut world) in [
+        ("no leader", World::new(3)),
+        ("a leader before its first entry", not_in_office),
+        ("a server alone", World::led_by_first(1)),
+        ("a leader and its follower", World::led_by_first(2)),
+    ] {
+        for _ in 0..2 {
+            world.skip(100);
+            assert!(world.cores.iter().all(|core| core.next_deadline() == Some(world.now + 100)), "{what}");
+        }
+    }
+}
+
+#[test]
+fn while_a_round_is_under_way_the_next_begins_after_a_pause_if_somebody_waits() {
+    let mut world = World::led_by_first(2);
+    world.dead.insert(2);
+    let started = world.now;
+    ask_barrier(&mut world, 1, 1);
+    world.settle();
+    assert_eq!(world.core(1).next_deadline(), Some(started + 100));
+    ask_barrier(&mut world, 1, 2);
+    world.skip(19);
+    assert_eq!((frames(&world, 1, 2).count(), world.core(1).next_deadline()), (1, Some(started + 20)));
+    world.skip(1);
+    assert_eq!((frames(&world, 1, 2).count(), world.core(1).next_deadline()), (2, Some(started + 120)));
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ostler_types::{NodeId, ServerId};
 
+use super::contact::frames;
 use super::{TICK_MS, World};
 use crate::Millis;
 use crate::peer::{PeerFrame, TELLS_MEMORY};
@@ -61,4 +62,21 @@ fn earlier_releases_are_not_told() {
     world.core(1).link_up(NodeId(2), 2.into(), TELLS_MEMORY - 1, now);
     world.pass_short(100, &[1]);
     assert_eq!(world.known_short(), BTreeMap::from([(3, 1.into())]));
+}
+
+#[test]
+fn a_shortage_is_told_once_a_second() {
+    let mut world = World::led_by_first(2);
+    world.pass_short(2_500, &[2]);
+    assert_eq!(frames(&world, 2, 1).filter(|frame| matches!(frame, PeerFrame::Memory { .. })).count(), 3);
+}
+
+#[test]
+fn a_snapshot_is_due_before_the_log_needs_more_memory_than_a_restart_has() {
+    let mut world = World::led_by_first(1);
+    for (bytes, snapshots) in [(1 << 20, 0), (100, 1)] {
+        world.core(1).limit_replay(bytes);
+        world.settle();
+        assert_eq!(world.snapshots, snapshots, "with {bytes} bytes");
+    }
 }

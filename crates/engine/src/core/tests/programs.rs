@@ -1,46 +1,17 @@
 //! A ClickHouse server that starts again, with its former session on another server.
 
-use ostler_types::Xid;
-use ostler_wire::{OpCode, Request};
+use ostler_wire::Request;
 
+use super::clients::{receive, session_of, write_as};
 use super::*;
-use crate::command::{EncodedAuth, Introduction, NumberedWrite};
+use crate::command::Introduction;
 use crate::inbox::Published;
 use crate::replica::end_of_replaced;
 
-/// What a frontend of `node` has for its core.
-fn receive(world: &mut World, node: u64, commands: CommandBuffer) {
-    let now = world.now;
-    let requests = FrontendRequests {
-        frontend: FrontendId(0),
-        commands,
-        handshakes: vec![],
-        touches: vec![],
-        heard_through: now,
-        barrier: None,
-        installs: 0,
-    };
-    world.core(node).receive(requests, now);
-}
-
-/// The session of `node`'s only client.
-fn session_of(world: &mut World, node: u64) -> SessionId {
-    let state = world.core(node).replica.state().clone();
-    let state = state.read();
-    let (session, _) = state.sessions().find(|(_, row)| row.server == Slot(node as u8)).unwrap();
-    session
-}
-
 /// The client of `node` tells its name.
 fn introduce(world: &mut World, node: u64, introduction: Introduction) {
-    let id = WriteId { session: session_of(world, node), generation: Generation(1), sequence: Sequence(1) };
-    let mut frame = Vec::new();
-    Request::SetData { path: "/".into(), data: Some(b""), version: -1 }.encode(Xid(1), &mut frame);
-    let auth = EncodedAuth::new(&[]);
-    let write = NumberedWrite { id, auth: &auth, xid: None, any_id: false, introduction: Some(introduction) };
-    let mut commands = CommandBuffer::default();
-    commands.push_write(&write, OpCode::SetData, &frame[12..]);
-    receive(world, node, commands);
+    let request = Request::SetData { path: "/".into(), data: Some(b""), version: -1 };
+    write_as(world, node, 1, &request, Some(introduction));
 }
 
 /// Sessions whose connections this server's frontend is asked about.

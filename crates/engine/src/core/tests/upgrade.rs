@@ -1,7 +1,7 @@
 //! What the log may hold while servers of two releases work together.
 
 use super::*;
-use crate::peer::KNOWS_CERTIFICATES;
+use crate::peer::{KNOWS_ANY_ID, KNOWS_CERTIFICATES};
 
 fn levels(world: &mut World) -> [u32; 3] {
     [1, 2, 3].map(|node| world.core(node).replica.state().read().settings().feature_level)
@@ -44,4 +44,22 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
     world.core(3).replicator.campaign();
     world.pass(1_000);
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
+}
+
+#[test]
+fn any_server_id_may_be_used_while_every_member_knows_such_ids() {
+    let mut world = World::led_by_first(3);
+    for (version, is_known) in [(KNOWS_ANY_ID - 1, false), (KNOWS_ANY_ID, true)] {
+        link(&mut world, 3, version);
+        assert_eq!(world.core(2).lease.is_any_id_known(), is_known, "version {version}");
+    }
+}
+
+#[test]
+fn a_link_that_allows_nothing_new_writes_nothing_into_the_log() {
+    let mut world = World::led_by_first(3);
+    let before = world.core(1).applied();
+    link(&mut world, 3, PEER_VERSION);
+    world.pass(100);
+    assert_eq!(world.core(1).applied(), before);
 }

@@ -1,0 +1,92 @@
+//! Who leads next, and when, after a leader has died or given up.
+
+use super::contact::frames;
+use super::*;
+
+/// The leader's process dies, and nobody answers node `node` any more. Returns how long afterwards it stands for election.
+fn stands_after(world: &mut World, node: u64, step_ms: Millis) -> Vec<Millis> {
+    world.dead.extend((1..=world.cores.len() as u64).filter(|&other| other != node));
+    let died = world.now;
+    world.core(node).link_down(NodeId(1), true, died);
+    let mut times = Vec::new();
+    for _ in 0..60 {
+        world.sent.clear();
+        world.settle();
+        if frames(world, node, 1).any(|frame| matches!(frame, PeerFrame::Consensus(_))) {
+            times.push(world.now - died);
+        }
+        world.now += step_ms;
+    }
+    times
+}
+
+#[test]
+fn servers_stand_one_after_the_other_and_four_times_each() {
+    for (node, times) in [(3, [0, 120, 240, 360]), (4, [30, 150, 270, 390]), (2, [60, 180, 300, 420])] {
+        let mut world = World::led_by_first(4);
+        assert_eq!(world.core(node).status().term, Term(2), "the order depends on it");
+        assert_eq!(stands_after(&mut world, node, 10), times, "node {node}");
+    }
+}
+
+#[test]
+fn where_answers_take_long_elections_are_slower_and_servers_stand_further_apart() {
+    let mut world = World::led_by_first(3);
+    world.muted.insert(3);
+    world.pass(1_300);
+    // Three reports are acknowledged after a second and more, which is two round trips.
+    let commit = world.core(3).applied();
+    for number in world.reports(3).into_iter().take(3) {
+        world.deliver(1, 3, PeerFrame::ReportAck { number, commit }.encode());
+    }
+    world.pass(TICK_MS);
+    assert_eq!(world.core(3).status().slowness, 3);
+    assert_eq!(stands_after(&mut world, 3, 300), [1_200, 4_800, 8_400, 12_000]);
+}
+
+#[test]
+fn no_election_stays_planned_when_a_leader_is_heard() {
+    let mut world = World::led_by_first(3);
+    let now = world.now;
+    world.core(3).link_down(NodeId(1), true, now);
+    world.settle();
+    assert_eq!(world.core(3).leftovers(), [("planned elections", 1)]);
+    world.link(1, 3, PEER_VERSION);
+    world.settle();
+    assert_eq!(world.core(3).status().leader, Some(NodeId(1)));
+    assert_eq!(world.core(3).leftovers(), []);
+}
+
+#[test]
+fn a_leader_hands_over_to_a_voter_that_is_linked_and_answers() {
+    for (is_linked, answers, next) in [(true, true, 2), (false, true, 3), (true, false, 3)] {
+        let mut world = World::led_by_first(3);
+        if !answers {
+            world.dead.insert(2);
+            world.pass(500);
+        }
+        if !is_linked {
+            let now = world.now;
+            world.core(1).link_down(NodeId(2), false, now);
+        }
+        assert!(world.core(1).hand_over());
+        world.settle();
+        assert!(world.core(next).is_leader(), "linked: {is_linked}, answers: {answers}");
+    }
+}
+
+#[test]
+fn a_leader_gives_its_disk_the_time_of_an_election_and_stays_if_no_other_is_quicker() {
+    for (stuck, hands_over) in [(&[1][..], true), (&[1, 2, 3], false)] {
+        let mut world = World::led_by_first(3);
+        world.stuck.extend(stuck);
+        world.news.clear();
+        world.ask_session(1);
+        world.settle();
+        world.pass(800);
+        assert_eq!(world.news, []);
+        world.pass(TICK_MS);
+        assert_eq!(world.news.contains(&(1, News::DiskStuck { for_ms: 850 })), hands_over);
+        assert_eq!(world.core(1).is_leader(), !hands_over);
+    }
+}

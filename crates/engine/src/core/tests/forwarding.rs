@@ -1,0 +1,92 @@
+//! How commands get to the leader, and its entries to the disks of the others.
+
+use ostler_wire::Request;
+
+use super::clients::write;
+use super::contact::frames;
+use super::*;
+
+/// The length of each frame with commands that node 2 has sent to node 1.
+fn forwarded(world: &World) -> Vec<usize> {
+    let lengths = frames(world, 2, 1).filter_map(|frame| match frame {
+        PeerFrame::Forward { commands, .. } => Some(commands.len()),
+        _ => None,
+    });
+    lengths.collect()
+}
+
+#[test]
+fn commands_are_passed_on_again_when_the_link_to_the_leader_is_back() {
+    let mut world = World::led_by_first(3);
+    world.muted.insert(2);
+    world.ask_session(2);
+    world.settle();
+    world.link(2, 3, PEER_VERSION);
+    world.settle();
+    assert_eq!(forwarded(&world).len(), 1, "another link has nothing to do with it");
+    assert_eq!(world.core(2).status().passed_on_again, 0);
+    let now = world.now;
+    world.core(2).link_down(NodeId(1), false, now);
+    world.settle();
+    assert_eq!(forwarded(&world).len(), 1, "there is no way");
+    assert_eq!(world.core(2).status().passed_on_again, 1);
+    world.muted.clear();
+    world.link(1, 2, PEER_VERSION);
+    world.settle();
+    assert_eq!((forwarded(&world).len(), world.sessions(2)), (2, 1));
+}
+
+#[test]
+fn commands_share_frames_of_up_to_a_mebibyte() {
+    const DATA: usize = 400 << 10;
+    let mut world = World::led_by_first(2);
+    world.ask_session(2);
+    world.settle();
+    world.sent.clear();
+    world.muted.insert(2);
+    let data = vec![0; DATA];
+    for sequence in 1..=5 {
+        write(
+            &mut world,
+            2,
+            sequence,
+            &Request::SetData { path: "/".into(), data: Some(&data), version: -1 },
+        );
+    }
+    world.settle();
+    let writes: Vec<usize> = forwarded(&world).into_iter().map(|bytes| bytes / DATA).collect();
+    assert_eq!(writes, [2, 2, 1]);
+}
+
+#[test]
+fn entries_count_only_from_the_node_that_they_name_and_for_the_one_that_they_are_meant_for() {
+    let mut world = World::led_by_first(3);
+    world.muted.insert(1);
+    world.ask_session(1);
+    world.settle();
+    let (append, now) = (frames(&world, 1, 2).next().unwrap().encode(), world.now);
+    for (from, to, entries) in [(3, 2, 0), (1, 3, 0), (1, 2, 1)] {
+        let before = world.core(to).status().last;
+        world.core(to).frame(NodeId(from), append.clone(), now).unwrap();
+        assert_eq!(world.core(to).status().last.0 - before.0, entries, "from {from} to {to}");
+    }
+}
+
+#[test]
+fn a_follower_that_is_asked_again_acknowledges_nothing_that_its_disk_has_not_written() {
+    let mut world = World::led_by_first(2);
+    world.stuck.insert(2);
+    world.ask_session(1);
+    world.pass(500);
+    assert!(world.core(1).is_leader(), "heartbeats are answered");
+    assert_eq!(world.sessions(1), 0);
+}
+
+#[test]
+fn heartbeats_take_no_place_in_the_line_for_the_disk() {
+    let mut world = World::led_by_first(3);
+    world.stuck.insert(1);
+    world.ask_session(1);
+    world.pass(300);
+    assert_eq!(world.core(1).rounds.at_disk(), 1);
+}

@@ -1,0 +1,193 @@
+//! The leader brings about a client's reconfig step by step, or gives it up (invariant 15).
+
+use ostler_wire::Request;
+
+use super::clients::write;
+use super::*;
+
+/// An ensemble whose leader has a client that may reconfigure it.
+fn ensemble(nodes: u64) -> World {
+    let mut world = World::led_by_first(nodes);
+    let settings = Settings { reconfig_enabled: true, skip_acl: true, ..Settings::default() };
+    world.core(1).leader.as_mut().unwrap().propose(&Command::Configure(settings));
+    world.ask_session(1);
+    world.settle();
+    world
+}
+
+/// The client's reconfig of this number is applied, and the leader has looked at it. Those who join have this role.
+fn reconfig(world: &mut World, sequence: u64, joining: &[u64], role: &str, leaving: &str) {
+    let joining: Vec<String> = joining.iter().map(|id| format!("server.{id}=h{id}:1:2:{role};3")).collect();
+    let (joining, leaving) = (Some(joining.join(",").into()), Some(leaving.into()));
+    write(world, 1, sequence, &Request::Reconfig { joining, leaving, new_members: None, config_id: -1 });
+    world.settle();
+    world.pass(TICK_MS);
+}
+
+/// How many members there are, or `None` while a change is pending.
+fn members(world: &mut World) -> Option<usize> {
+    let state = world.core(1).replica.state().read();
+    state.membership().pending.is_none().then(|| state.membership().members.len())
+}
+
+/// The voters and the learners.
+fn nodes(world: &mut World) -> [Vec<u64>; 2] {
+    let Nodes { voters, learners } = world.core(1).status().membership;
+    [voters, learners].map(|nodes| nodes.iter().map(|node| node.0).collect())
+}
+
+/// Starts a server that is no member, with a link to the leader.
+fn start_another(world: &mut World) {
+    let founders = world.cores.len() as u64;
+    let (core, inbox) = founded(&(1..=founders).collect(), founders + 1);
+    world.cores.push(core);
+    world.inboxes.push(inbox);
+    world.link(1, founders + 1, PEER_VERSION);
+}
+
+#[test]
+fn a_server_that_leaves_stops_serving_and_can_join_again() {
+    let mut world = ensemble(3);
+    reconfig(&mut world, 1, &[], "", "3");
+    world.pass(200);
+    assert_eq!((members(&mut world), nodes(&mut world)), (Some(2), [vec![1, 2], vec![]]));
+    let removed: Vec<_> = world.news.iter().filter(|(_, news)| *news == News::Removed).collect();
+    assert_eq!(removed, [&(3, News::Removed)]);
+    let now = world.now;
+    assert!(world.core(3).status().removed && !world.core(3).lease.holds_for_all(now));
+
+    reconfig(&mut world, 2, &[3], "participant", "");
+    world.pass(500);
+    assert_eq!((members(&mut world), nodes(&mut world)), (Some(3), [vec![1, 2, 3], vec![]]));
+    let now = world.now;
+    assert!(!world.core(3).status().removed && world.core(3).lease.holds_for_all(now));
+}
+
+#[test]
+fn the_steps_of_a_change_follow_each_other_without_a_pause() {
+    let mut world = ensemble(4);
+    reconfig(&mut world, 1, &[], "", "3,4");
+    // The end of the change is proposed in the leader's next turn.
+    world.settle();
+    assert_eq!((members(&mut world), nodes(&mut world)), (Some(2), [vec![1, 2], vec![]]));
+}
+
+#[test]
+fn a_server_that_is_far_behind_gets_its_vote_when_it_has_caught_up() {
+    let mut world = ensemble(2);
+    start_another(&mut world);
+    reconfig(&mut world, 1, &[3], "observer", "");
+    world.pass(200);
+    assert_eq!(members(&mut world), Some(3));
+    world.dead.insert(3);
+    world.core(1).replicator.propose(vec![Bytes::new(); 1_024]).unwrap();
+    reconfig(&mut world, 2, &[3], "participant", "");
+    world.pass(200);
+    assert_eq!((members(&mut world), nodes(&mut world)), (None, [vec![1, 2], vec![3]]));
+    world.dead.clear();
+    world.pass(300);
+    assert_eq!((members(&mut world), nodes(&mut world)), (Some(3), [vec![1, 2, 3], vec![]]));
+}
+
+#[test]
+fn a_change_whose_voters_are_not_there_is_refused_but_not_by_a_leader_of_less_than_two_seconds() {
+    let mut world = ensemble(2);
+    let since = world.core(1).status().leading_since.unwrap();
+    reconfig(&mut world, 1, &[3, 4], "participant", "");
+    world.pass(since + 1_950 - world.now);
+    assert_eq!(members(&mut world), None);
+    world.pass(150);
+    assert_eq!(members(&mut world), Some(2));
+}
+
+#[test]
+fn a_change_waits_five_seconds_for_all_its_servers_and_half_a_minute_for_most() {
+    for (joining, patience_ms, expected) in [(&[3][..], 5_000, 3), (&[3, 4], 30_000, 2)] {
+        let mut world = ensemble(2);
+        // It is heard once, and never comes.
+        let now = world.now;
+        world.core(1).stranger(3.into(), now);
+        reconfig(&mut world, 1, joining, "participant", "");
+        world.skip(patience_ms - 210);
+        world.pass(150);
+        assert_eq!(members(&mut world), None, "{joining:?}");
+        world.pass(200);
+        assert_eq!(members(&mut world), Some(expected), "{joining:?}");
+    }
+}
+
+#[test]
+fn a_server_without_a_cluster_gets_its_place_if_it_was_heard_within_five_seconds() {
+    for (ago_ms, learners) in [(4_900, vec![3]), (5_100, vec![])] {
+        let mut world = ensemble(2);
+        world.dead.insert(3);
+        let now = world.now;
+        world.core(1).unborn(3.into(), NodeId(3), now);
+        world.skip(ago_ms - TICK_MS);
+        reconfig(&mut world, 1, &[3], "participant", "");
+        assert_eq!(nodes(&mut world), [vec![1, 2], learners], "{ago_ms} ms ago");
+    }
+}
+
+#[test]
+fn a_crowd_of_strangers_keeps_others_out_only_until_it_is_forgotten() {
+    for (ago_ms, expected) in [(4_000, Some(2)), (6_000, None)] {
+        let mut world = ensemble(2);
+        let now = world.now;
+        for id in 1_000..1_254 {
+            world.core(1).stranger(ServerId::new(id).unwrap(), now);
+        }
+        world.skip(ago_ms);
+        // Four of six voters are needed.
+        for id in [3, 4] {
+            world.core(1).stranger(id.into(), now + ago_ms);
+        }
+        reconfig(&mut world, 1, &[3, 4, 5, 6], "participant", "");
+        world.pass(100);
+        assert_eq!(members(&mut world), expected, "{ago_ms} ms ago");
+    }
+}
+
+#[test]
+fn a_step_that_is_not_applied_is_proposed_again_after_two_seconds() {
+    let mut world = ensemble(2);
+    reconfig(&mut world, 1, &[3], "participant", "");
+    let (before, now) = (world.core(1).applied(), world.now);
+    world.stuck.insert(2);
+    world.dead.insert(3);
+    world.core(1).unborn(3.into(), NodeId(3), now);
+    for (ms, entries) in [(1_950, 1), (200, 2)] {
+        world.pass(ms);
+        assert_eq!(world.core(1).status().last.0 - before.0, entries);
+    }
+}
+
+#[test]
+fn no_voter_leaves_while_the_others_would_have_no_majority() {
+    let mut world = ensemble(3);
+    // The change waits for an observer that does not come, and meanwhile server 3 goes away.
+    reconfig(&mut world, 1, &[4], "observer", "2");
+    world.dead.insert(3);
+    let now = world.now;
+    world.core(1).link_down(NodeId(3), true, now);
+    world.skip(6_000);
+    world.pass(200);
+    assert_eq!(nodes(&mut world), [vec![1, 2, 3], vec![]]);
+    world.dead.clear();
+    world.link(1, 3, PEER_VERSION);
+    world.pass(300);
+    assert_eq!(nodes(&mut world)[0], [1, 3]);
+}
+
+#[test]
+fn the_only_member_stays_one_unless_it_is_configured_to_stand_alone() {
+    // The first command registers the server's boot.
+    for (is_standalone, expected, commands) in [(false, 1, 1), (true, 0, 2)] {
+        let mut world = World::new(1);
+        let own = world.core(1).replica.state().read().membership().members[&Slot(1)].clone();
+        world.core(1).settings.own_members = [(1.into(), own)].into();
+        world.core(1).settings.is_standalone = is_standalone;
+        world.pass(100);
+        assert_eq!((members(&mut world), world.core(1).status().commits), (Some(expected), commands));
+    }
+}

@@ -258,6 +258,31 @@ mod tests {
     }
 
     #[test]
+    fn a_window_counts_although_the_next_one_begins_late() {
+        let mut samples = Samples::default();
+        let delete = body(&Request::Delete { path: "/a".into(), version: -1 });
+        (0..20).for_each(|number| samples.arrived(ConnId(1), Xid(number), OpCode::Delete, &delete, 0));
+        assert_eq!(of(&mut samples, "/a", 2 * WINDOW_MS - 1).unwrap().writes_per_s, 2.0);
+    }
+
+    #[test]
+    fn a_server_that_gets_busy_follows_fewer_requests_at_once() {
+        let (mut samples, body) = (Samples::default(), read("/a"));
+        (0..3_000).for_each(|number| samples.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, 0));
+        let rate = of(&mut samples, "/a", 1_000).unwrap().reads_per_s;
+        assert!(samples.taken < 2_100 && (2_900.0..3_100.0).contains(&rate), "{} for {rate}", samples.taken);
+    }
+
+    #[test]
+    fn a_very_long_multi_is_not_decoded_for_its_paths() {
+        let multi =
+            |data| body(&Request::Multi(vec![WriteOp::SetData { path: "/a".into(), data, version: -1 }]));
+        let data = vec![0; LONGEST_MULTI + 1 - multi(None).len()];
+        assert_eq!(paths(OpCode::Multi, &multi(Some(&data[1..]))), ["/a"]);
+        assert_eq!(paths(OpCode::Multi, &multi(Some(&data))), [""; 0]);
+    }
+
+    #[test]
     fn every_znode_of_a_multi_counts() {
         let check = |path: &'static str| WriteOp::Check { path: path.into(), version: -1 };
         let body = body(&Request::Multi(vec![check("/a"), check("/b"), check("/a")]));

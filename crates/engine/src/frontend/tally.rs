@@ -172,4 +172,29 @@ mod tests {
         let none = Spread::of(&tallies, begin + 5 * AGE_MS);
         assert_eq!((none.count, none.min, none.max, none.quantile(1.0)), (0, None, 0, None));
     }
+
+    #[test]
+    fn the_least_is_known_in_any_order() {
+        let tally = Tally::default();
+        for (number, least) in [(5, 5), (6, 5), (3, 3), (0, 0), (1, 0)] {
+            tally.note(number, 0);
+            assert_eq!(Spread::of([&tally], 0).min, Some(least));
+        }
+    }
+
+    #[test]
+    fn a_new_age_keeps_the_one_before_and_no_older_one() {
+        let tally = Tally::default();
+        for (age, number, least) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (6, 6, 6)] {
+            tally.note(number, age * AGE_MS);
+            assert_eq!(Spread::of([&tally], age * AGE_MS).quantile(0.0), Some(least), "{age}");
+        }
+    }
+
+    #[test]
+    fn a_number_beyond_all_buckets_is_not_told_as_smaller() {
+        let tally = Tally::default();
+        tally.note(1 << 40, 0);
+        assert_eq!(Spread::of([&tally], 0).quantile(1.0), Some(1 << 40));
+    }
 }

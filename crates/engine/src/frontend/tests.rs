@@ -266,3 +266,7 @@ fn what_was_asked_before_a_snapshot_does_not_go_to_the_log_after_it() {
     assert_eq!(end(&mut frontend, id, START), Some(ConnectionEnd::SnapshotInstalled));
     assert_eq!(end(&mut frontend, other, START), Some(ConnectionEnd::SnapshotInstalled));
 }
+
+mod late_news;
+pub(super) mod turns;
+mod writes;

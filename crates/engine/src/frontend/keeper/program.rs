@@ -106,8 +106,14 @@ mod tests {
     fn a_name_is_told_by_the_write_that_begins_a_session() {
         let path = "/clickhouse/sessions/zookeeper/0d4e8ab2-19a3-4c0d-8f6b-0123456789ab";
         let set = |data, version| Request::SetData { path: path.into(), data, version };
-        assert!(tells_name(&set(Some(b""), -1)));
+        let create = |path: &'static str, flags| {
+            let form = ostler_wire::CreateForm::Create;
+            Request::Create(Create { form, path: path.into(), data: Some(b""), acl: None, flags })
+        };
+        assert!(tells_name(&set(Some(b""), -1)) && tells_name(&create(path, 0)));
         for other in [
+            create(path, 1),
+            create("/clickhouse", 0),
             set(Some(b"x"), -1),
             set(Some(b""), 3),
             set(None, -1),

@@ -397,3 +397,22 @@ impl Frontend {
         self.answered(id, op.nearest(), xid, zxid, received, now);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::frontend::tests::turns::serving;
+
+    #[test]
+    fn a_recursive_list_is_refused_as_soon_as_its_paths_are_too_long() {
+        let frontend = serving();
+        let view = View { state: &frontend.state.read(), settings: &frontend.settings, auth: &[] };
+        let reads = [Read::ListRecursive { path: "/".into(), limit: u32::MAX }];
+        let mut answer = Answer::new(KeeperOp::ListRecursive);
+        assert!(matches!(answer.go_on(&reads, 1, &view), Err(Halt::Pause)));
+        assert_eq!(answer.list.bytes(), "/zookeeper".len());
+        // As if it had found many more. The children of /zookeeper are too much then.
+        answer.list.path_bytes = MULTI_READ_LIMIT;
+        assert!(matches!(answer.go_on(&reads, 100, &view), Err(Halt::Error(ErrorCode::BadArguments))));
+    }
+}

@@ -1,0 +1,89 @@
+//! News from the log that finds its connection gone, replaced, or far behind with its output.
+
+use std::sync::Arc;
+
+use ostler_tree::{Change, EndCause};
+use ostler_types::{EventType, Generation, Sequence, WriteId, Zxid, open_acl};
+use ostler_wire::Request;
+
+use super::turns::{applied, barrier, pile_up, read, unanswered, write};
+use super::{LEASE_MS, S, START, connect, end, publish, send, take_output, with_session};
+use crate::frontend::{ConnectionEnd, OUTPUT_HIGH_WATER, OUTPUT_LIMIT};
+use crate::inbox::Published;
+
+fn reply(generation: u64, sequence: u64) -> Published {
+    applied(WriteId { session: S, generation: Generation(generation), sequence: Sequence(sequence) })
+}
+
+#[test]
+fn a_write_is_answered_only_with_its_own_outcome() {
+    let (mut frontend, inbox, id) = with_session();
+    send(&mut frontend, id, &write(), START);
+    for (generation, sequence, is_its_own) in [(0, 1, false), (1, 2, false), (1, 1, true)] {
+        publish(&mut frontend, &inbox, 6, reply(generation, sequence), START);
+        assert_eq!(take_output(&mut frontend, id) > 0, is_its_own, "{generation}.{sequence}");
+    }
+}
+
+#[test]
+fn a_closing_connection_is_not_told_the_outcome_of_its_write() {
+    let (mut frontend, inbox, id) = with_session();
+    send(&mut frontend, id, &write(), START);
+    frontend.tick(START + LEASE_MS);
+    publish(&mut frontend, &inbox, 6, reply(1, 1), START + LEASE_MS);
+    assert_eq!((frontend.is_closing(id), take_output(&mut frontend, id)), (true, 0));
+}
+
+#[test]
+fn a_connection_is_closed_only_for_a_newer_one_of_its_session() {
+    let (mut frontend, inbox, id) = with_session();
+    for (generation, expected) in [(1, None), (2, Some(ConnectionEnd::Moved))] {
+        let moved = Published::SessionMoved { session: S, generation: Generation(generation) };
+        publish(&mut frontend, &inbox, 5, moved, START);
+        assert_eq!(frontend.end_of(id), expected);
+    }
+}
+
+#[test]
+fn nothing_of_a_closed_connection_counts_for_the_next_in_its_place() {
+    let (mut frontend, inbox, id) = with_session();
+    let sync = Request::Sync { path: None };
+    send(&mut frontend, id, &sync, START);
+    let ticket = barrier(&mut frontend, START).unwrap();
+    end(&mut frontend, id, START);
+    send(&mut frontend, id, &write(), START);
+    assert!(frontend.commands.is_empty());
+    assert_eq!(connect(&mut frontend, &inbox), id);
+    send(&mut frontend, id, &sync, START);
+    publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+    assert_eq!(unanswered(&frontend, id), 1);
+}
+
+#[test]
+fn a_session_that_expires_behind_unread_output_has_that_as_the_end_of_its_connection() {
+    let expired = ConnectionEnd::SessionEnded(EndCause::Expired);
+    for (unread, expected) in [(100, expired), (2 * OUTPUT_HIGH_WATER, ConnectionEnd::NotReading)] {
+        let (mut frontend, inbox, id) = with_session();
+        pile_up(&mut frontend, id, unread);
+        send(&mut frontend, id, &read(), START);
+        let (cause, zxid) = (EndCause::Expired, Zxid(6));
+        let ended = Published::SessionEnded { session: S, cause, zxid, closed_by: None };
+        publish(&mut frontend, &inbox, 6, ended, START);
+        assert_eq!(frontend.end_of(id), Some(expected));
+    }
+}
+
+#[test]
+fn a_watcher_is_closed_by_the_event_that_passes_the_limit_of_its_output() {
+    const EVENT_BYTES: usize = 34;
+    for (room, expected) in [(EVENT_BYTES, None), (EVENT_BYTES - 1, Some(ConnectionEnd::NotReading))] {
+        let (mut frontend, inbox, id) = with_session();
+        send(&mut frontend, id, &Request::Exists { path: "/a".into(), watch: true }, START);
+        take_output(&mut frontend, id);
+        pile_up(&mut frontend, id, OUTPUT_LIMIT - room);
+        let acl = open_acl().into();
+        let change = Change { event: EventType::NodeCreated, path: "/a".into(), zxid: Zxid(6), acl };
+        publish(&mut frontend, &inbox, 6, Published::Changed(Arc::new(change)), START);
+        assert_eq!(frontend.end_of(id), expected);
+    }
+}

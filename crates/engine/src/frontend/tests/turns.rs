@@ -1,0 +1,161 @@
+//! When a request that has waited has its turn.
+
+use ostler_tree::{OpResult, Verdict};
+use ostler_types::{WriteId, Xid, Zxid};
+use ostler_wire::keeper::KeeperOp;
+use ostler_wire::{Request, SetWatches};
+
+use super::{LEASE_MS, START, connect, end, publish, send, take_output, with_session};
+use crate::frontend::{ConnectionEnd, Effect, Frontend, OUTPUT_HIGH_WATER};
+use crate::inbox::{Inbox, Published};
+use crate::{ConnId, Millis};
+
+pub(in crate::frontend) fn serving() -> Frontend {
+    with_session().0
+}
+
+pub(super) fn read() -> Request<'static> {
+    Request::Exists { path: "/".into(), watch: false }
+}
+
+pub(super) fn write() -> Request<'static> {
+    Request::Delete { path: "/a".into(), version: -1 }
+}
+
+pub(super) fn bytes_of(request: &Request<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    request.encode(Xid(5), &mut bytes);
+    bytes
+}
+
+pub(super) fn applied(id: WriteId) -> Published {
+    let verdict = Verdict::Applied { zxid: Zxid(6), result: Ok(OpResult::Deleted), over_quota: Vec::new() };
+    Published::Replied { id, verdict }
+}
+
+/// The log answers the one write that a connection has in flight.
+fn answer_write(frontend: &mut Frontend, inbox: &Inbox, id: ConnId) {
+    let write = frontend.connections[id.0 as usize].newest_write();
+    publish(frontend, inbox, 6, applied(write), START);
+}
+
+/// The client has left so many more bytes unread.
+pub(super) fn pile_up(frontend: &mut Frontend, id: ConnId, bytes: usize) {
+    frontend.connections[id.0 as usize].output.append(vec![0; bytes]);
+    frontend.count_unsent(id);
+}
+
+pub(super) fn unanswered(frontend: &Frontend, id: ConnId) -> usize {
+    frontend.connections[id.0 as usize].outstanding()
+}
+
+fn wish(frontend: &mut Frontend, id: ConnId, text: &[u8]) {
+    send(frontend, id, &Request::Auth { scheme: Some("ostler".into()), auth: Some(text) }, START);
+}
+
+pub(super) fn barrier(frontend: &mut Frontend, now: Millis) -> Option<u64> {
+    frontend.take_requests(now, now)?.barrier
+}
+
+#[test]
+fn a_barrier_counts_for_no_later_read_whatever_has_waited_for_it() {
+    let mut keepers_read = bytes_of(&Request::GetAcl { path: "/".into() });
+    keepers_read[3] += 2;
+    keepers_read[8..12].copy_from_slice(&KeeperOp::FilteredList.code().to_be_bytes());
+    keepers_read.extend([0, 0]);
+    for between in [bytes_of(&read()), bytes_of(&write()), keepers_read] {
+        let (mut frontend, inbox, id) = with_session();
+        wish(&mut frontend, id, b"reads=linearizable");
+        send(&mut frontend, id, &read(), START);
+        frontend.receive(id, &between, START);
+        let ticket = barrier(&mut frontend, START).unwrap();
+        send(&mut frontend, id, &read(), START);
+        publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+        answer_write(&mut frontend, &inbox, id);
+        assert_eq!(unanswered(&frontend, id), 1, "{between:?}");
+        let ticket = barrier(&mut frontend, START).unwrap();
+        publish(&mut frontend, &inbox, 6, Published::BarrierPassed(ticket), START);
+        assert_eq!((frontend.outstanding, frontend.held_bytes), (0, 0));
+    }
+}
+
+#[test]
+fn a_client_may_go_back_to_local_reads_which_need_no_barrier() {
+    let (mut frontend, _inbox, id) = with_session();
+    wish(&mut frontend, id, b"reads=linearizable");
+    wish(&mut frontend, id, b"reads=local");
+    take_output(&mut frontend, id);
+    send(&mut frontend, id, &read(), START);
+    assert!(take_output(&mut frontend, id) > 0 && !frontend.is_closing(id));
+    assert_eq!(frontend.take_requests(START, START + 500).unwrap().barrier, None);
+}
+
+#[test]
+fn what_has_waited_is_answered_only_while_there_is_not_too_much_output() {
+    for (unsent_limit, most) in [(1_000, 1_000), (usize::MAX, OUTPUT_HIGH_WATER)] {
+        for (unsent, left) in [(most, 0), (most + 1, 1)] {
+            let (mut frontend, inbox, id) = with_session();
+            frontend.settings.unsent_limit = unsent_limit;
+            send(&mut frontend, id, &Request::Sync { path: None }, START);
+            let ticket = barrier(&mut frontend, START).unwrap();
+            pile_up(&mut frontend, id, unsent);
+            publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+            assert_eq!(unanswered(&frontend, id), left, "{unsent} bytes");
+            take_output(&mut frontend, id);
+            frontend.output_progress(id, START);
+            assert_eq!(unanswered(&frontend, id), 0);
+        }
+    }
+}
+
+#[test]
+fn a_client_that_has_taken_its_output_is_read_from_again_while_its_write_is_in_flight() {
+    let (mut frontend, _inbox, id) = with_session();
+    send(&mut frontend, id, &write(), START);
+    pile_up(&mut frontend, id, 2 * OUTPUT_HIGH_WATER);
+    send(&mut frontend, id, &write(), START);
+    assert!(!frontend.wants_read(id));
+    take_output(&mut frontend, id);
+    frontend.output_progress(id, START);
+    assert_eq!((frontend.wants_read(id), unanswered(&frontend, id)), (true, 2));
+}
+
+#[test]
+fn a_client_has_one_write_in_flight_although_another_keeps_all_the_room() {
+    let (mut frontend, inbox, other) = with_session();
+    frontend.settings.outstanding_limit = 1;
+    let id = connect(&mut frontend, &inbox);
+    send(&mut frontend, other, &write(), START);
+    frontend.receive(id, &bytes_of(&write()).repeat(3), START);
+    for _ in 0..3 {
+        assert_eq!(unanswered(&frontend, id), 1);
+        answer_write(&mut frontend, &inbox, id);
+    }
+    assert_eq!((unanswered(&frontend, id), unanswered(&frontend, other)), (0, 1));
+}
+
+#[test]
+fn a_long_list_is_not_finished_when_the_lease_is_over() {
+    let (mut frontend, _inbox, id) = with_session();
+    frontend.settings.children_at_once = 1;
+    send(&mut frontend, id, &Request::GetChildren { path: "/zookeeper".into(), watch: false }, START);
+    // Its two parts fall between two looks at the leases of all connections.
+    frontend.tick(START + LEASE_MS - 25);
+    assert!(!frontend.is_closing(id));
+    let now = START + LEASE_MS - 19;
+    frontend.tick(now);
+    assert_eq!(take_output(&mut frontend, id), 0);
+    assert_eq!(end(&mut frontend, id, now), Some(ConnectionEnd::LeaseOver));
+}
+
+#[test]
+fn missed_events_are_sent_while_more_watches_arrive() {
+    let (mut frontend, _inbox, id) = with_session();
+    frontend.settings.max_frame = 100;
+    frontend.output_progress(id, START);
+    frontend.take_effects();
+    let watches = SetWatches { data: vec!["/gone".into(); 20], ..SetWatches::default() };
+    frontend.receive(id, &bytes_of(&Request::SetWatches(watches))[..100], START);
+    assert!(matches!(frontend.take_effects()[..], [Effect::Flush(flushed)] if flushed == id));
+    assert!(take_output(&mut frontend, id) > 0);
+}

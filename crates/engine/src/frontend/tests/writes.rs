@@ -1,0 +1,87 @@
+//! How writes are taken in, and what the log gets of them.
+
+use std::sync::Arc;
+
+use ostler_types::SessionId;
+use ostler_wire::Request;
+use parking_lot::Mutex;
+
+use super::turns::{bytes_of, read, unanswered, write};
+use super::{S, START, send, with_session};
+use crate::frontend::{HELD_TIMES_LARGE, LARGE_REQUEST, Phase};
+use crate::{Audit, AuditEntry};
+
+#[test]
+fn a_write_in_pieces_is_numbered_without_the_state_when_it_is_whole() {
+    let (write, read) = (bytes_of(&write()), bytes_of(&read()));
+    for (request, missing, is_taken) in [(&write, 0, true), (&write, 1, false), (&read, 0, false)] {
+        let (mut frontend, _inbox, id) = with_session();
+        frontend.receive(id, &request[..14], START);
+        let rest = &request[14..request.len() - missing];
+        assert_eq!(frontend.take_long_write(id, rest, START), is_taken, "{request:?} without {missing}");
+        assert_eq!(frontend.commands.count(), usize::from(is_taken));
+    }
+    let (mut frontend, _inbox, id) = with_session();
+    frontend.receive(id, &write[..14], START);
+    frontend.connections[id.0 as usize].phase = Phase::Fresh;
+    assert!(!frontend.take_long_write(id, &write[14..], START), "it has no session");
+}
+
+#[test]
+fn only_large_writes_wait_while_the_frontend_holds_much() {
+    let data = [0; LARGE_REQUEST];
+    let large = Request::SetData { path: "/a".into(), data: Some(&data), version: -1 };
+    for (request, holds_much, is_taken) in
+        [(&large, false, true), (&large, true, false), (&write(), true, true)]
+    {
+        let (mut frontend, _inbox, id) = with_session();
+        frontend.held_bytes = if holds_much { HELD_TIMES_LARGE * frontend.settings.held_limit } else { 0 };
+        let taken = frontend.take_plain_writes(id, &bytes_of(request), START);
+        assert_eq!((taken > 0, unanswered(&frontend, id)), (is_taken, usize::from(is_taken)));
+    }
+}
+
+#[test]
+fn writes_in_flight_count_with_their_size_in_the_log() {
+    let (mut frontend, _inbox, id) = with_session();
+    frontend.receive(id, &bytes_of(&write()).repeat(3), START);
+    assert_eq!((frontend.commands.count(), frontend.held_bytes), (3, frontend.commands.len()));
+}
+
+/// Older releases cannot read the mark.
+#[test]
+fn only_a_reconfig_with_a_large_id_is_marked_and_only_if_all_servers_know_such_ids() {
+    let reconfig = |id: u32| Request::Reconfig {
+        joining: Some(format!("server.{id}=10.0.0.2:2888:3888").into()),
+        leaving: None,
+        new_members: None,
+        config_id: -1,
+    };
+    for (request, mark_bytes) in [(write(), 0), (reconfig(254), 0), (reconfig(255), 1)] {
+        let [among_old, among_new] = [false, true].map(|is_known| {
+            let (mut frontend, _inbox, id) = with_session();
+            frontend.settings.lease.set_any_id_known(is_known);
+            send(&mut frontend, id, &request, START);
+            frontend.commands.len()
+        });
+        assert_eq!(among_new, among_old + mark_bytes, "{request:?}");
+    }
+}
+
+#[derive(Debug, Default)]
+struct AuditedSessions(Mutex<Vec<Option<SessionId>>>);
+
+impl Audit for AuditedSessions {
+    fn record(&self, entry: AuditEntry) {
+        self.0.lock().push(entry.session);
+    }
+}
+
+#[test]
+fn the_audit_log_is_told_the_session_of_a_refused_write() {
+    let (mut frontend, _inbox, id) = with_session();
+    let log = Arc::<AuditedSessions>::default();
+    frontend.settings.audit = Some(log.clone());
+    send(&mut frontend, id, &Request::Delete { path: "/zookeeper/ostler".into(), version: -1 }, START);
+    assert_eq!(*log.0.lock(), [Some(S)]);
+}

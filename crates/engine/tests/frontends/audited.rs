@@ -4,6 +4,7 @@ use ostler_types::{ErrorCode, Perms};
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{AclEntry, OpCode, Request};
 
+use crate::keeper::{body, create_body};
 use crate::world::{EPHEMERAL, Options, Session, World, create, delete, set};
 
 fn addauth(scheme: &str) -> Request<'_> {
@@ -70,6 +71,18 @@ fn refused_writes_and_logins_are_told_with_the_reason() {
             "[ip] login: addauth \"sasl\\n\" is refused",
         ]
     );
+}
+
+#[test]
+fn keepers_refused_writes_are_told_and_its_checks_are_not() {
+    let mut world = World::new();
+    let s = world.connect(0, 10_000);
+    for (op, body) in
+        [(501, body("/a", &[0xff; 4])), (505, body("/a", &[0xff; 4])), (502, create_body("/a", b"", 0))]
+    {
+        world.call_raw(s.peer, op, &body);
+    }
+    assert_eq!(world.audited.take(), ["[ip] delete: Unimplemented", "[ip] create: Unimplemented"]);
 }
 
 fn end(world: &mut World, session: &Session) {

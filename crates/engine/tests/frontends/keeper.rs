@@ -9,8 +9,8 @@ use crate::world::{
     EPHEMERAL, Frame, Options, Peer, Session, World, code, create, create_with, data_of, delete, get, set,
 };
 
-const FLAGS: &str = "/keeper/feature_flags";
-const MULTI_READ: i32 = 22;
+pub const FLAGS: &str = "/keeper/feature_flags";
+pub const MULTI_READ: i32 = 22;
 /// The end of a multiRead, and of its results.
 const END: [u8; 9] = [0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff];
 
@@ -19,12 +19,12 @@ fn string(text: &str) -> Vec<u8> {
 }
 
 /// The body of a read: a path, and what follows it.
-fn body(path: &str, rest: &[u8]) -> Vec<u8> {
+pub fn body(path: &str, rest: &[u8]) -> Vec<u8> {
     [&string(path)[..], rest].concat()
 }
 
 /// Items of a multiRead.
-fn items(items: &[(i32, Vec<u8>)]) -> Vec<u8> {
+pub fn items(items: &[(i32, Vec<u8>)]) -> Vec<u8> {
     let mut all = vec![];
     for (op, body) in items {
         all.extend_from_slice(&[&op.to_be_bytes()[..], &[0, 0xff, 0xff, 0xff, 0xff], body].concat());
@@ -233,6 +233,7 @@ fn all_paths_below_a_znode_come_nearest_first_and_up_to_the_limit() {
     let all = ["/r/a", "/r/b", "/r/a/x", "/r/b/y", "/r/a/x/deep"].map(str::to_owned);
     assert_eq!(below("/r", u32::MAX), (0, all.to_vec()));
     assert_eq!(below("/r", 3), (0, all[..3].to_vec()));
+    assert_eq!(below("/", 3).1.len(), 3);
     assert_eq!(below("/r", 0), (0, vec![]));
     assert_eq!(below("/r/b/y", 5), (0, vec![]));
     assert!(below("/", 100).1.contains(&"/r/a/x/deep".to_owned()));
@@ -454,7 +455,7 @@ pub fn greeting(version: i32, flags: &[u8]) -> Vec<u8> {
 }
 
 /// A request with a 64-bit xid.
-fn long(xid: i64, op: i32, body: &[u8]) -> Vec<u8> {
+pub fn long(xid: i64, op: i32, body: &[u8]) -> Vec<u8> {
     let length = (12 + body.len()) as i32;
     [&length.to_be_bytes()[..], &xid.to_be_bytes(), &op.to_be_bytes(), body].concat()
 }

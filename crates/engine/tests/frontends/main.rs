@@ -1,11 +1,15 @@
 //! A replica and its session frontends together, without sockets, disks or clocks.
 
+mod answers;
 mod audited;
+mod counters;
 mod exactly_once;
 mod in_doubt;
 mod keeper;
+mod keeper_turns;
 mod limits;
 mod lists;
+mod long_answers;
 mod memory;
 mod order;
 mod programs;

@@ -3,11 +3,11 @@
 use ostler_engine::{ConnectionEnd, SnapshotRead};
 use ostler_tree::EndCause;
 use ostler_types::{AddWatchMode, ErrorCode};
-use ostler_wire::multi::{OpResult, ReadOp};
-use ostler_wire::{OpCode, Request, Response};
+use ostler_wire::multi::{OpResult, ReadOp, WriteOp};
+use ostler_wire::{OpCode, Request, Response, in_doubt};
 use serde_json::{Value, json};
 
-use crate::world::{EPHEMERAL, Peer, Session, World, create, data_of, delete, get, set};
+use crate::world::{EPHEMERAL, Options, Peer, Session, World, create, data_of, delete, get, set};
 
 const ROOT: &str = "/zookeeper/ostler";
 const SESSIONS: &str = "/zookeeper/ostler/sessions";
@@ -17,7 +17,7 @@ fn path(session: &Session) -> String {
 }
 
 /// A client that has shown that it is `who`.
-fn connect_as(world: &mut World, who: &[u8]) -> Peer {
+pub fn connect_as(world: &mut World, who: &[u8]) -> Peer {
     let peer = world.connect(0, 40_000).peer;
     let auth = Request::Auth { scheme: Some("digest".into()), auth: Some(who) };
     world.ask(peer, -4, &auth);
@@ -121,6 +121,8 @@ fn nothing_of_it_is_in_the_tree_and_nobody_can_put_it_there() {
         assert_eq!(error(&mut world, peer, &create("/zookeeper/ostler/x", 0)), Some(expected));
         assert_eq!(error(&mut world, peer, &set(SESSIONS, b"")), Some(expected));
         assert_eq!(error(&mut world, peer, &delete(ROOT)), Some(expected));
+        let Request::Create(inside) = create(ROOT, 0) else { panic!() };
+        assert_eq!(error(&mut world, peer, &Request::Multi(vec![WriteOp::Create(inside)])), Some(expected));
     }
     assert!(!world.exists(ROOT));
     // A name that only begins like it is anybody's.
@@ -138,7 +140,10 @@ fn the_super_user_ends_a_session_by_deleting_its_record() {
     assert_eq!(error(&mut world, admin, &delete(&path)), Some(ErrorCode::NoAuth));
     assert!(world.has_session(&victim));
 
+    world.audited.take();
     let reply = world.must(super_user, &delete(&path));
+    let audited = world.audited.take();
+    assert!(audited[0].ends_with(&format!("] delete {path}: invoked")), "{audited:?}");
     assert_eq!(reply.body, [0; 0], "as every delete is answered");
     assert!(!world.has_session(&victim) && !world.exists("/e"));
     assert_eq!(world.closed(victim.peer), Some(ConnectionEnd::SessionEnded(EndCause::Killed)));
@@ -155,6 +160,8 @@ fn a_snapshot_is_told_in_its_turn_and_to_the_super_user_alone() {
     assert_eq!(error(&mut world, admin, &get(NEW, false)), Some(ErrorCode::NoAuth));
     let super_user = connect_as(&mut world, b"super:admin");
     assert_eq!(error(&mut world, super_user, &get(NEW, true)), Some(ErrorCode::Unimplemented));
+    let exists = Request::Exists { path: NEW.into(), watch: false };
+    assert_eq!(error(&mut world, super_user, &exists), Some(ErrorCode::Unimplemented));
     assert!(world.snapshot_reads.is_empty());
 
     world.ask(super_user, 1, &get(NEW, false));
@@ -184,4 +191,35 @@ fn a_snapshot_is_told_in_its_turn_and_to_the_super_user_alone() {
     world.settle();
     assert!(world.frames(next).is_empty(), "the slot has a new user");
     assert_eq!(world.stats[frontend].outstanding.get(), 0);
+}
+
+#[test]
+fn records_have_children_and_stats_as_znodes_do() {
+    let mut world = World::new();
+    let admin = connect_as(&mut world, b"ops:ops");
+    let answer = world.must(admin, &Request::GetChildren2 { path: ROOT.into(), watch: false });
+    let Response::ChildrenAndStat { children, stat } = answer.response(OpCode::GetChildren2) else {
+        panic!()
+    };
+    assert_eq!((children, stat.num_children), (vec!["sessions".to_owned(), "snapshots".to_owned()], 2));
+    for path in [ROOT, SESSIONS, "/zookeeper/ostler/sessions/live/0x1", in_doubt::PATH] {
+        let answer = world.must(admin, &get(path, false));
+        let Response::DataAndStat { data: Some(data), stat } = answer.response(OpCode::GetData) else {
+            panic!()
+        };
+        assert!(!data.is_empty() && stat.data_length as usize == data.len(), "{path}: {stat:?}");
+    }
+}
+
+#[test]
+fn the_record_of_an_open_connection_tells_who_it_is_and_what_was_refused() {
+    let mut world = World::with(&Options { max_frame: 200, ..Options::default() });
+    let admin = connect_as(&mut world, b"ops:ops");
+    let client = world.connect(0, 40_000);
+    world.must(client.peer, &Request::Auth { scheme: Some("digest".into()), auth: Some(b"ann:secret") });
+    for _ in 0..2 {
+        assert_eq!(error(&mut world, client.peer, &set("/", &[0; 300])), Some(ErrorCode::BadArguments));
+    }
+    let told = &read(&mut world, admin, &path(&client))["connections"][0];
+    assert_eq!((&told["identities"], &told["oversized"]), (&json!("digest:ann"), &json!(2)));
 }

@@ -112,3 +112,5 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
     // Events that tell of a thousand new znodes, and the reply.
     assert!(answer(&mut frontend, watching).len() > 1_000 * 30);
 }
+
+mod keeper;

@@ -1,0 +1,101 @@
+//! What single requests are answered: rights to read, identities, watches, and writes that only look right.
+
+use ostler_types::{Acl, ErrorCode, Perms, WatcherKind, Xid};
+use ostler_wire::multi::{OpResult, WriteOp};
+use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request, Response};
+
+use crate::keeper::world_with_writes;
+use crate::records::connect_as;
+use crate::world::{World, code, get, set};
+
+fn create_for<'a>(path: &'a str, acl: &'a Acl) -> Create<'a> {
+    Create {
+        form: CreateForm::Create,
+        path: path.into(),
+        data: None,
+        acl: Some(vec![AclEntry::from(acl)]),
+        flags: 0,
+    }
+}
+
+#[test]
+fn reads_need_the_right_to_read_and_for_the_acl_that_to_administer_is_enough() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    let no = code(ErrorCode::NoAuth);
+    for (path, perms, of_reads, of_acl) in
+        [("/r", Perms::READ, 0, 0), ("/a", Perms::ADMIN, no, 0), ("/w", Perms::WRITE, no, no)]
+    {
+        world.must(peer, &Request::Create(create_for(path, &Acl::new(perms, "world", "anyone"))));
+        for (request, err) in [
+            (get(path, false), of_reads),
+            (Request::Exists { path: path.into(), watch: false }, of_reads),
+            (Request::GetChildren { path: path.into(), watch: false }, of_reads),
+            (Request::GetAcl { path: path.into() }, of_acl),
+        ] {
+            assert_eq!(world.call(peer, 1, &request)[0].err, err, "{request:?}");
+        }
+    }
+}
+
+#[test]
+fn who_am_i_tells_names_and_no_hashes() {
+    let mut world = World::new();
+    let peer = connect_as(&mut world, b"super:admin");
+    let Response::WhoAmI { mut identities } = world.must(peer, &Request::WhoAmI).response(OpCode::WhoAmI)
+    else {
+        panic!()
+    };
+    identities.sort_unstable();
+    let expected = [("digest", "super"), ("ip", "127.0.0.1"), ("super", "")];
+    assert_eq!(identities, expected.map(|(scheme, name)| (scheme.to_owned(), name.to_owned())));
+}
+
+#[test]
+fn a_watch_can_be_checked_until_it_is_removed() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    world.must(peer, &get("/", true));
+    for err in [0, code(ErrorCode::NoWatcher)] {
+        let kind = WatcherKind::Data;
+        for request in [
+            Request::CheckWatches { path: "/".into(), kind },
+            Request::RemoveWatches { path: "/".into(), kind },
+        ] {
+            assert_eq!(world.call(peer, 1, &request)[0].err, err, "{request:?}");
+        }
+    }
+    world.must(peer, &set("/", b"no event"));
+}
+
+#[test]
+fn a_write_with_a_null_path_fails_and_takes_a_zxid() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    let first = world.must(peer, &set("/", b"")).zxid + 1;
+    let errors = [
+        (OpCode::SetData, ErrorCode::BadArguments),
+        (OpCode::SetAcl, ErrorCode::BadArguments),
+        (OpCode::Create, ErrorCode::MarshallingError),
+        (OpCode::Delete, ErrorCode::MarshallingError),
+    ];
+    for ((op, error), zxid) in errors.into_iter().zip(first..) {
+        let answer = world.call_raw(peer, op.code(), &[&[0xff; 4][..], &[0; 12]].concat());
+        assert_eq!((answer.err, answer.zxid), (code(error), zxid), "{op:?}");
+    }
+}
+
+#[test]
+fn an_address_that_zookeeper_refuses_gets_into_no_acl() {
+    let mut world = world_with_writes();
+    let peer = world.connect(0, 40_000).peer;
+    let acl = Acl::new(Perms::READ, "ip", "::ffff:10.0.0.1");
+    let (create, invalid) = (create_for("/a", &acl), code(ErrorCode::InvalidAcl));
+    let answer = world.must(peer, &Request::Multi(vec![WriteOp::Create(create.clone())]));
+    assert_eq!(answer.response(OpCode::Multi), Response::Multi { results: vec![OpResult::Error(invalid)] });
+    let mut frame = vec![];
+    Request::Create(create).encode(Xid(1), &mut frame);
+    for op in [OpCode::Create.code(), 502] {
+        assert_eq!(world.call_raw(peer, op, &frame[12..]).err, invalid, "{op}");
+    }
+}

@@ -1,0 +1,95 @@
+//! What operators are told of connections and requests: `cons`, `srvr` and `mntr`.
+
+use ostler_engine::{ConnectionFacts, Spread};
+use ostler_types::{Xid, Zxid};
+use ostler_wire::{OpCode, Request, SetWatches};
+
+use crate::world::{Options, World, create, get, set};
+
+fn facts(world: &World) -> ConnectionFacts {
+    world.frontends[0].connection_facts(world.now).remove(0)
+}
+
+#[test]
+fn every_kind_of_request_and_of_frame_is_counted_once() {
+    let mut world = World::with(&Options { max_frame: 100, ..Options::default() });
+    let peer = world.connect(0, 40_000).peer;
+    let watches = SetWatches { data: vec!["/gone".into(); 20], ..SetWatches::default() };
+    for (request, frames) in [
+        (get("/", true), 1),
+        (set("/", b"with an event"), 2),
+        (set("/", &[0; 200]), 1),
+        (Request::SetWatches(watches), 21),
+    ] {
+        let before = facts(&world);
+        assert_eq!(world.call(peer, 1, &request).len() as u64, frames);
+        let after = facts(&world);
+        let counted =
+            [after.received - before.received, after.sent - before.sent, after.answered - before.answered];
+        assert_eq!(counted, [1, frames, 1], "{request:?}");
+    }
+}
+
+#[test]
+fn a_connection_tells_of_its_last_answer_and_its_latencies_until_they_are_reset() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    for (xid, latency) in [(1, 30), (2, 20)] {
+        world.hold_disk = true;
+        world.ask(peer, xid, &set("/", b""));
+        world.settle();
+        world.stall(latency);
+        world.hold_disk = false;
+        world.settle();
+    }
+    let zxid = Zxid(world.frames(peer)[1].zxid);
+    // The answer to an unknown operation has no zxid, and this xid is not one of the client's own.
+    world.ask_raw(peer, Xid::PING.0, 999, b"");
+    world.settle();
+    world.stall(7);
+    let told = facts(&world);
+    assert_eq!((told.last_xid, told.last_zxid, told.last_response_ago_ms), (Some(Xid(2)), zxid, Some(7)));
+    assert_eq!((told.answered, told.total_latency_ms, told.max_latency_ms), (4, 50, 30));
+    assert_eq!((told.reading, told.writing), (true, false));
+
+    world.frontends[0].reset_connection_stats();
+    let told = facts(&world);
+    assert_eq!((told.received, told.sent, told.last_op, told.last_response_ago_ms), (0, 0, None, None));
+    assert_eq!(told.age_ms, 57);
+    world.takes(peer, 0);
+    world.call(peer, 3, &get("/", false));
+    assert_eq!((facts(&world).last_op, facts(&world).writing), (Some(OpCode::GetData), true));
+}
+
+#[test]
+fn sizes_of_frames_events_and_ends_are_counted_until_they_are_reset() {
+    let mut world = World::new();
+    let [first, second] = [(); 2].map(|()| world.connect(0, 40_000).peer);
+    let stats = world.stats[0].clone();
+    let sizes = || [&stats.min_frame, &stats.last_frame.0, &stats.max_frame].map(|gauge| gauge.get());
+    assert_eq!(sizes(), [0; 3], "handshakes do not count");
+    // A header has 16 bytes, and a Stat 68.
+    let exists = Request::Exists { path: "/".into(), watch: false };
+    for (request, expected) in
+        [(create("/a", 0), [22; 3]), (exists, [22, 84, 84]), (Request::Ping, [16, 16, 84])]
+    {
+        world.call(first, 1, &request);
+        assert_eq!(sizes(), expected, "{request:?}");
+    }
+
+    world.must(first, &get("/a", true));
+    world.must(second, &get("/a", true));
+    world.call(first, 1, &set("/a", b""));
+    let told =
+        || stats.told.each_ref().map(|tally| Spread::of([tally], 0)).map(|spread| (spread.count, spread.sum));
+    assert_eq!((told(), stats.watches.get()), ([(0, 0), (0, 0), (1, 2), (0, 0)], 0));
+
+    world.cut(first);
+    world.call(second, 1, &Request::CloseSession);
+    let ends: Vec<_> = stats.closed_by_reason().filter(|&(_, count)| count > 0).collect();
+    assert_eq!((ends, stats.dropped()), (vec![("peer_closed", 1), ("session_closed", 1)], 1));
+    assert!(stats.closed_by_reason().all(|(name, _)| name != "server_ended"), "nobody is left to count it");
+
+    stats.reset();
+    assert_eq!((sizes(), told(), stats.dropped(), stats.received.get()), ([0; 3], [(0, 0); 4], 0, 0));
+}

@@ -1,0 +1,80 @@
+//! Requests of Keeper's clients among the others of their connection, and the znodes that tell of the server.
+
+use ostler_types::{Acl, Perms, Stat};
+use ostler_wire::{OpCode, Request, Response};
+
+use crate::keeper::{FLAGS, MULTI_READ, body, create_body, greeting, items, long, world_with_writes};
+use crate::world::{World, create};
+
+#[test]
+fn its_reads_see_the_writes_before_them() {
+    let mut world = world_with_writes();
+    let peer = world.connect(0, 40_000).peer;
+    for (xid, path) in [(1, "/a"), (3, "/b")] {
+        world.ask_raw(peer, xid, 502, &create_body(path, b"", 0));
+        world.ask_raw(peer, xid + 1, 500, &body(path, &[0, 0]));
+    }
+    world.settle();
+    let seen: Vec<_> = world.frames(peer).iter().map(|frame| (frame.xid, frame.err)).collect();
+    assert_eq!(seen, [(1, 0), (2, 0), (3, 0), (4, 0)]);
+}
+
+#[test]
+fn a_list_of_some_hundred_children_is_answered_at_once() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    world.must(peer, &create("/p", 0));
+    (0..200).for_each(|_| world.ask(peer, 1, &create("/p/", 2)));
+    world.settle();
+    world.frames(peer);
+    world.ask_raw(peer, 2, 500, &body("/p", &[0, 0]));
+    world.turn_after(0);
+    assert_eq!(world.frames(peer).len(), 1);
+}
+
+#[test]
+fn exists_watches_only_if_it_is_asked_to_and_never_a_record() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    let reads = [(3, body("/missing", &[0])), (3, body("/zookeeper/ostler", &[1]))];
+    assert_eq!(world.call_raw(peer, MULTI_READ, &items(&reads)).err, 0);
+    assert_eq!(world.stats[0].watches.get(), 0);
+}
+
+#[test]
+fn the_flags_look_like_a_znode_to_every_read() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    let (stat, watch) = (Stat { data_length: 2, ..Stat::default() }, false);
+    let acl = vec![Acl::new(Perms::READ, "world", "anyone")];
+    for (request, expected) in [
+        (Request::Exists { path: FLAGS.into(), watch }, Response::Stat { stat }),
+        (
+            Request::GetChildren2 { path: FLAGS.into(), watch },
+            Response::ChildrenAndStat { children: vec![], stat },
+        ),
+        (Request::GetAcl { path: FLAGS.into() }, Response::AclAndStat { acl, stat }),
+    ] {
+        assert_eq!(world.must(peer, &request).response(request.op()), expected);
+    }
+    assert_eq!(world.must(peer, &Request::GetChildren { path: FLAGS.into(), watch }).body, [0; 4]);
+}
+
+#[test]
+fn only_much_that_is_sent_ahead_of_the_session_stays_in_the_socket() {
+    let mut world = World::new();
+    let peer = world.open(0);
+    let write = |data: &[u8]| [long(1, OpCode::Create.code(), &create_body("/a", data, 2)), vec![0]].concat();
+    world.hold_disk = true;
+    for bytes in [greeting(12, &[1, 0]), write(b""), write(b"")] {
+        world.send(peer, &bytes);
+        world.settle();
+        assert_eq!(world.unread(peer), 0);
+    }
+    world.send(peer, &write(&vec![7; 200_000]));
+    world.settle();
+    assert!(world.unread(peer) > 100_000);
+    world.hold_disk = false;
+    world.settle();
+    assert!(world.unread(peer) == 0 && world.exists("/a0000000002"));
+}

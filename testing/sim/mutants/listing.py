@@ -95,7 +95,7 @@ def mutants_of(crates: list[str], program: Path) -> list[Mutant]:
     listed = subprocess.run(command, cwd=COPY, stdout=subprocess.PIPE)
     if listed.returncode:
         fail("cargo-mutants cannot list the mutants")
-    mutants = []
+    mutants: list[Mutant] = []
     names: Counter[str] = Counter()
     bodies: dict[tuple[str, str], Body] = {}
 

@@ -5,18 +5,19 @@
 //! `OSTLER_REWRITE=1 cargo test -p ostler-tree --test golden` writes the newest one if it is not there.
 
 mod commands;
+mod stream;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use commands::{Auth, List, Op, Step, dump, session_id, take, world};
-use ostler_tree::snapshot::{Progress, Restorer};
 use ostler_tree::{
     Command, Member, MembershipChange, Moment, Operation, Outcome, ReconfigRequest, SecretChange, Settings,
     State, Verdict,
 };
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, NodeKind, Slot, WriteId};
+use stream::{restore, snapshot};
 
 /// Version of the newest golden file: the one that today's code writes.
 const NEWEST: u32 = 7;
@@ -113,21 +114,11 @@ fn state_with_everything(joining: &str, program: Option<&str>) -> State {
     state
 }
 
-fn snapshot(state: &mut State) -> Vec<u8> {
-    let mut stream = Vec::new();
-    let mut walk = state.begin_snapshot_walk();
-    while state.walk_slice(&mut walk, 16, &mut stream) == Progress::More {}
-    state.end_snapshot_walk();
-    stream
-}
-
 #[test]
 fn every_version_can_be_read() {
     for version in 1..=NEWEST {
         let stream = std::fs::read(golden(version, "bin")).unwrap();
-        let mut restorer = Restorer::new(0);
-        restorer.feed(&stream).unwrap();
-        let state = restorer.finish().unwrap();
+        let state = restore(&stream, stream.len()).unwrap();
         let expected = std::fs::read_to_string(golden(version, "txt")).unwrap();
         assert_eq!(dump(&state), expected, "version {version}");
     }

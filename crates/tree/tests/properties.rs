@@ -4,11 +4,13 @@
 mod agreement;
 mod commands;
 mod model;
+mod stream;
 
 use commands::{Auth, Op, Step, dump, multi, session_id, step, take, world};
-use ostler_tree::snapshot::{Progress, Restorer};
+use ostler_tree::snapshot::Progress;
 use ostler_tree::{MultiResult, OpResult, Outcome, State, Verdict};
 use proptest::prelude::*;
+use stream::{restore, snapshot};
 
 /// Cases per property: together they take some seconds without optimisation. `PROPTEST_CASES` raises them.
 const CASES: u32 = 192;
@@ -136,20 +138,4 @@ proptest! {
     fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..300), piece in 1usize..50) {
         prop_assert!(restore(&bytes, piece).is_err());
     }
-}
-
-fn snapshot(state: &mut State) -> Vec<u8> {
-    let mut stream = Vec::new();
-    let mut walk = state.begin_snapshot_walk();
-    while state.walk_slice(&mut walk, 16, &mut stream) == Progress::More {}
-    state.end_snapshot_walk();
-    stream
-}
-
-fn restore(stream: &[u8], piece: usize) -> Result<State, ostler_tree::snapshot::RestoreError> {
-    let mut restorer = Restorer::new(77);
-    for piece in stream.chunks(piece) {
-        restorer.feed(piece)?;
-    }
-    restorer.finish()
 }

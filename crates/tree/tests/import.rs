@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ostler_tree::{ImportError, Importer, NewZnode, Stamp, State};
+use ostler_tree::{ImportError, Importer, NewZnode, Owner, Stamp, State};
 use ostler_types::{Acl, Perms, SessionId, Slot, StoredStat, Zxid, open_acl};
 use proptest::prelude::*;
 
@@ -241,4 +241,107 @@ fn what_nobody_could_reach_is_left_out() {
     assert_eq!((imported.hidden, imported.state.tree_digest()), (2, before));
     assert!(imported.state.lookup("/zookeeper/ostler").is_none());
     assert!(imported.state.lookup("/zookeeper/ostlers").is_some());
+}
+
+fn create(path: &str, owner: i64, parent_cversion: i32) -> Change {
+    Change::Create { path: path.into(), owner, parent_cversion }
+}
+
+#[test]
+fn transactions_leave_their_marks_on_the_znodes() {
+    let state = server_after(&[
+        Change::Open(1),
+        Change::Open(2),
+        create("/a", 0, 1),
+        create("/a/gone", 1, 1),
+        create("/a/stays", 2, 2),
+        Change::SetData { path: "/a".into(), version: 4 },
+        Change::SetAcl { path: "/a".into(), version: 5 },
+        // As servers before 3.6 log it: without the ephemerals.
+        Change::Close(1, Vec::new()),
+    ]);
+    let znodes = stored(&state);
+    assert_eq!(Vec::from_iter(znodes.keys().filter(|path| path.starts_with("/a"))), ["/a", "/a/stays"]);
+    let (czxid, mzxid, pzxid, ctime, mtime) = (Zxid(3), Zxid(6), Zxid(8), 1_003, 1_006);
+    let (version, cversion, aversion, ephemeral_owner) = (4, 2, 5, 0);
+    let expected =
+        StoredStat { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner };
+    let (data, _, stat) = &znodes["/a"];
+    assert_eq!((data.as_deref(), stat), (Some(&b"6"[..]), &expected));
+    assert_eq!(state.lookup("/a").unwrap().acl()[..], acl(7));
+    assert_eq!(Vec::from_iter(state.sessions().map(|(id, _)| id)), [SessionId(2)]);
+}
+
+#[test]
+fn a_parent_that_is_newer_than_a_transaction_does_not_go_back() {
+    let delete = || Change::Delete("/a/b".into());
+    for (change, zxid, cversion, pzxid) in [
+        (create("/a/b", 0, 4), 10, 5, 20),
+        (create("/a/b", 0, 5), 10, 5, 20),
+        (create("/a/b", 0, 6), 21, 6, 21),
+        (delete(), 19, 5, 20),
+        (delete(), 21, 5, 21),
+    ] {
+        let mut importer = Importer::of_new_server(1);
+        let stat = StoredStat { cversion: 5, pzxid: Zxid(20), ..StoredStat::default() };
+        importer.znode("/a", None, -1, &stat).unwrap();
+        apply(&mut importer, &change, zxid);
+        let (_, _, stat) = stored(&finished(importer, 21))["/a"];
+        assert_eq!((stat.cversion, stat.pzxid), (cversion, Zxid(pzxid)), "{change:?} at {zxid}");
+    }
+}
+
+#[test]
+fn the_stored_owner_tells_the_kind_of_a_znode_and_the_kinds_are_counted() {
+    const TTL: i64 = 0xff << 56;
+    let ephemeral = |id| (id, Some(Owner::Ephemeral(SessionId(id))));
+    // Two sessions of a server 255, and one that has ended.
+    let kinds = [
+        (0, Some(Owner::Persistent)),
+        (i64::MIN, Some(Owner::Container)),
+        (TTL + 77, Some(Owner::Ttl(77))),
+        (TTL + 0xff_ffff_ffff, Some(Owner::Ttl(0xff_ffff_ffff))),
+        ephemeral(TTL),
+        ephemeral(TTL + (1 << 40) + 77),
+        (9, None),
+    ];
+    let mut importer = Importer::of_new_server(1);
+    for (ephemeral_owner, owner) in kinds {
+        if let Some(Owner::Ephemeral(id)) = owner {
+            importer.open_session(id, 1, [0; 32]);
+        }
+        let stat = StoredStat { ephemeral_owner, ..StoredStat::default() };
+        importer.znode(&format!("/{ephemeral_owner:x}"), None, -1, &stat).unwrap();
+    }
+    let imported = importer.finish(Stamp { zxid: Zxid(1), time_ms: 1 }).unwrap();
+    assert_eq!((imported.containers, imported.ttls, imported.orphans), (1, 2, 1));
+    for (ephemeral_owner, owner) in kinds {
+        let path = format!("/{ephemeral_owner:x}");
+        assert_eq!(imported.state.lookup(&path).map(|znode| znode.owner()), owner, "{path}");
+    }
+}
+
+#[test]
+fn a_history_is_continued_from_any_zxid_that_leaves_room() {
+    const GREATEST: i64 = 0x7fff << 48;
+    for (zxid, is_continued) in [(-1, false), (0, true), (GREATEST, true), (GREATEST + 1, false)] {
+        let zxid = Zxid(zxid);
+        let finished = Importer::of_new_server(1).finish(Stamp { zxid, time_ms: 1 });
+        let expected = if is_continued { Ok(zxid) } else { Err(ImportError::Zxid(zxid)) };
+        assert_eq!(finished.map(|imported| imported.state.last_zxid()), expected);
+    }
+}
+
+#[test]
+fn the_members_of_zookeeper_are_not_taken_over() {
+    let state = server_after(&[Change::SetData { path: "/zookeeper/config".into(), version: -1 }]);
+    assert_eq!(state.lookup("/zookeeper/config").unwrap().data(), Some(&b""[..]));
+}
+
+#[test]
+fn a_server_counts_its_boots_in_the_widest_gap_between_imported_sessions() {
+    for (boots, lane) in [(&[7][..], Some((7, 0))), (&[3, 0xff_fff0], Some((3, 0))), (&[0xff_fff0], None)] {
+        let sessions = Vec::from_iter(boots.iter().map(|boot| Change::Open((1 << 56) + (boot << 32))));
+        assert_eq!(server_after(&sessions).lane(Slot(1)), lane, "{boots:x?}");
+    }
 }

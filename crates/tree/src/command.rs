@@ -252,3 +252,16 @@ impl<'a> AclEntry<'a> {
         vec![AclEntry::new(Perms::ALL, "world", "anyone")]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cause_of_an_end_is_read_as_it_was_logged() {
+        for cause in [EndCause::Closed, EndCause::Expired, EndCause::Killed, EndCause::Replaced] {
+            assert_eq!(EndCause::from_code(cause as u8), Some(cause));
+        }
+        assert_eq!([0, 5].map(EndCause::from_code), [None; 2]);
+    }
+}

@@ -325,6 +325,7 @@ mod tests {
                     assert_eq!(look(&self.state, path), *before, "{path}");
                     self.served += 1;
                 } else {
+                    assert!(!self.state.is_settled(), "{path}");
                     self.put_off += 1;
                 }
             }
@@ -513,6 +514,25 @@ mod tests {
         assert!(reader.state.lookup("/p").or(reader.state.lookup("/e")).is_none());
     }
 
+    #[test]
+    fn each_recursive_delete_leaves_less_for_the_next_of_its_request() {
+        let removed = Ok(OpResult::Keeper(KeeperResult::RemovedRecursive));
+        // The first takes two znodes, the second one.
+        let paths = ["/quiet", "/e"];
+        for (mut removable, second) in [(3, removed.clone()), (2, Err(ErrorCode::NotEmpty))] {
+            let expected = [removed.clone(), second];
+            let (mut at_once, session) = state(&[]);
+            let who = Requester { session, auth: &[] };
+            let mut transaction = at_once.transaction(None);
+            transaction.removable = removable;
+            assert_eq!(paths.map(|path| transaction.run(who, &remove(path, 9))), expected);
+            let mut reader = Reader::new(state(&[]).0, &[]);
+            let in_steps =
+                |path| remove_subtree(&mut reader, who, (path, 9), &mut removable, &mut Vec::new());
+            assert_eq!(paths.map(in_steps), expected);
+        }
+    }
+
     /// What a server answers must not depend on the order in which it has its znodes.
     #[test]
     fn the_nearest_obstacle_to_a_recursive_delete_is_told() {
@@ -546,16 +566,49 @@ mod tests {
         }
     }
 
+    fn end(session: SessionId) -> Command<'static> {
+        let (condition, cause) = (EndCondition::Always, EndCause::Expired);
+        Command::EndSession { session, condition, cause, last_heard_ms: 0, owner: Slot(1) }
+    }
+
     #[test]
     fn readers_see_a_session_with_many_ephemerals_end_at_once() {
-        let (reader, outcome) = compare(&names(), |session| Command::EndSession {
-            session,
-            condition: EndCondition::Always,
-            cause: EndCause::Expired,
-            last_heard_ms: 0,
-            owner: Slot(1),
-        });
+        let (reader, outcome) = compare(&names(), end);
         assert!(matches!(outcome, Outcome::SessionEnded(SessionEnded { ephemerals: 200, .. })));
         assert_eq!(reader.state.lookup("/e").unwrap().children().len(), 0);
+    }
+
+    #[test]
+    fn a_command_of_no_more_than_one_step_is_applied_at_once() {
+        for (operations, pauses) in [(STEP, 0), (STEP + 1, 2)] {
+            let (state, session) = state(&[]);
+            let mut reader = Reader::new(state, &[]);
+            let checks = vec![Operation::Check { path: "/p", version: 0 }; operations];
+            apply(&mut reader, &write(session, 2, Operation::Multi(checks)), &mut Vec::new());
+            assert_eq!(reader.pauses, pauses);
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_session_is_work_even_without_ephemerals() {
+        for (names, work) in [(vec![], 1), (vec!["/e/0".to_owned(), "/e/1".to_owned()], 3)] {
+            let (state, session) = state(&names);
+            assert_eq!(state.work_of(&end(session)), work);
+        }
+    }
+
+    #[test]
+    fn a_list_that_a_very_long_multi_replaces_at_its_end_leaves_memory() {
+        let (mut state, session) = state(&[]);
+        let set_acl = |acl| Operation::SetAcl { path: "/quiet", acl: Some(acl), version: -1 };
+        let lists = state.acl_list_count();
+        let own = vec![AclEntry::new(ostler_types::Perms::ADMIN, "world", "anyone")];
+        state.apply(&write(session, 2, set_acl(own)), None);
+        assert_eq!(state.acl_list_count(), lists + 1);
+        let mut all = vec![Operation::SetData { path: "/e", data: None, version: -1 }; FORGOTTEN];
+        all.push(set_acl(AclEntry::open()));
+        let mut reader = Reader::new(state, &[]);
+        apply(&mut reader, &write(session, 3, Operation::Multi(all)), &mut Vec::new());
+        assert_eq!(reader.state.acl_list_count(), lists);
     }
 }

@@ -307,4 +307,13 @@ mod tests {
         assert_eq!(world.write("digest", step.clone()), Err(ErrorCode::NoAuth));
         assert_eq!(world.write("super", step), Ok(OpResult::Checked));
     }
+
+    #[test]
+    fn a_znode_with_a_ttl_comes_back_only_where_such_can_be_created() {
+        let mut world = World::new();
+        let settings = Settings { extended_types_enabled: false, ..*world.state.settings() };
+        world.state.apply(&Command::Configure(settings), None);
+        assert_eq!(world.put_back(&[created("/t", NodeKind::Ttl(1))]), Err(ErrorCode::Unimplemented));
+        assert_eq!(world.put_back(&[created("/t", NodeKind::Container)]), Ok(()));
+    }
 }

@@ -126,6 +126,22 @@ mod tests {
     }
 
     #[test]
+    fn a_survey_that_is_stopped_goes_on_from_the_number_of_its_cursor() {
+        let mut writer = Writer::new();
+        for path in ["/a", "/b", "/c"] {
+            writer.create(path);
+        }
+        let stopped = writer.state.survey(SurveyCursor::default(), u32::MAX, |znode| znode.name() != "a");
+        let mut rest = Vec::new();
+        let end = writer.state.survey(SurveyCursor::at(stopped.unwrap().place()), u32::MAX, |znode| {
+            rest.push(znode.path());
+            true
+        });
+        assert_eq!(rest, ["/b", "/c"]);
+        assert_eq!(end, None);
+    }
+
+    #[test]
     fn users_are_found_in_the_lists_that_name_them() {
         let mut writer = Writer::new();
         for user in ["a:x", "b:y"] {

@@ -639,4 +639,58 @@ mod tests {
             assert_eq!((znodes.len(), znodes.spare), (1, SPARE_CHUNKS));
         }
     }
+
+    #[test]
+    fn few_empty_chunks_keep_their_memory_and_all_are_filled_before_another_is_added() {
+        const CHUNKS: usize = SPARE_CHUNKS + 2;
+        let mut znodes = ZnodeStore::new(1);
+        znodes.chunks.resize_with(CHUNKS, Chunk::new);
+        let one_in_each = || (0..CHUNKS).map(|chunk| ZnodeId((chunk * CHUNK + 70) as u32));
+        for round in 0..2 {
+            one_in_each().for_each(|id| znodes.put_back(id, None, znode("")));
+            assert_eq!(with_memory(&znodes), CHUNKS);
+            one_in_each().for_each(|id| drop(znodes.remove(id)));
+            assert_eq!(with_memory(&znodes), SPARE_CHUNKS, "round {round}");
+        }
+        let Znode { meta, content, .. } = znode("");
+        for _ in 0..CHUNKS * CHUNK {
+            znodes.insert(None, Znode::new(meta, "", None, content));
+        }
+        assert_eq!(znodes.slots() as usize, CHUNKS * CHUNK);
+        znodes.remove(ZnodeId(5));
+        assert_eq!(znodes.insert(None, znode("")), ZnodeId(5));
+        assert_eq!(znodes.insert(None, znode("")), ZnodeId((CHUNKS * CHUNK) as u32));
+    }
+
+    #[test]
+    fn names_spread_over_the_index_and_each_finds_its_own_znode() {
+        for seed in [0, u64::MAX] {
+            let mut znodes = ZnodeStore::new(seed);
+            let root = znodes.insert(None, znode(""));
+            let mut all = Vec::new();
+            for number in 0..600 {
+                let parent = znodes.insert(Some(root), znode(&number.to_string()));
+                all.push((number, parent, znodes.insert(Some(parent), znode("lock"))));
+            }
+            assert!(znodes.index.tables.iter().all(|table| table.len() < 16), "seed {seed}");
+            for (number, parent, lock) in all {
+                assert_eq!(znodes.child(root, &number.to_string()), Some(parent));
+                assert_eq!(znodes.child(parent, "lock"), Some(lock));
+                assert_eq!(
+                    (znodes.child(lock, "lock"), znodes.child(root, &format!("-{number}"))),
+                    (None, None)
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_large_table_of_the_index_shrinks_when_its_last_name_goes() {
+        let mut znodes = ZnodeStore::new(1);
+        let root = znodes.insert(None, znode(""));
+        znodes.index.tables[table(name_hash(1, root.0, "last"))] = HashTable::with_capacity(1_000);
+        let last = znodes.insert(Some(root), znode("last"));
+        znodes.remove(last);
+        assert!(room_in_index(&znodes) <= LEAST_SHRUNK, "{}", room_in_index(&znodes));
+    }
 }

@@ -171,6 +171,7 @@ mod tests {
         assert_eq!(cache.len(), 2);
         cache.release(a);
         assert_eq!(cache.len(), 1);
+        assert_eq!(cache.iter().map(|(id, _)| id).collect::<Vec<_>>(), [AclId::OPEN]);
         assert_eq!(cache.intern(list("b:x")), a, "the id is free for another list");
     }
 

@@ -260,4 +260,23 @@ mod tests {
         assert_eq!(ids(list.shown_to(&[], true)), ["u:hash", "anyone"]);
         assert_eq!(ids(list.shown_to(&[AuthId::new("digest", "u:hash")], false)), ["u:hash", "anyone"]);
     }
+
+    /// Clients cannot set such entries, but imported lists may have them.
+    #[test]
+    fn an_entry_that_is_not_valid_names_nobody_and_is_shown_as_it_is() {
+        for (scheme, id) in [("world", "all"), ("digest", "anyone")] {
+            let list = AclList::from(vec![Acl::new(Perms::ALL, scheme, id)]);
+            assert!(!list.allows(Perms::READ, &[]), "{scheme}:{id}");
+            assert_eq!(list.masked(), list.to_vec());
+        }
+    }
+
+    #[test]
+    fn an_entry_is_read_from_text_if_a_list_may_hold_it() {
+        let expected = Acl::new(Perms::ADMIN, "digest", "u:h");
+        assert_eq!(parse_entry("digest:u:h", Perms::ADMIN), Some(expected));
+        for text in ["digest", "digest:u", "auth:", "other:u"] {
+            assert_eq!(parse_entry(text, Perms::ADMIN), None, "{text}");
+        }
+    }
 }

@@ -162,4 +162,14 @@ mod tests {
             assert!(!accepts(&id), "{id}");
         }
     }
+
+    #[test]
+    fn a_type_may_be_an_object_identifier() {
+        for kind in ["0.0", "1.39", "2.40", "OID.1.2.3"] {
+            assert!(accepts(&format!("{kind}=app")), "{kind}");
+        }
+        for kind in ["0.40", "1.40", "1.2.x", "1.2..3"] {
+            assert!(!accepts(&format!("{kind}=app")), "{kind}");
+        }
+    }
 }

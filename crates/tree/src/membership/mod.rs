@@ -307,7 +307,26 @@ mod tests {
         let change = PendingChange::Replace { server: Slot(2), node: NodeId(9) };
         membership.pending = Some(PendingReconfig { begun: LogIndex(1), change });
         assert_eq!([2, 9].map(|node| membership.server_of(NodeId(node))), [Some(Slot(2)); 2]);
+        assert_eq!([1, 8].map(|node| membership.server_of(NodeId(node))), [Some(Slot(1)), None]);
         assert_eq!(Membership::default().config_text(), "");
         assert!(membership.config_text().ends_with("server.3=c:1:2:observer\nversion=ab"));
+    }
+
+    #[test]
+    fn a_server_with_a_large_number_has_a_slot_only_as_a_member_or_alone() {
+        let slots =
+            |membership: Membership| [3, 7, 1001].map(|id| membership.slot_of(ServerId::new(id).unwrap()));
+        assert_eq!(slots(membership()), [Some(Slot(3)), Some(Slot(7)), None]);
+        assert_eq!(slots(Membership::default()), [3, 7, 254].map(|slot| Some(Slot(slot))));
+    }
+
+    #[test]
+    fn a_server_does_not_join_with_the_node_of_another_or_with_none() {
+        let mut membership = membership();
+        membership.members.insert(Slot(4), Member { node: None, spec: ServerSpec::parse("d:1:2").unwrap() });
+        let step = |node| membership.next_step(NodeId(1), |_| Some(node), |_| true, false);
+        assert_eq!([NodeId(2), NodeId::NONE].map(step), [Step::Idle, Step::Idle]);
+        let change = MembershipChange::AddLearner { node: NodeId(4) };
+        assert_eq!(step(NodeId(4)), Step::Change { change, server: Some(Slot(4)) });
     }
 }

@@ -157,3 +157,33 @@ fn sockets(spec: &ServerSpec) -> impl Iterator<Item = (&str, u16)> {
         !host.eq_ignore_ascii_case("localhost") && !host.parse().is_ok_and(is_special)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_tells_whether_it_brings_a_number_that_older_releases_refuse() {
+        for (id, expected) in [(0, true), (1, false), (254, false), (255, true)] {
+            let (list, none) = (format!("server.7=a:1:2;3, server.{id}=b:1:2;3"), ReconfigRequest::default());
+            assert_eq!(ReconfigRequest { joining: Some(&list), ..none }.names_any_id(), expected, "{id}");
+            assert_eq!(ReconfigRequest { new_members: Some(&list), ..none }.names_any_id(), expected, "{id}");
+        }
+    }
+
+    #[test]
+    fn servers_conflict_on_the_same_host_and_port_unless_it_is_loopback_or_wildcard() {
+        for (one, other, expected) in [
+            ("a:1:2;3", "A:4:2;6", true),
+            ("a:1:2;b:3", "b:3:5;6", true),
+            ("a:1:2;3", "a:4:5;6", false),
+            ("a:1:2;3", "b:1:2;3", false),
+            ("localhost:1:2;3", "localhost:1:2;3", false),
+            ("127.0.0.1:1:2;3", "127.0.0.1:1:2;3", false),
+            ("a:1:2;0.0.0.0:3", "b:1:2;0.0.0.0:3", false),
+        ] {
+            let [a, b] = [one, other].map(|line| ServerSpec::parse(line).unwrap());
+            assert_eq!(conflict(&a, &b), expected, "{one} and {other}");
+        }
+    }
+}

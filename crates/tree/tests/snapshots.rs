@@ -96,6 +96,16 @@ fn a_stream_may_come_in_pieces_of_any_size() {
 }
 
 #[test]
+fn zeros_in_place_of_a_record_are_damage_wherever_a_piece_ends() {
+    let (second, ..) = records(STREAM)[1];
+    let stream = [&STREAM[..second], &[0; 16]].concat();
+    let expected = Some(RestoreError::Damaged { offset: second as u64, what: "it is too short" });
+    for piece in second..second + 5 {
+        assert_eq!(restore(&stream, piece).err(), expected, "{piece} bytes");
+    }
+}
+
+#[test]
 fn a_record_of_a_newer_version_is_refused_with_its_place() {
     for (at, kind, _) in records(STREAM) {
         let version = match kind {

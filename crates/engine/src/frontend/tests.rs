@@ -2,7 +2,10 @@
 
 mod facts;
 mod greetings;
+mod late_news;
 mod pressure;
+pub(super) mod turns;
+mod writes;
 
 use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings, hash_secret};
 use crate::inbox::{Inbox, Publication, Published};
@@ -266,7 +269,3 @@ fn what_was_asked_before_a_snapshot_does_not_go_to_the_log_after_it() {
     assert_eq!(end(&mut frontend, id, START), Some(ConnectionEnd::SnapshotInstalled));
     assert_eq!(end(&mut frontend, other, START), Some(ConnectionEnd::SnapshotInstalled));
 }
-
-mod late_news;
-pub(super) mod turns;
-mod writes;

@@ -1,5 +1,7 @@
 //! Reads while a command is applied in steps.
 
+mod keeper;
+
 use std::sync::Arc;
 
 use ostler_engine::{ConnId, Frontend, Inbox, Lease, Publication, Published, SharedState};
@@ -112,5 +114,3 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
     // Events that tell of a thousand new znodes, and the reply.
     assert!(answer(&mut frontend, watching).len() > 1_000 * 30);
 }
-
-mod keeper;

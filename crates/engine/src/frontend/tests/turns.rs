@@ -1,11 +1,11 @@
 //! When a request that has waited has its turn.
 
 use ostler_tree::{OpResult, Verdict};
-use ostler_types::{WriteId, Xid, Zxid};
+use ostler_types::{WriteId, Zxid};
 use ostler_wire::keeper::KeeperOp;
 use ostler_wire::{Request, SetWatches};
 
-use super::{LEASE_MS, START, connect, end, publish, send, take_output, with_session};
+use super::{LEASE_MS, START, connect, encoded, end, publish, send, take_output, with_session};
 use crate::frontend::{ConnectionEnd, Effect, Frontend, OUTPUT_HIGH_WATER};
 use crate::inbox::{Inbox, Published};
 use crate::{ConnId, Millis};
@@ -20,12 +20,6 @@ pub(super) fn read() -> Request<'static> {
 
 pub(super) fn write() -> Request<'static> {
     Request::Delete { path: "/a".into(), version: -1 }
-}
-
-pub(super) fn bytes_of(request: &Request<'_>) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    request.encode(Xid(5), &mut bytes);
-    bytes
 }
 
 pub(super) fn applied(id: WriteId) -> Published {
@@ -59,11 +53,11 @@ pub(super) fn barrier(frontend: &mut Frontend, now: Millis) -> Option<u64> {
 
 #[test]
 fn a_barrier_counts_for_no_later_read_whatever_has_waited_for_it() {
-    let mut keepers_read = bytes_of(&Request::GetAcl { path: "/".into() });
+    let mut keepers_read = encoded(&Request::GetAcl { path: "/".into() });
     keepers_read[3] += 2;
     keepers_read[8..12].copy_from_slice(&KeeperOp::FilteredList.code().to_be_bytes());
     keepers_read.extend([0, 0]);
-    for between in [bytes_of(&read()), bytes_of(&write()), keepers_read] {
+    for between in [encoded(&read()), encoded(&write()), keepers_read] {
         let (mut frontend, inbox, id) = with_session();
         wish(&mut frontend, id, b"reads=linearizable");
         send(&mut frontend, id, &read(), START);
@@ -126,7 +120,7 @@ fn a_client_has_one_write_in_flight_although_another_keeps_all_the_room() {
     frontend.settings.outstanding_limit = 1;
     let id = connect(&mut frontend, &inbox);
     send(&mut frontend, other, &write(), START);
-    frontend.receive(id, &bytes_of(&write()).repeat(3), START);
+    frontend.receive(id, &encoded(&write()).repeat(3), START);
     for _ in 0..3 {
         assert_eq!(unanswered(&frontend, id), 1);
         answer_write(&mut frontend, &inbox, id);
@@ -155,7 +149,7 @@ fn missed_events_are_sent_while_more_watches_arrive() {
     frontend.output_progress(id, START);
     frontend.take_effects();
     let watches = SetWatches { data: vec!["/gone".into(); 20], ..SetWatches::default() };
-    frontend.receive(id, &bytes_of(&Request::SetWatches(watches))[..100], START);
+    frontend.receive(id, &encoded(&Request::SetWatches(watches))[..100], START);
     assert!(matches!(frontend.take_effects()[..], [Effect::Flush(flushed)] if flushed == id));
     assert!(take_output(&mut frontend, id) > 0);
 }

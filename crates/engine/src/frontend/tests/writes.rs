@@ -6,14 +6,15 @@ use ostler_types::SessionId;
 use ostler_wire::Request;
 use parking_lot::Mutex;
 
-use super::turns::{bytes_of, read, unanswered, write};
+use super::encoded;
+use super::turns::{read, unanswered, write};
 use super::{S, START, send, with_session};
 use crate::frontend::{HELD_TIMES_LARGE, LARGE_REQUEST, Phase};
 use crate::{Audit, AuditEntry};
 
 #[test]
 fn a_write_in_pieces_is_numbered_without_the_state_when_it_is_whole() {
-    let (write, read) = (bytes_of(&write()), bytes_of(&read()));
+    let (write, read) = (encoded(&write()), encoded(&read()));
     for (request, missing, is_taken) in [(&write, 0, true), (&write, 1, false), (&read, 0, false)] {
         let (mut frontend, _inbox, id) = with_session();
         frontend.receive(id, &request[..14], START);
@@ -36,7 +37,7 @@ fn only_large_writes_wait_while_the_frontend_holds_much() {
     {
         let (mut frontend, _inbox, id) = with_session();
         frontend.held_bytes = if holds_much { HELD_TIMES_LARGE * frontend.settings.held_limit } else { 0 };
-        let taken = frontend.take_plain_writes(id, &bytes_of(request), START);
+        let taken = frontend.take_plain_writes(id, &encoded(request), START);
         assert_eq!((taken > 0, unanswered(&frontend, id)), (is_taken, usize::from(is_taken)));
     }
 }
@@ -44,7 +45,7 @@ fn only_large_writes_wait_while_the_frontend_holds_much() {
 #[test]
 fn writes_in_flight_count_with_their_size_in_the_log() {
     let (mut frontend, _inbox, id) = with_session();
-    frontend.receive(id, &bytes_of(&write()).repeat(3), START);
+    frontend.receive(id, &encoded(&write()).repeat(3), START);
     assert_eq!((frontend.commands.count(), frontend.held_bytes), (3, frontend.commands.len()));
 }
 

@@ -54,3 +54,48 @@ pub fn write_founding(
     state.end_snapshot_walk();
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use ostler_storage::SimDisk;
+    use ostler_tree::{Importer, NewZnode, Stamp};
+    use ostler_types::Zxid;
+
+    use super::*;
+    use crate::Recovered;
+
+    /// Writes the state, and reads it as a start does.
+    fn through_disk(state: &mut State) -> State {
+        let data_dir = DataDir::open(Arc::new(SimDisk::new(1)), Path::new("/d"), Path::new("/d")).unwrap();
+        let options = LogOptions::with_segment_bytes(4096);
+        write_founding(&data_dir, Identity { cluster_id: 9, node_id: 1 }, state, options, 1).unwrap();
+        let data = data_dir.recover(ExpectIdentity::Existing, options).unwrap();
+        Recovered::read(data_dir, data, 7, &mut |_, _| {}).unwrap().state
+    }
+
+    #[test]
+    fn an_ensemble_begins_with_a_state_that_is_longer_than_a_slice() {
+        let stamp = Stamp { zxid: Zxid(1), time_ms: 1 };
+        let mut importer = Importer::of_new_server(7);
+        for (path, bytes) in [("/long", 1 << 20), ("/short", 1)] {
+            let data = vec![7; bytes];
+            let new =
+                NewZnode { path, data: Some(&data), acl: None, ephemeral_owner: 0, parent_cversion: None };
+            importer.create(new, stamp);
+        }
+        let mut state = importer.finish(stamp).unwrap().state;
+        assert_eq!(through_disk(&mut state).agreement_digest(), state.agreement_digest());
+    }
+
+    #[test]
+    fn a_state_that_is_written_keeps_no_old_records_afterwards() {
+        let [mut state, mut twin] = [(); 2].map(|()| founded(BTreeMap::new(), 7, 1));
+        through_disk(&mut state);
+        // The first walk of one state is like that of the other.
+        let mut walk = twin.begin_snapshot_walk();
+        assert_eq!(state.walk_slice(&mut walk, 0, &mut Vec::new()), Progress::Ended);
+    }
+}

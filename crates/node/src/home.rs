@@ -329,6 +329,7 @@ mod tests {
         home: Home,
         last_id: u64,
         aside: Vec<SetAside>,
+        may_go_on: bool,
     }
 
     impl Host for Server {
@@ -342,6 +343,14 @@ mod tests {
 
         fn now(&mut self) -> (u64, String) {
             (1, "20261220T021000Z".to_owned())
+        }
+
+        fn may_go_on(&mut self) -> Result<(), DataError> {
+            if self.may_go_on {
+                Ok(())
+            } else {
+                Err(DataError::Inconsistent("there is newer data".to_owned()))
+            }
         }
 
         fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, DataError> {
@@ -365,7 +374,7 @@ mod tests {
             data_log_dir: data_log_dir.into(),
             log: LogOptions::with_segment_bytes(4096),
         };
-        Server { home, last_id, aside: Vec::new() }
+        Server { home, last_id, aside: Vec::new(), may_go_on: true }
     }
 
     impl Server {
@@ -388,6 +397,21 @@ mod tests {
             let identity = Identity { cluster_id: 9, node_id: unborn.node };
             let state = founds.then(|| Box::new(founded(BTreeMap::new(), 7, 1)));
             self.home.clone().begin_life(self, unborn, identity, state)
+        }
+
+        fn write_entries(&mut self) {
+            let mut data = self.read(self.home.open().unwrap(), OLD).unwrap();
+            let entry = |index| Entry { term: 1, index, data: vec![7; 900].into(), ..Entry::default() };
+            for index in 1..=3 {
+                let batch = Batch { entries: vec![entry(index)], must_sync: true, ..Batch::default() };
+                data.log.append(&[batch]).unwrap();
+            }
+        }
+
+        /// Damages the first of those entries, or mends it again.
+        fn flip_bit(&self, disk: &SimDisk) {
+            let segment = self.home.data_log_dir.join(SUBDIRECTORY).join("0000000000000001.wal");
+            disk.damage(&segment, |bytes| bytes[600] ^= 1);
         }
 
         /// Data of another life, which must not be used.
@@ -455,15 +479,8 @@ mod tests {
     fn damaged_data_stays_until_the_new_node_is_a_member() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
-        let mut data = server.read(server.home.open().unwrap(), OLD).unwrap();
-        let entry = |index| Entry { term: 1, index, data: vec![7; 900].into(), ..Entry::default() };
-        for index in 1..=3 {
-            let batch = Batch { entries: vec![entry(index)], must_sync: true, ..Batch::default() };
-            data.log.append(&[batch]).unwrap();
-        }
-        drop(data);
-        let segment = server.home.data_dir.join(SUBDIRECTORY).join("0000000000000001.wal");
-        disk.damage(&segment, |bytes| bytes[600] ^= 1);
+        server.write_entries();
+        server.flip_bit(&disk);
         let first = server.unborn();
         assert!(
             matches!(&first.past, Past::Lost(why) if why.contains("is damaged at offset")),
@@ -473,8 +490,47 @@ mod tests {
         let node = first.node;
         drop(first);
         assert_eq!(server.unborn().node, node, "the ensemble may know it already");
-        disk.damage(&segment, |bytes| bytes[600] ^= 1);
+        server.flip_bit(&disk);
         assert_eq!(server.data().identity, OLD, "the damage is gone");
+    }
+
+    #[test]
+    fn a_crash_while_damaged_data_is_replaced_leaves_the_loss_known_or_the_new_data_whole() {
+        let damaged = SimDisk::new(1);
+        let mut old = server(&damaged, "/log", 100);
+        old.write_entries();
+        old.flip_bit(&damaged);
+        for operation in 0.. {
+            let disk = damaged.fork();
+            let mut server = server(&disk, "/log", 200);
+            let is_marked = || LostData::is_marked(&disk, Path::new("/data"));
+            let unborn = server.unborn();
+            let node = unborn.node;
+            disk.fail_at(operation, Fault::Crash);
+            if server.begin_life(unborn, true).is_ok() {
+                assert!(!is_marked());
+                break;
+            }
+            disk.kill();
+            match server.start() {
+                Start::Unborn(unborn) => assert_eq!((unborn.node, is_marked()), (node, true), "{operation}"),
+                Start::Data(data) => {
+                    let found = (data.identity.node_id, data.last(), is_marked());
+                    assert_eq!(found, (node, (1, 1), false), "{operation}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn data_that_the_server_may_not_go_on_from_is_neither_used_nor_lost() {
+        let disk = SimDisk::new(1);
+        let mut server = server(&disk, "/data", 100);
+        server.write_entries();
+        server.may_go_on = false;
+        assert!(matches!(server.home.clone().start(&mut server), Err(DataError::Inconsistent(_))));
+        server.may_go_on = true;
+        assert_eq!(server.data().identity, OLD);
     }
 
     #[test]
@@ -506,6 +562,11 @@ mod tests {
         drop(used);
         let data = server.data();
         assert_eq!((data.identity, data.log_tail.entries.len()), (identity, 2));
+        let unborn = disk.contents(&data.data_dir.snapshot_dir().join(UNBORN));
+        assert_eq!(
+            unborn, None,
+            "once damaged, the log would pass for what a birth has left, and be removed"
+        );
     }
 
     #[test]

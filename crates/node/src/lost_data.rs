@@ -299,6 +299,20 @@ mod tests {
     }
 
     #[test]
+    fn data_that_is_set_aside_does_not_come_back_after_a_power_cut() {
+        for seed in 0..16 {
+            let disk = SimDisk::new(1);
+            let home = home(&disk, "/data");
+            let ours = home.data_dir.join(SUBDIRECTORY);
+            disk.create_dir_all(&ours).unwrap();
+            files::write(&disk, &ours.join("1.wal"), "x").unwrap();
+            home.set_aside("a bit flipped", "20261220T021000Z").unwrap();
+            disk.power_cut(seed);
+            assert_eq!(names(&disk, &home.data_dir), ["ostler.damaged-20261220T021000Z"], "seed {seed}");
+        }
+    }
+
+    #[test]
     fn data_is_removed_where_there_is_no_room_for_more() {
         let disk = SimDisk::new(1);
         let home = home(&disk, "/data");

@@ -64,7 +64,7 @@ impl CoreTurns {
 mod tests {
     use std::sync::Arc;
 
-    use ostler_engine::{CoreSettings, Lease, Replica, ReplicaSettings};
+    use ostler_engine::{CoreEffect, CoreSettings, Lease, Replica, ReplicaSettings};
     use ostler_replication::{Nodes, Replicator, Settings};
     use ostler_tree::State;
     use ostler_types::NodeId;
@@ -75,8 +75,13 @@ mod tests {
 
     /// The core of a server that is alone, and has done nothing yet.
     fn core() -> Core {
-        let alone = Nodes { voters: vec![NodeId(1)], learners: vec![] };
-        let replicator = Replicator::new(Settings::new(NodeId(1)), Default::default(), &alone).unwrap();
+        core_with(Vec::new())
+    }
+
+    /// The same of the only voter.
+    fn core_with(learners: Vec<NodeId>) -> Core {
+        let nodes = Nodes { voters: vec![NodeId(1)], learners };
+        let replicator = Replicator::new(Settings::new(NodeId(1)), Default::default(), &nodes).unwrap();
         let settings = ReplicaSettings {
             server: 1.into(),
             nonce: 1,
@@ -122,5 +127,28 @@ mod tests {
         let late = core.next_deadline().unwrap().max(BEGIN) + 10;
         assert_eq!(CoreTurns::new(50, late).next(&core, late), late + 1);
         assert_eq!(CoreTurns::new(50, late - 50).next(&core, late), late, "a tick is due");
+    }
+
+    #[test]
+    fn ticks_bring_an_election_about() {
+        let (mut core, mut turns) = (core_with(vec![NodeId(2)]), CoreTurns::new(50, BEGIN));
+        assert!(!core.is_leader());
+        for tick in 1..=16 {
+            turns.tick(&mut core, false, BEGIN + 50 * tick);
+        }
+        assert!(core.is_leader());
+    }
+
+    #[test]
+    fn the_thread_does_not_rest_while_committed_entries_wait() {
+        let (mut core, turns) = (core(), CoreTurns::new(50, BEGIN));
+        CoreTurns::advance(&mut core, false, BEGIN, 1).unwrap();
+        for effect in core.take_effects() {
+            if let CoreEffect::Persist(round) = effect {
+                core.persisted(round.number);
+            }
+        }
+        core.advance_briefly(BEGIN, 1, 0).unwrap();
+        assert_eq!(turns.next(&core, BEGIN), 0);
     }
 }

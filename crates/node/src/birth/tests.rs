@@ -319,6 +319,19 @@ fn a_majority_founds_when_the_word_is_said_here_and_nobody_has_come_for_five_sec
     assert!(!founds(7_000, true), "server 2 is silent");
 }
 
+#[test]
+fn a_server_whose_cluster_is_gone_has_come_anew() {
+    let mut nursery = unborn(1, &LINES[..3], &Past::New);
+    let mut founds = |after, cluster_id| {
+        nursery.heard(caller(2, &LINES[..3], cluster_id, ",first=1,new"), None, BEGIN + after);
+        found(&nursery).is_some()
+    };
+    assert!(!founds(0, None));
+    assert!(!founds(5_000, Some(7)));
+    assert!(!founds(6_000, None), "server 3 may be about to come too");
+    assert!(founds(11_000, None));
+}
+
 /// Server 1 of so many voters. It has this past, as have the others that follow it, and nobody has come for long.
 fn first_of(voters: usize, past: &Past, here: u8, more: &str) -> Nursery {
     let lines = &["a:1:9", "b:1:9", "c:1:9", "d:1:9", "e:1:9"][..voters];
@@ -354,6 +367,10 @@ fn the_reason_tells_whether_the_ensemble_begins_and_who_is_missing() {
         empty.heard(caller_of(server, &zookeeper(1, 9), ""), None, BEGIN);
     }
     assert!(empty.reason().ends_with("about to begin with the newest data of ZooKeeper"));
+    let unreadable = reason(Past::Unreadable("a bit flipped".to_owned()), 2, "");
+    for part in ["cannot be read on server 1, server 2: ", "ostler import-zookeeper --ignore-gaps"] {
+        assert!(unreadable.contains(part), "{unreadable}");
+    }
 }
 
 /// The members that server 1 founds with, if it has the lines `mine` and server 2 has `theirs`.
@@ -377,4 +394,9 @@ fn servers_that_differ_in_an_address_found_nothing() {
 #[test]
 fn a_server_that_calls_itself_everywhere_is_a_member_as_the_others_know_it() {
     assert_eq!(founded_with(["0.0.0.0:1:9", "b:1:9"], ["a:1:9", "0.0.0.0:1:9"]), Some(servers(&LINES[..2])));
+}
+
+#[test]
+fn lines_that_name_a_host_are_taken_as_the_founder_has_them() {
+    assert_eq!(founded_with(["a:1:9", "b:1:9"], ["a:1:8", "b:1:8"]), Some(servers(&LINES[..2])));
 }

@@ -346,6 +346,13 @@ mod tests {
     }
 
     #[test]
+    fn entries_that_a_snapshot_replaces_count_no_more() {
+        let mut view = four_entries();
+        view.install(20, 4, ConfState::default());
+        assert_eq!((view.bytes(), view.first(), view.last(), view.term(20)), (0, 21, 20, Ok(4)));
+    }
+
+    #[test]
     fn entries_are_read_up_to_a_size_but_one_at_least() {
         let view = four_entries();
         let read = |low, most: Option<u64>| {

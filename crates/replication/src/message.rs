@@ -276,10 +276,12 @@ mod tests {
 
     #[test]
     fn messages_come_back_as_they_went() {
-        for message in [append(), with_snapshot()] {
+        let with_context = PeerMessage(Message { context: Bytes::from_static(b"context"), ..append().0 });
+        for message in [append(), with_context, with_snapshot()] {
             assert_eq!(PeerMessage::decode(encoded(&message)).unwrap(), message);
         }
-        assert_eq!(with_snapshot().snapshot().unwrap().learners, [NodeId(9)]);
+        let offer = with_snapshot().snapshot().unwrap();
+        assert_eq!((offer.learners, offer.ticket), (vec![NodeId(9)], Bytes::from_static(b"ticket")));
     }
 
     #[test]
@@ -306,6 +308,21 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn what_no_node_of_this_release_sends_is_refused_with_the_reason() {
+        let refused = |message: PeerMessage, change: fn(&mut Vec<u8>)| {
+            let mut bytes = encoded(&message).to_vec();
+            change(&mut bytes);
+            PeerMessage::decode(bytes.into()).unwrap_err().0
+        };
+        assert_eq!(refused(append(), |bytes| bytes[0] = 2), "unknown version");
+        assert_eq!(refused(append(), |bytes| bytes.push(0)), "bytes after the end");
+        assert_eq!(refused(with_snapshot(), |bytes| bytes[1] = 3), "a snapshot where none belongs");
+        let mut of_nothing = with_snapshot();
+        of_nothing.0.mut_snapshot().mut_metadata().index = 0;
+        assert_eq!(refused(of_nothing, |_| {}), "a snapshot of nothing");
     }
 
     #[test]

@@ -39,6 +39,50 @@ fn timeouts_follow_from_seed_node_and_term() {
 }
 
 #[test]
+fn a_change_of_role_leaves_the_timeout_to_the_seed() {
+    const TICKS: usize = 1_000;
+    let new = |recovered| {
+        let settings = Settings { election_ticks: TICKS, ..Settings::new(NodeId(1)) };
+        Replicator::new(settings, recovered, &alone()).unwrap()
+    };
+    let changes: [fn(&mut Replicator); 5] = [
+        Replicator::campaign,
+        Replicator::leader_is_gone,
+        |node| {
+            while !node.is_leader() {
+                node.tick();
+            }
+        },
+        |node| node.receive(PeerMessage(bare(MsgHeartbeat, 2, 1, 5))).unwrap(),
+        |node| {
+            node.campaign();
+            for (step, id) in [(Step::AddVoter, 2), (Step::Remove, 1)] {
+                let data = MembershipEntry { step, node: NodeId(id), context: Bytes::new() }.encode();
+                node.apply_membership(&LogEntry { data, ..Default::default() }).unwrap();
+            }
+        },
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        let mut node = new(Recovered::default());
+        change(&mut node);
+        let hard_state = HardState { term: node.term().0, ..Default::default() };
+        let restarted = new(Recovered { hard_state, ..Default::default() });
+        let [timeout, expected] = [node, restarted].map(|node| node.node.raft.randomized_election_timeout());
+        assert_eq!(timeout, expected, "change {at}");
+    }
+}
+
+#[test]
+fn elections_are_slower_where_the_disk_is_slow() {
+    let mut node = fresh(2, &of(&[1, 2]));
+    node.receive(PeerMessage(bare(MessageType::MsgRequestVote, 1, 2, 1))).unwrap();
+    let vote = node.poll().unwrap();
+    (0..3 * ELECTION_TICKS).for_each(|_| node.tick());
+    node.persisted(vote.number);
+    assert_eq!(node.election_tick(), 6, "a vote takes two fsyncs");
+}
+
+#[test]
 fn elections_are_slower_where_answers_take_long() {
     let (mut near, mut far) = (fresh(1, &of(&[1, 2])), fresh(1, &of(&[1, 2])));
     slow_down(&mut far);
@@ -116,6 +160,7 @@ fn asking_about_an_election_waits_for_no_disk() {
 fn a_leader_that_hands_over_takes_no_proposals_and_the_other_one_leads_at_once() {
     let mut nodes = led_by_first(3);
     assert!(!nodes[1].may_propose());
+    assert_eq!(nodes[1].propose(vec![Bytes::new()]), Err(ProposeError::NotLeader));
     nodes[0].transfer_leadership(NodeId(2));
     assert!(!nodes[0].may_propose());
     assert_eq!(nodes[0].propose(vec![Bytes::new()]), Err(ProposeError::Dropped));

@@ -189,3 +189,16 @@ fn a_snapshot_is_taken_unless_the_log_has_passed_it() {
     assert!(takes(9, 9));
     assert!(!takes(8, 8));
 }
+
+#[test]
+fn nodes_are_listed_by_their_ids_and_only_a_leader_knows_their_progress() {
+    let ids: Vec<u64> = (1..=12).collect();
+    let nodes = Nodes { voters: node_ids(&ids[..6]), learners: node_ids(&ids[6..]) };
+    let mut voters: Vec<Replicator> = ids[..6].iter().map(|&id| fresh(id, &nodes)).collect();
+    voters[0].campaign();
+    exchange(&mut voters);
+    assert_eq!(voters[0].membership(), nodes);
+    let others: Vec<NodeId> = voters[0].progress().iter().map(|peer| peer.node).collect();
+    assert_eq!(others, node_ids(&ids[1..]));
+    assert_eq!(voters[1].progress(), []);
+}

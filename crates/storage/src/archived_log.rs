@@ -192,4 +192,33 @@ mod tests {
         file[8] = 2;
         assert_eq!(ArchivedLog::decode(&file), Err(ArchivedLogError::Newer(2)));
     }
+
+    #[test]
+    fn a_file_may_end_with_an_entry_without_data() {
+        let log = archived(10, &[5, 0]);
+        assert_eq!(ArchivedLog::decode(&log.encode()), Ok(log));
+    }
+
+    #[test]
+    fn a_file_without_room_for_header_and_hash_is_called_a_beginning() {
+        let file = archived(1, &[1]).encode();
+        for len in 0..file.len() {
+            let message = ArchivedLog::decode(&file[..len]).unwrap_err().to_string();
+            assert_eq!(message.contains("only its beginning"), len < 56, "{len} bytes: {message}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_claims_more_than_128_mib_is_not_unpacked() {
+        let most: u64 = 128 << 20;
+        for (claim, found) in
+            [(most, "its entries make no sense"), (most + 1, "it claims more bytes than any file has")]
+        {
+            let mut file = archived(1, &[1]).encode();
+            file.truncate(file.len() - HASH);
+            file[40..48].copy_from_slice(&claim.to_le_bytes());
+            file.extend_from_slice(&xxh3_64(&file).to_le_bytes());
+            assert_eq!(ArchivedLog::decode(&file), Err(ArchivedLogError::Damaged(found)));
+        }
+    }
 }

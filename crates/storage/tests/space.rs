@@ -5,17 +5,23 @@ use std::sync::Arc;
 use std::sync::mpsc;
 
 use ostler_storage::{
-    AppendError, Batch, Disk, Entry, ExpectIdentity, Fault, Identity, Log, LogOptions, Obstacle, RealDisk,
-    Shortage, SimDisk, Space,
+    AppendError, Batch, Disk, DiskError, Entry, ExpectIdentity, Fault, HardState, Identity, Log, LogOptions,
+    LogStart, MAX_ENTRY_BYTES, Obstacle, RealDisk, Shortage, SimDisk, Space,
 };
 
 const DIR: &str = "/data/ostler";
 const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
 const OPTIONS: LogOptions = LogOptions { segment_bytes: 64 << 10, reserve_bytes: 8 << 10 };
+/// Bytes of an entry's record besides its data and padding.
+const RECORD: usize = 50;
 
 fn open(disk: &SimDisk) -> Log {
+    open_with(disk, OPTIONS)
+}
+
+fn open_with(disk: &SimDisk, options: LogOptions) -> Log {
     disk.create_dir_all(Path::new(DIR)).unwrap();
-    Log::open(Arc::new(disk.clone()), Path::new(DIR), ExpectIdentity::OrCreate(ME), OPTIONS, 1).unwrap().0
+    Log::open(Arc::new(disk.clone()), Path::new(DIR), ExpectIdentity::OrCreate(ME), options, 1).unwrap().0
 }
 
 fn batch(index: u64, bytes: usize) -> Batch {
@@ -123,7 +129,7 @@ fn mistakes_of_the_caller_change_nothing() {
         Err(AppendError::NotContiguous { got: 4, first: 1, last: 2 })
     ));
     assert!(matches!(log.append(&[batch(0, 1)]), Err(AppendError::NotContiguous { .. })));
-    let huge = batch(3, ostler_storage::MAX_ENTRY_BYTES + 1);
+    let huge = batch(3, MAX_ENTRY_BYTES + 1);
     assert!(matches!(log.append(&[huge]), Err(AppendError::TooLarge { .. })));
     assert_eq!((disk.ops(), log.last_index()), (ops, 2));
     let options = LogOptions { segment_bytes: 5000, reserve_bytes: 0 };
@@ -145,6 +151,7 @@ fn an_append_costs_one_write_and_one_sync() {
     assert_eq!(disk.ops() - ops, 4, "an empty batch can ask for one");
     log.append(&[Batch { must_sync: true, ..Batch::default() }]).unwrap();
     assert_eq!(disk.ops() - ops, 4, "nothing to sync");
+    assert_eq!(log.syncs(), 2);
     // Rolling over to a prepared segment: one more write and sync at most.
     let mut index = 51;
     while log.segments() == 1 {
@@ -152,15 +159,18 @@ fn an_append_costs_one_write_and_one_sync() {
         let ops = disk.ops();
         index += 1;
         log.append(&[batch(index, 1000)]).unwrap();
-        assert_eq!(disk.ops() - ops, 2);
+        assert_eq!((disk.ops() - ops, log.syncs()), (2, index - 49));
     }
 }
 
 #[test]
 fn an_append_that_is_larger_than_a_segment_leaves_no_empty_one_behind() {
-    let mut log = open(&SimDisk::new(1));
-    log.append(&[batch(1, 100 << 10)]).unwrap();
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk);
+    log.append(&[batch(1, 200 << 10)]).unwrap();
     assert_eq!(log.segments(), 1);
+    drop(log);
+    assert_eq!(open(&disk).last_index(), 1);
 }
 
 #[test]
@@ -221,4 +231,162 @@ fn a_failing_device_is_not_called_a_full_disk() {
     assert_eq!(shortage.obstacle, Obstacle::Failing);
     assert!(shortage.cause.contains("0000000000000002.wal.tmp"), "{shortage}");
     log.prepare_spare().unwrap();
+}
+
+#[test]
+fn the_reserve_is_used_in_steps_and_to_its_last_byte() {
+    assert_eq!(LogOptions::default().reserve_bytes, 4 << 20);
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk);
+    disk.set_capacity(Some(disk.used()));
+    let mut before = (64 << 10) - 128;
+    for (left, space) in [
+        (8192 + 64, Space::Ok),
+        (8192, Space::Scarce),
+        (4096 + 64, Space::Scarce),
+        (4096, Space::Low),
+        (1024 + 64, Space::Low),
+        (1024, Space::Full),
+        (0, Space::Full),
+    ] {
+        log.append(&[batch(log.last_index() + 1, before - left - RECORD)]).unwrap();
+        before = left;
+        assert!(log.prepare_spare().is_err());
+        assert_eq!((log.space(), log.shortage().is_none()), (space, space == Space::Ok), "{left} bytes left");
+    }
+}
+
+#[test]
+fn a_failed_write_is_fatal_unless_the_disk_is_full() {
+    // The second entry goes to the same segment or to the next, and the bytes of an earlier attempt may be in its way.
+    for (bytes, was_full) in [(100, false), (100, true), (40_000, false), (40_000, true)] {
+        for fault in [Fault::Enospc, Fault::Eio] {
+            let disk = SimDisk::new(1);
+            let mut log = open(&disk);
+            log.append(&[batch(1, 40_000)]).unwrap();
+            log.prepare_spare().unwrap();
+            let mut attempt = |fault| {
+                disk.fail_at(0, fault);
+                log.append(&[batch(2, bytes)]).unwrap_err()
+            };
+            if was_full {
+                attempt(Fault::Enospc);
+            }
+            let is_fatal = matches!(attempt(fault), AppendError::Fatal { .. });
+            let goes_on = log.append(&[batch(2, bytes)]).is_ok();
+            assert_eq!(
+                (is_fatal, !goes_on),
+                (fault == Fault::Eio, fault == Fault::Eio),
+                "{bytes}, {was_full}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_failed_append_gives_back_what_it_took_beyond_its_segment() {
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk);
+    disk.set_capacity(Some(70 << 10));
+    assert!(matches!(log.append(&[batch(1, 100 << 10)]), Err(AppendError::Full(_))));
+    log.append(&[batch(1, 100)]).unwrap();
+    assert_eq!(disk.used(), OPTIONS.segment_bytes);
+}
+
+#[test]
+fn a_failed_append_does_not_cut_the_next_segment_to_the_size_of_an_older_one() {
+    let disk = SimDisk::new(1);
+    open_with(&disk, LogOptions::with_segment_bytes(4096)).append(&[batch(1, 3000)]).unwrap();
+    let mut log = open(&disk);
+    log.prepare_spare().unwrap();
+    disk.fail_at(0, Fault::Enospc);
+    assert!(matches!(log.append(&[batch(2, 5000)]), Err(AppendError::Full(_))));
+    log.append(&[batch(2, 5000)]).unwrap();
+    drop(log);
+    assert_eq!(open(&disk).last_index(), 2);
+}
+
+#[test]
+fn a_purge_keeps_one_file_for_the_next_segment_and_removes_the_others_for_good() {
+    let disk = SimDisk::new(1);
+    let mut log = open_with(&disk, LogOptions::with_segment_bytes(4096));
+    // Each has a segment of its own, and the first makes it longer.
+    for (index, bytes) in (1..).zip([9000, 3000, 3000, 3000, 3000]) {
+        log.append(&[batch(index, bytes)]).unwrap();
+    }
+    let ops = disk.ops();
+    assert_eq!((log.purge(0).unwrap(), disk.ops()), (0, ops));
+    assert_eq!((log.purge(2).unwrap(), log.first_index()), (2, 3));
+    assert_eq!((log.purge(4).unwrap(), log.first_index()), (2, 5));
+    for seed in 0..8 {
+        let copy = disk.fork();
+        copy.power_cut(seed);
+        assert_eq!(copy.list(Path::new(DIR)).unwrap(), ["0000000000000001.wal.free", "0000000000000005.wal"]);
+    }
+    log.prepare_spare().unwrap();
+    assert_eq!(disk.used(), 2 * 4096);
+}
+
+#[test]
+fn a_segment_that_was_prepared_before_a_restart_is_used_on_a_full_disk() {
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk);
+    log.append(&[batch(1, 40_000)]).unwrap();
+    log.prepare_spare().unwrap();
+    drop(log);
+    disk.set_capacity(Some(disk.used()));
+    open(&disk).append(&[batch(2, 40_000)]).unwrap();
+}
+
+#[test]
+fn entries_that_a_received_snapshot_covers_are_refused() {
+    let mut log = open(&SimDisk::new(1));
+    let start = Batch { log_start: Some(LogStart { index: 10, term: 3 }), ..Batch::default() };
+    let refused = |result| matches!(result, Err(AppendError::NotContiguous { got: 10, first: 11, last: 10 }));
+    assert!(refused(log.append(&[start.clone(), batch(10, 1)])));
+    log.append(&[start]).unwrap();
+    assert_eq!((log.first_index(), log.last_index(), log.last_term()), (11, 10, 3));
+    assert!(refused(log.append(&[batch(10, 1)])));
+}
+
+#[test]
+fn an_entry_may_have_64_mib_and_an_append_1_gib() {
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk);
+    log.append(&[batch(1, 1)]).unwrap();
+    // So that what is allowed ends at the full disk, before any of it is copied.
+    disk.set_capacity(Some(disk.used()));
+    let zeros = bytes::Bytes::from(vec![0; 64 << 20]);
+    let of = |count: u64, bytes: usize| {
+        let entry = |index| Entry { term: 1, index, kind: 0, data: zeros.slice(..bytes) };
+        Batch { entries: (2..2 + count).map(entry).collect(), ..Batch::default() }
+    };
+    let gib = of(16, (64 << 20) - RECORD);
+    for allowed in [of(1, 64 << 20), gib.clone()] {
+        assert!(matches!(log.append(&[allowed]), Err(AppendError::Full(_))));
+    }
+    let more = Batch {
+        log_start: Some(LogStart { index: 1, term: 1 }),
+        hard_state: Some(HardState::default()),
+        ..gib
+    };
+    let message = log.append(&[more]).unwrap_err().to_string();
+    assert_eq!(message, format!("{} bytes are too many for one append", (1 << 30) + 2 * 64));
+}
+
+#[test]
+fn the_thread_tries_again_by_itself_after_a_failure() {
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk);
+    log.append(&[batch(1, 40_000)]).unwrap();
+    disk.fail_at(0, Fault::Enospc);
+    let maker = log.spare_maker();
+    let (mut log, mut told) = (Some(log), Vec::new());
+    maker.run(|failure| {
+        told.push(failure.map(DiskError::obstacle));
+        // Closing the log ends the loop.
+        log.take_if(|_| failure.is_none());
+    });
+    assert_eq!(told, [Some(Obstacle::Full), None]);
+    assert_eq!(disk.used(), 2 * OPTIONS.segment_bytes);
 }

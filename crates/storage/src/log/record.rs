@@ -399,4 +399,13 @@ mod tests {
         Encoder { buffer: &mut buffer, offset: 0, stamp: stamp(), synced_to: 0 }.record(9, |b| b.push(1));
         assert_eq!(read(&buffer, 0, stamp()), Slot::Unknown { kind: 9, version: 1 });
     }
+
+    #[test]
+    fn zeros_in_an_entry_do_not_make_damage_look_like_a_torn_write() {
+        for at in (0..SECTOR).step_by(ALIGN) {
+            let mut segment = encode(at, 0, &[entry(1, vec![0; 900])]);
+            segment[at + HEADER] ^= 1;
+            assert!(matches!(read(&segment, at, stamp()), Slot::Damaged(_)), "at {at}");
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::support::{DIR, Driver, Step};
-use ostler_storage::{Batch, Disk, Entry, HardState, LogOptions, OpenError, Recovered};
+use ostler_storage::{Batch, Disk, Entry, Fault, HardState, LogOptions, OpenError, Recovered};
 
 const TINY: LogOptions = LogOptions { segment_bytes: 4096, reserve_bytes: 512 };
 
@@ -40,6 +40,15 @@ fn refused(driver: &Driver) -> String {
         Ok((_, recovered)) => panic!("accepted: {recovered:?}"),
         Err(e) => e.to_string(),
     }
+}
+
+/// Changes a segment's header, and gives it the checksum that fits.
+fn forge_header(driver: &Driver, number: u64, change: impl FnOnce(&mut [u8])) {
+    driver.disk.damage(&segment(number), |bytes| {
+        change(bytes);
+        let crc = crc32c::crc32c(&bytes[..120]);
+        bytes[120..124].copy_from_slice(&crc.to_le_bytes());
+    });
 }
 
 fn copy(driver: &Driver) -> Driver {
@@ -133,7 +142,10 @@ fn a_hole_in_a_segment_is_damage_if_the_next_one_was_begun() {
 #[test]
 fn lost_and_misplaced_segments_are_refused() {
     let original = three_segments();
-    for (lost, expected) in [(1, "index 1 is needed"), (2, "is missing, but later ones exist")] {
+    for (lost, expected) in [
+        (1, "begins at index 4 but index 1 is needed"),
+        (2, "0000000000000002.wal is missing, but later ones exist"),
+    ] {
         let driver = copy(&original);
         driver.disk.lose(&segment(lost));
         let message = refused(&driver);
@@ -160,11 +172,7 @@ fn segments_that_only_an_old_snapshot_needed_may_be_missing() {
 #[test]
 fn a_foreign_segment_is_refused() {
     let driver = three_segments();
-    driver.disk.damage(&segment(3), |bytes| {
-        bytes[32] ^= 1;
-        let crc = crc32c::crc32c(&bytes[..120]);
-        bytes[120..124].copy_from_slice(&crc.to_le_bytes());
-    });
+    forge_header(&driver, 3, |bytes| bytes[32] ^= 1);
     let message = refused(&driver);
     assert!(message.contains("belongs to cluster 00000000000000c1 node 0000000000000000"), "{message}");
 }
@@ -172,31 +180,35 @@ fn a_foreign_segment_is_refused() {
 #[test]
 fn a_newer_format_is_refused_as_such() {
     let driver = three_segments();
-    driver.disk.damage(&segment(3), |bytes| {
-        bytes[8] = 2;
-        let crc = crc32c::crc32c(&bytes[..120]);
-        bytes[120..124].copy_from_slice(&crc.to_le_bytes());
-    });
+    forge_header(&driver, 3, |bytes| bytes[8] = 2);
     assert!(refused(&driver).contains("written by a newer Ostler"));
 }
 
 #[test]
 fn a_record_that_claims_a_huge_length_allocates_nothing() {
-    let driver = three_segments();
-    // The log ends with a valid header of a record with an absurd length.
-    driver.disk.damage(&segment(3), |bytes| {
-        let end = bytes.iter().rposition(|b| *b != 0).unwrap().next_multiple_of(32);
-        let seed = crc32c::crc32c(&0xc1u64.to_le_bytes());
-        let seed = crc32c::crc32c_append(seed, &1u64.to_le_bytes());
-        let header = &mut bytes[end..end + 32];
-        header[..4].copy_from_slice(&u32::MAX.to_le_bytes());
-        header[8..16].copy_from_slice(&3u64.to_le_bytes());
-        header[24] = 1;
-        header[25] = 1;
-        let crc = crc32c::crc32c_append(seed, &header[..28]);
-        header[28..].copy_from_slice(&crc.to_le_bytes());
-    });
-    assert!(refused(&driver).contains("claims more bytes than any record has"));
+    // The data of the largest entry, with term, index and kind.
+    let most: u32 = (64 << 20) + 17;
+    for len in [most, most + 1, u32::MAX] {
+        let driver = three_segments();
+        // The log ends with a valid header of a record of that length.
+        driver.disk.damage(&segment(3), |bytes| {
+            let end = bytes.iter().rposition(|b| *b != 0).unwrap().next_multiple_of(32);
+            let seed = crc32c::crc32c(&0xc1u64.to_le_bytes());
+            let seed = crc32c::crc32c_append(seed, &1u64.to_le_bytes());
+            let header = &mut bytes[end..end + 32];
+            header[..4].copy_from_slice(&len.to_le_bytes());
+            header[8..16].copy_from_slice(&3u64.to_le_bytes());
+            header[24] = 1;
+            header[25] = 1;
+            let crc = crc32c::crc32c_append(seed, &header[..28]);
+            header[28..].copy_from_slice(&crc.to_le_bytes());
+        });
+        if len == most {
+            assert!(driver.try_open().unwrap().1.cut.is_some(), "it is the beginning of a write");
+        } else {
+            assert!(refused(&driver).contains("claims more bytes than any record has"));
+        }
+    }
 }
 
 #[test]
@@ -206,7 +218,7 @@ fn garbage_after_the_end_is_cut_and_cannot_come_back() {
     let (log, recovered) = driver.try_open().unwrap();
     let cut = recovered.cut.expect("the garbage was found");
     assert_eq!((cut.file, cut.offset + cut.bytes), (segment(3), 3500));
-    assert_eq!(recovered.last_index, 7);
+    assert_eq!((recovered.last_index, driver.disk.used()), (7, 3 * 4096));
     drop(log);
     driver.disk.power_cut(1);
     assert_eq!(driver.try_open().unwrap().1.cut, None);
@@ -221,5 +233,59 @@ fn a_commit_index_beyond_the_log_is_refused() {
     let wrong = Batch { hard_state: Some(state), must_sync: true, ..Batch::default() };
     driver.log.as_mut().unwrap().append(&[wrong]).unwrap();
     driver.log = None;
-    assert!(refused(&driver).contains("the log ends at index 0, but 5 was committed"));
+    for needed in [1, 5] {
+        driver.model.needed = needed;
+        assert!(refused(&driver).contains("the log ends at index 0, but 5 was committed"));
+    }
+    driver.model.needed = 6;
+    assert!(driver.try_open().is_ok(), "a snapshot has what was committed");
+}
+
+#[test]
+fn a_segment_that_does_not_continue_the_one_before_is_refused() {
+    // The first index, the term before it, and the vote.
+    for byte in [40, 48, 72] {
+        let driver = three_segments();
+        forge_header(&driver, 3, |bytes| bytes[byte] += 1);
+        let message = refused(&driver);
+        assert!(message.contains("3.wal is damaged at offset 40: the segment continues a log"), "{message}");
+    }
+}
+
+#[test]
+fn a_good_record_in_the_place_of_another_is_refused() {
+    let driver = three_segments();
+    // Each append has 1,120 bytes.
+    driver.disk.damage(&segment(1), |bytes| bytes.copy_within(2368..3488, 1248));
+    let message = refused(&driver);
+    assert!(message.contains("1248: entry 3 cannot follow a log that reaches from 1 to 1"), "{message}");
+}
+
+#[test]
+fn only_the_newest_segment_may_be_all_zeros() {
+    for number in [1, 2] {
+        let driver = three_segments();
+        driver.disk.damage(&segment(number), |bytes| bytes.fill(0));
+        let expected = format!("{number}.wal is damaged at offset 0: the segment has no header");
+        assert!(refused(&driver).contains(&expected), "{}", refused(&driver));
+    }
+}
+
+#[test]
+fn a_torn_write_beside_a_prepared_segment_is_cut_even_if_that_is_interrupted() {
+    for seed in 0..30 {
+        let mut driver = Driver::new(seed, TINY);
+        assert_eq!(driver.open(), Step::Done);
+        assert_eq!(driver.append(&[batch(1..=1, &[1; 2510])]), Step::Done);
+        let mut log = driver.log.take().unwrap();
+        log.prepare_spare().unwrap();
+        log.append(&[batch(2..=2, &[2; 200])]).unwrap();
+        // The second append begins at 2,752.
+        driver.disk.damage(&segment(1), |bytes| bytes[2752 + 140..].fill(0));
+        // The start writes the last good records again, and then the zeros.
+        driver.disk.fail_at(1, Fault::Crash);
+        assert_eq!(driver.open(), Step::Dead);
+        driver.disk.kill();
+        assert_eq!(driver.open(), Step::Done);
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ostler_storage::{
     Batch, Disk, Entry, ExpectIdentity, HardState, Identity, Log, LogOptions, LogReadError, LogReader,
-    LogStart, SimDisk,
+    LogStart, RealDisk, SimDisk,
 };
 
 const ME: Identity = Identity { cluster_id: 0xc1, node_id: 0x01 };
@@ -115,4 +115,59 @@ fn what_snapshots_have_replaced_is_called_gone() {
     log.append(&[start]).unwrap();
     append(&mut log, 4, 91..=91, Some(91));
     assert!(gone(&mut reader), "another server's snapshot has the entries from 71 to 90");
+}
+
+#[test]
+fn a_received_snapshot_ends_only_readers_that_need_its_entries() {
+    let (disk, mut log) = new_log();
+    log.append(&[Batch { log_start: Some(LogStart { index: 90, term: 4 }), ..Batch::default() }]).unwrap();
+    assert!(matches!(reader(&disk, 90).read(90, 1 << 20), Err(LogReadError::Gone { needed: 90 })));
+    append(&mut log, 4, 91..=91, Some(91));
+    let mut reader = reader(&disk, 91);
+    assert_eq!(told(&reader.read(0, 1 << 20).unwrap()), [(91, 4)]);
+    assert_eq!(reader.next_index(), 92);
+}
+
+#[test]
+fn entries_of_any_size_are_read_and_empty_ones_count_too() {
+    for bytes in [0, 1 << 20] {
+        let (disk, mut log) = new_log();
+        let entry = |index, bytes| Entry { term: 1, index, kind: 0, data: vec![1; bytes].into() };
+        let entries = vec![entry(1, bytes), entry(2, 0)];
+        let hard_state = Some(HardState { term: 1, vote: 1, commit: 2 });
+        log.append(&[Batch { entries, hard_state, ..Batch::default() }]).unwrap();
+        assert!(reader(&disk, 1).read(2, 1).unwrap() == [entry(1, bytes)], "{bytes} bytes");
+    }
+}
+
+#[test]
+fn a_record_that_is_being_written_is_read_when_it_is_whole() {
+    let (disk, mut log) = new_log();
+    append(&mut log, 1, 1..=1, Some(1));
+    let path = Path::new(DIR).join("0000000000000001.wal");
+    let whole = disk.contents(&path).unwrap();
+    disk.damage(&path, |bytes| bytes[512..].fill(0));
+    let mut reader = reader(&disk, 1);
+    assert_eq!(reader.read(0, 1 << 20).unwrap(), []);
+    disk.damage(&path, |bytes| *bytes = whole);
+    assert_eq!(told(&reader.read(0, 1 << 20).unwrap()), [(1, 1)]);
+}
+
+#[test]
+fn a_segment_of_another_disk_or_under_another_name_is_damage() {
+    let (disk, _log) = new_log();
+    let dir = Path::new(DIR);
+    let is_damage = |mut reader: LogReader| matches!(reader.read(0, 1 << 20), Err(LogReadError::Damage(_)));
+    assert!(is_damage(LogReader::new(disk.clone(), dir, Identity { node_id: 2, ..ME }, 1)));
+    disk.rename(&dir.join("0000000000000001.wal"), &dir.join("0000000000000002.wal")).unwrap();
+    assert!(is_damage(reader(&disk, 1)));
+}
+
+#[test]
+fn a_segment_that_cannot_be_opened_is_not_called_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("0000000000000001.wal");
+    std::os::unix::fs::symlink(&path, &path).unwrap();
+    let mut reader = LogReader::new(Arc::new(RealDisk), dir.path(), ME, 1);
+    assert!(matches!(reader.read(0, 1 << 20), Err(LogReadError::Disk(_))));
 }

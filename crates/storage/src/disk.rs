@@ -307,4 +307,39 @@ mod tests {
         fs::write(&f, b"").unwrap();
         assert!(RealDisk.create_dir_all(&f).is_err());
     }
+
+    /// Gives one byte at a time, and a signal interrupts every other read.
+    struct Halting(AtomicU64);
+
+    impl DiskFile for Halting {
+        fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+            if self.0.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            [offset as u8].as_slice().read(buf)
+        }
+
+        fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        fn sync_data(&self) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        fn len(&self) -> io::Result<u64> {
+            Ok(u64::MAX)
+        }
+
+        fn set_len(&self, _: u64) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+
+    #[test]
+    fn short_and_interrupted_reads_are_continued() {
+        let mut buf = [0; 3];
+        assert_eq!(read_full(&Halting(AtomicU64::new(0)), &mut buf, 5).unwrap(), 3);
+        assert_eq!(buf, [5, 6, 7]);
+    }
 }

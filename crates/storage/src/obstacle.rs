@@ -121,4 +121,19 @@ mod tests {
         }
         assert_eq!(Obstacle::of(&ErrorKind::QuotaExceeded.into()), Obstacle::Quota);
     }
+
+    #[test]
+    fn each_obstacle_has_its_own_remedy() {
+        for (obstacle, word) in [
+            (Obstacle::Full, "space"),
+            (Obstacle::Quota, "quota"),
+            (Obstacle::ProcessDescriptors, "ulimit -n"),
+            (Obstacle::SystemDescriptors, "fs.file-max"),
+            (Obstacle::ReadOnly, "mount"),
+            (Obstacle::Forbidden, "user"),
+            (Obstacle::Failing, "kernel's log"),
+        ] {
+            assert!(obstacle.remedy().contains(word), "{obstacle:?}: {}", obstacle.remedy());
+        }
+    }
 }

@@ -168,7 +168,7 @@ fn a_log_that_is_gone_is_never_replaced_by_an_empty_one() {
     append(&mut recover(&disk).unwrap(), 1..=1, 1);
     disk.lose(Path::new("/logs/ostler/0000000000000001.wal"));
     assert!(refused(&disk).starts_with("there is no log in /logs/ostler"));
-    assert!(!check(&disk, Path::new(DATA), Path::new(LOGS)).is_good());
+    assert_eq!(check(&disk, Path::new(DATA), Path::new(LOGS)).problems, [refused(&disk)]);
 }
 
 #[test]
@@ -239,6 +239,7 @@ fn a_snapshot_at_the_end_of_the_log_needs_no_installation() {
     append(&mut data, 1..=5, 1);
     snapshot(&data, 5, 1, Origin::Local);
     drop(data);
+    assert!(check(&disk, Path::new(DATA), Path::new(LOGS)).is_good());
     assert!(!recover(&disk).unwrap().completed_install);
 }
 
@@ -249,6 +250,13 @@ fn an_identity_file_that_cannot_be_opened_is_not_taken_for_none() {
     disk.fail_at(0, ostler_storage::Fault::Crash);
     assert!(disk.sync_dir(Path::new(DATA)).is_err());
     assert!(data_dir.identity().is_err());
+}
+
+#[test]
+fn a_log_that_cannot_be_listed_is_not_taken_for_none() {
+    let disk = used();
+    disk.fail_read_at(0);
+    assert!(open(&disk).err().unwrap().to_string().starts_with("cannot list /logs/ostler"));
 }
 
 #[test]
@@ -383,6 +391,18 @@ fn what_came_before_the_damage_can_be_read_on_purpose() {
 }
 
 #[test]
+fn entries_behind_a_gap_are_not_among_the_remains() {
+    // The log begins at 19.
+    for (index, entries) in [(17, 0), (18, 42)] {
+        let disk = used();
+        snapshot(&recover(&disk).unwrap(), index, 1, Origin::Local);
+        disk.lose(Path::new(&snap(20)));
+        disk.lose(Path::new(&snap(40)));
+        assert_eq!(open(&disk).unwrap().remains().unwrap().unwrap().entries.len(), entries);
+    }
+}
+
+#[test]
 fn a_crash_at_every_operation_of_the_first_start_is_survived() {
     let operations = {
         let disk = SimDisk::new(1);
@@ -413,7 +433,8 @@ fn check_says_what_is_there_and_changes_nothing() {
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));
     assert_eq!(disk.ops(), before);
     let log = report.log.as_ref().unwrap();
-    assert_eq!((log.last_index, log.last_term), (60, 1));
+    assert_eq!((log.first_index, log.last_index, log.last_term), (19, 60, 1));
+    assert_eq!((log.segments[0].first_index, log.segments[0].last_index), (Some(19), Some(24)));
     assert_eq!(log.hard_state, Some(HardState { term: 1, vote: 1, commit: 60 }));
     assert_eq!(log.torn_tail.as_ref().unwrap().bytes, 4080 - log.torn_tail.as_ref().unwrap().offset);
     assert_eq!(
@@ -446,7 +467,24 @@ fn check_says_what_is_there_and_changes_nothing() {
 }
 
 #[test]
-fn check_of_nothing_is_not_good() {
+fn check_reads_snapshots_to_their_end() {
+    let disk = used();
+    // Each part has a good checksum. Only the hash at the end tells that they do not belong together.
+    let other = disk.contents(Path::new(&snap(20))).unwrap();
+    disk.damage(Path::new(&snap(40)), |bytes| bytes[..76].copy_from_slice(&other[..76]));
+    let report = check(&disk, Path::new(DATA), Path::new(LOGS));
+    assert!(report.snapshots[0].problem.as_ref().unwrap().contains("does not match its hash"), "{report}");
+}
+
+#[test]
+fn check_of_nothing_is_not_good_and_of_an_empty_log_it_is() {
     let disk = SimDisk::new(1);
-    assert!(!check(&disk, Path::new(DATA), Path::new(LOGS)).is_good());
+    disk.create_dir_all(Path::new("/data/ostler")).unwrap();
+    let report = check(&disk, Path::new(DATA), Path::new(LOGS));
+    assert_eq!(report.problems, ["there is no data of Ostler in /logs/ostler"]);
+    recover(&disk).unwrap();
+    let report = check(&disk, Path::new(DATA), Path::new(LOGS));
+    assert!(report.is_good(), "{report}");
+    let segment = &report.log.unwrap().segments[0];
+    assert_eq!((segment.first_index, segment.last_index), (None, None));
 }

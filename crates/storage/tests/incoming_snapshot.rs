@@ -251,3 +251,22 @@ fn a_start_after_a_snapshot_was_adopted_completes_its_installation() {
     assert!(data.completed_install);
     assert_eq!(data.recovered.last_index, 20);
 }
+
+#[test]
+fn a_long_file_is_synced_after_every_8_mib() {
+    let disk = disk();
+    let mut incoming = store(&disk).receive(20).unwrap();
+    for (bytes, is_synced) in [((8 << 20) - 1, false), (1, true), (1, false)] {
+        incoming.push(&vec![0; bytes]).unwrap();
+        assert_eq!(!disk.has_unsynced(|_| true), is_synced, "after {} bytes", incoming.bytes_written());
+    }
+}
+
+#[test]
+fn a_file_that_cannot_be_read_is_not_taken_for_none() {
+    let disk = disk();
+    let store = store(&disk);
+    let info = write(&store, SENDER, 20, b"x");
+    disk.fail_read_at(0);
+    assert!(matches!(store.open_file(&info.ticket()), Err(SnapshotError::Disk(_))));
+}

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ostler_storage::{
-    Disk, Fault, Identity, Origin, SimDisk, SnapshotError, SnapshotInfo, SnapshotMeta, SnapshotStore,
+    Disk, Fault, Identity, OpenMode, Origin, SimDisk, SnapshotError, SnapshotInfo, SnapshotMeta,
+    SnapshotStore,
 };
 use proptest::prelude::*;
 
@@ -259,4 +260,88 @@ fn purging_keeps_the_newest_good_ones() {
     assert_eq!(store.purge(0).unwrap(), Some(40), "one always stays");
     assert_eq!(store.log_may_go_up_to(3).unwrap(), None, "nothing to fall back to but the log");
     assert_eq!(store.list().unwrap().len(), 1);
+}
+
+#[test]
+fn the_widest_digest_and_the_longest_membership_read_back() {
+    let store = store(&disk());
+    let meta = SnapshotMeta { conf_state: vec![7; 1 << 20], ..meta(5) };
+    let digest = u128::MAX - 1;
+    let info = store.create(&meta).unwrap().finish(0, digest).unwrap();
+    assert!(info.meta == meta && info.digest == digest);
+}
+
+#[test]
+fn a_block_with_wrong_lengths_is_damage_even_with_a_good_checksum() {
+    // The block's header is at 79, with the lengths before and after compression at 83 and 87.
+    for (byte, expected) in [
+        (83, "offset 95: the block cannot be decompressed"),
+        (88, "offset 79: the file ends in the middle of a block"),
+    ] {
+        let disk = disk();
+        let store = store(&disk);
+        let info = write(&store, 5, &[b"state".to_vec()]).unwrap();
+        disk.damage(&info.path, |bytes| {
+            bytes[byte] += 1;
+            let crc = crc32c::crc32c(&[&[0; 8], &bytes[79..91], &bytes[95..bytes.len() - 64]].concat());
+            bytes[91..95].copy_from_slice(&crc.to_le_bytes());
+        });
+        let message = read(&store, &info).unwrap_err().to_string();
+        assert!(message.ends_with(expected), "{message}");
+    }
+}
+
+#[test]
+fn a_file_that_reads_back_as_another_snapshot_gets_no_name() {
+    for (records, digest) in [(0, 0xd2), (1, 0xd1)] {
+        let disk = disk();
+        let store = store(&disk);
+        let other = write(&store, 5, &[]).unwrap();
+        let writer = store.create(&meta(6)).unwrap();
+        disk.rename(&other.path, &Path::new(DIR).join("0000000000000006.snap.tmp")).unwrap();
+        let error = writer.finish(records, digest).unwrap_err();
+        assert!(error.to_string().ends_with("it reads back as another snapshot"), "{error}");
+        assert!(store.list().unwrap().is_empty());
+    }
+}
+
+#[test]
+fn only_a_full_disk_is_helped_by_space() {
+    for (fault, is_full) in [(Fault::Enospc, true), (Fault::Eio, false)] {
+        let disk = disk();
+        let store = store(&disk);
+        disk.fail_at(0, fault);
+        let error = store.create(&meta(5)).err().unwrap();
+        assert_eq!(error.is_full(), is_full);
+        assert_eq!(SnapshotError::from(error).is_full(), is_full);
+    }
+}
+
+#[test]
+fn the_oldest_snapshots_make_as_much_room_as_is_needed() {
+    let disk = disk();
+    let store = store(&disk);
+    let all = [10, 20, 30, 40, 50, 60].map(|index| write(&store, index, &[]).unwrap());
+    let (size, paths) = (all[0].file_bytes, all.map(|info| info.path));
+    disk.set_capacity(Some(disk.used() + 100));
+    assert_eq!(store.free_bytes().unwrap(), 100);
+    assert!(store.make_room(100, 2).unwrap().is_empty());
+    assert_eq!(store.make_room(100 + 2 * size, 2).unwrap(), paths[..2]);
+    disk.fail_at(0, Fault::Eio);
+    assert_eq!(store.make_room(u64::MAX, 2).unwrap_err().op, "remove");
+    assert_eq!(store.make_room(u64::MAX, 2).unwrap(), paths[2..4], "the newest two stay");
+    assert_eq!(store.open_newest_valid().unwrap().unwrap().meta().index, 60);
+}
+
+#[test]
+fn other_files_are_neither_listed_nor_purged() {
+    let disk = disk();
+    let store = store(&disk);
+    write(&store, 5, &[]).unwrap();
+    for name in ["0000000000000001.copy", "0.snap"] {
+        disk.open(&Path::new(DIR).join(name), OpenMode::CreateNew).unwrap();
+    }
+    assert_eq!(store.list().unwrap().len(), 1);
+    store.purge(1).unwrap();
+    assert_eq!(disk.list(Path::new(DIR)).unwrap().len(), 3);
 }

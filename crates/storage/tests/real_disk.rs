@@ -1,0 +1,62 @@
+//! The real disk does what it is asked, and hides no error of the system.
+
+use std::io::ErrorKind;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+
+use ostler_storage::{Disk, DiskFile, OpenMode, RealDisk};
+
+#[test]
+fn files_are_cut_and_removed_and_their_reads_are_counted() {
+    let dir = tempfile::tempdir().unwrap();
+    let below = dir.path().join("below");
+    RealDisk.create_dir_all(&below).unwrap();
+    let [file, _] = ["a", "b"].map(|name| RealDisk.open(&below.join(name), OpenMode::CreateNew).unwrap());
+    assert!(file.is_empty().unwrap());
+    file.write_all_at(b"abcdef", 0).unwrap();
+    file.set_len(4).unwrap();
+    assert!(!file.is_empty().unwrap());
+    // No other test of this program reads.
+    let before = RealDisk::bytes_read();
+    assert_eq!(file.read_at(&mut [0; 16], 0).unwrap(), 4);
+    assert_eq!(RealDisk::bytes_read() - before, 4);
+    RealDisk.remove(&below.join("a")).unwrap();
+    assert_eq!(RealDisk.list(&below).unwrap(), ["b"]);
+    RealDisk.remove_dir_all(&below).unwrap();
+    assert!(!below.exists());
+}
+
+#[test]
+fn directories_are_made_from_relative_paths() {
+    let dir = tempfile::tempdir().unwrap();
+    // The other tests of this program have absolute paths.
+    let before = std::env::current_dir().unwrap();
+    std::env::set_current_dir(dir.path()).unwrap();
+    let made = ["data/ostler", "new/../log"].map(|path| RealDisk.create_dir_all(Path::new(path)).is_ok());
+    std::env::set_current_dir(before).unwrap();
+    assert_eq!(made, [true, true]);
+    assert!(dir.path().join("data/ostler").is_dir() && dir.path().join("log").is_dir());
+}
+
+#[test]
+fn errors_of_the_system_are_passed_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let too_long = dir.path().join("x".repeat(300));
+    assert_eq!(RealDisk.create_dir_all(&too_long).unwrap_err().kind(), ErrorKind::InvalidFilename);
+    assert_eq!(RealDisk.lock_holder(&too_long).unwrap_err().kind(), ErrorKind::InvalidFilename);
+    let missing = dir.path().join("missing");
+    assert_eq!(RealDisk.sync_dir(&missing).unwrap_err().kind(), ErrorKind::NotFound);
+    assert_eq!(RealDisk.free_bytes(&missing).unwrap_err().kind(), ErrorKind::NotFound);
+    assert!(RealDisk.free_bytes(dir.path()).unwrap() >= 4096);
+    // The system refuses to sync a pipe.
+    let (_reader, writer) = std::io::pipe().unwrap();
+    assert!(DiskFile::sync_data(&std::fs::File::from(OwnedFd::from(writer))).is_err());
+}
+
+#[test]
+fn the_holder_of_a_lock_without_a_note_is_called_another_process() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("lock");
+    let _held = RealDisk.lock(&path, "").unwrap();
+    assert_eq!(RealDisk.lock_holder(&path).unwrap().as_deref(), Some("another process"));
+}

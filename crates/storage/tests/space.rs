@@ -294,6 +294,22 @@ fn a_failed_append_gives_back_what_it_took_beyond_its_segment() {
 }
 
 #[test]
+fn a_failed_append_gives_back_what_it_took_beyond_the_next_segment() {
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk);
+    log.append(&[batch(1, 40_000)]).unwrap();
+    log.prepare_spare().unwrap();
+    let used = disk.used();
+    disk.set_capacity(Some(used + 1_000));
+    assert!(matches!(log.append(&[batch(2, 100 << 10)]), Err(AppendError::Full(_))));
+    log.append(&[batch(2, 1)]).unwrap();
+    log.append(&[batch(3, 40_000)]).unwrap();
+    assert_eq!((disk.used(), log.segments()), (used, 2));
+    drop(log);
+    assert_eq!(open(&disk).last_index(), 3);
+}
+
+#[test]
 fn a_failed_append_does_not_cut_the_next_segment_to_the_size_of_an_older_one() {
     let disk = SimDisk::new(1);
     open_with(&disk, LogOptions::with_segment_bytes(4096)).append(&[batch(1, 3000)]).unwrap();

@@ -491,14 +491,13 @@ impl Log {
     /// would leave whole records of the failed one behind it, and a crash would bring them to life.
     fn heal(&mut self) -> Result<(), AppendError> {
         let Some(mut garbage) = self.garbage.take() else { return Ok(()) };
-        let (file, seq) = match &garbage.spare {
-            Some(spare) => (&spare.file, spare.seq),
-            None => (&self.current.file, self.current.seq),
-        };
         // Before the append, the file did not reach beyond the size the segment was made with.
-        let limit = self.current.limit;
+        let (file, seq, limit) = match &garbage.spare {
+            Some(spare) => (&spare.file, spare.seq, self.options.segment_bytes),
+            None => (&self.current.file, self.current.seq, self.current.limit),
+        };
         let Range { start, end } = garbage.range;
-        let cleared = if end > limit && garbage.spare.is_none() {
+        let cleared = if end > limit {
             file.set_len(start.max(limit)).and_then(|()| segment::clear(&**file, start..limit))
         } else {
             segment::clear(&**file, start..end)

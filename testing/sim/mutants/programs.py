@@ -28,13 +28,13 @@ HANG_TIMES, HANG_SECONDS, HANG_CLOCK_SECONDS = 3, 1, 20
 # Bytes of memory, and of one file, at which a mutant that takes them without end is stopped.
 MOST_MEMORY, MOST_FILE = 4 << 30, 4 << 30
 
-# Cargo's profiles with their opt-level. They inherit from `release`, because `dev` has levels of its own for single crates.
+# Cargo's profiles with their settings. They inherit from `release`, because `dev` has levels of its own for single crates. An
+# optimised build that is incremental may not link any more after it was interrupted.
 PLAIN, OPTIMISED = "mutant-plain", "mutant-optimised"
-PROFILES = {PLAIN: 0, OPTIMISED: 1}
-PROFILE = ['inherits="release"', "debug=false", "incremental=true", "debug-assertions=true", "overflow-checks=true", 'panic="unwind"']
+PROFILES = {PLAIN: ["opt-level=0", "incremental=true"], OPTIMISED: ["opt-level=1", "incremental=false"]}
+PROFILE = ['inherits="release"', "debug=false", "debug-assertions=true", "overflow-checks=true", 'panic="unwind"']
 ENVIRONMENT = {
     "CARGO_TARGET_DIR": str(WORK / "build"),
-    "CARGO_INCREMENTAL": "1",
     "RUSTFLAGS": "--cap-lints=allow",
     "RUST_BACKTRACE": "0",
     # A function with all its mutants has the variables of them all.
@@ -99,6 +99,8 @@ def execute(command: list[str], directory: Path, environment: dict[str, str], us
     with tempfile.TemporaryDirectory(dir=SCRATCH) as scratch, tempfile.TemporaryFile("w+", errors="replace", dir=SCRATCH) as output:
         began = time.monotonic()
         environment = {**os.environ, **ENVIRONMENT, "TMPDIR": scratch, **environment}
+        # It would count for more than the profiles.
+        environment.pop("CARGO_INCREMENTAL", None)
         process = subprocess.Popen(command, cwd=directory, env=environment, stdout=output, stderr=output, start_new_session=True)
         running.add(process.pid)
         timer = threading.Timer(usual.clock * HANG_TIMES**2 + HANG_CLOCK_SECONDS if usual else threading.TIMEOUT_MAX, end, [process.pid])
@@ -121,7 +123,7 @@ def places(span: dict[str, Any]) -> list[tuple[str, int]]:
 
 
 def build(profile: str, *arguments: str) -> Built:
-    settings = [f"--config=profile.{profile}.{setting}" for setting in [*PROFILE, f"opt-level={PROFILES[profile]}"]]
+    settings = [f"--config=profile.{profile}.{setting}" for setting in PROFILE + PROFILES[profile]]
     ended = execute(["cargo", *arguments, "--locked", "--quiet", "--message-format=json", f"--profile={profile}", *settings], COPY, {})
     lines = ended.output.splitlines()
     messages = [json.loads(line) for line in lines if line.startswith('{"reason"')]

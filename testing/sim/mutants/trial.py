@@ -20,7 +20,7 @@ TESTS, SIMULATOR, UNBUILT, ALIVE = "tests", "simulator", "do not compile", "SURV
 # Tests run in groups, the quickest first: a test is in the first group whose seconds it does not exceed.
 GROUPS = [0.01, 0.03, 0.1, 0.5, 3]
 # For so many mutants an optimised build of the tests saves more time than it takes.
-MANY = 700
+MANY = 1000
 
 
 @dataclass(frozen=True)

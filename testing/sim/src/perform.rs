@@ -215,6 +215,7 @@ impl World {
                 self.roster_changes(server);
             }
             News::Nodes(_) => {
+                self.promises.expiry.reports_may_end(self.now);
                 self.roster_changes(server);
                 self.moment(server, Moment::Members);
             }

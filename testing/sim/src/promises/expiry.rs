@@ -175,6 +175,11 @@ impl Expiry {
         self.signs.entry(session).or_default().at = now;
     }
 
+    /// A server may have been removed. Its sessions are then given time from its last report (8c).
+    pub(crate) fn reports_may_end(&mut self, now: Micros) {
+        self.steady_since = self.steady_since.max(now);
+    }
+
     /// A look at all sessions. There were no faults of servers and their network since `steady_since`. So no session may be left
     /// whose client gave its last sign so long ago that every extension is over.
     pub(crate) fn look(

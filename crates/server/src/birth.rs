@@ -101,3 +101,75 @@ impl Reason {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::path::Path;
+    use std::sync::Arc;
+    use std::sync::mpsc::channel;
+
+    use ostler_storage::{Disk as _, Identity, LogOptions, SimDisk};
+
+    use super::*;
+    use crate::roster::tests::{config_of, hello};
+
+    const LINES: [&str; 3] = ["a:1:9", "b:1:9", "c:1:9"];
+
+    fn heard(server: u8, cluster_id: Option<u64>, standing: Option<Standing>) -> CoreEvent {
+        let says = ostler_node::introduction(&config_of(server, &LINES).servers, server.into(), &Past::New);
+        let mut hello = hello(server, &says);
+        hello.from.cluster_id = cluster_id;
+        CoreEvent::Peer(PeerEvent::Heard { hello, standing, is_trusted: true })
+    }
+
+    fn home() -> Home {
+        let (disk, dir) = (SimDisk::new(1), Path::new("/d"));
+        disk.create_dir_all(dir).unwrap();
+        let log = LogOptions::with_segment_bytes(4096);
+        Home { disk: Arc::new(disk), data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), log }
+    }
+
+    /// What becomes of server 1, which is new and hears this before it is stopped, and what it announces last.
+    fn born(events: Vec<CoreEvent>) -> (Option<Birth>, String) {
+        let (sender, receiver) = channel();
+        events.into_iter().for_each(|event| sender.send(event).unwrap());
+        drop(sender);
+        let (said, waits_for) = (RefCell::new(String::new()), WaitsFor::default());
+        let announce = |text| *said.borrow_mut() = text;
+        let birth = wait((101, &Past::New), &config_of(1, &LINES), &home(), &receiver, &waits_for, announce);
+        assert!(waits_for.lock().starts_with("this server is empty"), "{waits_for:?}");
+        (birth.ok().map(Option::unwrap), said.take())
+    }
+
+    #[test]
+    fn a_server_joins_only_when_it_is_called_a_member() {
+        let unknown = || heard(2, Some(7), Some(Standing::Unknown));
+        assert_eq!(born(vec![unknown(), heard(2, Some(7), None)]).0, None);
+        let (birth, _) = born(vec![unknown(), heard(2, Some(7), Some(Standing::Member))]);
+        assert_eq!(birth, Some(Birth::Joined(Identity { cluster_id: 7, node_id: 101 })));
+    }
+
+    #[test]
+    fn a_server_founds_when_all_have_come_and_says_so_before() {
+        assert_eq!(born(vec![heard(2, None, None)]).0, None);
+        let (birth, said) = born(vec![heard(2, None, None), heard(3, None, Some(Standing::Unborn))]);
+        let Some(Birth::Founded(_, members)) = birth else { panic!("{birth:?}") };
+        assert_eq!(Vec::from_iter(members.values().map(|member| member.node.unwrap().0)), [101, 102, 103]);
+        assert!(said.ends_with(",first=1"), "{said}");
+    }
+
+    #[test]
+    fn a_server_that_has_lost_its_data_says_so_and_waits_no_longer_when_the_mark_is_gone() {
+        let (home, (_sender, events)) = (home(), channel());
+        LostData::mark(&*home.disk, &home.data_dir, (true, "a bit flipped"), &mut random_id).unwrap();
+        let (past, said) = (Past::Lost("a bit flipped".to_owned()), RefCell::new(String::new()));
+        let announce = |text| {
+            *said.borrow_mut() = text;
+            LostData::forget(&*home.disk, &home.data_dir).unwrap();
+        };
+        let birth = wait((101, &past), &config_of(1, &LINES), &home, &events, &WaitsFor::default(), announce);
+        assert_eq!(birth, Ok(None));
+        assert!(said.borrow().ends_with(",lost"), "{said:?}");
+    }
+}

@@ -156,3 +156,117 @@ impl Desk {
         }
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::sync::mpsc::sync_channel;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::core_thread::tests::{Server, new_session};
+
+    /// So long that only a test that has failed waits for it.
+    pub(crate) const FAILED: Duration = Duration::from_secs(60);
+
+    /// A thread that does nothing but wait to be woken.
+    pub(crate) struct Sleeper {
+        thread: Thread,
+        woken: Receiver<()>,
+    }
+
+    impl Sleeper {
+        /// In the place of another thread.
+        pub(crate) fn at(place: &OnceLock<Thread>) -> Sleeper {
+            let (wakes, woken) = channel();
+            let sleep = move || {
+                std::thread::park();
+                wakes.send(())
+            };
+            let thread = std::thread::spawn(sleep).thread().clone();
+            place.set(thread.clone()).unwrap();
+            Sleeper { thread, woken }
+        }
+
+        #[track_caller]
+        pub(crate) fn wait_until_woken(self) {
+            self.woken.recv_timeout(FAILED).expect("it is woken");
+        }
+    }
+
+    impl Drop for Sleeper {
+        fn drop(&mut self) {
+            self.thread.unpark();
+        }
+    }
+
+    impl CoreSender {
+        pub(crate) fn sleeper(&self) -> Sleeper {
+            Sleeper::at(&self.desk.thread)
+        }
+    }
+
+    #[test]
+    fn the_cores_thread_takes_what_came_before_it_and_ends_when_it_is_told_to() {
+        let Server { core, sender, .. } = Server::serving();
+        let (reply, replies) = sync_channel(1);
+        sender.send(CoreEvent::Pulse(reply)).unwrap();
+        sender.turn(None);
+        assert!(replies.try_recv().is_err(), "there is no core yet");
+        let desk = sender.clone();
+        let thread = std::thread::spawn(move || desk.run(core));
+        replies.recv_timeout(FAILED).unwrap();
+        sender.send(CoreEvent::Stop).unwrap();
+        thread.join().unwrap();
+        assert!(sender.send(CoreEvent::Stop).is_err(), "the core is dropped, which ends the other threads");
+    }
+
+    #[test]
+    fn an_event_that_is_sent_wakes_the_cores_thread() {
+        let (sender, _events) = CoreSender::new();
+        let thread = sender.sleeper();
+        sender.send(CoreEvent::Stop).unwrap();
+        thread.wait_until_woken();
+    }
+
+    #[test]
+    fn an_event_that_finds_somebody_at_the_core_is_left_for_him_to_see() {
+        let Server { core, sender, .. } = Server::serving();
+        let mut place = sender.desk.core.lock();
+        *place = Some(core);
+        sender.send(new_session()).unwrap();
+        assert!(!sender.turn(None).has_rounds && sender.desk.has_new());
+        drop(place);
+        assert!(sender.turn(Some(FrontendId(0))).has_rounds && !sender.desk.has_new());
+    }
+
+    #[test]
+    fn a_visitor_wakes_the_cores_thread_for_what_he_leaves_to_it() {
+        let Server { core, sender, .. } = Server::serving();
+        *sender.desk.core.lock() = Some(core);
+        sender.desk.looks_at.store(clock::now(), Ordering::Relaxed);
+        let thread = sender.sleeper();
+        sender.put(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
+        sender.turn(None);
+        thread.wait_until_woken();
+    }
+
+    #[test]
+    fn a_worker_that_takes_the_turn_hears_of_his_mail() {
+        let mut server = Server::serving();
+        server.hear(new_session());
+        server.write_log();
+        *server.sender.desk.core.lock() = Some(server.core);
+        assert!(server.sender.turn(Some(FrontendId(0))).has_mail);
+    }
+
+    #[test]
+    fn the_logs_thread_takes_the_turn_after_a_write() {
+        let Server { core, sender, log_writer, serving, .. } = Server::alone();
+        *sender.desk.core.lock() = Some(core);
+        sender.turn(None);
+        let thread = std::thread::spawn(move || log_writer.unwrap().run());
+        serving.recv_timeout(FAILED).unwrap();
+        drop(sender.desk.core.lock().take());
+        thread.join().unwrap();
+    }
+}

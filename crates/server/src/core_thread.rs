@@ -595,3 +595,6 @@ impl CoreThread {
         }
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

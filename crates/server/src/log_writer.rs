@@ -380,9 +380,10 @@ mod tests {
 
     use ostler_engine::Admission as _;
     use ostler_replication::LogEntry;
-    use ostler_storage::{DataDir, ExpectIdentity, Identity, LogOptions, SimDisk};
+    use ostler_storage::{DataDir, ExpectIdentity, Fault, Identity, LogOptions, SimDisk};
     use ostler_types::{LogIndex, Term};
 
+    use crate::core_desk::tests::{FAILED, Sleeper};
     use crate::peers::tests::pair;
 
     const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
@@ -436,6 +437,14 @@ mod tests {
         fn send(&self, round: Persist) {
             self.push(round);
             self.wake();
+        }
+
+        pub(crate) fn sleeper(&self) -> Sleeper {
+            Sleeper::at(&self.0.thread)
+        }
+
+        pub(crate) fn purges_up_to(&self) -> u64 {
+            self.0.purge_up_to.load(Ordering::Relaxed)
         }
     }
 
@@ -530,5 +539,123 @@ mod tests {
         assert!(matches!(core.recv(), Ok(CoreEvent::Persisted(2))));
         drop(handle);
         thread.join().unwrap();
+    }
+
+    #[test]
+    fn whoever_leaves_work_for_the_logs_thread_wakes_it() {
+        let cases: [fn(LogWriterHandle, &SimDisk) -> Option<LogWriterHandle>; 5] = [
+            |_, _| None,
+            |handle, _| {
+                handle.purge(1);
+                Some(handle)
+            },
+            |handle, _| {
+                handle.sharer().wake();
+                Some(handle)
+            },
+            |handle, _| {
+                handle.push(round(1, 10, true));
+                drop(handle.sharer().begin());
+                Some(handle)
+            },
+            |handle, disk| {
+                disk.fail_from(0, Fault::Enospc);
+                handle.push(round(1, 10, true));
+                handle.sharer().begin().unwrap().write();
+                Some(handle)
+            },
+        ];
+        for leave in cases {
+            let Desk { disk, handle, .. } = desk();
+            let thread = handle.sleeper();
+            let _kept = leave(handle, &disk);
+            thread.wait_until_woken();
+        }
+    }
+
+    #[test]
+    fn after_a_large_write_the_cores_own_thread_goes_on() {
+        let Desk { writer, handle, core: _core, .. } = desk();
+        let thread = writer.0.writer.lock().core.sleeper();
+        handle.push(round(1, 65 << 10, true));
+        drop(handle);
+        writer.run();
+        thread.wait_until_woken();
+    }
+
+    #[test]
+    fn everything_that_was_handed_over_is_durable_at_the_end() {
+        let Desk { disk, writer, handle, core, .. } = desk();
+        handle.push(round(1, 10, false));
+        drop(handle);
+        writer.run();
+        assert!(matches!(core.try_recv(), Ok(CoreEvent::Persisted(1))));
+        assert!(!disk.has_unsynced(|path| path.extension().is_some_and(|found| found == "wal")));
+    }
+
+    #[test]
+    fn the_log_is_purged_as_far_as_snapshots_cover_it_and_no_further() {
+        let Desk { writer, handle, .. } = desk();
+        let sharer = handle.sharer();
+        // Each has a segment of its own.
+        for number in 1..=4 {
+            handle.push(round(number, 40 << 10, true));
+            sharer.begin().unwrap().write();
+        }
+        handle.purge(2);
+        handle.purge(1);
+        drop(handle);
+        writer.run();
+        assert_eq!(sharer.0.writer.lock().log.first_index(), 3);
+    }
+
+    #[test]
+    fn a_round_that_has_found_no_room_is_written_when_there_is_some() {
+        let Desk { disk, gate, writer, handle, core, .. } = desk();
+        disk.fail_from(0, Fault::Enospc);
+        handle.send(round(1, 10, true));
+        let thread = std::thread::spawn(move || writer.run());
+        wait_for_gate(&gate, false);
+        assert!(core.try_recv().is_err());
+        disk.clear_faults();
+        assert!(matches!(core.recv_timeout(FAILED), Ok(CoreEvent::Persisted(1))));
+        assert!(gate.writes_allowed());
+        drop(handle);
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn what_has_waited_for_a_round_goes_only_to_the_node_that_it_is_for() {
+        let (one, mut two) = pair();
+        let (to, other) = (NodeId(two.node_id()), NodeId(7));
+        let Desk { writer: _writer, handle, .. } = desk_with(Some(Arc::new(one.peers)));
+        let frames = [(to, "a"), (other, "x"), (other, "y"), (to, "b"), (to, "c")];
+        let then_send = frames.map(|(node, frame)| (node, Bytes::from(frame))).into();
+        handle.push(Persist { then_send, ..round(1, 10, true) });
+        handle.sharer().begin().unwrap().write();
+        assert_eq!(two.wait_frames(1, 3), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn workers_keep_away_from_a_disk_that_is_slow_or_full_and_slow_fsyncs_are_counted() {
+        let Desk { disk, stats, writer, handle, .. } = desk();
+        let (sharer, desk) = (handle.sharer(), &*writer.0);
+        let (quick, slow) = (Duration::from_micros(100), desk.writer.lock().fsync_warning);
+        for (took, has_synced, is_quick, slow_ones) in [
+            (quick, true, true, 0),
+            (slow, true, false, 0),
+            (slow * 2, true, false, 1),
+            (quick, false, false, 1),
+            (quick, true, true, 1),
+        ] {
+            desk.writer.lock().measured(took, has_synced, desk);
+            assert_eq!((sharer.is_quick(), stats.slow()), (is_quick, slow_ones), "{took:?}");
+        }
+        stats.reset();
+        assert_eq!((stats.slow(), stats.fsync.distribution().count), (0, 0));
+        disk.fail_from(0, Fault::Enospc);
+        handle.push(round(1, 10, true));
+        sharer.begin().unwrap().write();
+        assert!(!sharer.is_quick());
     }
 }

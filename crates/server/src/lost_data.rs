@@ -121,4 +121,25 @@ mod tests {
         let last = last_aside(root.path()).unwrap();
         assert!(last.dir == dir && last.age() < Duration::from_secs(60), "{last:?}");
     }
+
+    #[test]
+    fn the_secret_goes_on_to_the_new_data_if_there_is_one() {
+        let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        keep_secret(from.path(), to.path());
+        assert!(!to.path().join(SECRET_FILE).exists());
+        fs::write(from.path().join(SECRET_FILE), "secret").unwrap();
+        keep_secret(from.path(), to.path());
+        assert_eq!(fs::read(to.path().join(SECRET_FILE)).unwrap(), b"secret");
+    }
+
+    #[test]
+    fn data_is_lost_after_an_interrupted_import_but_not_for_a_disk_that_is_not_mounted() {
+        let config = crate::config::standalone_default(&Default::default()).unwrap().config.data;
+        assert!(
+            fault(&RecoveryError::Unfinished("/d".into()), &config)
+                .unwrap()
+                .contains("into /d was interrupted")
+        );
+        assert_eq!(fault(&RecoveryError::Missing("/d".into()), &config), None);
+    }
 }

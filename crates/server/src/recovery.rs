@@ -285,4 +285,20 @@ mod tests {
         assert!(matches!(open(&config), Err(RecoveryError::Missing(dir)) if dir == data_dir));
         assert!(!data_dir.exists());
     }
+
+    #[test]
+    fn an_interrupted_import_into_either_directory_is_not_taken_for_an_empty_server() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let mut config = standalone_default(&Overrides::default()).unwrap().config.data;
+        [config.data_dir, config.data_log_dir] = dirs.each_ref().map(|dir| dir.path().to_owned());
+        for dir in dirs.each_ref().map(|dir| dir.path()) {
+            std::fs::create_dir(dir.join(UNFINISHED)).unwrap();
+            for opened in [open(&config), open_beside_zookeeper(&config)] {
+                assert!(matches!(opened, Err(RecoveryError::Unfinished(found)) if found == dir));
+            }
+            // It has come to its end, and only its remains are left.
+            std::fs::create_dir(dir.join(SUBDIRECTORY)).unwrap();
+        }
+        open(&config).unwrap();
+    }
 }

@@ -74,3 +74,32 @@ impl Rejoin {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Overrides, standalone_default};
+    use crate::roster::tests::config_of;
+
+    #[test]
+    fn only_a_server_with_others_gives_its_data_up_and_only_for_voters() {
+        let dir = tempfile::tempdir().unwrap();
+        let overrides = Overrides { data_dir: Some(dir.path().to_owned()), ..Overrides::default() };
+        let mut config = standalone_default(&overrides).unwrap().config;
+        lost_data::mark(dir.path(), false, "a bit flipped").unwrap();
+        config.ensemble = Some(config_of(1, &["a:1:9"]));
+        let alone = Rejoin::new(&config).unwrap();
+        assert_eq!((alone.data_dir, alone.rules.removed()), (None, None));
+
+        config.ensemble = Some(config_of(1, &["a:1:9", "b:1:9", "c:1:9", "d:1:9:observer"]));
+        let mut member = Rejoin::new(&config).unwrap();
+        assert_eq!(member.data_dir.as_deref(), Some(dir.path()));
+        assert!(member.rules.removed().unwrap().ends_with("a bit flipped"));
+        let is_left = |member: &mut Rejoin, server: u8| {
+            member.rules.is_elsewhere(server.into(), 7, &CoreStatus::default()).is_some()
+        };
+        assert_eq!([4, 2].map(|server| is_left(&mut member, server)), [false, false]);
+        member.is_here(2.into());
+        assert_eq!([3, 2].map(|server| is_left(&mut member, server)), [false, true]);
+    }
+}

@@ -238,9 +238,12 @@ impl KnownServers for Roster {
 }
 
 #[cfg(test)]
-mod tests {
-    use ostler_tree::{Command, Moment};
-    use ostler_types::{LogIndex, Term};
+pub(crate) mod tests {
+    use std::net::TcpListener;
+    use std::sync::Arc;
+
+    use ostler_tree::{Command, Member, Moment};
+    use ostler_types::{LogIndex, Slot, Term};
 
     use super::*;
     use crate::peers::{Myself, Purpose, Versions};
@@ -249,16 +252,50 @@ mod tests {
         ServerSpec::parse(line).unwrap()
     }
 
-    fn roster() -> Roster {
-        let servers = [(1.into(), "a:1:9"), (2.into(), "b:1:9"), (3.into(), "c:1:9")];
-        Roster::new(EnsembleConfig {
-            server_id: 1.into(),
-            servers: servers.map(|(server, line)| (server, spec(line))).into(),
+    /// Of one of the servers with these lines, whose numbers begin with 1.
+    pub(crate) fn config_of(server: u8, lines: &[impl AsRef<str>]) -> EnsembleConfig {
+        EnsembleConfig {
+            server_id: server.into(),
+            servers: (1..=u8::MAX).zip(lines).map(|(id, line)| (id.into(), spec(line.as_ref()))).collect(),
             listen_on_all: false,
             config_file: None,
             dynamic_file: None,
             version: ostler_types::Zxid::ZERO,
-        })
+        }
+    }
+
+    /// How an unborn server introduces itself. Its node is 100 more than its number.
+    pub(crate) fn hello(server: u8, says: &str) -> Hello {
+        Hello {
+            from: Myself {
+                cluster_id: None,
+                node_id: 100 + u64::from(server),
+                server_id: server.into(),
+                incarnation: 1,
+                last_index: 0,
+                last_term: 0,
+                features: Versions { oldest: 1, newest: 1 },
+                members: says.to_owned(),
+            },
+            versions: Versions { oldest: 1, newest: TELLS_TIME },
+            to_server_id: 1.into(),
+            purpose: Purpose::Link,
+            software: "ostler 0.1.0".to_owned(),
+        }
+    }
+
+    fn roster() -> Roster {
+        Roster::new(config_of(1, &["a:1:9", "b:1:9", "c:1:9"]))
+    }
+
+    /// A state whose members have these lines. The first `joined` of them have a node.
+    fn state_with(lines: &[impl AsRef<str>], joined: u8) -> SharedState {
+        let member = |(id, line): (u8, &str)| {
+            let node = (id <= joined).then(|| NodeId(100 + u64::from(id)));
+            (id.into(), Member { node, spec: spec(line) })
+        };
+        let members = (1..=u8::MAX).zip(lines.iter().map(AsRef::as_ref)).map(member).collect();
+        Arc::new(ostler_node::founded(members, 7, 1).into())
     }
 
     /// Each server with the addresses to try.
@@ -297,22 +334,7 @@ mod tests {
     fn a_release_that_cannot_read_the_log_is_refused() {
         let (roster, state) = (roster(), SharedState::default());
         roster.set_state(state.clone());
-        let hello = |newest| Hello {
-            from: Myself {
-                cluster_id: None,
-                node_id: 103,
-                server_id: 3.into(),
-                incarnation: 1,
-                last_index: 0,
-                last_term: 0,
-                features: Versions { oldest: 1, newest: 1 },
-                members: String::new(),
-            },
-            versions: Versions { oldest: 1, newest },
-            to_server_id: 1.into(),
-            purpose: Purpose::Link,
-            software: "ostler 0.1.0".to_owned(),
-        };
+        let hello = |newest| Hello { versions: Versions { oldest: 1, newest }, ..hello(3, "") };
         assert_eq!(roster.standing(&hello(TELLS_TIME - 1)), Ok(Standing::Unknown));
         let now = Moment { time_ms: 1, witnessed_ms: 1 };
         state.write().begin_witnessed_entry(Term(1), LogIndex(1), now);
@@ -338,5 +360,66 @@ mod tests {
         says("c:5:9");
         let lines = BTreeMap::from([(2.into(), vec![spec("b:1:9")]), (3.into(), vec![spec("c:1:9")])]);
         assert_eq!(shown(&roster.targets(lines, &[spec("a:1:9")], &[])), ["2 b:1", "3 c:1 c:5"]);
+    }
+
+    #[test]
+    fn a_server_that_has_called_is_dialed_until_it_is_gone_or_removed() {
+        let (one, _two) = crate::peers::tests::pair();
+        let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [b, c, elsewhere] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let lines = [one.peers.addresses()[0], b, c].map(|address| format!("{address}:9"));
+        let roster = Roster::new(config_of(1, &lines[..2]));
+        let dialed = || {
+            roster.tell(&one.peers);
+            shown(&roster.told.lock().targets)
+        };
+        let call = |server, line: &str| roster.met(&hello(server, &format!("self={line}")));
+        let only_b = [format!("2 {b}")];
+        assert_eq!(dialed(), only_b);
+        call(1, &lines[2]);
+        call(3, &format!("0.0.0.0:{}:9", c.port()));
+        assert_eq!(dialed(), only_b, "neither says where another server is");
+        call(3, &lines[2]);
+        assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c}")], "it may lead by now");
+        roster.is_gone(3.into());
+        assert_eq!(dialed(), only_b);
+
+        roster.set_state(state_with(&lines, 3));
+        assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c}")]);
+        call(3, &format!("{elsewhere}:9"));
+        assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c} {elsewhere}")]);
+        roster.set_state(state_with(&lines[..2], 2));
+        assert_eq!(dialed(), only_b);
+    }
+
+    #[test]
+    fn only_the_membership_vouches_for_an_address() {
+        let roster = roster();
+        let at = |host: &str| PeerAddress { host: host.to_owned(), port: 1 };
+        assert_eq!(roster.standing(&hello(2, "")), Ok(Standing::Unborn));
+        assert_eq!(roster.homes(2.into()), [at("b")]);
+        assert!(!roster.is_home(2.into(), &at("b")), "it is only configured");
+        roster.set_state(state_with(&["a:1:9", "x:1:9", "0.0.0.0:1:9"], 3));
+        roster.met(&hello(2, "self=y:1:9"));
+        assert_eq!([2, 3, 4].map(|id: u8| roster.homes(id.into())), [vec![at("x")], vec![], vec![]]);
+        assert_eq!(
+            ["x", "b", "y", "a"].map(|host| roster.is_home(2.into(), &at(host))),
+            [true, false, false, false]
+        );
+    }
+
+    #[test]
+    fn only_the_first_voter_makes_a_secret_and_only_for_members_that_are_settled() {
+        let lines = ["a:1:9:observer", "b:1:9", "c:1:9"];
+        let agrees = |server, state: SharedState| {
+            let roster = Roster::new(config_of(server, &lines));
+            roster.set_state(state);
+            roster.to_agree_with()
+        };
+        assert_eq!([1, 2, 3].map(|id| agrees(id, state_with(&lines, 3))), [None, Some(vec![101, 103]), None]);
+        assert_eq!(agrees(2, state_with(&lines, 2)), None, "one has not come yet");
+        let changing = state_with(&lines, 3);
+        changing.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(7) }, None);
+        assert_eq!(agrees(2, changing), None);
     }
 }

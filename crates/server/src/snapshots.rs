@@ -279,19 +279,27 @@ impl SnapshotWriter {
 mod tests {
     use super::*;
     use std::path::Path;
+    use std::sync::mpsc::channel;
 
     use ostler_replication::Nodes;
-    use ostler_storage::SimDisk;
+    use ostler_storage::{Fault, SimDisk};
     use ostler_types::{Term, Zxid};
+
+    use crate::core_desk::tests::FAILED;
 
     const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
 
     /// A writer of the snapshots of a state at this index.
     fn writer(index: u64) -> SnapshotWriter {
-        let disk = SimDisk::new(1);
-        ostler_storage::Disk::create_dir_all(&disk, Path::new("/d")).unwrap();
-        let store = SnapshotStore::open(Arc::new(disk), Path::new("/d")).unwrap();
-        let config = crate::config::standalone_default(&crate::config::Overrides::default()).unwrap().config;
+        writer_on(&SimDisk::new(1), index, Some(Duration::from_secs(3_600)))
+    }
+
+    fn writer_on(disk: &SimDisk, index: u64, purge_interval: Option<Duration>) -> SnapshotWriter {
+        ostler_storage::Disk::create_dir_all(disk, Path::new("/d")).unwrap();
+        let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/d")).unwrap();
+        let mut config =
+            crate::config::standalone_default(&crate::config::Overrides::default()).unwrap().config;
+        config.data.purge_interval = purge_interval;
         let state = Arc::new(parking_lot::RwLock::new(state_at(index)));
         let (core, _) = CoreSender::new();
         let records = Arc::new(SessionRecords::open(Arc::default(), &config.data));
@@ -309,6 +317,26 @@ mod tests {
         let membership = Nodes { voters: vec![ostler_types::NodeId(2)], learners: vec![] };
         let walk = writer.state.write().begin_snapshot_walk();
         SnapshotRequest { term: Term(1), index: LogIndex(index), zxid: Zxid(0), membership, walk }
+    }
+
+    /// Writes snapshots at the indexes from 1 to `last`; returns how far the log may go then.
+    fn write_up_to(writer: &mut SnapshotWriter, last: u64) -> Option<u64> {
+        let mut up_to = None;
+        for index in 1..=last {
+            *writer.state.write() = state_at(index);
+            if let CoreEvent::SnapshotDone { log_may_go_up_to, .. } = writer.written(request(writer, index)) {
+                up_to = log_may_go_up_to;
+            }
+        }
+        up_to
+    }
+
+    /// Lets it do these jobs, and end.
+    fn run(writer: SnapshotWriter, jobs: impl IntoIterator<Item = SnapshotJob>) {
+        let (sender, receiver) = channel();
+        jobs.into_iter().for_each(|job| sender.send(job).unwrap());
+        drop(sender);
+        writer.run(receiver);
     }
 
     #[test]
@@ -355,5 +383,103 @@ mod tests {
             };
             assert_eq!((index, state.is_some()), (LogIndex(says), is_taken));
         }
+    }
+
+    #[test]
+    fn old_snapshots_go_at_the_start_only_if_purging_is_on_and_the_log_goes_anyway() {
+        for (purge_interval, up_to, kept) in [(Some(FAILED), 3, 3), (None, 4, 5)] {
+            let mut writer = writer_on(&SimDisk::new(1), 1, purge_interval);
+            assert_eq!(write_up_to(&mut writer, 5), Some(up_to));
+            let store = writer.store.clone();
+            run(writer, []);
+            assert_eq!(store.list().unwrap().len(), kept);
+        }
+    }
+
+    #[test]
+    fn old_snapshots_go_again_and_again_while_the_server_runs() {
+        let disk = SimDisk::new(1);
+        let (mut writer, mut other) =
+            (writer_on(&disk, 1, Some(Duration::from_millis(1))), writer_on(&disk, 1, None));
+        let ((core, events), (jobs, receiver)) = (CoreSender::new(), channel());
+        writer.core = core;
+        jobs.send(SnapshotJob::Write(request(&writer, 1))).unwrap();
+        let thread = std::thread::spawn(move || writer.run(receiver));
+        assert!(matches!(events.recv_timeout(FAILED), Ok(CoreEvent::SnapshotDone { offer: Some(_), .. })));
+        write_up_to(&mut other, 5);
+        let since = Instant::now();
+        while other.store.list().unwrap().len() > 3 {
+            assert!(since.elapsed() < FAILED, "nothing is purged");
+            std::thread::yield_now();
+        }
+        drop(jobs);
+        thread.join().unwrap();
+        assert!(events.try_recv().is_err(), "no snapshot has failed, so none is wanted");
+    }
+
+    #[test]
+    fn room_is_made_before_a_snapshot_is_written_or_fetched() {
+        for is_fetched in [false, true] {
+            let disk = SimDisk::new(1);
+            let mut writer = writer_on(&disk, 1, None);
+            write_up_to(&mut writer, 5);
+            disk.set_capacity(Some(disk.used()));
+            let store = writer.store.clone();
+            let job =
+                if is_fetched { SnapshotJob::MakeRoom(1) } else { SnapshotJob::Write(request(&writer, 6)) };
+            run(writer, [SnapshotJob::Discard(Box::new(state_at(1))), job]);
+            assert_eq!(store.list().unwrap().len(), if is_fetched { 3 } else { 4 });
+        }
+    }
+
+    #[test]
+    fn a_failed_snapshot_is_shown_and_tried_again_after_a_pause_if_there_is_room() {
+        for (fault, obstacle) in [(Fault::Eio, Obstacle::Failing), (Fault::Enospc, Obstacle::Full)] {
+            let disk = SimDisk::new(1);
+            let mut writer = writer_on(&disk, 1, None);
+            let (stats, before) = (writer.stats.clone(), Instant::now());
+            disk.fail_at(0, fault);
+            assert_eq!(write_up_to(&mut writer, 1), None);
+            assert_eq!((stats.failed(), stats.obstacle()), (1, Some(obstacle)));
+            assert!(!writer.is_time_to_try_again(before));
+
+            let later = Instant::now() + TRY_AGAIN;
+            disk.set_capacity(Some(disk.used()));
+            let is_full = obstacle == Obstacle::Full;
+            assert_eq!(writer.is_time_to_try_again(later), !is_full);
+            disk.set_capacity(None);
+            assert!(!writer.is_time_to_try_again(later));
+            assert_eq!(writer.is_time_to_try_again(later + TRY_AGAIN), is_full);
+
+            write_up_to(&mut writer, 1);
+            assert_eq!((stats.failed(), stats.obstacle(), stats.time.distribution().count), (1, None, 1));
+            stats.reset();
+            assert_eq!((stats.failed(), stats.time.distribution().count), (0, 0));
+        }
+    }
+
+    #[test]
+    fn old_snapshots_give_way_to_one_that_has_found_no_room_which_is_wanted_again_at_once() {
+        let disk = SimDisk::new(1);
+        let mut writer = writer_on(&disk, 1, None);
+        write_up_to(&mut writer, 5);
+        let store = writer.store.clone();
+        // The file system tells of much room, as it does beyond a quota.
+        disk.set_capacity(Some(1 << 40));
+        disk.fail_at(0, Fault::Eio);
+        writer.written(request(&writer, 6));
+        assert_eq!(store.list().unwrap().len(), 5, "room is not what that one lacked");
+
+        disk.fail_at(0, Fault::Enospc);
+        let ((core, events), (jobs, receiver)) = (CoreSender::new(), channel());
+        writer.core = core;
+        jobs.send(SnapshotJob::Write(request(&writer, 6))).unwrap();
+        let thread = std::thread::spawn(move || writer.run(receiver));
+        let next = || events.recv_timeout(TRY_AGAIN / 2);
+        assert!(matches!(next(), Ok(CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None })));
+        assert!(matches!(next(), Ok(CoreEvent::SnapshotWanted)));
+        assert_eq!(store.list().unwrap().len(), 3);
+        drop(jobs);
+        thread.join().unwrap();
     }
 }

@@ -676,3 +676,12 @@ impl Worker {
         self.sockets.iter().all(Option::is_none)
     }
 }
+
+#[cfg(test)]
+impl WorkerHandle {
+    /// Of no worker: it only wakes `poll`.
+    pub(crate) fn waking(poll: &Poll) -> WorkerHandle {
+        let waker = Arc::new(Waker::new(poll.registry(), WAKE).unwrap());
+        WorkerHandle { messages: std::sync::mpsc::channel().0, waker, connections: Arc::default() }
+    }
+}

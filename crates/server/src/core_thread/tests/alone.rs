@@ -1,0 +1,151 @@
+//! Turns of a standalone server, and its stop.
+
+use ostler_storage::Fault;
+
+use super::*;
+
+/// Which of its workers were woken.
+fn woken(server: &mut Server) -> [bool; 2] {
+    server.polls.each_mut().map(|poll| {
+        let mut events = mio::Events::with_capacity(1);
+        poll.poll(&mut events, Some(Duration::ZERO)).unwrap();
+        !events.is_empty()
+    })
+}
+
+/// A server that was told to stop while a round waits for the disk.
+fn stopping() -> Server {
+    let mut server = Server::serving();
+    server.hear(new_session());
+    server.hear(CoreEvent::Stop);
+    server
+}
+
+#[test]
+fn a_server_says_once_that_it_serves_and_not_before_its_start_is_durable() {
+    let mut server = Server::alone();
+    server.tick();
+    assert!(server.serving.try_recv().is_err());
+    server.settle();
+    assert_eq!(server.serving.try_iter().count(), 1);
+    assert!(server.core.status.lock().serving, "whoever asks now is told so");
+    assert_eq!(server.core.stats.counts().looked, 0, "a standalone server has no elections");
+}
+
+#[test]
+fn a_worker_sees_to_the_log_and_to_its_own_inbox_and_all_others_are_woken() {
+    let worker = |id| By::Visitor(Some(FrontendId(id)));
+    for by in [By::ItsThread, By::Visitor(None), worker(0), worker(1)] {
+        let mut server = Server::serving();
+        let log_thread = server.core.log.sleeper();
+        server.put(new_session());
+        let asked = server.core.turn(by);
+        assert!(asked.has_rounds && !asked.has_mail, "{by:?}");
+        if matches!(by, By::ItsThread | By::Visitor(None)) {
+            log_thread.wait_until_woken();
+        }
+        assert!(!server.core.turn(by).has_rounds);
+        assert_eq!((server.sessions().len(), woken(&mut server)), (0, [false; 2]), "nothing is durable yet");
+
+        server.write_log();
+        let is_his = by == worker(0);
+        assert_eq!(server.core.turn(by).has_mail, is_his, "{by:?}");
+        assert_eq!((server.sessions().len(), woken(&mut server)), (1, [!is_his, false]), "{by:?}");
+    }
+}
+
+#[test]
+fn events_that_a_visitor_leaves_do_not_wait_for_a_timer() {
+    let mut server = Server::serving();
+    let most = CoreTurns::events(true);
+    let (reply, replies) = sync_channel(3 * most);
+    (0..3 * most).for_each(|_| server.put(CoreEvent::Pulse(reply.clone())));
+    server.core.turn(By::Visitor(None));
+    assert_eq!((replies.try_iter().count(), server.core.next_turn()), (most, 0));
+    let before = clock::now();
+    server.core.turn(By::ItsThread);
+    assert_eq!(replies.try_iter().count(), 2 * most);
+    assert!(server.core.next_turn() > before, "its thread may rest");
+}
+
+#[test]
+fn its_own_thread_tells_in_how_long_sessions_expire() {
+    let mut server = Server::serving();
+    server.put(new_session());
+    server.settle();
+    let (reply, replies) = sync_channel(2);
+    server.put(CoreEvent::Deadlines(reply));
+    server.core.turn(By::Visitor(None));
+    assert_eq!((replies.try_iter().count(), server.core.next_turn()), (0, 0));
+    server.core.turn(By::ItsThread);
+    let [(in_ms, session)] = replies.try_recv().unwrap()[..] else { panic!("there is one session") };
+    assert_eq!([session], server.sessions()[..]);
+    let timeout = Millis::from(TIMEOUT_MS);
+    assert!((timeout / 2..=timeout * 4 / 3).contains(&in_ms), "{in_ms}");
+}
+
+#[test]
+fn reports_follow_with_each_tick_and_a_reset_at_once() {
+    let mut server = Server::serving();
+    let commits = |server: &Server| server.core.status.lock().commits;
+    let before = commits(&server);
+    server.put(new_session());
+    server.settle();
+    server.tick();
+    assert_eq!(commits(&server), before + 1);
+    server.hear(CoreEvent::ResetProposals);
+    assert_eq!(commits(&server), 0);
+}
+
+#[test]
+fn a_stop_waits_until_the_log_is_durable() {
+    assert!(!Server::serving().core.is_over(), "nobody has said so");
+    let mut server = stopping();
+    // The test may stand still for longer than a stop waits.
+    server.core.stop_by = Some(Millis::MAX);
+    assert!(!server.core.is_over());
+    let (before, next) = (clock::now(), server.core.next_turn());
+    assert!(before < next && next <= clock::now() + 1, "it rests, and looks again soon");
+    server.settle();
+    assert!(server.core.is_over());
+}
+
+#[test]
+fn a_stop_does_not_wait_for_ever_for_a_disk_that_hangs() {
+    let mut server = stopping();
+    let before = clock::now();
+    assert!(!server.core.is_over());
+    let stop_by = server.core.stop_by.unwrap();
+    assert!((before + STOP_MS..=clock::now() + STOP_MS).contains(&stop_by));
+    server.core.stop_by = Some(before);
+    assert!(server.core.is_over());
+}
+
+#[test]
+fn a_stop_does_not_wait_for_room_on_a_full_disk() {
+    let mut server = stopping();
+    server.core.stop_by = Some(Millis::MAX);
+    server.log_disk.fail_from(0, Fault::Enospc);
+    let (log_writer, (ends, ended)) = (server.log_writer.take().unwrap(), channel());
+    std::thread::spawn(move || {
+        log_writer.run();
+        ends.send(())
+    });
+    ended.recv_timeout(FAILED).unwrap();
+    server.core.turn(By::ItsThread);
+    assert!(server.core.is_over() && server.sessions().is_empty());
+}
+
+#[test]
+fn an_empty_server_gets_the_place_of_a_member_only_if_it_is_trusted() {
+    for is_trusted in [true, false] {
+        let member = |node, line| Member { node, spec: ServerSpec::parse(line).unwrap() };
+        let members =
+            [(1.into(), member(Some(node(1)), "a:1:9")), (2.into(), member(None, "b:1:9:observer"))];
+        let state = ostler_node::founded(members.into(), 7, 1);
+        let mut server = Server::new(1, state, vec![node(1)], CoreSender::new(), None);
+        server.put(CoreEvent::Peer(PeerEvent::Heard { hello: hello(2, ""), standing: None, is_trusted }));
+        server.settle();
+        assert_eq!(server.status().membership.learners, Vec::from_iter(is_trusted.then(|| node(2))));
+    }
+}

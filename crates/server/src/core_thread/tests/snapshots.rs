@@ -1,0 +1,131 @@
+//! Snapshots that are asked for, written, and fetched from the leader.
+
+use ostler_storage::Fault;
+
+use super::*;
+
+/// A client of this frontend wants a snapshot.
+fn save(frontend: u16) -> CoreEvent {
+    CoreEvent::SaveSnapshot(Asker::Client { frontend: FrontendId(frontend), connection: CONNECTION })
+}
+
+/// The frontends whose clients were answered, and with which snapshot.
+fn answered(server: &Server) -> Vec<(u16, Option<LogIndex>)> {
+    let mut answers = Vec::new();
+    for event in server.archive.try_iter() {
+        let ArchiveEvent::Written(askers, index) = event else { panic!("the core asks nothing") };
+        for asker in askers {
+            let Asker::Client { frontend, .. } = asker else { panic!("no operator has asked") };
+            answers.push((frontend.0, index));
+        }
+    }
+    answers
+}
+
+/// An ensemble whose leader has written a snapshot for the third server, which is empty.
+fn with_an_offer() -> Ensemble {
+    let mut ensemble = Ensemble::new(2);
+    let write = ensemble.job(0);
+    ensemble.servers[0].work(write);
+    ensemble
+}
+
+/// Waits until the third server begins to fetch a snapshot.
+fn begin_to_fetch(ensemble: &mut Ensemble) {
+    assert!(matches!(ensemble.job(2), SnapshotJob::MakeRoom(1..)));
+}
+
+/// Does the jobs of the third server until it has the leader's state in the place of its own.
+fn install(ensemble: &mut Ensemble) {
+    loop {
+        match ensemble.job(2) {
+            SnapshotJob::Discard(old) => break assert_eq!(old.applied_index(), LogIndex(0)),
+            job => ensemble.servers[2].work(job),
+        }
+    }
+    ensemble.until("the third server to serve", |servers| servers[2].serving.try_recv().is_ok());
+}
+
+#[test]
+fn who_asks_for_a_snapshot_gets_one_that_has_everything_from_before_he_asked() {
+    let mut server = Server::serving();
+    server.hear(save(1));
+    let (first, early) = (server.jobs.try_recv().unwrap(), server.status().applied);
+    server.put(new_session());
+    server.settle();
+    server.hear(save(2));
+    server.hear(save(3));
+    let late = server.status().applied;
+    assert!(early < late && server.jobs.try_recv().is_err(), "one is written at a time");
+    assert_eq!(answered(&server), []);
+
+    server.work(first);
+    server.settle();
+    assert_eq!(answered(&server), [(1, Some(early))]);
+    assert_eq!(server.core.log.purges_up_to(), 0, "a start may need the whole log");
+
+    server.work(server.jobs.try_recv().unwrap());
+    server.settle();
+    assert_eq!(answered(&server), [(2, Some(late)), (3, Some(late))]);
+    assert_eq!(server.core.log.purges_up_to(), early.0);
+    assert!(server.jobs.try_recv().is_err(), "nobody waits for another");
+}
+
+#[test]
+fn a_snapshot_that_has_failed_is_told_to_who_asked_and_can_be_tried_again() {
+    let mut server = Server::serving();
+    server.hear(save(1));
+    server.snapshot_disk.fail_from(0, Fault::Eio);
+    server.work(server.jobs.try_recv().unwrap());
+    server.settle();
+    assert_eq!(answered(&server), [(1, None)]);
+    server.hear(CoreEvent::SnapshotWanted);
+    // After the pause.
+    server.core.advance(clock::now() + 2_000);
+    assert!(matches!(server.jobs.try_recv(), Ok(SnapshotJob::Write(_))));
+}
+
+#[test]
+fn an_empty_server_gets_the_leaders_snapshot_and_no_visitor_makes_the_file() {
+    let mut ensemble = with_an_offer();
+    ensemble.servers[2].by = By::Visitor(None);
+    ensemble.until("the offer", |servers| !servers[2].core.later.is_empty());
+    let third = &mut ensemble.servers[2];
+    assert_eq!((third.jobs.try_iter().count(), third.core.next_turn()), (0, 0));
+    third.by = By::ItsThread;
+    begin_to_fetch(&mut ensemble);
+    install(&mut ensemble);
+}
+
+#[test]
+fn a_snapshot_that_cannot_be_restored_is_fetched_again() {
+    let mut ensemble = with_an_offer();
+    begin_to_fetch(&mut ensemble);
+    let restore = ensemble.job(2);
+    let third = &ensemble.servers[2];
+    third.snapshot_disk.fail_from(0, Fault::Eio);
+    third.work(restore);
+    third.snapshot_disk.clear_faults();
+    begin_to_fetch(&mut ensemble);
+    install(&mut ensemble);
+}
+
+#[test]
+fn a_snapshot_for_which_no_file_can_be_made_is_fetched_again() {
+    let mut ensemble = with_an_offer();
+    ensemble.servers[2].snapshot_disk.fail_at(0, Fault::Enospc);
+    begin_to_fetch(&mut ensemble);
+    begin_to_fetch(&mut ensemble);
+    install(&mut ensemble);
+}
+
+#[test]
+fn a_snapshot_that_the_leader_does_not_send_is_fetched_again() {
+    let mut ensemble = with_an_offer();
+    let (leader, _) = ensemble.servers[0].core.peers.clone().unwrap();
+    leader.serve_snapshots(store_on(&SimDisk::new(1)));
+    begin_to_fetch(&mut ensemble);
+    begin_to_fetch(&mut ensemble);
+    leader.serve_snapshots(ensemble.servers[0].core.store.clone());
+    install(&mut ensemble);
+}

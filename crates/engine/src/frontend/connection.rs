@@ -592,4 +592,22 @@ mod tests {
             assert!(output.bytes().len() <= 3 << 20, "{} bytes are kept", output.bytes().len());
         }
     }
+
+    #[test]
+    fn every_frame_is_translated_once_however_the_client_takes_them() {
+        let dialect =
+            keeper::Dialect { version: 11, has_long_xids: true, is_compressed: false, has_traces: false };
+        let (mut frame, mut translated) = (Vec::new(), Vec::new());
+        ReplyWriter::begin(&mut frame, Xid::PING, Zxid(1), None).token(Some(&vec![7; 400_000]));
+        Transport::new(dialect).send(&frame, &mut translated);
+        let (mut output, mut transport) = (Output::default(), Transport::new(dialect));
+        output.append(frame.clone());
+        for round in 0..6 {
+            output.append(frame.clone());
+            output.translate(&mut transport);
+            let is_right = output.unsent() == translated.repeat(2);
+            assert!(is_right, "round {round}");
+            output.advance(translated.len());
+        }
+    }
 }

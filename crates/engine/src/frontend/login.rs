@@ -187,7 +187,7 @@ mod tests {
 
     use super::*;
     use crate::SaslSettings;
-    use crate::frontend::tests::{START, answers, end, get, send, with_session};
+    use crate::frontend::tests::{Results, START, answers, end, get, send, with_session};
 
     const FAILED: Option<ErrorCode> = Some(ErrorCode::AuthFailed);
     const REQUIRED: Option<ErrorCode> = Some(ErrorCode::SessionClosedRequireSaslAuth);
@@ -210,7 +210,9 @@ mod tests {
     }
 
     fn call(frontend: &mut Frontend, id: ConnId, request: &Request<'_>) -> (Option<ErrorCode>, Vec<u8>) {
+        let sent = frontend.stats.sent.get();
         send(frontend, id, request, START);
+        assert_eq!(frontend.stats.sent.get(), sent + 1);
         let [(err, body)] = answers(frontend, id).try_into().unwrap();
         (ErrorCode::from_code(err), body)
     }
@@ -256,13 +258,28 @@ mod tests {
             (&["digest", "sasl"], true, REQUIRED),
         ] {
             let (mut frontend, id) = requiring(required, keeps_failed);
+            let log = Results::of(&mut frontend);
             assert_eq!(log_in(&mut frontend, id, "bob", "wrong"), error, "{required:?} {keeps_failed}");
             assert_eq!(frontend.end_of(id), error.and(Some(ConnectionEnd::AuthFailed)));
             assert_eq!(frontend.stats.auth_failed.get(), 1);
             let is_told =
                 |effect: &Effect| matches!(effect, Effect::LoginFailed(_, Failure::WrongPassword { .. }));
             assert!(frontend.take_effects().iter().any(is_told));
+            log.assert_one_failure(&Failure::WrongPassword { user: "bob".into() }.to_string());
         }
+    }
+
+    #[test]
+    fn a_login_fails_if_the_connection_has_no_room_for_another_identity() {
+        let (mut frontend, id) = requiring(&[], true);
+        let log = Results::of(&mut frontend);
+        // Each is taken if it fits, so that in the end not even the shortest does.
+        for bits in (0..14).rev() {
+            frontend.identify(id, vec![AuthId::new("x509", "n".repeat(1 << bits))]);
+        }
+        assert_eq!(log_in(&mut frontend, id, "bob", "secret"), FAILED);
+        assert_eq!(frontend.end_of(id), Some(ConnectionEnd::AuthFailed));
+        log.assert_one_failure("the connection has too many identities");
     }
 
     #[test]
@@ -276,8 +293,11 @@ mod tests {
             (get(FEATURE_FLAGS, false), FAILED),
         ] {
             let (mut frontend, id) = requiring(&["sasl"], false);
+            let log = Results::of(&mut frontend);
             assert_eq!(call(&mut frontend, id, &digest).0, None);
             assert_eq!(call(&mut frontend, id, &request).0, error, "{request:?}");
+            assert_eq!(frontend.stats.auth_failed.get(), 1);
+            log.assert_one_failure("it has no identity by sasl, which this server requires");
             assert_eq!(frontend.end_of(id), Some(ConnectionEnd::AuthFailed));
         }
         let (mut frontend, id) = requiring(&["sasl", "digest"], false);
@@ -304,6 +324,12 @@ mod tests {
         assert_eq!(call(&mut frontend, id, &Request::Sasl { token: Some(b"too early") }).0, FAILED);
         frontend.answer_login(step.take(), START);
         assert_eq!(answers(&mut frontend, id), []);
+
+        let (mut frontend, id, step) = with_step_away();
+        frontend.settings.auth.sasl.as_mut().unwrap().keeps_failed = true;
+        assert_eq!(call(&mut frontend, id, &Request::Sasl { token: Some(b"too early") }).0, None);
+        frontend.answer_login(step.take(), START);
+        assert_eq!(answers(&mut frontend, id).len(), 1, "the connection has stayed");
 
         let (mut frontend, id, step) = with_step_away();
         end(&mut frontend, id, START);

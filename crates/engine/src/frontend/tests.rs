@@ -1,5 +1,6 @@
 //! A frontend alone, for which the test plays the core and the sockets. Here are its serving lease and its barriers.
 
+mod cut_off;
 mod facts;
 mod greetings;
 mod late_news;
@@ -8,6 +9,7 @@ pub(super) mod turns;
 mod writes;
 
 use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings, hash_secret};
+use crate::audit::{Audit, AuditEntry, AuditResult};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::replica::Handshake;
 use crate::{AuthSettings, ConnId, FrontendId, Lease, Millis, SharedState};
@@ -31,6 +33,29 @@ impl Admission for Open {
 
     fn connect_allowed(&self, _renew: bool, _now: Millis) -> bool {
         true
+    }
+}
+
+/// An audit log that keeps the results.
+#[derive(Debug, Default)]
+pub(super) struct Results(parking_lot::Mutex<Vec<AuditResult>>);
+
+impl Audit for Results {
+    fn record(&self, entry: AuditEntry) {
+        self.0.lock().push(entry.result);
+    }
+}
+
+impl Results {
+    pub(super) fn of(frontend: &mut Frontend) -> Arc<Results> {
+        let log = Arc::<Results>::default();
+        frontend.settings.audit = Some(log.clone());
+        log
+    }
+
+    #[track_caller]
+    pub(super) fn assert_one_failure(&self, reason: &str) {
+        assert_eq!(*self.0.lock(), [AuditResult::Failure(reason.into())]);
     }
 }
 
@@ -80,8 +105,7 @@ fn open(frontend: &mut Frontend) -> ConnId {
     frontend.open("127.0.0.1:1".parse().unwrap(), START)
 }
 
-/// A new connection that has sent its ConnectRequest.
-fn ask_session(frontend: &mut Frontend, session: SessionId, last_zxid_seen: Zxid) -> ConnId {
+fn connect_request(session: SessionId, last_zxid_seen: Zxid, read_only: Option<bool>) -> Vec<u8> {
     let mut bytes = Vec::new();
     ConnectRequest {
         protocol_version: 0,
@@ -89,22 +113,35 @@ fn ask_session(frontend: &mut Frontend, session: SessionId, last_zxid_seen: Zxid
         timeout_ms: TIMEOUT_MS as i32,
         session,
         password: Some(&[9; 16]),
-        read_only: None,
+        read_only,
     }
     .encode(&mut bytes);
+    bytes
+}
+
+/// A new connection that has sent its ConnectRequest.
+fn ask_session(frontend: &mut Frontend, session: SessionId, last_zxid_seen: Zxid) -> ConnId {
     let id = open(frontend);
-    frontend.receive(id, &bytes, START);
+    frontend.receive(id, &connect_request(session, last_zxid_seen, None), START);
     id
+}
+
+/// The log gives a session to the one client that has asked for it.
+fn grant(frontend: &mut Frontend, inbox: &Inbox, now: Millis) {
+    let handshakes = frontend.take_requests(now, now).unwrap().handshakes;
+    let [Handshake::Create { connection, .. } | Handshake::Attach { connection, .. }] = handshakes[..] else {
+        panic!("one handshake")
+    };
+    let (session, generation, timeout_ms) =
+        (SessionId(S.0 + i64::from(connection.id.0)), Generation(1), TIMEOUT_MS);
+    let ready = Published::SessionReady { connection, session, generation, timeout_ms };
+    publish(frontend, inbox, 5, ready, now);
 }
 
 /// A client asks for a session, and the log gives it one at zxid 5. The first is S.
 fn connect(frontend: &mut Frontend, inbox: &Inbox) -> ConnId {
     let id = ask_session(frontend, SessionId::NONE, Zxid::ZERO);
-    let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
-    let [Handshake::Create { connection, .. }] = handshakes[..] else { panic!("one handshake") };
-    let (session, generation, timeout_ms) = (SessionId(S.0 + i64::from(id.0)), Generation(1), TIMEOUT_MS);
-    let ready = Published::SessionReady { connection, session, generation, timeout_ms };
-    publish(frontend, inbox, 5, ready, START);
+    grant(frontend, inbox, START);
     assert!(take_output(frontend, id) > 0, "the handshake is answered");
     frontend.output_progress(id, START);
     frontend.take_effects();
@@ -175,6 +212,28 @@ fn nothing_is_read_when_the_lease_is_over() {
     send(&mut frontend, id, &read, now);
     assert_eq!(take_output(&mut frontend, id), 0);
     assert_eq!(end(&mut frontend, id, now), Some(ConnectionEnd::LeaseOver));
+}
+
+#[test]
+fn a_request_that_comes_when_the_lease_is_over_still_counts_as_a_sign_of_life() {
+    let (mut frontend, _inbox, id) = with_session();
+    let now = START + LEASE_MS;
+    send(&mut frontend, id, &Request::Ping, now);
+    assert_eq!(frontend.take_requests(now, now).unwrap().touches, [(S, now)]);
+}
+
+#[test]
+fn a_read_at_the_port_for_linearizable_reads_waits_for_a_barrier() {
+    let (mut frontend, inbox) = frontend();
+    let id = frontend.open_linearizable("127.0.0.1:1".parse().unwrap(), START);
+    frontend.receive(id, &connect_request(SessionId::NONE, Zxid::ZERO, None), START);
+    grant(&mut frontend, &inbox, START);
+    take_output(&mut frontend, id);
+    send(&mut frontend, id, &get("/", false), START);
+    assert_eq!(answers(&mut frontend, id), []);
+    let ticket = frontend.take_requests(START, START).unwrap().barrier.unwrap();
+    publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+    assert_eq!(answers(&mut frontend, id).len(), 1);
 }
 
 #[test]

@@ -4,7 +4,7 @@ mod keeper;
 
 use std::sync::Arc;
 
-use ostler_engine::{ConnId, Frontend, Inbox, Lease, Publication, Published, SharedState};
+use ostler_engine::{ConnId, ConnectionEnd, Frontend, Inbox, Lease, Publication, Published, SharedState};
 use ostler_tree::long::{self, Hold};
 use ostler_tree::{AclEntry, Change, Command, Operation, State};
 use ostler_types::{Generation, NodeKind, Sequence, SessionId, WatcherKind, WriteId, Xid};
@@ -59,7 +59,7 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
     let state: SharedState = Arc::new(RwLock::new(state));
     let inbox = Arc::new(Inbox::default());
     let mut frontend = frontend_on(state.clone(), true, inbox.clone(), Arc::new(Lease::new(800)));
-    let [other, changed, several, all, watching] = [(); 5].map(|()| {
+    let [other, changed, several, all, watching, behind, gone] = [(); 7].map(|()| {
         let id = connect(&mut frontend, SessionId::NONE, true, START + 5_000);
         answer(&mut frontend, id);
         id
@@ -92,10 +92,17 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
             ask(&mut frontend, several, &reads(["/mine", "/"]));
             ask(&mut frontend, changed, &Request::GetChildren { path: "/".into(), watch: false });
             ask(&mut frontend, all, &Request::GetAllChildrenNumber { path: "/".into() });
+            // The turn of this read comes when the list before it is finished.
+            ask(&mut frontend, behind, &Request::GetChildren { path: "/zookeeper".into(), watch: false });
+            ask(&mut frontend, behind, &reads(["/mine", "/"]));
+            (0..10).for_each(|_| frontend.tick(START + 5_000));
+            assert!(!answer(&mut frontend, behind).is_empty());
+            ask(&mut frontend, gone, &reads(["/mine", "/"]));
+            frontend.remove(gone, ConnectionEnd::PeerClosed, START + 5_000);
             let exist = (0..10_000).map(|i| format!("/n{i}").into()).collect();
             ask(&mut frontend, watching, &Request::SetWatches(SetWatches { exist, ..SetWatches::default() }));
         }
-        for waiting in [changed, several, all, watching] {
+        for waiting in [changed, several, all, watching, behind] {
             assert!(answer(&mut frontend, waiting).is_empty());
         }
     };
@@ -110,7 +117,9 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
     // One child in each.
     (0..2_000).for_each(|_| frontend.tick(START + 5_000));
     assert_eq!(children(&answer(&mut frontend, changed)), 2 + names.len());
-    assert!(!answer(&mut frontend, several).is_empty() && !answer(&mut frontend, all).is_empty());
+    for waiting in [several, all, behind] {
+        assert!(!answer(&mut frontend, waiting).is_empty());
+    }
     // Events that tell of a thousand new znodes, and the reply.
     assert!(answer(&mut frontend, watching).len() > 1_000 * 30);
 }

@@ -1,10 +1,16 @@
 //! What a frontend tells operators, the core and those who look for leaks.
 
-use ostler_types::AuthId;
+use ostler_types::{AuthId, ErrorCode};
 use ostler_wire::{OpCode, Response, SetWatches};
 
 use super::*;
-use crate::{Effect, Modes, WatchFacts};
+use crate::{ConnToken, Effect, Modes, WatchFacts};
+
+/// What is recorded of the first connection of S.
+fn record(frontend: &Frontend) -> serde_json::Value {
+    let record = frontend.settings.recorder.describe(S, &frontend.state.read(), START).unwrap();
+    serde_json::from_slice::<serde_json::Value>(&record).unwrap()["connections"][0].take()
+}
 
 #[test]
 fn operators_are_told_who_watches_and_asks_for_what() {
@@ -46,10 +52,7 @@ fn the_core_gets_ten_reports_a_second_however_often_a_client_is_heard() {
 fn refused_requests_are_in_the_record_of_the_session_and_all_of_them_in_the_end() {
     let (mut frontend, _, id) = with_session();
     frontend.settings.max_frame = 10;
-    let recorded = |frontend: &Frontend| {
-        let record = frontend.settings.recorder.describe(S, &frontend.state.read(), START).unwrap();
-        serde_json::from_slice::<serde_json::Value>(&record).unwrap()["connections"][0]["oversized"].as_u64()
-    };
+    let recorded = |frontend: &Frontend| record(frontend)["oversized"].as_u64();
     send(&mut frontend, id, &get("/", false), START);
     assert_eq!(recorded(&frontend), Some(1));
     frontend.receive(id, &encoded(&get("/", false)).repeat(2), START);
@@ -89,16 +92,85 @@ fn the_many_watches_of_a_closed_connection_are_removed_without_delay() {
     assert_eq!(frontend.stats.watches.get(), 0);
 }
 
-#[test]
-fn a_part_of_a_snapshot_is_told_with_its_length_and_not_held_after_that() {
+/// The super user has asked for a part of a snapshot.
+fn with_snapshot_asked() -> (Frontend, ConnId, ConnToken) {
     let (mut frontend, _, id) = with_session();
     assert!(frontend.identify(id, vec![AuthId::new("super", "")]));
     send(&mut frontend, id, &get("/zookeeper/ostler/snapshots/1-2/0", false), START);
     let [Effect::Snapshot(token, _)] = frontend.take_effects()[..] else { panic!("the server is asked") };
+    (frontend, id, token)
+}
+
+#[test]
+fn a_part_of_a_snapshot_is_told_with_its_length_and_not_held_after_that() {
+    let (mut frontend, id, token) = with_snapshot_asked();
     frontend.answer_snapshot(token, Ok(b"part".to_vec()), START);
     let answer = Response::decode(OpCode::GetData, &answers(&mut frontend, id)[0].1).unwrap();
     let Response::DataAndStat { data, stat } = answer else { panic!("{answer:?}") };
     assert_eq!((data, stat.data_length), (Some(b"part".to_vec()), 4));
     frontend.take_effects();
     assert_eq!(frontend.leftovers(START), []);
+}
+
+#[test]
+fn that_a_snapshot_cannot_be_read_is_told_if_the_client_is_still_there() {
+    let (mut frontend, id, token) = with_snapshot_asked();
+    frontend.answer_snapshot(token, Err(ErrorCode::NoNode), START);
+    assert!(matches!(frontend.take_effects()[..], [Effect::Flush(flushed)] if flushed == id));
+    assert_eq!(answers(&mut frontend, id), [(ErrorCode::NoNode.code(), vec![])]);
+
+    let (mut frontend, id, token) = with_snapshot_asked();
+    end(&mut frontend, id, START);
+    frontend.answer_snapshot(token, Err(ErrorCode::NoNode), START);
+    assert!(!frontend.has_effects());
+}
+
+#[test]
+fn the_gauges_follow_connections_and_their_requests() {
+    let (mut frontend, _, [id, _]) = with_sessions();
+    let stats = frontend.stats.clone();
+    let gauges = || (stats.connections.get(), stats.outstanding.get());
+    let before = stats.bytes_received.get();
+    send(&mut frontend, id, &sync(), START);
+    assert_eq!((gauges(), stats.barriers.get(), stats.bytes_received.get() - before), ((2, 1), 1, 17));
+    end(&mut frontend, id, START);
+    assert_eq!(gauges(), (1, 0));
+    assert_eq!((end(&mut frontend, id, START), gauges()), (None, (1, 0)), "it is gone already");
+}
+
+#[test]
+fn the_server_is_told_once_to_write_many_answers_and_their_buffer_does_not_stay_with_the_client() {
+    let (mut frontend, _, id) = with_session();
+    frontend.receive(id, &encoded(&get("/", false)).repeat(20), START);
+    let effects = frontend.take_effects();
+    assert!(matches!(effects[..], [Effect::Flush(_)]), "{effects:?}");
+    frontend.recycle(effects);
+    assert!(!frontend.has_effects());
+    assert_eq!(answers(&mut frontend, id).len(), 20);
+    assert_eq!(frontend.output(id).unwrap().bytes().capacity(), 0);
+}
+
+#[test]
+fn a_request_whose_client_is_gone_does_not_count_for_the_latency_of_the_next_in_its_place() {
+    let (mut frontend, inbox, id) = with_session();
+    send(&mut frontend, id, &turns::write(), START);
+    end(&mut frontend, id, START);
+    assert_eq!(connect(&mut frontend, &inbox), id);
+    send(&mut frontend, id, &get("/", false), START + 500);
+    let latencies = frontend.path_facts(START + 500).into_iter().map(|facts| facts.latency_max_ms);
+    assert_eq!(latencies.collect::<Vec<_>>(), [0, 0]);
+}
+
+#[test]
+fn a_heartbeat_is_not_recorded_as_late_if_its_connection_was_not_read_from() {
+    for was_read in [true, false] {
+        let (mut frontend, _, id) = with_session();
+        frontend.settings.lease.set_alone(true, START);
+        frontend.settings.unsent_limit = if was_read { 1_000 } else { 0 };
+        send(&mut frontend, id, &Request::Ping, START);
+        assert_eq!(frontend.wants_read(id), was_read);
+        answers(&mut frontend, id);
+        send(&mut frontend, id, &Request::Ping, START + 4_000);
+        assert_eq!(record(&frontend)["late_heartbeats"].is_object(), was_read);
+    }
 }

@@ -83,6 +83,9 @@ fn a_client_is_refused_only_when_this_server_knows_all_that_was_committed() {
                 publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
             }
             assert_eq!(frontend.end_of(id), end, "{session} {lead}");
+            assert_eq!(frontend.stats.sent.get(), u64::from(end == refused));
+            let recorded = frontend.settings.recorder.last_end(S).flatten();
+            assert_eq!(recorded, (end == ahead).then_some("client_ahead"));
         }
     }
 }
@@ -115,6 +118,7 @@ fn a_connection_without_a_session_is_closed_at_the_deadline_that_was_named() {
     frontend.tick(deadline);
     let closed = frontend.remove(id, ConnectionEnd::PeerClosed, deadline).unwrap();
     assert_eq!((closed.end, closed.session), (ConnectionEnd::NoSession, None));
+    assert_eq!(frontend.stats.sessionless_closed.get(), 1);
 }
 
 #[test]
@@ -129,4 +133,48 @@ fn the_identities_of_a_certificate_count_if_there_is_room_for_them() {
         send(&mut frontend, id, &get("/zookeeper/ostler", false), START);
         assert_eq!(answers(&mut frontend, id)[0].0, err);
     }
+}
+
+#[test]
+fn a_handshake_is_counted_and_silence_begins_with_its_answer() {
+    for (session, counts) in [(SessionId::NONE, [1, 1, 1, 0]), (S, [1, 1, 0, 1])] {
+        let (mut frontend, inbox) = frontend();
+        let id = ask_session(&mut frontend, session, Zxid::ZERO);
+        grant(&mut frontend, &inbox, START + 300);
+        let stats = &frontend.stats;
+        let gauges =
+            [&stats.received, &stats.connect_requests, &stats.sessions_created, &stats.sessions_attached];
+        assert_eq!(gauges.map(crate::Gauge::get), counts);
+        assert_eq!(frontend.remove(id, ConnectionEnd::PeerClosed, START + 350).unwrap().silent_ms, 50);
+    }
+}
+
+#[test]
+fn a_first_frame_of_an_impossible_length_ends_the_connection() {
+    for length in [-1_i32, 1 << 20] {
+        let (mut frontend, _) = frontend();
+        let id = open(&mut frontend);
+        frontend.receive(id, &length.to_be_bytes(), START);
+        assert_eq!(frontend.end_of(id), Some(ConnectionEnd::BadHandshake), "{length}");
+    }
+}
+
+#[test]
+fn a_server_that_takes_only_returning_clients_opens_no_session() {
+    struct Returning;
+    impl Admission for Returning {
+        fn writes_allowed(&self) -> bool {
+            true
+        }
+
+        fn connect_allowed(&self, renew: bool, _now: Millis) -> bool {
+            renew
+        }
+    }
+    let (mut frontend, _) = frontend();
+    frontend.settings.admission = Arc::new(Returning);
+    let ids = [SessionId::NONE, S].map(|session| ask_session(&mut frontend, session, Zxid::ZERO));
+    assert_eq!(ids.map(|id| frontend.end_of(id)), [Some(ConnectionEnd::Throttled), None]);
+    let handshakes = frontend.take_requests(START, START).unwrap().handshakes;
+    assert!(matches!(handshakes[..], [Handshake::Attach { .. }]));
 }

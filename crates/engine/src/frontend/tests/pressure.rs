@@ -50,6 +50,23 @@ fn room_goes_to_the_connection_that_has_waited_longest() {
 }
 
 #[test]
+fn a_connection_has_one_place_in_the_queue_for_room_each_time_it_waits() {
+    let (mut frontend, inbox, [id, others @ ..]) = with_sessions::<3>();
+    frontend.settings.outstanding_limit = 3;
+    for other in others {
+        send(&mut frontend, other, &sync(), START);
+    }
+    frontend.receive(id, &encoded(&set(b"x")).repeat(5), START);
+    let write = frontend.connections[id.0 as usize].newest_write();
+    publish(&mut frontend, &inbox, 6, turns::applied(write), START);
+    assert_eq!(left(&frontend, "connections that wait for room"), Some(1));
+    for (other, expected) in others.into_iter().zip([2, 3]) {
+        end(&mut frontend, other, START);
+        assert_eq!(turns::unanswered(&frontend, id), expected);
+    }
+}
+
+#[test]
 fn far_past_the_limit_of_bytes_only_small_requests_are_taken() {
     let (mut frontend, _, [greedy, large, small]) = with_sessions();
     frontend.settings.held_limit = 10_000;
@@ -92,6 +109,24 @@ fn others_go_on_when_much_unsent_output_is_taken_or_its_client_is_gone() {
 }
 
 #[test]
+fn a_connection_has_one_place_in_the_queue_for_output_each_time_it_waits() {
+    let (mut frontend, inbox, [slow, other]) = with_sessions();
+    frontend.settings.unsent_limit = 100;
+    for _ in 0..2 {
+        send(&mut frontend, other, &sync(), START);
+        let ticket = turns::barrier(&mut frontend, START).unwrap();
+        turns::pile_up(&mut frontend, slow, 101);
+        send(&mut frontend, other, &Request::Ping, START);
+        publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+        assert_eq!(left(&frontend, "connections that wait for others to read"), Some(1));
+        take_output(&mut frontend, slow);
+        frontend.output_progress(slow, START);
+        assert_eq!(answers(&mut frontend, other).len(), 2);
+        assert_eq!(left(&frontend, "connections that are not read from"), None);
+    }
+}
+
+#[test]
 fn connections_that_give_up_waiting_are_forgotten_and_the_others_are_not() {
     let (mut frontend, slow, other) = with_too_much_unsent();
     let crowd: Vec<_> = (0..1_201).map(|_| open(&mut frontend)).collect();
@@ -122,6 +157,42 @@ fn past_the_limit_of_output_clients_that_do_not_read_are_closed_until_an_eighth_
 }
 
 #[test]
+fn past_the_limit_of_output_the_last_answers_of_a_closing_connection_are_dropped() {
+    let (mut frontend, _, id) = with_session();
+    send(&mut frontend, id, &Request::Ping, START);
+    frontend.begin_shutdown();
+    frontend.take_effects();
+    frontend.settings.unsent_limit = 10;
+    frontend.output_progress(id, START);
+    assert!(frontend.is_finished(id));
+    assert_eq!(
+        (frontend.end_of(id), left(&frontend, "bytes of output")),
+        (Some(ConnectionEnd::Shutdown), None)
+    );
+    assert!(matches!(frontend.take_effects()[..], [Effect::Flush(_)]));
+}
+
+#[test]
+fn nothing_is_kept_for_a_client_whose_session_expires_because_it_does_not_read() {
+    let (mut frontend, inbox, id) = with_session();
+    turns::pile_up(&mut frontend, id, 2 << 20);
+    send(&mut frontend, id, &Request::Ping, START);
+    let ended =
+        Published::SessionEnded { session: S, cause: EndCause::Expired, zxid: Zxid(9), closed_by: None };
+    publish(&mut frontend, &inbox, 9, ended, START);
+    assert_eq!((frontend.end_of(id), frontend.is_finished(id)), (Some(ConnectionEnd::NotReading), true));
+    assert_eq!(left(&frontend, "connections with unread requests"), None);
+}
+
+#[test]
+fn a_write_behind_a_request_that_ends_the_connection_is_not_carried_out() {
+    let (mut frontend, _, id) = with_session();
+    let login = Request::Auth { scheme: Some("unknown".into()), auth: None };
+    frontend.receive(id, &[encoded(&login), encoded(&set(b"x"))].concat(), START);
+    assert_eq!((frontend.end_of(id), left(&frontend, "commands")), (Some(ConnectionEnd::AuthFailed), None));
+}
+
+#[test]
 fn a_write_inside_an_oversized_frame_is_not_carried_out() {
     let (mut frontend, _, id) = with_session();
     frontend.settings.max_frame = 100;
@@ -141,7 +212,9 @@ fn a_stopping_server_takes_no_request_when_earlier_ones_have_gone_on() {
     send(&mut frontend, id, &sync(), START);
     send(&mut frontend, id, &set(b"x"), START);
     let ticket = frontend.take_requests(START, START).unwrap().barrier.unwrap();
+    frontend.receive(id, &encoded(&sync())[..6], START);
     frontend.begin_shutdown();
+    assert_eq!(left(&frontend, "connections with unread requests"), None);
     publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
     assert_eq!((answers(&mut frontend, id).len(), frontend.wants_read(id)), (1, false));
     send(&mut frontend, id, &set(b"late"), START);

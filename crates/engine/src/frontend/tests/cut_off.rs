@@ -1,0 +1,59 @@
+//! Read-only sessions, as far as tests need the inside of the frontend or of the lease.
+
+use ostler_types::ErrorCode;
+
+use super::*;
+
+/// The server is cut off by then.
+const NOW: Millis = START + 5_000;
+
+fn ask_read_only(frontend: &mut Frontend) -> ConnId {
+    frontend.settings.read_only_mode = true;
+    let id = open(frontend);
+    frontend.receive(id, &connect_request(SessionId::NONE, Zxid::ZERO, Some(true)), NOW);
+    id
+}
+
+#[test]
+fn a_read_only_connection_is_closed_when_there_is_a_majority_again() {
+    let (mut frontend, _) = frontend();
+    let id = ask_read_only(&mut frontend);
+    frontend.tick(NOW);
+    assert_eq!(frontend.end_of(id), None);
+    frontend.settings.lease.renew(NOW);
+    frontend.tick(NOW);
+    assert_eq!(frontend.end_of(id), Some(ConnectionEnd::ReadOnlyOver));
+}
+
+#[test]
+fn a_refused_write_is_answered_in_its_turn_and_told_to_the_audit_log() {
+    let (mut frontend, _) = frontend();
+    frontend.settings.children_at_once = 1;
+    let log = Results::of(&mut frontend);
+    let id = ask_read_only(&mut frontend);
+    take_output(&mut frontend, id);
+    let list = Request::GetChildren { path: "/zookeeper".into(), watch: false };
+    for request in [list, turns::write(), Request::CloseSession] {
+        send(&mut frontend, id, &request, NOW);
+    }
+    (0..10).for_each(|_| frontend.tick(NOW));
+    let errors: Vec<_> = answers(&mut frontend, id).into_iter().map(|(err, _)| err).collect();
+    assert_eq!(errors, [0, ErrorCode::NotReadOnly.code(), 0]);
+    assert_eq!(frontend.stats.sent.get(), 4, "with the handshake");
+    log.assert_one_failure("NotReadOnly");
+}
+
+#[test]
+fn the_time_that_a_handshake_has_waited_is_no_silence_of_its_client() {
+    let (mut frontend, _) = frontend();
+    frontend.settings.unsent_limit = 0;
+    let [slow, waiting] = [(); 2].map(|()| ask_read_only(&mut frontend));
+    assert_eq!(take_output(&mut frontend, waiting), 0);
+    end(&mut frontend, slow, NOW + 5_000);
+    assert!(take_output(&mut frontend, waiting) > 0);
+    frontend.output_progress(waiting, NOW + 5_000);
+    frontend.tick(NOW + 11_000);
+    assert!(!frontend.is_closing(waiting));
+    frontend.tick(NOW + 11_001);
+    assert!(frontend.is_closing(waiting));
+}

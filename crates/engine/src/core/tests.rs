@@ -55,6 +55,8 @@ struct World {
     behind: BTreeSet<u64>,
     /// Snapshots that were begun; none of them is ever written.
     snapshots: u64,
+    /// The last entry of each state that was handed over to be dropped.
+    discarded: Vec<u64>,
     /// What wall clocks are ahead, milliseconds.
     ahead: BTreeMap<u64, i64>,
 }
@@ -126,6 +128,7 @@ impl World {
             stuck: BTreeSet::new(),
             behind: BTreeSet::new(),
             snapshots: 0,
+            discarded: Vec::new(),
             ahead: BTreeMap::new(),
         };
         for a in &ids {
@@ -164,7 +167,8 @@ impl World {
                         }
                         CoreEffect::News(news) => self.news.push((node, news)),
                         CoreEffect::WriteSnapshot { .. } => self.snapshots += 1,
-                        CoreEffect::FetchSnapshot { .. } | CoreEffect::Wake(_) | CoreEffect::Discard(_) => {}
+                        CoreEffect::Discard(state) => self.discarded.push(state.applied_index().0),
+                        CoreEffect::FetchSnapshot { .. } | CoreEffect::Wake(_) => {}
                     }
                 }
             }
@@ -606,10 +610,10 @@ fn what_was_passed_on_in_another_term_is_not_taken() {
 /// Node 2 is offered a snapshot by node 1 (`docs/peer-protocol.md`, "Consensus messages").
 fn offer(world: &mut World, index: u64) {
     let term = world.core(1).replicator.term();
-    offer_in(world, term, index);
+    offer_in(world, term, (term, index));
 }
 
-fn offer_in(world: &mut World, term: Term, index: u64) {
+fn offer_in(world: &mut World, term: Term, (last_term, index): (Term, u64)) {
     let now = world.now;
     let mut bytes = vec![1, 7, 2];
     // to, from, term; then log term, index, commit, commit term, reject hint, request of a snapshot.
@@ -618,7 +622,7 @@ fn offer_in(world: &mut World, term: Term, index: u64) {
     // No context, no entries.
     bytes.extend_from_slice(&[0; 8]);
     bytes.extend_from_slice(&index.to_be_bytes());
-    bytes.extend_from_slice(&term.0.to_be_bytes());
+    bytes.extend_from_slice(&last_term.0.to_be_bytes());
     bytes.extend_from_slice(&2u16.to_be_bytes());
     [1u64, 2].into_iter().for_each(|voter| bytes.extend_from_slice(&voter.to_be_bytes()));
     // No learners, no ticket.
@@ -712,6 +716,8 @@ fn a_snapshot_that_could_not_be_fetched_is_fetched_when_it_is_offered_again() {
         assert!(world.core(2).take_effects().iter().any(is_fetch), "attempt {attempt}");
         world.core(2).fetch_failed(LogIndex(500));
     }
+    world.settle();
+    assert!(world.sent.contains(&(2, 1, PeerFrame::SnapshotFailed { index: LogIndex(500) })));
 }
 
 #[test]
@@ -732,7 +738,8 @@ fn a_late_offer_of_somebody_who_leads_no_more_does_not_replace_the_leaders() {
     let mut world = World::led_by_first(2);
     let term = world.core(1).replicator.term();
     offer(&mut world, 500);
-    offer_in(&mut world, Term(term.0 - 1), 400);
+    let before = Term(term.0 - 1);
+    offer_in(&mut world, before, (before, 400));
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
     world.dead.insert(1);
     world.settle();
@@ -756,7 +763,9 @@ fn a_snapshot_whose_leader_was_deposed_meanwhile_does_not_stand_in_the_way_of_th
     offer(&mut world, 500);
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, second)).unwrap();
     world.dead.insert(1);
+    let replaced = world.core(2).applied().0;
     world.settle();
+    assert_eq!(world.discarded, [500, replaced]);
     assert!(world.news.contains(&(2, News::Installed { index: LogIndex(500) })));
 }
 

@@ -1,6 +1,7 @@
 //! Servers compare their states, and one that contradicts most others stops (invariant 4).
 
 use super::contact::frames;
+use super::snapshots::install_on_second;
 use super::*;
 
 /// Changes the state of these nodes behind the log's back, and writes until the next digests are compared.
@@ -55,4 +56,26 @@ fn each_leader_is_told_a_digest_once() {
         });
         assert_eq!(told.collect::<Vec<_>>(), [digest], "to {leader}");
     }
+}
+
+#[test]
+fn only_the_last_comparison_with_a_follower_counts() {
+    let mut world = compared(2, &[]);
+    let (index, ours) = world.core(1).replica.last_checkpoint().unwrap();
+    world.news.clear();
+    for digest in [!ours, ours, !ours] {
+        world.core(1).compare(NodeId(2), index, digest);
+    }
+    world.settle();
+    assert_eq!(world.news, vec![(1, News::PeerDiverged { node: NodeId(2), index }); 2]);
+    let is_judged = frames(&world, 1, 2).any(|frame| matches!(frame, PeerFrame::Diverged { .. }));
+    assert!(!is_judged, "that it agreed before makes no majority against it");
+}
+
+#[test]
+fn a_snapshot_heals_a_state_that_differs() {
+    let mut world = compared(3, &[2]);
+    assert!(world.core(2).status().diverged);
+    install_on_second(&mut world);
+    assert!(!world.core(2).status().diverged);
 }

@@ -120,7 +120,7 @@ fn entries_tell_what_has_passed_when_every_member_has_shown_that_it_can_read_it(
     assert_eq!(told(&mut world, 1).1, None);
     world.link(1, 3, VERSION);
     write(&mut world, 1);
-    assert!(told(&mut world, 3).1.is_some());
+    assert_eq!(told(&mut world, 3).1, Some(0));
 }
 
 #[test]
@@ -229,5 +229,17 @@ fn times_that_may_have_waited_for_the_end_of_a_stall_are_not_believed() {
             world.deliver(other, 1, time.encode());
         }
         assert_eq!(dated_ahead(&mut world, 0), dated_ms, "after {after_ms} ms more");
+    }
+}
+
+#[test]
+fn a_leader_that_has_stood_still_forgets_the_other_clocks_and_goes_on_from_its_log() {
+    let mut world = World::led_by_first(3);
+    world.ahead.extend([(2, DAYS_MS), (3, DAYS_MS)]);
+    world.settle();
+    world.dead.extend([2, 3]);
+    for (still_ms, dated_ms) in [(1_000, DAYS_MS), (3_000, 0)] {
+        world.skip(still_ms);
+        assert_eq!(dated_ahead(&mut world, 0), dated_ms, "after {still_ms} ms");
     }
 }

@@ -21,6 +21,15 @@ pub(super) fn ask_barrier(world: &mut World, node: u64, ticket: u64) {
     world.core(node).contact.heard(FrontendId(0), vec![(SessionId(5), now)], now, Some(ticket));
 }
 
+/// The newest report that `node` has sent to node 1.
+pub(super) fn last_report(world: &World, node: u64) -> &Report {
+    let reports = frames(world, node, 1).filter_map(|frame| match frame {
+        PeerFrame::Report(report) => Some(report),
+        _ => None,
+    });
+    reports.last().unwrap()
+}
+
 fn contact(world: &mut World, node: u64) -> Millis {
     world.core(node).lease.contact()
 }
@@ -341,4 +350,79 @@ fn while_a_round_is_under_way_the_next_begins_after_a_pause_if_somebody_waits() 
     assert_eq!((frames(&world, 1, 2).count(), world.core(1).next_deadline()), (1, Some(started + 20)));
     world.skip(1);
     assert_eq!((frames(&world, 1, 2).count(), world.core(1).next_deadline()), (2, Some(started + 120)));
+}
+
+#[test]
+fn a_round_that_is_under_way_answers_no_report_of_the_process_before() {
+    let mut world = World::led_by_first(3);
+    world.muted.extend([2, 3]);
+    let now = world.now;
+    world.core(1).frame(NodeId(2), PeerFrame::Report(Report::default()).encode(), now).unwrap();
+    world.skip(7);
+    restart_second(&mut world, 1 << 40);
+    world.muted = [2].into();
+    world.settle();
+    assert_eq!(contact(&mut world, 1), world.now, "the round is confirmed");
+    assert!(!frames(&world, 1, 2).any(|frame| matches!(frame, PeerFrame::ReportAck { .. })));
+}
+
+#[test]
+fn the_confirmation_of_a_round_counts_for_those_before_it() {
+    let mut world = World::led_by_first(3);
+    world.dead.extend([2, 3]);
+    // Each report has a round of its own.
+    for node in [2, 3] {
+        world.deliver(node, 1, PeerFrame::Report(Report { number: node, ..Report::default() }).encode());
+        world.skip(30);
+    }
+    let commit = world.core(1).applied();
+    world.core(1).confirmed(u64::MAX, commit);
+    world.settle();
+    assert_eq!(contact(&mut world, 1), world.now);
+    for node in [2, 3] {
+        assert!(world.sent.contains(&(1, node, PeerFrame::ReportAck { number: node, commit })));
+    }
+}
+
+#[test]
+fn a_server_alone_passes_a_barrier_at_once() {
+    let mut world = World::led_by_first(1);
+    ask_barrier(&mut world, 1, 1);
+    world.settle();
+    assert_eq!(passed(&world, 1), [1]);
+}
+
+#[test]
+fn a_new_link_to_the_leader_gets_a_report_at_once_of_when_each_session_was_heard_last() {
+    let mut world = World::led_by_first(2);
+    let (session, now) = (SessionId(5), world.now);
+    let touches = [30, 10, 20].map(|ago_ms| (session, now - ago_ms));
+    world.core(2).contact.heard(FrontendId(0), touches.into(), now, None);
+    world.link(1, 2, VERSION);
+    world.settle();
+    assert_eq!(last_report(&world, 2).touches, [(session, 10)]);
+}
+
+#[test]
+fn a_barrier_is_not_lost_however_many_reports_go_unanswered() {
+    let mut world = World::led_by_first(2);
+    world.dead.insert(1);
+    ask_barrier(&mut world, 2, 1);
+    (0..70).for_each(|_| world.skip(100));
+    world.dead.clear();
+    world.skip(100);
+    assert_eq!(passed(&world, 2), [1]);
+}
+
+#[test]
+fn a_server_that_was_removed_takes_no_acknowledgement_for_a_report_from_before() {
+    let mut world = World::led_by_first(3);
+    world.muted.insert(2);
+    ask_barrier(&mut world, 2, 1);
+    world.settle();
+    let (number, commit) = (last_report(&world, 2).number, world.core(2).applied());
+    world.core(2).told_not_member(LogIndex(commit.0 + 1));
+    world.deliver(1, 2, PeerFrame::ReportAck { number, commit }.encode());
+    world.settle();
+    assert!(passed(&world, 2).is_empty());
 }

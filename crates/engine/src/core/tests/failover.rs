@@ -1,6 +1,6 @@
 //! Who leads next, and when, after a leader has died or given up.
 
-use super::contact::frames;
+use super::contact::{ask_barrier, frames};
 use super::*;
 
 /// The leader's process dies, and nobody answers node `node` any more. Returns how long afterwards it stands for election.
@@ -42,6 +42,25 @@ fn where_answers_take_long_elections_are_slower_and_servers_stand_further_apart(
     world.pass(TICK_MS);
     assert_eq!(world.core(3).status().slowness, 3);
     assert_eq!(stands_after(&mut world, 3, 300), [1_200, 4_800, 8_400, 12_000]);
+}
+
+#[test]
+fn a_leader_whose_rounds_are_confirmed_late_has_more_patience() {
+    let mut world = World::led_by_first(2);
+    world.muted.insert(2);
+    for ticket in 1..=3 {
+        world.sent.clear();
+        ask_barrier(&mut world, 1, ticket);
+        world.skip(20);
+        let answers: Vec<Bytes> = frames(&world, 2, 1).map(PeerFrame::encode).collect();
+        world.pass(250);
+        let now = world.now;
+        for answer in answers {
+            world.core(1).frame(NodeId(2), answer, now).unwrap();
+        }
+        world.settle();
+    }
+    assert_eq!(world.core(1).status().slowness, 2);
 }
 
 #[test]

@@ -90,3 +90,15 @@ fn heartbeats_take_no_place_in_the_line_for_the_disk() {
     world.pass(300);
     assert_eq!(world.core(1).rounds.at_disk(), 1);
 }
+
+#[test]
+fn a_follower_whose_queue_was_full_is_sent_one_append_until_it_answers() {
+    let mut world = World::led_by_first(3);
+    world.dead.insert(3);
+    world.core(1).unreachable(NodeId(3));
+    for _ in 0..3 {
+        world.ask_session(1);
+        world.settle();
+    }
+    assert_eq!((world.sessions(2), frames(&world, 1, 3).count()), (3, 1));
+}

@@ -4,6 +4,7 @@ use ostler_wire::Request;
 
 use super::clients::write;
 use super::*;
+use crate::peer::KNOWS_ANY_ID;
 
 /// An ensemble whose leader has a client that may reconfigure it.
 fn ensemble(nodes: u64) -> World {
@@ -189,5 +190,100 @@ fn the_only_member_stays_one_unless_it_is_configured_to_stand_alone() {
         world.core(1).settings.is_standalone = is_standalone;
         world.pass(100);
         assert_eq!((members(&mut world), world.core(1).status().commits), (Some(expected), commands));
+    }
+}
+
+#[test]
+fn when_the_last_server_of_an_earlier_release_has_left_any_server_id_may_be_used() {
+    let mut world = ensemble(3);
+    world.link(1, 3, KNOWS_ANY_ID - 1);
+    assert!(!world.core(1).lease.is_any_id_known());
+    reconfig(&mut world, 1, &[], "", "3");
+    world.pass(200);
+    let left = Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![] };
+    assert!(world.news.contains(&(1, News::Nodes(left))));
+    assert!(world.core(1).lease.is_any_id_known());
+}
+
+#[test]
+fn a_leader_that_is_to_leave_hands_over_first() {
+    let mut world = ensemble(3);
+    reconfig(&mut world, 1, &[], "", "1");
+    world.pass(200);
+    assert!(world.core(2).is_leader() || world.core(3).is_leader());
+    assert_eq!(world.core(2).status().membership.voters, [2, 3].map(NodeId));
+}
+
+#[test]
+fn the_end_of_a_change_is_proposed_once_while_the_log_is_slow() {
+    // One needs no step and is finished, and the other is refused.
+    for joining in [&[2][..], &[3, 4]] {
+        let mut world = ensemble(2);
+        world.behind.insert(1);
+        reconfig(&mut world, 1, joining, "participant", "");
+        let before = world.core(1).status().last;
+        world.stuck.insert(2);
+        world.behind.clear();
+        world.skip(2_000);
+        world.pass(300);
+        assert_eq!(world.core(1).status().last.0 - before.0, 1, "{joining:?}");
+    }
+}
+
+#[test]
+fn a_change_that_follows_an_abandoned_one_at_once_has_its_own_patience() {
+    let mut world = ensemble(2);
+    for sequence in [1, 2] {
+        let now = world.now;
+        world.core(1).stranger(3.into(), now);
+        reconfig(&mut world, sequence, &[3, 4], "participant", "");
+        world.pass(200);
+        assert_eq!(members(&mut world), None, "change {sequence}");
+        // The leader gives up, and will propose that in its next turn.
+        world.now += 31_000;
+        let now = world.now;
+        world.core(1).advance(now, now as i64).unwrap();
+    }
+    world.settle();
+    assert_eq!(members(&mut world), Some(2));
+}
+
+#[test]
+fn a_server_that_is_to_stand_alone_abandons_the_change_that_it_finds() {
+    let mut world = ensemble(1);
+    reconfig(&mut world, 1, &[2], "participant", "");
+    assert_eq!(members(&mut world), None);
+    world.core(1).settings.is_standalone = true;
+    world.core(1).replicator.leader_is_gone();
+    world.core(1).replicator.campaign();
+    world.pass(100);
+    assert_eq!(members(&mut world), Some(0));
+}
+
+#[test]
+fn a_server_that_has_got_a_cluster_is_not_taken_for_the_empty_disk_that_it_was() {
+    let mut world = ensemble(2);
+    world.dead.extend([3, 4]);
+    let now = world.now;
+    world.core(1).unborn(3.into(), NodeId(4), now);
+    world.core(1).link_up(NodeId(3), 3.into(), PEER_VERSION, now);
+    world.core(1).link_down(NodeId(3), false, now);
+    reconfig(&mut world, 1, &[3], "participant", "");
+    assert_eq!((members(&mut world), nodes(&mut world)), (None, [vec![1, 2], vec![]]));
+}
+
+#[test]
+fn a_disk_keeps_its_place_for_five_seconds_from_the_end_of_its_link() {
+    let mut world = World::led_by_first(3);
+    world.skip(10_000);
+    world.dead.extend([3, 4]);
+    let now = world.now;
+    world.core(1).link_down(NodeId(3), true, now);
+    for (ms, voters) in [(4_800, &[1, 2, 3][..]), (200, &[1, 2])] {
+        world.skip(ms);
+        let now = world.now;
+        world.core(1).unborn(3.into(), NodeId(4), now);
+        world.pass(100);
+        assert_eq!(nodes(&mut world)[0], voters);
     }
 }

@@ -1,7 +1,8 @@
 //! When snapshots are written, offered and fetched.
 
-use super::contact::frames;
+use super::contact::{ask_barrier, frames, last_report};
 use super::*;
+use crate::peer::KNOWS_ANY_ID;
 
 /// Node 1 leads, and node 3 lacks entries that only a snapshot has.
 pub(super) fn with_third_far_behind() -> World {
@@ -22,6 +23,15 @@ pub(super) fn finish_snapshot(world: &mut World) {
     let offer =
         SnapshotOffer { index: status.applied, term: status.term, voters, learners, ticket: Bytes::new() };
     world.core(1).snapshot_written(offer);
+}
+
+/// Node 2 installs a snapshot at entry 500, whose voters are 1 and 2. Node 1 hears nothing of it.
+pub(super) fn install_on_second(world: &mut World) {
+    let term = world.core(1).replicator.term();
+    world.dead.insert(1);
+    offer(world, 500);
+    world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
+    world.settle();
 }
 
 /// How often node 3 has been offered a snapshot, after two more heartbeats.
@@ -70,7 +80,9 @@ fn a_repeated_offer_disturbs_nothing_and_one_of_another_snapshot_overtakes() {
         world.core(2).snapshot_fetched(LogIndex(index), state_at(index, term)).unwrap();
     }
     offer(&mut world, 600);
+    let replaced = world.core(2).applied().0;
     world.settle();
+    assert_eq!(world.discarded, [500, replaced], "the core has no time to drop a state");
     let fetching = |index| (2, News::Fetching { node: NodeId(1), index: LogIndex(index) });
     assert_eq!(world.news, [fetching(500), fetching(600), (2, News::Installed { index: LogIndex(600) })]);
     assert!(!frames(&world, 2, 1).any(|frame| matches!(frame, PeerFrame::SnapshotFailed { .. })));
@@ -89,4 +101,73 @@ fn no_snapshot_begins_in_the_middle_of_an_entry() {
         world.settle();
         assert_eq!((world.sessions(1), world.snapshots), (sessions, snapshots));
     }
+}
+
+#[test]
+fn the_transactions_until_the_next_snapshot_are_counted_from_the_last() {
+    let mut world = World::led_by_first(1);
+    (0..SNAP_COUNT).for_each(|_| world.ask_session(1));
+    world.settle();
+    assert_eq!(world.snapshots, 1);
+    finish_snapshot(&mut world);
+    world.ask_session(1);
+    world.settle();
+    assert_eq!(world.snapshots, 1);
+}
+
+#[test]
+fn a_report_ends_the_wait_for_a_follower_whose_answer_to_its_snapshot_is_lost() {
+    let mut world = with_third_far_behind();
+    finish_snapshot(&mut world);
+    assert_eq!(offers(&mut world), 1);
+    let index = world.core(1).applied().0;
+    for (applied, is_awaited) in [(index - 1, true), (index, false)] {
+        let report = Report { applied: LogIndex(applied), ..Report::default() };
+        world.deliver(3, 1, PeerFrame::Report(report).encode());
+        assert_eq!(world.core(1).status().peers[1].in_snapshot, is_awaited);
+    }
+}
+
+#[test]
+fn a_transfer_goes_on_for_the_next_leader_if_that_offers_the_same_snapshot() {
+    let mut world = World::led_by_first(2);
+    let first = world.core(1).replicator.term();
+    offer(&mut world, 500);
+    for node in [1, 2] {
+        world.core(node).replicator.leader_is_gone();
+    }
+    world.core(1).replicator.campaign();
+    world.settle();
+    let second = world.core(2).replicator.term();
+    world.dead.insert(1);
+    world.news.clear();
+    offer_in(&mut world, second, (first, 500));
+    world.core(2).snapshot_fetched(LogIndex(500), state_at(500, first)).unwrap();
+    world.settle();
+    assert_eq!(world.news, [(2, News::Installed { index: LogIndex(500) })]);
+}
+
+#[test]
+fn a_snapshot_replaces_the_members_and_the_entries_that_wait() {
+    let mut world = World::led_by_first(3);
+    world.link(2, 3, KNOWS_ANY_ID - 1);
+    world.behind.insert(2);
+    world.ask_session(1);
+    world.settle();
+    assert!(world.core(2).has_backlog() && !world.core(2).lease.is_any_id_known());
+    install_on_second(&mut world);
+    assert_eq!(world.core(2).status().membership.voters, [1, 2].map(NodeId));
+    assert!(world.core(2).lease.is_any_id_known(), "the server of the earlier release has left");
+    assert!(!world.core(2).has_backlog());
+}
+
+#[test]
+fn what_was_not_acknowledged_before_a_snapshot_is_reported_again() {
+    let mut world = World::led_by_first(2);
+    world.dead.insert(1);
+    ask_barrier(&mut world, 2, 1);
+    world.settle();
+    world.sent.clear();
+    install_on_second(&mut world);
+    assert_eq!(last_report(&world, 2).touches, [(SessionId(5), 0)]);
 }

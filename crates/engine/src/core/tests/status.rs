@@ -2,8 +2,9 @@
 
 use ostler_types::open_acl;
 use ostler_wire::{AclEntry, Create, CreateForm, Request};
+use serde_json::{Value, json};
 
-use super::clients::write;
+use super::clients::{session_of, write};
 use super::contact::ask_barrier;
 use super::*;
 
@@ -67,8 +68,9 @@ fn a_long_entry_is_applied_in_several_turns_and_the_leader_counts_its_commands_o
     world.settle();
     let now = world.now;
     assert_eq!(world.sessions(1), 0);
+    let before = world.core(1).applied();
     world.core(1).advance_briefly(now, now as i64, 1).unwrap();
-    assert_eq!(world.sessions(1), 64);
+    assert_eq!((world.sessions(1), world.core(1).applied()), (64, before));
     assert!(world.core(1).leftovers().contains(&("entries to be applied", 1 + 64)));
     assert_eq!((world.core(1).has_backlog(), world.core(1).next_deadline()), (true, Some(0)));
     world.behind.clear();
@@ -129,4 +131,33 @@ fn a_quota_that_is_exceeded_is_told_once_by_the_server_of_the_client() {
     let [quota] = &world.core(2).take_over_quota()[..] else { panic!("one quota") };
     assert_eq!((&*quota.path, quota.limit, quota.value), ("/a", 1, 2));
     assert!(world.cores.iter_mut().all(|core| core.take_over_quota().is_empty()));
+}
+
+#[test]
+fn a_stall_of_the_leader_is_logged_recorded_and_still_counted_after_its_office() {
+    let mut world = World::led_by_first(2);
+    world.ask_session(1);
+    world.settle();
+    let (session, now) = (session_of(&mut world, 1), world.now);
+    let peer = ([192, 0, 2, 1], 1).into();
+    world.core(1).replica.recorder().connected(session, Generation(1), peer, 4_000, &[], now);
+    world.skip(1_500);
+    assert!(world.news.contains(&(1, News::Stalled(1_500))));
+    assert!(world.core(1).hand_over());
+    world.settle();
+    let (now, core) = (world.now, world.core(1));
+    assert_eq!((core.is_leader(), core.status().stalled_ms), (false, 1_500));
+    let record = core.replica.recorder().describe(session, &core.replica.state().read(), now).unwrap();
+    let record: Value = serde_json::from_slice(&record).unwrap();
+    assert_eq!(record["stalls"], json!([{ "until_ms": now, "for_ms": 1_500 }]));
+}
+
+#[test]
+fn a_frame_that_cannot_be_read_is_logged_and_stops_nothing() {
+    let mut world = World::led_by_first(2);
+    world.news.clear();
+    let now = world.now;
+    world.core(1).frame(NodeId(2), Bytes::new(), now).unwrap();
+    world.settle();
+    assert!(matches!(world.news[..], [(1, News::BadFrame { node: NodeId(2), .. })]), "{:?}", world.news);
 }

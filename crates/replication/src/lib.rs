@@ -206,6 +206,8 @@ pub struct Replicator {
     /// The last term and vote that were handed out, and the round with them until it is durable.
     vote: (u64, NodeId),
     vote_at_disk: Option<u64>,
+    /// The newest round, until it is durable.
+    open_round: Option<u64>,
     /// The last term in which this node has let another one stand for election first.
     gave_way: u64,
     /// What the other nodes were last told of commits, by this node as their leader.
@@ -268,6 +270,7 @@ impl Replicator {
             installing: None,
             vote,
             vote_at_disk: None,
+            open_round: None,
             gave_way: 0,
             told_commit: 0,
             pace: Pace::default(),
@@ -633,6 +636,7 @@ impl Replicator {
         }
         let mut ready = self.node.ready();
         let number = ready.number();
+        self.open_round = Some(number);
         if let Some(hard_state) = ready.hs()
             && (hard_state.term, NodeId(hard_state.vote)) != self.vote
         {
@@ -725,9 +729,15 @@ impl Replicator {
         (now, later)
     }
 
+    /// Whether every round is known to be durable. The library keeps a record of each until then.
+    pub fn is_persisted(&self) -> bool {
+        self.open_round.is_none()
+    }
+
     /// Round `number`, and every round before it, is durable.
     pub fn persisted(&mut self, number: u64) {
         self.vote_at_disk.take_if(|round| *round <= number);
+        self.open_round.take_if(|round| *round <= number);
         self.pace.persisted(number);
         self.node.on_persist_ready(number);
         if let Some((_, index)) = self.installing.take_if(|&mut (round, _)| round <= number) {

@@ -11,7 +11,7 @@ impl Core {
         let Core {
             settings: _,
             // The log in memory has a limit of its own.
-            replicator: _,
+            replicator,
             replica,
             lease: _,
             leader,
@@ -51,7 +51,7 @@ impl Core {
             ("commands to be proposed", usize::from(!batch.is_empty())),
             ("deadlines too many or too few", expiring.abs_diff(sessions)),
             ("barriers", contact.barriers()),
-            ("rounds that are not durable", usize::from(!rounds.are_durable())),
+            ("rounds that are not durable", usize::from(!(rounds.are_durable() && replicator.is_persisted()))),
             ("snapshots on their way", usize::from(install.is_some())),
             ("snapshots to be written", usize::from(*snapshot_running) + usize::from(*is_snapshot_asked)),
             ("planned elections", usize::from(campaign_at.is_some())),

@@ -144,8 +144,10 @@ fn no_timeout_runs_while_a_vote_is_on_its_way_to_the_disk() {
     node.receive(PeerMessage(bare(MessageType::MsgRequestVote, 1, 2, 1))).unwrap();
     let vote = node.poll().unwrap();
     (0..100).for_each(|_| node.tick());
-    assert!(node.poll().is_none());
+    node.persisted(vote.number - 1);
+    assert!(node.poll().is_none() && !node.is_persisted());
     node.persisted(vote.number);
+    assert!(node.is_persisted());
     assert!(ticks_until_it_asks(&mut node) >= ELECTION_TICKS);
 }
 

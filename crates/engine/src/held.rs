@@ -81,3 +81,29 @@ impl Hold for Held<'_> {
         self.is_watched || self.is_audited
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_has_its_turn_during_a_long_command_and_the_watch_that_it_sets_counts() {
+        let ways: [fn(&mut Held<'_>); 2] = [|held| held.pause(), |held| held.released(|| ())];
+        for let_readers_in in ways {
+            let (state, inboxes) = (RwLock::new(State::new()), [Arc::<Inbox>::default()]);
+            let mut held = Held::new(&state, &inboxes);
+            assert!(!held.is_watched());
+            std::thread::scope(|scope| {
+                scope.spawn(|| {
+                    let _reading = state.read();
+                    inboxes[0].set_watching(true);
+                });
+                while !inboxes[0].is_watching() {
+                    std::thread::yield_now();
+                    let_readers_in(&mut held);
+                }
+            });
+            assert!(held.is_watched());
+        }
+    }
+}

@@ -89,7 +89,7 @@ pub fn replay_until(
 #[cfg(test)]
 mod tests {
     use ostler_tree::Command;
-    use ostler_types::{LogIndex, Slot, Term};
+    use ostler_types::{LogIndex, NodeId, Slot, Term};
 
     use super::*;
     use crate::batch::BatchBuilder;
@@ -123,6 +123,14 @@ mod tests {
         let error = replay(&state, &[first, second, entry(3, Bytes::from_static(&[9]))]);
         assert!(matches!(error, Err(CoreError::Entry { index: LogIndex(3), .. })), "{error:?}");
         assert_eq!(boot(&state.read()), 3);
+    }
+
+    #[test]
+    fn a_change_of_membership_is_replayed() {
+        let state = empty();
+        let add_voter_9 = Bytes::from_static(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 9]);
+        replay(&state, &[LogEntry { kind: EntryKind::Membership, ..entry(1, add_voter_9) }]).unwrap();
+        assert_eq!(state.read().membership().voters, [NodeId(9)].into());
     }
 
     #[test]

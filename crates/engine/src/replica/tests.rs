@@ -1,6 +1,7 @@
 //! A replica by itself. The tests decide when its commands become entries.
 
 mod audit;
+mod membership;
 mod outcomes;
 mod put_back;
 mod slices;
@@ -104,6 +105,8 @@ impl World {
             Published::Settled => "settled",
             Published::SessionReady { .. } => "session",
             Published::AttachRefused { exists: true, .. } => "try again",
+            Published::SnapshotInstalled => "disconnect",
+            Published::StateReplaced => "replaced",
             other => panic!("{other:?}"),
         };
         self.replica.publish_now(&mut Vec::new());
@@ -143,6 +146,8 @@ impl World {
 struct Client {
     last: WriteId,
     introduction: Option<Introduction>,
+    /// Set if outcomes are to be kept.
+    xid: Option<Xid>,
 }
 
 impl Client {
@@ -150,6 +155,7 @@ impl Client {
         Client {
             last: WriteId { session, generation: Generation(1), sequence: Sequence(0) },
             introduction: None,
+            xid: None,
         }
     }
 
@@ -167,7 +173,11 @@ impl Client {
         request.encode(Xid(1), &mut frame);
         let (id, auth, introduction) =
             (self.next_id(), &EncodedAuth::new(&[AuthId::new("super", "")]), self.introduction);
-        push(&mut buffer, &NumberedWrite { id, auth, xid: None, any_id: false, introduction }, &frame[12..]);
+        push(
+            &mut buffer,
+            &NumberedWrite { id, auth, xid: self.xid, any_id: false, introduction },
+            &frame[12..],
+        );
         buffer.take_bytes()
     }
 
@@ -250,6 +260,8 @@ fn the_number_after_the_last_boots_is_tried_first() {
     let mut world = World::new();
     world.apply(&[registered_by_another(1)]);
     world.replica.register();
+    // The core asks for it again and again.
+    world.replica.register();
     let ours = world.take_new();
     let nonce = world.replica.nonce();
     assert_eq!(ours, [encoded(&Command::RegisterBoot { server: Slot(1), boot: 2, nonce })]);
@@ -258,6 +270,29 @@ fn the_number_after_the_last_boots_is_tried_first() {
     // A command of the last run arrives late.
     world.apply(&[registered_by_another(2)]);
     assert!(world.replica.is_registered() && world.replica.is_settled());
+}
+
+#[test]
+fn a_boot_whose_numbers_are_used_up_is_followed_by_the_next() {
+    let (mut world, _) = World::with_client();
+    world.replica.lane = Lane::Open { boot: 1, last_number: LANE_NUMBERS - 1 };
+    world.ask_session();
+    world.ask_session();
+    let commands = world.take_new();
+    world.replica.register();
+    assert!(!world.replica.has_new_commands(), "that is under way");
+    world.apply(&commands);
+    world.settle();
+    assert_eq!(world.replica.state.read().lane(Slot(1)), Some((2, 1)));
+}
+
+#[test]
+fn a_server_that_has_caught_up_records_the_ends_that_it_has_missed() {
+    let mut world = World::new();
+    let (recorder, peer) = (world.replica.settings.recorder.clone(), "10.0.0.7:4711".parse().unwrap());
+    recorder.connected(SessionId(5), Generation(1), peer, 4_000, &[], NOW);
+    world.replica.register();
+    assert_eq!(recorder.names(&world.replica.state.read()), ["0x5"]);
 }
 
 #[test]
@@ -300,11 +335,25 @@ fn a_snapshot_is_due_before_the_log_after_it_needs_more_memory_than_there_is() {
 }
 
 #[test]
-fn frontends_are_told_when_a_snapshot_has_replaced_the_state() {
+fn frontends_are_told_before_and_after_a_snapshot_replaces_the_state() {
     let mut world = World::new();
     let mut woken = Vec::new();
+    world.replica.begin_install(&mut woken);
+    assert_eq!(std::mem::take(&mut woken), [FrontendId(0)]);
+    assert_eq!(world.told(), [["disconnect"]]);
     world.replica.install(State::with_index_seed(7), &mut woken);
     assert_eq!(woken, [FrontendId(0)]);
+    assert_eq!(world.told(), [["replaced"]]);
+}
+
+#[test]
+fn the_log_before_an_installed_snapshot_counts_no_more() {
+    let mut world = World::new();
+    world.index = CHECKPOINT_ENTRIES - 1;
+    world.apply(&sessions_of(Slot(2), 100));
+    assert!(world.replica.snapshot_due() && world.replica.last_checkpoint().is_some());
+    world.replica.install(State::with_index_seed(7), &mut Vec::new());
+    assert_eq!((world.replica.snapshot_due(), world.replica.last_checkpoint()), (false, None));
 }
 
 #[test]

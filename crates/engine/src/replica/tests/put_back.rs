@@ -1,10 +1,10 @@
 //! Bringing back a subtree.
 
-use ostler_types::NodeKind;
+use ostler_types::{ErrorCode, NodeKind};
 use ostler_wire::put_back::{Act, Step, encode};
 
 use super::*;
-use crate::replica::put_back::memory_for;
+use crate::replica::put_back::{memory_for, steps};
 
 /// The steps for a znode `/t` that anybody may read are laid down.
 fn with_steps(data: &[u8]) -> (World, Client) {
@@ -28,4 +28,45 @@ fn a_znode_comes_back_with_its_acl() {
 fn data_needs_memory_twice() {
     let needed = |data: &[u8]| memory_for(&with_steps(data).0.replica.state.read(), "/steps-");
     assert_eq!(needed(&[7; 10_000]) - needed(b""), 20_000);
+}
+
+#[test]
+fn readers_have_their_turn_while_the_pieces_are_gathered() {
+    let (mut world, mut client) = with_steps(b"");
+    world.told();
+    world.carry_out(&[client.put_back()]);
+    assert_eq!(world.told(), [["settled", "reply"]]);
+}
+
+#[test]
+fn the_outcome_is_kept_as_the_client_is_told_it() {
+    let (mut world, mut client) = with_steps(b"");
+    client.xid = Some(Xid(7));
+    world.carry_out(&[client.put_back(), client.put_back()]);
+    let state = world.replica.state.read();
+    let kept = state.session(client.last.session).unwrap().in_doubt.as_ref().unwrap().outcomes();
+    let kept: Vec<_> = kept.map(|kept| (kept.error, kept.reply.as_ref().unwrap().len())).collect();
+    // A Stat has 68 bytes.
+    assert_eq!(kept, [(0, 68), (ErrorCode::NodeExists.code(), 0)]);
+}
+
+#[test]
+fn the_memory_that_a_restart_would_need_for_the_steps_makes_a_snapshot_due() {
+    for (data, is_due) in [(&[][..], false), (&[7; 10_000], true)] {
+        let (mut world, mut client) = with_steps(data);
+        world.replica.snapshot_taken();
+        world.replica.limit_replay(20_000);
+        world.carry_out(&[client.put_back()]);
+        assert_eq!(world.replica.snapshot_due(), is_due);
+    }
+}
+
+#[test]
+fn pieces_of_more_than_64_mib_are_no_steps() {
+    const MOST: usize = 64 << 20;
+    let (mut world, mut client) = World::with_client();
+    for (piece, bytes, gathered) in [("/steps-0", MOST, MOST), ("/steps-1", 1, 0)] {
+        world.apply(&[client.create(piece, &vec![0; bytes], 0)]);
+        assert_eq!(steps(&mut Held::new(&world.replica.state, &[]), "/steps-").len(), gathered);
+    }
 }

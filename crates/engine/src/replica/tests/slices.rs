@@ -30,6 +30,14 @@ fn the_steps_of_a_long_command_use_up_a_turn() {
 }
 
 #[test]
+fn a_large_command_begins_a_slice_of_the_same_turn() {
+    let (mut world, mut client) = World::with_client();
+    let entry = world.entry(&[client.set(), client.create("/large", &[7; 20_000], 0), client.set()]);
+    assert_eq!(world.apply_in_turns(&entry, 2), [0; 0]);
+    assert!(world.replica.state.read().lookup("/large").is_some());
+}
+
+#[test]
 fn what_came_before_a_long_command_is_published_first_and_readers_are_told_of_its_end() {
     let (mut world, mut client) = World::with_client();
     world.carry_out(&[client.set(), client.set(), long_multi(&mut client), client.set()]);

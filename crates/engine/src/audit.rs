@@ -319,6 +319,13 @@ mod tests {
     }
 
     #[test]
+    fn a_sequential_znode_of_a_multi_is_named_with_its_number() {
+        let created = MultiResult::Done(OpResult::Created { path: "/n-0000000007".into(), stat: None });
+        let (done, _) = conclude(vec![AuditedAct::at("create", "/n-")], &Ok(OpResult::Multi(vec![created])));
+        assert_eq!(done, [AuditedAct::at("create", "/n-0000000007")]);
+    }
+
+    #[test]
     fn lists_are_written_as_zookeeper_does_but_without_hashes() {
         let entry = |perms, scheme: &'static str, id: &'static str| AclEntry {
             perms,

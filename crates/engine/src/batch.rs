@@ -268,6 +268,17 @@ mod tests {
     }
 
     #[test]
+    fn later_commands_do_not_share_the_hurry_of_earlier_ones() {
+        let mut builder = BatchBuilder::default();
+        builder.append(&commands(&[50]));
+        builder.hurry();
+        assert!(builder.is_due(1_000));
+        builder.take(usize::MAX, 0, None);
+        builder.append(&commands(&[50]));
+        assert!(!builder.is_due(1_000));
+    }
+
+    #[test]
     fn proposals_are_counted_in_all_terms_and_measured_in_this_one() {
         let mut builder = BatchBuilder::default();
         for sizes in [&[50, 30, 90][..], &[40, 60]] {

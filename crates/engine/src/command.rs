@@ -717,6 +717,7 @@ mod tests {
         buffer.push_command(&command);
         let mut builder = BatchBuilder::default();
         builder.append(&buffer.take_bytes());
+        assert!(buffer.is_empty());
         let entries = builder.take(usize::MAX, 77, None);
         let mut batch = Batch::parse(&entries[0]).unwrap();
         assert_eq!(batch.time_ms, 77);
@@ -785,6 +786,27 @@ mod tests {
             buffer.push_command(&command);
             assert_eq!(buffer.bytes[4..] == *bytes, is_written, "{command:?}: {:?}", buffer.bytes);
         }
+    }
+
+    #[test]
+    fn a_switch_of_a_newer_version_is_not_ignored() {
+        let configure = [8, 0b100_0000, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+        let error = decode(&configure, &mut AuthCache::default()).unwrap_err();
+        assert_eq!(error, CommandError::Unknown { what: "switches", value: 64 });
+    }
+
+    #[test]
+    fn identities_are_decoded_once_but_not_kept_without_limit() {
+        let mut cache = AuthCache::default();
+        let mut get = |user: usize| {
+            cache.get(&EncodedAuth::new(&[AuthId::new("sasl", user.to_string())]).bytes[4..]).unwrap()
+        };
+        let first = get(0);
+        assert!(Arc::ptr_eq(&first, &get(0)));
+        for user in 1..=AuthCache::CAPACITY {
+            get(user);
+        }
+        assert_eq!(Arc::strong_count(&first), 1);
     }
 
     #[test]

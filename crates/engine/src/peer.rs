@@ -331,6 +331,14 @@ mod tests {
     }
 
     #[test]
+    fn a_frame_with_a_byte_too_many_is_refused() {
+        for frame in frames() {
+            let longer = [&frame.encode()[..], &[0]].concat();
+            assert!(PeerFrame::decode(longer.into()).is_err(), "{frame:?}");
+        }
+    }
+
+    #[test]
     fn only_whole_commands_of_clients_may_be_forwarded() {
         let whole = frames()[0].encode();
         let mut of_a_leader = CommandBuffer::default();

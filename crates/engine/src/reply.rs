@@ -102,3 +102,19 @@ pub(crate) fn outcome(xid: Xid, zxid: Zxid, result: &Result<OpResult, ErrorCode>
     let is_kept = error.is_none() || body.len() <= KEPT_OF_FAILED;
     WriteOutcome { xid, zxid, error: error.map_or(0, ErrorCode::code), reply: is_kept.then(|| body.into()) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_create2_in_a_multi_is_answered_as_one_by_itself() {
+        let body = |result| outcome(Xid(1), Zxid(2), &Ok(result)).reply.unwrap();
+        let stat = Some(Stat { czxid: Zxid(2), ..Stat::default() });
+        let created = OpResult::Created { path: "/a".into(), stat };
+        // Each has the operation, whether it is the end, and the error.
+        let (header, end) = ([0, 0, 0, 15, 0, 0, 0, 0, 0], [255, 255, 255, 255, 1, 255, 255, 255, 255]);
+        let expected = [&header[..], &body(created.clone())[..], &end[..]].concat();
+        assert_eq!(body(OpResult::Multi(vec![MultiResult::Done(created)]))[..], expected[..]);
+    }
+}

@@ -283,6 +283,13 @@ fn who_was_heard_during_a_stall_is_credited_with_the_rest_of_it() {
 }
 
 #[test]
+fn only_the_last_stalls_are_kept() {
+    let mut expiry = expiry(ME);
+    (1..100).for_each(|number| expiry.observe(10_000 + 200 * number));
+    assert_eq!(expiry.last_stalls.len(), STALLS_KEPT);
+}
+
+#[test]
 fn after_a_long_stall_everybody_has_a_timeout_and_a_third() {
     let mut expiry = expiry(ME);
     assert_eq!(run(&mut expiry, 10_000, 10_100, Some(ME)), None);
@@ -309,6 +316,15 @@ fn an_end_that_came_too_late_leaves_the_session_alone() {
     assert_eq!(run(&mut expiry, 11_050, 15_000, Some(ME)), Some(12_050));
 }
 
+#[test]
+fn a_session_that_came_back_with_a_shorter_timeout_ends_once() {
+    let mut expiry = experienced(&ExpirySettings::default(), ME);
+    expiry.add(S, Generation(1), 3_000, ME, 10_000);
+    expiry.add(S, Generation(2), 1_000, ME, 10_000);
+    assert_eq!(run(&mut expiry, 10_000, 15_000, Some(ME)), Some(11_000));
+    assert_eq!(run(&mut expiry, 11_050, 15_000, Some(ME)), None);
+}
+
 /// 400 sessions of 1 s that are heard last at 10,000 and in the 399 ms before, in the opposite order of their numbers.
 fn herd(settings: &ExpirySettings) -> Expiry {
     let mut expiry = experienced(settings, ME);
@@ -316,6 +332,13 @@ fn herd(settings: &ExpirySettings) -> Expiry {
         expiry.add(SessionId(number), Generation(1), 1_000, ME, 10_000 - number as Millis);
     }
     expiry
+}
+
+#[test]
+fn sessions_are_listed_in_the_order_of_their_deadlines() {
+    let expected: Vec<_> =
+        (0..400).rev().map(|number| (11_000 - number as Millis, SessionId(number))).collect();
+    assert_eq!(herd(&ExpirySettings::default()).deadlines(10_000), expected);
 }
 
 #[test]

@@ -322,6 +322,15 @@ fn a_live_session_takes_at_most_256_bytes() {
 }
 
 #[test]
+fn an_address_is_not_told_as_an_identity() {
+    let recorder = recorder(10);
+    connect(&recorder, 1, 1, 1_000);
+    recorder.identified(SessionId(1), Generation(1), &[AuthId::new("ip", "10.0.0.7")]);
+    end(&recorder, 1, T0);
+    assert_eq!(described(&recorder, 1).unwrap()["connections"][0].get("identities"), None);
+}
+
+#[test]
 fn a_name_cannot_pass_for_something_else() {
     let recorder = recorder(10);
     connect(&recorder, 1, 1, 1_000);
@@ -389,6 +398,7 @@ fn what_is_saved_is_known_to_the_next_run() {
     for length in 0..saved.len() {
         assert!(new.load(&saved[..length]).is_err(), "{length} of {} bytes", saved.len());
     }
+    assert!(new.load(&[&saved[..], &[0]].concat()).is_err());
     let newer = [&[2], &saved[1..]].concat();
     assert!(matches!(new.load(&newer), Err(CommandError::Unknown { value: 2, .. })));
 }

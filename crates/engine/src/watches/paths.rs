@@ -184,14 +184,17 @@ mod tests {
     #[test]
     fn directories_that_come_and_go_leave_nothing_behind() {
         let mut paths = Paths::<u8>::default();
-        paths.intern("/stays/x");
+        let stays = paths.intern("/stays/x");
         for number in 0..100 {
             for id in ["a", "b"].map(|name| paths.intern(&format!("/{number}/{name}"))) {
+                assert_eq!(paths.intern(&paths.text(id)), id);
                 paths.remove(id);
             }
         }
         let Directories { index, entries, .. } = &paths.directories;
         assert_eq!((index.len(), entries.len(), paths.places()), (1, 2, 3));
+        paths.remove(stays);
+        assert_eq!(paths.places(), 0);
     }
 
     proptest! {

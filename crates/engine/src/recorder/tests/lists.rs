@@ -88,3 +88,22 @@ fn among_the_names_there_is_room_for_ended_sessions_however_many_live() {
     end(&recorder, 2, T0 + 2);
     assert_eq!(recorder.names(&state)[18_999..], [&live[18_999].to_string(), "0x2", "0x1"]);
 }
+
+#[test]
+fn the_newest_end_comes_first_whatever_its_cause_also_in_a_next_run_that_keeps_fewer() {
+    let (old, new) = (recorder(10), recorder(2));
+    for (session, cause) in (1..).zip([EndCause::Expired, EndCause::Expired, EndCause::Closed]) {
+        end_by(&old, session, cause, T0 + session);
+    }
+    assert_eq!(old.names(&State::new()), ["0x3", "0x2", "0x1"]);
+    new.load(&old.save(2_000)).unwrap();
+    assert_eq!(new.names(&State::new()), ["0x3", "0x2"]);
+}
+
+#[test]
+fn of_too_many_sessions_that_ended_unseen_the_youngest_are_kept() {
+    let recorder = recorder(3);
+    (1..=9).for_each(|session| connect(&recorder, session, 1, 1_000));
+    recorder.caught_up(&State::new());
+    assert_eq!(recorder.names(&State::new()), ["0x9", "0x8", "0x7"]);
+}

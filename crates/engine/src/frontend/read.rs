@@ -249,3 +249,24 @@ fn display_name<'i>(scheme: &str, id: &'i str) -> &'i str {
         _ => "",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ostler_tree::{Command, Operation};
+    use ostler_types::{Sequence, WriteId};
+
+    use super::*;
+    use crate::frontend::tests::{START, answers, send, with_session};
+
+    #[test]
+    fn a_multi_read_takes_no_more_memory_the_further_it_is_past_the_limit() {
+        let (mut frontend, _inbox, id) = with_session();
+        let write = WriteId { sequence: Sequence(1), ..frontend.connections[id.0 as usize].newest_write() };
+        let data = vec![7; 1 << 20];
+        let operation = Operation::SetData { path: "/", data: Some(&data), version: -1 };
+        frontend.state.write().apply(&Command::Write { id: write, auth: &[], operation }, None);
+        send(&mut frontend, id, &Request::MultiRead(vec![ReadOp::GetData { path: "/".into() }; 100]), START);
+        assert!(frontend.connections[id.0 as usize].output.bytes().capacity() < 3 * MULTI_READ_LIMIT);
+        assert_eq!(answers(&mut frontend, id), [(ErrorCode::BadArguments.code(), vec![])]);
+    }
+}

@@ -274,6 +274,25 @@ mod tests {
     }
 
     #[test]
+    fn what_was_asked_before_a_long_silence_is_forgotten() {
+        let mut samples = Samples::default();
+        samples.arrived(ConnId(1), Xid(1), OpCode::Exists, &read("/a"), 0);
+        assert_eq!(samples.facts(2 * WINDOW_MS), []);
+    }
+
+    #[test]
+    fn the_requests_of_a_window_decide_how_many_are_followed_in_the_next_and_pings_do_not() {
+        for (op, followed) in [(OpCode::Ping, 100..=100), (OpCode::WhoAmI, 20..=30)] {
+            let (mut samples, body) = (Samples::default(), read("/a"));
+            (0..4_000).for_each(|number| samples.arrived(ConnId(1), Xid(number), op, &[], 0));
+            assert!(samples.followed.is_empty(), "they have no path");
+            (0..100)
+                .for_each(|number| samples.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, WINDOW_MS));
+            assert!(followed.contains(&samples.taken), "{} after {op:?}", samples.taken);
+        }
+    }
+
+    #[test]
     fn a_very_long_multi_is_not_decoded_for_its_paths() {
         let multi =
             |data| body(&Request::Multi(vec![WriteOp::SetData { path: "/a".into(), data, version: -1 }]));

@@ -31,6 +31,7 @@ fn reads_need_the_right_to_read_and_for_the_acl_that_to_administer_is_enough() {
             (get(path, false), of_reads),
             (Request::Exists { path: path.into(), watch: false }, of_reads),
             (Request::GetChildren { path: path.into(), watch: false }, of_reads),
+            (Request::GetAllChildrenNumber { path: path.into() }, of_reads),
             (Request::GetAcl { path: path.into() }, of_acl),
         ] {
             assert_eq!(world.call(peer, 1, &request)[0].err, err, "{request:?}");
@@ -65,7 +66,16 @@ fn a_watch_can_be_checked_until_it_is_removed() {
             assert_eq!(world.call(peer, 1, &request)[0].err, err, "{request:?}");
         }
     }
+    assert_eq!(world.stats[0].watches.get(), 0);
     world.must(peer, &set("/", b"no event"));
+}
+
+#[test]
+fn exists_refuses_a_path_with_a_nul() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    let answer = world.call(peer, 1, &Request::Exists { path: "/a\0".into(), watch: false });
+    assert_eq!(answer[0].err, code(ErrorCode::BadArguments));
 }
 
 #[test]
@@ -83,6 +93,7 @@ fn a_write_with_a_null_path_fails_and_takes_a_zxid() {
         let answer = world.call_raw(peer, op.code(), &[&[0xff; 4][..], &[0; 12]].concat());
         assert_eq!((answer.err, answer.zxid), (code(error), zxid), "{op:?}");
     }
+    assert!(world.audited.take().contains(&"[ip] setAcl: BadArguments".to_owned()));
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn a_client_that_does_not_wait_for_the_answer_is_told_of_too() {
 
 #[test]
 fn refused_writes_and_logins_are_told_with_the_reason() {
-    let mut world = World::new();
+    let mut world = World::with(&Options { max_frame: 100, ..Options::default() });
     let s = world.connect(0, 10_000);
     world.set_room(false);
     assert_eq!(world.call(s.peer, 1, &create("/a", 0))[0].err, ErrorCode::ThrottledOp.code());
@@ -61,13 +61,15 @@ fn refused_writes_and_logins_are_told_with_the_reason() {
     world.ask_raw(s.peer, 2, OpCode::SetData.code(), b"nonsense");
     world.settle();
     assert_eq!(world.call(s.peer, 3, &delete("/zookeeper/ostler"))[1].err, ErrorCode::NoAuth.code());
-    world.call(s.peer, 4, &addauth("sasl\n"));
+    world.call(s.peer, 4, &set("/", &[0; 200]));
+    world.call(s.peer, 5, &addauth("sasl\n"));
     assert_eq!(
         world.audited.take(),
         [
             "[ip] create /a persistent: ThrottledOp",
             "[ip] setData: MarshallingError",
             "[ip] delete /zookeeper/ostler: NoAuth",
+            "[ip] setData: BadArguments",
             "[ip] login: addauth \"sasl\\n\" is refused",
         ]
     );

@@ -1,10 +1,11 @@
 //! What operators are told of connections and requests: `cons`, `srvr` and `mntr`.
 
-use ostler_engine::{ConnectionFacts, Spread};
-use ostler_types::{Xid, Zxid};
+use ostler_engine::{ConnectionEnd, ConnectionFacts, Spread};
+use ostler_types::{ErrorCode, Xid, Zxid};
 use ostler_wire::{OpCode, Request, SetWatches};
 
-use crate::world::{Options, World, create, get, set};
+use crate::keeper::body;
+use crate::world::{Options, World, code, create, get, set};
 
 fn facts(world: &World) -> ConnectionFacts {
     world.frontends[0].connection_facts(world.now).remove(0)
@@ -22,18 +23,58 @@ fn every_kind_of_request_and_of_frame_is_counted_once() {
         (Request::SetWatches(watches), 21),
     ] {
         let before = facts(&world);
+        world.stats[0].reset();
         assert_eq!(world.call(peer, 1, &request).len() as u64, frames);
         let after = facts(&world);
         let counted =
             [after.received - before.received, after.sent - before.sent, after.answered - before.answered];
         assert_eq!(counted, [1, frames, 1], "{request:?}");
+        assert_eq!([world.stats[0].received.get(), world.stats[0].sent.get()], [1, frames], "{request:?}");
     }
+}
+
+#[test]
+fn a_login_is_counted_and_one_that_fails_ends_its_connection() {
+    for (scheme, text, is_good) in [
+        ("ostler", "reads=local", true),
+        ("ostler", "reads=fast", false),
+        ("digest", "u:p", true),
+        ("other", "", false),
+    ] {
+        let mut world = World::new();
+        let peer = world.connect(0, 40_000).peer;
+        world.stats[0].reset();
+        let login = Request::Auth { scheme: Some(scheme.into()), auth: Some(text.as_bytes()) };
+        let told =
+            (world.call(peer, -4, &login)[0].err, world.closed(peer), world.stats[0].auth_failed.get());
+        let refused = (code(ErrorCode::AuthFailed), Some(ConnectionEnd::AuthFailed), 1);
+        assert_eq!(told, if is_good { (0, None, 0) } else { refused }, "{login:?}");
+        assert_eq!(world.stats[0].sent.get(), 1, "{login:?}");
+    }
+}
+
+#[test]
+fn writes_and_keepers_reads_count_for_their_paths() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    world.hold_disk = true;
+    world.ask(peer, 1, &set("/", b""));
+    world.ask_raw(peer, 2, 500, &body("/zookeeper", &[0, 0]));
+    world.settle();
+    world.stall(30);
+    world.hold_disk = false;
+    world.settle();
+    let mut paths = world.frontends[0].path_facts(world.now);
+    paths.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+    let told: Vec<_> = paths.iter().map(|of| (&*of.path, of.writes_per_s > 0.0, of.latency_max_ms)).collect();
+    assert_eq!(told, [("/", true, 30), ("/zookeeper", false, 30)]);
 }
 
 #[test]
 fn a_connection_tells_of_its_last_answer_and_its_latencies_until_they_are_reset() {
     let mut world = World::new();
     let peer = world.connect(0, 40_000).peer;
+    world.frontends[0].reset_connection_stats();
     for (xid, latency) in [(1, 30), (2, 20)] {
         world.hold_disk = true;
         world.ask(peer, xid, &set("/", b""));
@@ -42,6 +83,7 @@ fn a_connection_tells_of_its_last_answer_and_its_latencies_until_they_are_reset(
         world.hold_disk = false;
         world.settle();
     }
+    assert_eq!(facts(&world).min_latency_ms, 20);
     let zxid = Zxid(world.frames(peer)[1].zxid);
     // The answer to an unknown operation has no zxid, and this xid is not one of the client's own.
     world.ask_raw(peer, Xid::PING.0, 999, b"");
@@ -49,7 +91,7 @@ fn a_connection_tells_of_its_last_answer_and_its_latencies_until_they_are_reset(
     world.stall(7);
     let told = facts(&world);
     assert_eq!((told.last_xid, told.last_zxid, told.last_response_ago_ms), (Some(Xid(2)), zxid, Some(7)));
-    assert_eq!((told.answered, told.total_latency_ms, told.max_latency_ms), (4, 50, 30));
+    assert_eq!((told.answered, told.total_latency_ms, told.max_latency_ms), (3, 50, 30));
     assert_eq!((told.reading, told.writing), (true, false));
 
     world.frontends[0].reset_connection_stats();
@@ -80,12 +122,15 @@ fn sizes_of_frames_events_and_ends_are_counted_until_they_are_reset() {
     world.must(first, &get("/a", true));
     world.must(second, &get("/a", true));
     world.call(first, 1, &set("/a", b""));
+    assert_eq!(stats.last_frame.1.get(), world.now);
     let told =
         || stats.told.each_ref().map(|tally| Spread::of([tally], 0)).map(|spread| (spread.count, spread.sum));
     assert_eq!((told(), stats.watches.get()), ([(0, 0), (0, 0), (1, 2), (0, 0)], 0));
 
     world.cut(first);
+    let sent = stats.sent.get();
     world.call(second, 1, &Request::CloseSession);
+    assert_eq!(stats.sent.get(), sent + 1);
     let ends: Vec<_> = stats.closed_by_reason().filter(|&(_, count)| count > 0).collect();
     assert_eq!((ends, stats.dropped()), (vec![("peer_closed", 1), ("session_closed", 1)], 1));
     assert!(stats.closed_by_reason().all(|(name, _)| name != "server_ended"), "nobody is left to count it");

@@ -1,10 +1,11 @@
 //! Requests of Keeper's clients among the others of their connection, and the znodes that tell of the server.
 
-use ostler_types::{Acl, Perms, Stat};
+use ostler_types::{Acl, ErrorCode, Perms, Stat};
 use ostler_wire::{OpCode, Request, Response};
 
 use crate::keeper::{FLAGS, MULTI_READ, body, create_body, greeting, items, long, world_with_writes};
-use crate::world::{World, create};
+use crate::records::connect_as;
+use crate::world::{World, code, create};
 
 #[test]
 fn its_reads_see_the_writes_before_them() {
@@ -77,4 +78,39 @@ fn only_much_that_is_sent_ahead_of_the_session_stays_in_the_socket() {
     world.hold_disk = false;
     world.settle();
     assert!(world.unread(peer) == 0 && world.exists("/a0000000002"));
+}
+
+#[test]
+fn a_multi_read_shows_the_flags_and_refuses_a_path_with_a_nul() {
+    let mut world = World::new();
+    let peer = world.connect(0, 40_000).peer;
+    let flags = world.call_raw(peer, 4, &body(FLAGS, &[0])).body;
+    // A result has its operation, a byte, and its error before it.
+    let answer = world.call_raw(peer, MULTI_READ, &items(&[(4, body(FLAGS, &[0]))]));
+    assert!(answer.body[9..].starts_with(&flags));
+    let answer = world.call_raw(peer, MULTI_READ, &items(&[(3, body("/a\0", &[0]))]));
+    assert_eq!(answer.body[5..9], code(ErrorCode::BadArguments).to_be_bytes());
+}
+
+#[test]
+fn its_writes_put_nothing_among_the_records() {
+    let mut world = world_with_writes();
+    let (anybody, root) = (world.connect(0, 40_000).peer, connect_as(&mut world, b"super:admin"));
+    for (peer, error) in [(anybody, ErrorCode::NoAuth), (root, ErrorCode::Unimplemented)] {
+        assert_eq!(world.call_raw(peer, 502, &create_body("/zookeeper/ostler", b"", 0)).err, code(error));
+    }
+}
+
+#[test]
+fn a_client_gets_keepers_codes_after_its_handshake_or_a_multi_with_its_writes() {
+    let mut world = world_with_writes();
+    let (greeted, writer) = (world.open(0), world.connect(0, 40_000).peer);
+    world.send(greeted, &greeting(11, &[0]));
+    world.call_raw(writer, OpCode::Multi.code(), &items(&[(502, create_body("/a", b"", 0))]));
+    world.received(greeted);
+    world.set_room(false);
+    assert_eq!(world.call(writer, 1, &create("/b", 0))[0].err, -10);
+    world.send(greeted, &long(1, OpCode::Create.code(), &create_body("/b", b"", 0)));
+    world.settle();
+    assert!(world.received(greeted).ends_with(&(-10_i32).to_be_bytes()));
 }

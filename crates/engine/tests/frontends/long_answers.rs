@@ -9,7 +9,7 @@ use ostler_tree::{AclEntry, Command, Operation};
 use ostler_types::{ErrorCode, Generation, NodeKind, Sequence, SessionId, WriteId};
 use ostler_wire::{OpCode, ReplyHeader, Response};
 
-use crate::keeper::{MULTI_READ, body, items};
+use crate::keeper::{MULTI_READ, body, create_body, items};
 use crate::read_only::{START, answer, connect, frontend_on, with_session};
 use crate::world::code;
 
@@ -50,7 +50,7 @@ pub fn set(path: &str) -> Operation<'_> {
     Operation::SetData { path, data: Some(b"new"), version: -1 }
 }
 
-fn delete(path: &str) -> Operation<'_> {
+pub fn delete(path: &str) -> Operation<'_> {
     Operation::Delete { path, version: -1 }
 }
 
@@ -74,7 +74,7 @@ impl Server {
     }
 
     /// With so many children of `/p`, which are named by numbers.
-    fn crowded(children: usize) -> Server {
+    pub fn crowded(children: usize) -> Server {
         let mut server = Server::with(&["/p"]);
         (0..children).for_each(|child| server.write(create(&format!("/p/{child}"))));
         server
@@ -85,7 +85,7 @@ impl Server {
         Command::Write { id: self.last_write, auth: &[], operation }
     }
 
-    fn write(&mut self, operation: Operation<'_>) {
+    pub fn write(&mut self, operation: Operation<'_>) {
         let (command, mut changes) = (self.command(operation), Vec::new());
         let mut state = self.state.write();
         state.apply(&command, self.inbox.is_watching().then_some(&mut changes));
@@ -94,12 +94,16 @@ impl Server {
     }
 
     /// A new client sends a request.
-    pub fn ask(&mut self, (op, body): &Read) -> ConnId {
+    pub fn ask(&mut self, read: &Read) -> ConnId {
         let id = connect(&mut self.frontend, SessionId::NONE, true, NOW);
         answer(&mut self.frontend, id);
+        self.send(id, read);
+        id
+    }
+
+    fn send(&mut self, id: ConnId, (op, body): &Read) {
         let head = [8 + body.len() as i32, 1, *op].map(i32::to_be_bytes).concat();
         self.frontend.receive(id, &[&head[..], body].concat(), NOW);
-        id
     }
 
     /// The error and the body of the answer, if it has come.
@@ -122,7 +126,7 @@ impl Server {
         panic!("no answer");
     }
 
-    fn call(&mut self, read: &Read) -> (i32, Vec<u8>, usize) {
+    pub fn call(&mut self, read: &Read) -> (i32, Vec<u8>, usize) {
         let id = self.ask(read);
         self.wait(id, |_, _| ())
     }
@@ -216,6 +220,31 @@ fn the_long_answer_of_a_client_that_is_gone_is_dropped() {
     server.frontend.remove(id, ConnectionEnd::PeerClosed, NOW);
     server.frontend.tick(NOW);
     assert_ne!(server.frontend.next_deadline(), 0, "there is nothing left to do");
+    assert!(!server.inbox.is_watching());
+}
+
+#[test]
+fn a_long_answer_sets_its_watch_is_counted_and_lets_the_next_request_go_on() {
+    for read in [(OpCode::GetChildren.code(), body("/p", &[1])), (500, body("/p", &[1, 0]))] {
+        let mut server = Server::crowded(100);
+        let id = server.ask(&read);
+        server.send(id, &data("/p"));
+        assert_eq!(server.wait(id, |_, _| ()).0, 0);
+        assert_eq!(server.frontend.connection_facts(NOW)[0].answered, 3, "with the handshake");
+        assert_eq!(server.frontend.watchers_of("/p").len(), 1);
+    }
+}
+
+#[test]
+fn what_a_read_only_session_may_not_ask_is_refused_once_however_long_it_is() {
+    let mut server = Server::with(&[]);
+    let id = server
+        .ask(&(OpCode::Auth.code(), [vec![0; 4], body("ostler", &body("reads=linearizable", &[]))].concat()));
+    assert_eq!(server.answer(id), Some((0, vec![])));
+    for request in [(OpCode::SetWatches.code(), vec![0; 70_000]), (502, create_body("/a", b"", 0))] {
+        server.send(id, &request);
+        assert_eq!(server.answer(id), Some((code(ErrorCode::NotReadOnly), vec![])));
+    }
 }
 
 #[test]

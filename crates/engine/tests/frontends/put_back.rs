@@ -108,7 +108,7 @@ fn a_change_that_needs_more_memory_than_there_is_never_gets_into_the_log() {
     // 202 steps.
     world.set_memory_left(300_000);
     assert_eq!(world.call(peer, 1, &ask)[0].err, code(ErrorCode::ThrottledOp));
-    assert!(!world.exists("/t"));
+    assert_eq!((world.exists("/t"), world.stats[0].refused_full.get()), (false, 1));
     world.set_memory_left(400_000);
     world.must(peer, &ask);
 }

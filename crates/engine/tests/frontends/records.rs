@@ -222,4 +222,7 @@ fn the_record_of_an_open_connection_tells_who_it_is_and_what_was_refused() {
     }
     let told = &read(&mut world, admin, &path(&client))["connections"][0];
     assert_eq!((&told["identities"], &told["oversized"]), (&json!("digest:ann"), &json!(2)));
+    world.set_room(false);
+    assert_eq!(error(&mut world, client.peer, &set("/", b"")), Some(ErrorCode::ThrottledOp));
+    assert_eq!(read(&mut world, admin, &path(&client))["connections"][0]["throttled"], json!(1));
 }

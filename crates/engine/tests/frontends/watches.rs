@@ -2,7 +2,7 @@
 
 use ostler_engine::ConnectionEnd;
 use ostler_types::{AddWatchMode, EventType, Perms, Xid, Zxid};
-use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request, SetWatches};
+use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request, Response, SetWatches};
 
 use crate::world::{Frame, Options, World, create, data_of, delete, get, set};
 
@@ -267,17 +267,36 @@ fn persistent_watches_come_back_with_set_watches_2() {
     world.cut(s.peer);
     let s = world.resume(1, &s).unwrap();
     let request = Request::SetWatches2 {
-        one_shot: SetWatches::default(),
+        one_shot: SetWatches { exist: vec!["/q".into()], ..SetWatches::default() },
         persistent: vec!["/p".into()],
-        persistent_recursive: vec!["/".into()],
+        persistent_recursive: vec!["/p".into()],
     };
     world.must(s.peer, &request);
+    world.must(writer.peer, &create("/q", 0));
     world.must(writer.peer, &set("/p", b"1"));
     world.must(writer.peer, &create("/p/c", 0));
     assert_eq!(
         shown(&world.frames(s.peer)),
-        ["NodeDataChanged /p", "NodeCreated /p/c", "NodeChildrenChanged /p"]
+        ["NodeCreated /q", "NodeDataChanged /p", "NodeCreated /p/c", "NodeChildrenChanged /p"]
     );
+}
+
+#[test]
+fn bytes_behind_the_watches_of_a_long_request_are_ignored() {
+    let mut world = World::with(&Options { max_frame: 100, ..Options::default() });
+    let s = world.connect(0, 10_000);
+    assert_eq!(world.call_raw(s.peer, OpCode::SetWatches.code(), &[0; 200]).err, 0);
+    world.must(s.peer, &get("/", false));
+}
+
+#[test]
+fn a_list_with_a_stat_watches_the_children() {
+    let mut world = World::new();
+    let s = world.connect(0, 10_000);
+    let list = world.must(s.peer, &Request::GetChildren2 { path: "/".into(), watch: true });
+    let Response::ChildrenAndStat { children, stat } = list.response(OpCode::GetChildren2) else { panic!() };
+    assert_eq!((children, stat.num_children), (vec!["zookeeper".to_owned()], 1));
+    assert_eq!(shown(&world.call(s.peer, 1, &create("/a", 0))), ["NodeChildrenChanged /", "#1"]);
 }
 
 #[test]

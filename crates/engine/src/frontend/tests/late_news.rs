@@ -7,9 +7,12 @@ use ostler_types::{EventType, Generation, Sequence, WriteId, Zxid, open_acl};
 use ostler_wire::Request;
 
 use super::turns::{applied, barrier, pile_up, read, unanswered, write};
-use super::{LEASE_MS, S, START, connect, end, publish, send, take_output, with_session};
-use crate::frontend::{ConnectionEnd, OUTPUT_HIGH_WATER, OUTPUT_LIMIT};
-use crate::inbox::Published;
+use super::{
+    LEASE_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync, take_output,
+    with_session,
+};
+use crate::frontend::{ConnectionEnd, Effect, OUTPUT_HIGH_WATER, OUTPUT_LIMIT};
+use crate::inbox::{Publication, Published};
 
 fn reply(generation: u64, sequence: u64) -> Published {
     applied(WriteId { session: S, generation: Generation(generation), sequence: Sequence(sequence) })
@@ -42,6 +45,29 @@ fn a_connection_is_closed_only_for_a_newer_one_of_its_session() {
         publish(&mut frontend, &inbox, 5, moved, START);
         assert_eq!(frontend.end_of(id), expected);
     }
+}
+
+#[test]
+fn a_connection_that_has_lost_its_session_is_not_answered_and_does_not_keep_it_alive() {
+    let (session, generation) = (S, Generation(2));
+    for loss in [Published::SessionMoved { session, generation }, Published::SnapshotInstalled] {
+        let (mut frontend, inbox, id) = with_session();
+        send(&mut frontend, id, &sync(), START);
+        let passed = Published::BarrierPassed(barrier(&mut frontend, START).unwrap());
+        inbox.push(Publication { zxid: Zxid(5), items: vec![passed, loss] });
+        publish(&mut frontend, &inbox, 5, Published::ProgramStarted { session, generation }, START);
+        assert_eq!((take_output(&mut frontend, id), frontend.commands.count()), (0, 1));
+    }
+}
+
+#[test]
+fn a_returning_client_is_told_that_its_session_has_ended_meanwhile() {
+    let (mut frontend, inbox) = frontend();
+    let id = ask_session(&mut frontend, S, Zxid::ZERO);
+    let refused = Published::AttachRefused { connection: frontend.token(id), exists: false };
+    publish(&mut frontend, &inbox, 5, refused, START);
+    assert!(take_output(&mut frontend, id) > 0);
+    assert_eq!(frontend.end_of(id), Some(ConnectionEnd::SessionRefused));
 }
 
 #[test]
@@ -79,11 +105,14 @@ fn a_watcher_is_closed_by_the_event_that_passes_the_limit_of_its_output() {
     for (room, expected) in [(EVENT_BYTES, None), (EVENT_BYTES - 1, Some(ConnectionEnd::NotReading))] {
         let (mut frontend, inbox, id) = with_session();
         send(&mut frontend, id, &Request::Exists { path: "/a".into(), watch: true }, START);
-        take_output(&mut frontend, id);
+        answers(&mut frontend, id);
+        frontend.take_effects();
         pile_up(&mut frontend, id, OUTPUT_LIMIT - room);
         let acl = open_acl().into();
         let change = Change { event: EventType::NodeCreated, path: "/a".into(), zxid: Zxid(6), acl };
         publish(&mut frontend, &inbox, 6, Published::Changed(Arc::new(change)), START);
         assert_eq!(frontend.end_of(id), expected);
+        assert!(matches!(frontend.take_effects()[..], [Effect::Flush(flushed)] if flushed == id));
+        assert_eq!(frontend.stats.last_frame.0.get(), EVENT_BYTES as u64 - 4, "without its length");
     }
 }

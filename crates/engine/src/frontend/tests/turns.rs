@@ -2,12 +2,14 @@
 
 use ostler_tree::{OpResult, Verdict};
 use ostler_types::{WriteId, Zxid};
-use ostler_wire::keeper::KeeperOp;
+use ostler_wire::keeper::{Dialect, KeeperOp, Transport};
 use ostler_wire::{Request, SetWatches};
 
-use super::{LEASE_MS, START, connect, encoded, end, publish, send, take_output, with_session};
+use super::{
+    LEASE_MS, START, answers, connect, encoded, end, publish, send, sync, take_output, with_session,
+};
 use crate::frontend::{ConnectionEnd, Effect, Frontend, OUTPUT_HIGH_WATER};
-use crate::inbox::{Inbox, Published};
+use crate::inbox::{Inbox, Publication, Published};
 use crate::{ConnId, Millis};
 
 pub(in crate::frontend) fn serving() -> Frontend {
@@ -51,13 +53,29 @@ pub(super) fn barrier(frontend: &mut Frontend, now: Millis) -> Option<u64> {
     frontend.take_requests(now, now)?.barrier
 }
 
+fn keepers_read() -> Vec<u8> {
+    let mut bytes = encoded(&Request::GetAcl { path: "/".into() });
+    bytes[3] += 2;
+    bytes[8..12].copy_from_slice(&KeeperOp::FilteredList.code().to_be_bytes());
+    bytes.extend([0, 0]);
+    bytes
+}
+
+#[test]
+fn keepers_linearizable_read_is_answered_when_its_barrier_has_passed() {
+    let (mut frontend, inbox, id) = with_session();
+    wish(&mut frontend, id, b"reads=linearizable");
+    take_output(&mut frontend, id);
+    frontend.receive(id, &keepers_read(), START);
+    assert_eq!((answers(&mut frontend, id).len(), frontend.stats.barriers.get()), (0, 1));
+    let ticket = barrier(&mut frontend, START).unwrap();
+    publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+    assert_eq!((answers(&mut frontend, id).len(), frontend.stats.barriers.get()), (1, 0));
+}
+
 #[test]
 fn a_barrier_counts_for_no_later_read_whatever_has_waited_for_it() {
-    let mut keepers_read = encoded(&Request::GetAcl { path: "/".into() });
-    keepers_read[3] += 2;
-    keepers_read[8..12].copy_from_slice(&KeeperOp::FilteredList.code().to_be_bytes());
-    keepers_read.extend([0, 0]);
-    for between in [encoded(&read()), encoded(&write()), keepers_read] {
+    for between in [encoded(&read()), encoded(&write()), keepers_read()] {
         let (mut frontend, inbox, id) = with_session();
         wish(&mut frontend, id, b"reads=linearizable");
         send(&mut frontend, id, &read(), START);
@@ -104,14 +122,58 @@ fn what_has_waited_is_answered_only_while_there_is_not_too_much_output() {
 
 #[test]
 fn a_client_that_has_taken_its_output_is_read_from_again_while_its_write_is_in_flight() {
-    let (mut frontend, _inbox, id) = with_session();
+    for second in [write(), read()] {
+        let (mut frontend, _inbox, id) = with_session();
+        send(&mut frontend, id, &write(), START);
+        send(&mut frontend, id, &second, START);
+        pile_up(&mut frontend, id, 2 * OUTPUT_HIGH_WATER);
+        send(&mut frontend, id, &write(), START);
+        assert!(!frontend.wants_read(id));
+        take_output(&mut frontend, id);
+        frontend.output_progress(id, START);
+        assert_eq!((frontend.wants_read(id), unanswered(&frontend, id)), (true, 3), "{second:?}");
+    }
+}
+
+#[test]
+fn a_stopping_server_closes_a_connection_when_its_write_is_answered() {
+    let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &write(), START);
-    pile_up(&mut frontend, id, 2 * OUTPUT_HIGH_WATER);
-    send(&mut frontend, id, &write(), START);
-    assert!(!frontend.wants_read(id));
+    frontend.begin_shutdown();
+    assert_eq!(frontend.end_of(id), None);
+    answer_write(&mut frontend, &inbox, id);
+    assert_eq!((answers(&mut frontend, id).len(), frontend.end_of(id)), (1, Some(ConnectionEnd::Shutdown)));
+}
+
+#[test]
+fn many_watches_wait_for_a_write_that_had_to_wait_itself() {
+    let (mut frontend, inbox, id) = with_session();
+    frontend.settings.max_frame = 100;
+    let watches = SetWatches { exist: vec!["/missing".into(); 20], ..SetWatches::default() };
+    for request in [sync(), write(), Request::SetWatches(watches)] {
+        send(&mut frontend, id, &request, START);
+    }
+    let ticket = barrier(&mut frontend, START).unwrap();
+    publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
+    assert_eq!(answers(&mut frontend, id).len(), 1);
+    answer_write(&mut frontend, &inbox, id);
+    assert_eq!(answers(&mut frontend, id).len(), 2);
+}
+
+#[test]
+fn a_client_with_keepers_handshake_is_heard_and_served_after_the_news_until_the_lease_is_over() {
+    let (mut frontend, inbox, id) = with_session();
+    let dialect = Dialect { version: 10, has_long_xids: false, is_compressed: false, has_traces: false };
+    frontend.connections[id.0 as usize].transport = Some(Box::new(Transport::new(dialect)));
+    send(&mut frontend, id, &sync(), START);
+    let items = vec![Published::BarrierPassed(barrier(&mut frontend, START).unwrap())];
+    inbox.push(Publication { zxid: Zxid(5), items });
+    let read = encoded(&read());
+    frontend.receive(id, &read[..1], START + 10);
+    assert_eq!((frontend.connection_facts(START)[0].last_heard, unanswered(&frontend, id)), (START + 10, 0));
     take_output(&mut frontend, id);
-    frontend.output_progress(id, START);
-    assert_eq!((frontend.wants_read(id), unanswered(&frontend, id)), (true, 2));
+    frontend.receive(id, &read[1..], START + LEASE_MS);
+    assert_eq!((take_output(&mut frontend, id), frontend.end_of(id)), (0, Some(ConnectionEnd::LeaseOver)));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::encoded;
 use super::turns::{read, unanswered, write};
 use super::{S, START, send, with_session};
-use crate::frontend::{HELD_TIMES_LARGE, LARGE_REQUEST, Phase};
+use crate::frontend::{ConnectionEnd, HELD_TIMES_LARGE, LARGE_REQUEST, Phase};
 use crate::{Audit, AuditEntry};
 
 #[test]
@@ -26,6 +26,28 @@ fn a_write_in_pieces_is_numbered_without_the_state_when_it_is_whole() {
     frontend.receive(id, &write[..14], START);
     frontend.connections[id.0 as usize].phase = Phase::Fresh;
     assert!(!frontend.take_long_write(id, &write[14..], START), "it has no session");
+}
+
+#[test]
+fn a_write_is_counted_and_is_a_sign_of_life_whole_or_in_pieces() {
+    let write = encoded(&write());
+    for cut in [0, 14] {
+        let (mut frontend, _inbox, id) = with_session();
+        frontend.stats.reset();
+        frontend.receive(id, &write[..cut], START);
+        frontend.receive(id, &write[cut..], START + 10);
+        let stats = &frontend.stats;
+        assert_eq!((stats.bytes_received.get(), stats.outstanding.get()), (write.len() as u64, 1), "{cut}");
+        assert_eq!(frontend.connection_facts(START)[0].last_heard, START + 10, "{cut}");
+    }
+}
+
+#[test]
+fn an_oversized_frame_that_is_too_short_for_a_header_ends_its_connection() {
+    let (mut frontend, _inbox, id) = with_session();
+    frontend.settings.max_frame = 2;
+    frontend.receive(id, &[0, 0, 0, 4].repeat(2), START);
+    assert_eq!((frontend.end_of(id), unanswered(&frontend, id)), (Some(ConnectionEnd::BadFrame), 0));
 }
 
 #[test]

@@ -43,7 +43,7 @@ impl Frontend {
         }
         let (header, _) = RequestHeader::decode(rest).ok()?;
         let is_it = [OpCode::SetWatches, OpCode::SetWatches2].map(OpCode::code).contains(&header.op);
-        is_it.then_some((header, len - RequestHeader::BYTES))
+        is_it.then_some((header, len.checked_sub(RequestHeader::BYTES)?))
     }
 
     /// Begins to take such a request if no earlier one waits. Returns the length of the header.

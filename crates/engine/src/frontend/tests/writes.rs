@@ -46,7 +46,7 @@ fn a_write_is_counted_and_is_a_sign_of_life_whole_or_in_pieces() {
 fn an_oversized_frame_that_is_too_short_for_a_header_ends_its_connection() {
     let (mut frontend, _inbox, id) = with_session();
     frontend.settings.max_frame = 2;
-    frontend.receive(id, &[0, 0, 0, 4].repeat(2), START);
+    frontend.receive(id, &[0, 0, 0, 4].repeat(3), START);
     assert_eq!((frontend.end_of(id), unanswered(&frontend, id)), (Some(ConnectionEnd::BadFrame), 0));
 }
 

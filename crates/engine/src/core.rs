@@ -55,7 +55,7 @@ const SECOND_ROUND_BYTES: usize = 8 << 10;
 const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 /// Commands in one forwarded frame, bytes; a single group of commands may overshoot it.
 const FORWARD_BYTES: usize = 1 << 20;
-/// Forwarded commands that are not applied yet, bytes; a single group may overshoot it. The rest follows as they are
+/// Forwarded commands that are not applied yet, bytes; a larger group goes alone. The rest follows as they are
 /// applied, so that a new leader's heartbeats do not wait behind everything that a follower has collected.
 const FORWARD_WINDOW_BYTES: usize = 8 << 20;
 /// Slices of applied work after which messages to other servers have their turn. Each takes a fraction of a millisecond, so this is

@@ -109,12 +109,14 @@ impl Pending {
         }
     }
 
-    /// Takes commands that the present leader has not been sent, oldest first. Stops when the leader has been sent
-    /// `window_bytes` that are not judged yet.
+    /// Takes commands that the present leader has not been sent, oldest first. The leader is sent no more than
+    /// `window_bytes` that are not judged yet, or else one chunk.
     pub(crate) fn take_new(&mut self, window_bytes: usize) -> impl Iterator<Item = Bytes> {
         let from = self.passed_on;
-        while self.passed_on < self.chunks.len() && self.passed_on_bytes < window_bytes {
-            self.passed_on_bytes += self.chunks[self.passed_on].bytes.len();
+        while let Some(chunk) = self.chunks.get(self.passed_on)
+            && (self.passed_on == 0 || self.passed_on_bytes + chunk.bytes.len() <= window_bytes)
+        {
+            self.passed_on_bytes += chunk.bytes.len();
             self.passed_on += 1;
         }
         self.chunks.range(from..self.passed_on).map(|chunk| chunk.bytes.slice(chunk.at..))
@@ -226,11 +228,11 @@ mod tests {
             pending.push(refused(number..=number), None);
         }
         let one = refused(1..=1).len();
-        assert_eq!(pending.take_new(one + 1).count(), 2, "the last may overshoot");
-        assert_eq!((pending.take_new(one + 1).count(), pending.has_new()), (0, true));
+        assert_eq!(pending.take_new(3 * one - 1).count(), 2);
+        assert_eq!((pending.take_new(3 * one - 1).count(), pending.has_new()), (0, true));
         pending.judged(key(1)).unwrap();
         pending.judged(key(2)).unwrap();
-        assert_eq!(pending.take_new(one + 1).collect::<Vec<_>>(), [refused(3..=3)]);
+        assert_eq!(pending.take_new(1).collect::<Vec<_>>(), [refused(3..=3)], "a larger one goes alone");
     }
 
     #[test]

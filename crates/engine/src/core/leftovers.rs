@@ -51,7 +51,10 @@ impl Core {
             ("commands to be proposed", usize::from(!batch.is_empty())),
             ("deadlines too many or too few", expiring.abs_diff(sessions)),
             ("barriers", contact.barriers()),
-            ("rounds that are not durable", usize::from(!(rounds.are_durable() && replicator.is_persisted()))),
+            (
+                "rounds that are not durable",
+                usize::from(!(rounds.are_durable() && replicator.is_persisted())),
+            ),
             ("snapshots on their way", usize::from(install.is_some())),
             ("snapshots to be written", usize::from(*snapshot_running) + usize::from(*is_snapshot_asked)),
             ("planned elections", usize::from(campaign_at.is_some())),

@@ -674,7 +674,7 @@ fn a_follower_passes_on_no_more_than_its_queue_takes() {
         PeerFrame::Forward { commands, .. } => commands.len(),
         _ => 0,
     });
-    assert!((2_000..2_100).contains(&forwarded.sum::<usize>()));
+    assert!((1_900..=2_000).contains(&forwarded.sum::<usize>()));
     world.muted.clear();
     world.core(2).pass_on_again();
     world.settle();

@@ -22,7 +22,7 @@ const DEAD_AFTER_US: Micros = 5_000_000;
 const CONNECT_TIMEOUT_US: Micros = 1_000_000;
 /// Longest pause between attempts.
 const LONGEST_PAUSE_US: Micros = 500_000;
-/// Commands are forwarded in groups of this size. A real queue has room for the last group, a small simulated one would not.
+/// Commands are forwarded in groups of this size. A real queue has room for one, a small simulated one would not.
 const OVERSHOOT_BYTES: usize = 256 << 10;
 /// Of frames that may come twice: consensus and forwarded commands (`docs/peer-protocol.md`).
 const TWICE: [u8; 2] = [1, 2];

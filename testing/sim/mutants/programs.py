@@ -13,6 +13,7 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NoReturn
@@ -46,6 +47,7 @@ ENVIRONMENT = {
 }
 
 running: set[int] = set()
+is_ending = threading.Event()
 
 
 @dataclass(frozen=True)
@@ -85,9 +87,14 @@ def end(group: int) -> None:
         os.killpg(group, signal.SIGKILL)
 
 
-def end_all() -> None:
+@contextlib.contextmanager
+def ending_all() -> Iterator[None]:
+    """Ends the programs that run, and those that are started meanwhile."""
+    is_ending.set()
     for group in list(running):
         end(group)
+    yield
+    is_ending.clear()
 
 
 def execute(command: list[str], directory: Path, environment: dict[str, str], usual: Cost | None = None) -> Ended:
@@ -106,6 +113,8 @@ def execute(command: list[str], directory: Path, environment: dict[str, str], us
         timer = threading.Timer(usual.clock * HANG_TIMES**2 + HANG_CLOCK_SECONDS if usual else threading.TIMEOUT_MAX, end, [process.pid])
         try:
             timer.start()
+            if is_ending.is_set():
+                end(process.pid)
             for kind, most in limits.items():
                 resource.prlimit(process.pid, kind, (most, most))
             _, process.returncode, used = os.wait4(process.pid, 0)

@@ -5,8 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-# What does not compile without its statement, or decides nothing.
-NEEDED = re.compile(r"(let (?!_ =)|(use|const|static|type|if|match|for|while|loop|fn)\b|(debug_)?assert|tracing::|drop\(|[^\w(*]|\S+\.reserve\()")
+# Statements that stay.
+NEEDED = re.compile(
+    r"let (?!_ =)|(use|const|static|type|if|match|for|while|loop|fn)\b|[^\w(*]"  # is needed to compile, or is no statement
+    r"|(debug_)?assert|tracing::|drop\(|\S+\.reserve\("  # decides nothing
+)
 # Brackets in these do not count.
 TEXT = re.compile(r'"(\\.|[^"\\])*"|\'(\\.|[^\'\\])\'|//[^\n]*', re.DOTALL)
 

@@ -12,7 +12,7 @@ from itertools import groupby
 from pathlib import Path
 
 from listing import Mutant
-from programs import COPY, OPTIMISED, PLAIN, SCRATCH, Built, Cost, Ended, build, end_all, execute, fail
+from programs import COPY, OPTIMISED, PLAIN, SCRATCH, Built, Cost, Ended, build, ending_all, execute, fail
 from switch import CHOSEN, REACHED, Switches, build_with, changed
 
 TESTS, SIMULATOR, UNBUILT, ALIVE = "tests", "simulator", "do not compile", "SURVIVED"
@@ -142,6 +142,9 @@ class Trial:
             cases = [case for case in pool.map(lambda case: measured(judge, *case), every) if case]
             if len(cases) < len(every):
                 print(f"left out: {len(every) - len(cases)} of {len(every)} tests, which take more than {judge.longest} s")
+            # Or every mutant would count as killed.
+            if verdict(judge, programs, cases, {}) != ALIVE:
+                fail(f"{judge} fail without any mutant when they run together and within limits")
             end = time.monotonic() + self.seconds
             for outcome in self.meet(judge, switches, cases, pool):
                 yield outcome
@@ -149,8 +152,8 @@ class Trial:
                 if self.seconds <= 0:
                     return
         finally:
-            pool.shutdown(wait=False, cancel_futures=True)
-            end_all()
+            with ending_all():
+                pool.shutdown(cancel_futures=True)
 
     def meet(self, judge: Judge, switches: Switches, cases: list[Case], pool: ThreadPoolExecutor) -> Iterator[tuple[Mutant, str]]:
         def switched(mutant: Mutant) -> tuple[Mutant, str]:

@@ -286,7 +286,7 @@ mod tests {
     use ostler_types::{Generation, LogIndex, NodeKind, Sequence, Slot, Stat, Term};
 
     use super::*;
-    use crate::{AclEntry, EndCause, EndCondition, PutBack, SessionEnded};
+    use crate::{AclEntry, EndCause, EndCondition, PutBack, SessionEnded, Void};
 
     type Seen = Option<(Option<Vec<u8>>, Stat, Vec<String>)>;
 
@@ -446,6 +446,41 @@ mod tests {
     }
 
     #[test]
+    fn readers_see_nothing_of_a_delete_that_is_half_undone() {
+        let (reader, _) = compare(&names(), |session| {
+            let mut all = vec![Operation::SetData { path: "/quiet", data: None, version: -1 }; 3 * STEP];
+            all[0] = Operation::Delete { path: "/e/0", version: -1 };
+            all[STEP] = Operation::Check { path: "/missing", version: -1 };
+            write(session, 2, Operation::Multi(all))
+        });
+        assert_eq!(reader.pauses, 2, "one before it fails, one while it is undone");
+    }
+
+    #[test]
+    fn a_long_multi_tells_of_the_quota_that_it_exceeds() {
+        let (_, outcome) = compare(&[], |session| {
+            let path = "/zookeeper/quota/p/zookeeper_limits";
+            let mut all = vec![Operation::SetData { path, data: Some(b"count=91"), version: -1 }];
+            all.extend((0..100).map(|_| create("/p/s", 2)));
+            write(session, 2, Operation::Multi(all))
+        });
+        let Outcome::Write(Verdict::Applied { over_quota, .. }) = outcome else { panic!() };
+        assert_eq!(over_quota.len(), 10);
+    }
+
+    #[test]
+    fn a_long_write_whose_number_is_taken_changes_nothing() {
+        let (state, session) = state(&names());
+        let before = state.agreement_digest();
+        let mut reader = Reader::new(state, &[]);
+        for operation in [Operation::Multi(operations()), remove("/p", 201)] {
+            let outcome = apply(&mut reader, &write(session, 1, operation), &mut Vec::new());
+            assert_eq!(outcome, Outcome::Write(Verdict::Void(Void::Duplicate)));
+            assert_eq!(reader.state.agreement_digest(), before);
+        }
+    }
+
+    #[test]
     fn readers_see_no_list_and_no_counter_that_a_subtree_gets_back_before_it_is_complete() {
         let names = names();
         let top = look(&state(&names).0, "/quiet").unwrap().1;
@@ -460,6 +495,10 @@ mod tests {
         });
         assert_eq!(look(&reader.state, "/quiet").unwrap().1.aversion, 5);
         assert_eq!(reader.state.lookup("/quiet/child").unwrap().next_number(), 500);
+        let (session, _) = reader.state.sessions().next().unwrap();
+        let mut next = Reader::new(reader.state, &["/quiet"]);
+        apply(&mut next, &end(session), &mut Vec::new());
+        assert_eq!(next.put_off, 0, "the next command does not touch it");
     }
 
     fn remove(path: &'static str, limit: u32) -> Operation<'static> {
@@ -472,6 +511,7 @@ mod tests {
         let Outcome::Write(Verdict::Applied { result, .. }) = outcome else { panic!() };
         assert_eq!(result, Ok(OpResult::Keeper(KeeperResult::RemovedRecursive)));
         assert!(reader.state.lookup("/p").is_none());
+        assert!(reader.pauses > 201usize.div_ceil(STEP), "the znodes are found in steps too");
     }
 
     #[test]
@@ -576,6 +616,11 @@ mod tests {
         let (reader, outcome) = compare(&names(), end);
         assert!(matches!(outcome, Outcome::SessionEnded(SessionEnded { ephemerals: 200, .. })));
         assert_eq!(reader.state.lookup("/e").unwrap().children().len(), 0);
+        assert_eq!(
+            reader.pauses,
+            2 * 200usize.div_ceil(STEP),
+            "they are found in steps, and deleted in steps"
+        );
     }
 
     #[test]
@@ -603,12 +648,17 @@ mod tests {
         let set_acl = |acl| Operation::SetAcl { path: "/quiet", acl: Some(acl), version: -1 };
         let lists = state.acl_list_count();
         let own = vec![AclEntry::new(ostler_types::Perms::ADMIN, "world", "anyone")];
-        state.apply(&write(session, 2, set_acl(own)), None);
+        state.apply(&write(session, 2, set_acl(own.clone())), None);
         assert_eq!(state.acl_list_count(), lists + 1);
         let mut all = vec![Operation::SetData { path: "/e", data: None, version: -1 }; FORGOTTEN];
         all.push(set_acl(AclEntry::open()));
         let mut reader = Reader::new(state, &[]);
         apply(&mut reader, &write(session, 3, Operation::Multi(all)), &mut Vec::new());
         assert_eq!(reader.state.acl_list_count(), lists);
+        assert_eq!(reader.pauses, FORGOTTEN / STEP + 2, "after each step, and one while memory is freed");
+        for (number, acl) in [(4, own), (5, AclEntry::open())] {
+            reader.state.apply(&write(session, number, set_acl(acl)), None);
+        }
+        assert_eq!(reader.state.acl_list_count(), lists, "so does one that is replaced afterwards");
     }
 }

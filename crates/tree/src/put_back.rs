@@ -271,6 +271,7 @@ mod tests {
         for path in ["/t", "/t/a", "/t/b"] {
             world.create(path, 0);
         }
+        world.create("/t/ephemeral", 1);
         let (now, other) = (world.stat("/t/a"), Zxid(1));
         let acl = || vec![AclEntry::new(Perms::ALL, "world", "anyone")];
         let path = "/t/a";
@@ -288,6 +289,7 @@ mod tests {
             ),
             (created(path, NodeKind::Plain), ErrorCode::NodeExists),
             (created("/none/a", NodeKind::Plain), ErrorCode::NoNode),
+            (created("/t/ephemeral/a", NodeKind::Plain), ErrorCode::NoChildrenForEphemerals),
             (created("/t/x/", NodeKind::Plain), ErrorCode::BadArguments),
             (created("/zookeeper/x", NodeKind::Plain), ErrorCode::BadArguments),
             (created("/t/x", NodeKind::Ttl(0)), ErrorCode::BadArguments),
@@ -315,5 +317,20 @@ mod tests {
         world.state.apply(&Command::Configure(settings), None);
         assert_eq!(world.put_back(&[created("/t", NodeKind::Ttl(1))]), Err(ErrorCode::Unimplemented));
         assert_eq!(world.put_back(&[created("/t", NodeKind::Container)]), Ok(()));
+    }
+
+    #[test]
+    fn what_comes_back_must_fit_into_a_quota_that_is_enforced() {
+        const LIMITS: &str = "/zookeeper/quota/t/zookeeper_limits";
+        let mut world = World::new();
+        let settings = Settings { enforce_quota: true, ..*world.state.settings() };
+        world.state.apply(&Command::Configure(settings), None);
+        for path in ["/t", "/zookeeper/quota/t", LIMITS, "/zookeeper/quota/t/zookeeper_stats"] {
+            world.create(path, 0);
+        }
+        let limit = Operation::SetData { path: LIMITS, data: Some(b"countHardLimit=2"), version: -1 };
+        world.write("super", limit).unwrap();
+        assert_eq!(world.put_back(&[created("/t/a", NodeKind::Plain)]), Ok(()));
+        assert_eq!(world.put_back(&[created("/t/b", NodeKind::Plain)]), Err(ErrorCode::QuotaExceeded));
     }
 }

@@ -127,6 +127,15 @@ mod tests {
         assert_eq!(witness.written_ms(1_060_000 - DAY_MS, Zxid(3)), 60_500 + SPREAD_MS / 2);
     }
 
+    #[test]
+    fn neither_drift_nor_a_setting_under_which_nothing_was_written_leaves_an_era() {
+        let mut witness = Witness::default();
+        for (first, time_ms) in [(1, 0), (2, 100), (3, DAY_MS), (3, 2 * DAY_MS)] {
+            witness.begin_entry(Zxid(first), time_ms, Some(0));
+        }
+        assert_eq!(Vec::from_iter(witness.eras.iter().map(|era| era.from)), [Zxid(1), Zxid(3)]);
+    }
+
     /// All servers must merge the same eras: they are part of the state.
     #[test]
     fn of_one_era_too_many_the_two_nearest_are_merged_but_never_the_newest() {

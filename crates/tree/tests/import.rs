@@ -345,3 +345,59 @@ fn a_server_counts_its_boots_in_the_widest_gap_between_imported_sessions() {
         assert_eq!(server_after(&sessions).lane(Slot(1)), lane, "{boots:x?}");
     }
 }
+
+#[test]
+fn the_end_of_a_session_deletes_what_it_owns_and_what_it_names() {
+    let state = server_after(&[
+        Change::Open(1),
+        Change::Open(2),
+        create("/a", 0, 1),
+        create("/a/owned", 1, 1),
+        create("/named", 2, 2),
+        Change::Close(1, vec!["/named".into()]),
+        Change::Open(3),
+    ]);
+    assert!(state.lookup("/a/owned").or(state.lookup("/named")).is_none());
+    assert_eq!(state.lookup("/a").unwrap().stat().pzxid, Zxid(6));
+}
+
+#[test]
+fn what_the_snapshot_has_already_is_replaced_and_lists_of_no_znode_are_dropped() {
+    let mut importer = Importer::of_new_server(1);
+    importer.open_session(SessionId(1), 10_000, [1; 32]);
+    importer.acl(4, acl(5));
+    importer.acl(4, acl(6));
+    importer.znode("/a", None, 4, &StoredStat::default()).unwrap();
+    apply(&mut importer, &Change::Open(1), 1);
+    apply(&mut importer, &create("/a", 0, 1), 2);
+    let state = finished(importer, 2);
+    assert_eq!(state.lookup("/a").unwrap().acl()[..], acl(2));
+    assert_eq!(state.acl_list_count(), State::new().acl_list_count() + 1);
+    assert_eq!((state.agreement_digest(), state.tree_digest()), state.recompute_digests());
+}
+
+#[test]
+fn quotas_that_were_not_deleted_are_counted_afresh() {
+    let paths = [
+        "/a",
+        "/a/b",
+        "/zookeeper/quota/a",
+        "/zookeeper/quota/a/zookeeper_limits",
+        "/zookeeper/quota/a/zookeeper_stats",
+        "/zookeeper/quota/gone",
+        "/zookeeper/quota/gone/zookeeper_limits",
+    ];
+    let mut changes = Vec::from(paths.map(|path| create(path, 0, 1)));
+    changes.push(Change::Delete("/zookeeper/quota/gone".into()));
+    let state = server_after(&changes);
+    let quotas = state.quotas_after("").map(|quota| (quota.subtree, quota.count, quota.bytes));
+    assert_eq!(Vec::from_iter(quotas), [("/a", 2, 2)]);
+}
+
+#[test]
+fn built_in_znodes_that_an_old_server_lacks_are_added() {
+    let mut importer = Importer::new(1);
+    importer.znode("", None, -1, &StoredStat::default()).unwrap();
+    let paths = Vec::from_iter(stored(&finished(importer, 1)).into_keys());
+    assert_eq!(paths, ["", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"]);
+}

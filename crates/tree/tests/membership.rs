@@ -218,6 +218,29 @@ fn assert_settled(state: &State, leader: &Leader, roles: &BTreeMap<u8, Role>) {
     assert_eq!(config.stat().mzxid, membership.version);
 }
 
+#[test]
+fn a_snapshot_has_the_change_of_a_disk_that_is_under_way() {
+    let mut state = ensemble(&[(1, Role::Participant), (2, Role::Participant)].into(), &[]);
+    let (server, node) = (Slot(2), NodeId(200));
+    assert_eq!(
+        state.apply(&Command::BeginReplace { server, node }, None),
+        Outcome::ReplaceBegun { server, node }
+    );
+    check_snapshot(&mut state);
+}
+
+#[test]
+fn a_state_that_is_founded_again_has_only_the_new_members() {
+    let mut state = ensemble(&[(1, Role::Participant), (2, Role::Participant)].into(), &[]);
+    let member = Member { node: Some(disk(3)), spec: spec(3, Role::Participant) };
+    state.refound([(3.into(), member)].into());
+    assert_settled(
+        &state,
+        &Leader::of(&state, &Weather { late: BTreeSet::new(), lag: 0, patient: false, hand: 0 }),
+        &[(3, Role::Participant)].into(),
+    );
+}
+
 /// Cases per property: together they take a second without optimisation. `PROPTEST_CASES` raises them.
 const CASES: u32 = 192;
 

@@ -3,7 +3,7 @@
 mod commands;
 mod writes;
 
-use commands::{Op, Step, session_id, take, world};
+use commands::{List, Op, Step, session_id, take, world};
 use ostler_tree::{CleanerCursor, Moment, Quota, Settings};
 use ostler_types::Term;
 use writes::{create, write};
@@ -25,6 +25,8 @@ fn sessions_and_their_ephemerals_are_listed_in_the_order_of_their_ids() {
     assert_eq!(ids.map(|id| state.ephemeral_count_of(id)), [1, 0, 2]);
     assert_eq!(Vec::from_iter(state.ephemeral_owners()), [first, third]);
     assert_eq!(Vec::from_iter(state.sessions_from(second).map(|(id, _)| id)), [second, third]);
+    write(&mut state, 1, Op::Delete { path: "/b", version: -1 }).unwrap();
+    assert_eq!(Vec::from_iter(state.ephemeral_owners()), [third]);
 }
 
 #[test]
@@ -81,4 +83,22 @@ fn a_round_of_the_cleaner_ends_with_the_part_that_is_not_full() {
     let cursor = state.cleaner_candidates(now, CleanerCursor::default(), 2, &mut found).unwrap();
     assert_eq!(state.cleaner_candidates(now, cursor, 2, &mut found), None);
     assert_eq!(Vec::from_iter(found.into_iter().map(|found| found.path)), ["/a", "/b", "/c"]);
+}
+
+#[test]
+fn the_root_is_among_the_descendants_of_the_empty_path_as_in_zookeeper() {
+    let state = world();
+    assert_eq!(["/", ""].map(|path| state.all_descendants_count(path)), [Some(3), Some(4)]);
+}
+
+#[test]
+fn a_multi_keeps_only_the_list_that_counts_afterwards() {
+    let mut state = world();
+    write(&mut state, 1, create("/a", "", 0)).unwrap();
+    let (lists, lock) = (state.acl_list_count(), Op::SetAcl { path: "/a", acl: List::User, version: 0 });
+    write(&mut state, 1, Op::Multi(vec![lock.clone(), Op::Check { path: "/none", version: -1 }])).unwrap();
+    assert_eq!((state.lookup("/a").unwrap().stat().aversion, state.acl_list_count()), (0, lists));
+    write(&mut state, 1, Op::Multi(vec![lock, Op::Delete { path: "/a", version: -1 }])).unwrap();
+    assert!(state.lookup("/a").is_none());
+    assert_eq!(state.acl_list_count(), lists);
 }

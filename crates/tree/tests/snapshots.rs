@@ -5,18 +5,22 @@ mod commands;
 mod stream;
 mod writes;
 
-use commands::{List, Op, Step, dump, take, world};
+use commands::{Auth, List, Op, Step, dump, session_id, take, world};
+use ostler_tree::State;
 use ostler_tree::snapshot::{Progress, RestoreError};
-use stream::restore;
+use ostler_types::Xid;
+use stream::{restore, snapshot};
 use writes::{create, write};
 
 /// It has records of every kind.
 const STREAM: &[u8] = include_bytes!("golden/snapshot-v7.bin");
 
 // Kinds of records.
+const HEADER: u8 = 1;
 const SETTINGS: u8 = 2;
 const SESSION: u8 = 4;
 const TREE_DIGESTS: u8 = 5;
+const ACL: u8 = 6;
 const ZNODE: u8 = 7;
 const FOOTER: u8 = 8;
 const MEMBERSHIP: u8 = 9;
@@ -33,6 +37,31 @@ fn records(stream: &[u8]) -> Vec<(usize, u8, &[u8])> {
     records
 }
 
+/// The offset and the bytes of the first record of this kind in [`STREAM`].
+fn first(wanted: u8) -> (usize, &'static [u8]) {
+    let (at, _, payload) = records(STREAM).into_iter().find(|&(_, kind, _)| kind == wanted).unwrap();
+    (at, &STREAM[at..at + 6 + payload.len()])
+}
+
+fn record(kind: u8, version: u8, payload: &[u8]) -> Vec<u8> {
+    [&(payload.len() as u32 + 2).to_be_bytes()[..], &[kind, version], payload].concat()
+}
+
+/// The root's parent.
+const NONE: u32 = u32::MAX;
+
+/// An open znode without data, which is ephemeral if it has a session.
+fn znode(id: u32, parent: u32, name: &str, session: Option<u64>) -> Vec<u8> {
+    let ids = [id, parent, 0].map(u32::to_be_bytes);
+    let owner = session.map_or(0, |number| session_id(number).0).to_be_bytes();
+    let (kind, length) = ([u8::from(session.is_some())], (name.len() as u32).to_be_bytes());
+    record(ZNODE, 1, &[ids.as_flattened(), &kind, &owner, &[0; 52], &length, name.as_bytes(), &[0]].concat())
+}
+
+fn error_of(parts: &[&[u8]]) -> Option<RestoreError> {
+    restore(&parts.concat(), usize::MAX).err()
+}
+
 #[test]
 fn a_snapshot_shows_its_beginning_wherever_it_stands_when_things_change() {
     for slices in 0..12 {
@@ -46,17 +75,18 @@ fn a_snapshot_shows_its_beginning_wherever_it_stands_when_things_change() {
             assert_eq!(state.walk_slice(&mut walk, 1, &mut stream), Progress::More);
         }
         for (session, op) in [
-            (2, Op::SetData { path: "/a", data: None, version: 0 }),
-            (2, Op::SetData { path: "/a", data: Some("new"), version: 1 }),
-            (2, Op::Delete { path: "/a/b", version: 0 }),
+            (1, Op::SetData { path: "/a", data: None, version: 0 }),
+            (1, Op::SetData { path: "/a", data: Some("new"), version: 1 }),
+            (1, Op::Delete { path: "/a/b", version: 0 }),
             (3, create("/in-its-place", "", 0)),
             (3, create("/in-a-new-place", "", 0)),
-            (2, Op::SetAcl { path: "/z", acl: List::User, version: 0 }),
+            (1, Op::SetAcl { path: "/z", acl: List::User, version: 0 }),
         ] {
             write(&mut state, session, op).unwrap();
         }
         assert_eq!(state.walk_slice(&mut walk, 1, &mut stream), Progress::More);
         take(&mut state, &Step::Kill { session: 3 });
+        take(&mut state, &Step::Kill { session: 2 });
         take(&mut state, &Step::CreateSession { number: 4 });
         assert_eq!(state.walk_slice(&mut walk, u32::MAX, &mut stream), Progress::Done);
         assert_eq!((walk.znodes(), walk.agreement_digest()), (8, digest));
@@ -121,31 +151,107 @@ fn a_record_of_a_newer_version_is_refused_with_its_place() {
 }
 
 #[test]
-fn each_digest_of_the_footer_is_checked() {
-    for from_end in [1, 9] {
+fn each_figure_of_the_footer_is_checked() {
+    for (from_end, what) in [
+        (1, "the digest is not that of the footer"),
+        (9, "the digest is not that of the footer"),
+        (17, "the number of sessions is not that of the footer"),
+        (25, "the number of znodes is not that of the footer"),
+    ] {
         let mut stream = STREAM.to_vec();
         stream[STREAM.len() - from_end] ^= 1;
-        let expected = RestoreError::Inconsistent("the digest is not that of the footer");
-        assert_eq!(restore(&stream, stream.len()).err(), Some(expected));
+        assert_eq!(error_of(&[&stream]), Some(RestoreError::Inconsistent(what)));
     }
 }
 
 #[test]
 fn a_record_that_no_server_writes_is_damage() {
-    let first = |wanted| records(STREAM).into_iter().find(|&(_, kind, _)| kind == wanted).unwrap();
-    let ((footer, ..), (.., root)) = (first(FOOTER), first(ZNODE));
+    const UNREADABLE: Option<&str> = Some("its fields cannot be read");
+    let (at, footer) = first(FOOTER);
     let longs = |longs: &[i64]| Vec::from_iter(longs.iter().flat_map(|long| long.to_be_bytes()));
-    for (kind, payload, damage) in [
-        (TREE_DIGESTS, vec![0; 1_024 * 20], None),
-        (TREE_DIGESTS, vec![0; 1_025 * 20], Some("there are too many tree digests")),
+    let repeated = |times: u8, item: &[u8]| [vec![0, 0, 0, times], item.repeat(times.into())].concat();
+    let membership = |members, voters| {
+        let member = [&[1][..], &longs(&[7]), &[0, 0, 0, 5], b"a:1:2"].concat();
+        let payload = [vec![0; 8], repeated(members, &member), repeated(voters, &longs(&[7])), vec![0; 5]];
+        record(MEMBERSHIP, 1, &payload.concat())
+    };
+    for (record, damage) in [
+        (record(TREE_DIGESTS, 1, &vec![0; 1_024 * 20]), None),
+        (record(TREE_DIGESTS, 1, &vec![0; 1_025 * 20]), Some("there are too many tree digests")),
         // Without eras, and with eras out of order.
-        (WITNESS, longs(&[0, 0]), Some("its fields cannot be read")),
-        (WITNESS, longs(&[0, 0, 2, 0, 1, 0]), Some("its fields cannot be read")),
-        (ZNODE, [&1_000_u32.to_be_bytes(), &root[4..]].concat(), Some("it is a second root")),
+        (record(WITNESS, 1, &longs(&[0, 0])), UNREADABLE),
+        (record(WITNESS, 1, &longs(&[0, 0, 2, 0, 1, 0])), UNREADABLE),
+        // The same member twice, and the same voter.
+        (membership(2, 1), UNREADABLE),
+        (membership(1, 2), UNREADABLE),
+        // More outcomes than a client can have in doubt.
+        (record(SESSION, 2, &vec![0; 69 + 17 * (Xid::MOST_UNANSWERED + 2)]), UNREADABLE),
+        (first(HEADER).1.to_vec(), Some("the header is not the first record, or not the only one")),
+        (first(SESSION).1.to_vec(), Some("the session is there already")),
+        (first(ACL).1.to_vec(), Some("the ACL is there already")),
+        (znode(1_000, NONE, "", None), Some("it is a second root")),
+        (znode(1_000, 0, "x/y", None), Some("its name is not that of a znode")),
+        (znode(1_000, 0, "x", Some(9)), Some("its session is not there")),
+        (znode(1, 0, "x", None), Some("its id is there already")),
     ] {
-        let length = (payload.len() as u32 + 2).to_be_bytes();
-        let stream = [&STREAM[..footer], &length, &[kind, 1], &payload, &STREAM[footer..]].concat();
-        let expected = damage.map(|what| RestoreError::Damaged { offset: footer as u64, what });
-        assert_eq!(restore(&stream, stream.len()).err(), expected);
+        let expected = damage.map(|what| RestoreError::Damaged { offset: at as u64, what });
+        assert_eq!(error_of(&[&STREAM[..at], &record, footer]), expected);
     }
+    let expected = RestoreError::Damaged { offset: STREAM.len() as u64, what: "it follows the footer" };
+    assert_eq!(error_of(&[STREAM, footer]), Some(expected));
+}
+
+#[test]
+fn znodes_that_do_not_make_a_tree_are_refused() {
+    let (_, footer) = first(FOOTER);
+    let root = || znode(1, NONE, "", None);
+    for (znodes, what) in [
+        ([znode(0, 1, "a", None), root(), znode(2, 1, "b", None)], "the root znode is not the first"),
+        ([root(), znode(2, 1, "a", Some(1)), znode(3, 2, "b", None)], "an ephemeral znode has children"),
+        ([root(), znode(2, 1, "a", None), znode(3, 1, "a", None)], "two znodes have the same path"),
+        ([root(), znode(2, 3, "a", None), znode(3, 2, "b", None)], "some znodes are not below the root"),
+    ] {
+        let error = error_of(&[&STREAM[..first(ZNODE).0], &znodes.concat(), footer]);
+        assert_eq!(error, Some(RestoreError::Inconsistent(what)));
+    }
+}
+
+#[test]
+fn a_restored_state_charges_its_quotas() {
+    let state = restore(STREAM, STREAM.len()).unwrap();
+    assert_eq!(state.quota_of("/a/b").map(|quota| quota.subtree), Some("/a"));
+}
+
+fn set_roots_list(state: &mut State, acl: List) {
+    let op = Op::SetAcl { path: "/", acl, version: -1 };
+    take(state, &Step::Write { session: 1, behind: 0, ahead: 0, auth: Auth::Super, op });
+}
+
+#[test]
+fn a_list_that_loses_its_last_znode_during_a_walk_is_written_and_then_leaves_memory() {
+    let lists = world().acl_list_count();
+    for is_replaced in [false, true] {
+        let mut state = world();
+        set_roots_list(&mut state, List::User);
+        let expected = dump(&state);
+        let (mut walk, mut stream) = (state.begin_snapshot_walk(), Vec::new());
+        set_roots_list(&mut state, List::Open);
+        assert_eq!(state.walk_slice(&mut walk, u32::MAX, &mut stream), Progress::Done);
+        assert_eq!(dump(&restore(&stream, stream.len()).unwrap()), expected);
+        if is_replaced {
+            state.begin_snapshot_walk();
+        } else {
+            state.end_snapshot_walk();
+        }
+        assert_eq!(state.acl_list_count(), lists);
+    }
+}
+
+#[test]
+fn a_restored_list_leaves_memory_with_its_last_znode() {
+    let mut state = world();
+    set_roots_list(&mut state, List::User);
+    let mut restored = restore(&snapshot(&mut state), usize::MAX).unwrap();
+    set_roots_list(&mut restored, List::Open);
+    assert_eq!(restored.acl_list_count(), world().acl_list_count());
 }

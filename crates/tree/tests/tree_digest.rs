@@ -79,6 +79,10 @@ fn the_history_has_every_128th_zxid_and_the_newest_1024() {
         let zxid = client.state.last_zxid();
         if zxid.0 % 128 == 0 {
             expected.push((zxid, client.state.tree_digest()));
+            // After the first few, the zxids in between are skipped.
+            if expected.len() > 8 {
+                client.state.apply(&Command::Bootstrap { zxid: Zxid(zxid.0 + 127) }, None);
+            }
         }
     }
     let history: Vec<_> = client.state.tree_digest_history().map(|kept| (kept.zxid, kept.digest)).collect();

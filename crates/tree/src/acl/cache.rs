@@ -171,6 +171,9 @@ mod tests {
         assert_eq!(cache.len(), 2);
         cache.release(a);
         assert_eq!(cache.len(), 1);
+        assert!(cache.lists_from(1).all(|list| list.is_empty()), "nobody finds its user any more");
+        // The open list stays without holders.
+        (0..3).for_each(|_| cache.release(AclId::OPEN));
         assert_eq!(cache.iter().map(|(id, _)| id).collect::<Vec<_>>(), [AclId::OPEN]);
         assert_eq!(cache.intern(list("b:x")), a, "the id is free for another list");
     }
@@ -192,5 +195,7 @@ mod tests {
         cache.unpin();
         assert_eq!(cache.len(), 3, "open, b and c");
         assert_eq!(cache.intern(list("d:x")), a);
+        cache.release(a);
+        assert_eq!(cache.len(), 3, "lists go at once again");
     }
 }

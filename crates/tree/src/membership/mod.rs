@@ -329,4 +329,38 @@ mod tests {
         let change = MembershipChange::AddLearner { node: NodeId(4) };
         assert_eq!(step(NodeId(4)), Step::Change { change, server: Some(Slot(4)) });
     }
+
+    #[test]
+    fn a_node_that_has_joined_without_a_server_is_named_before_it_votes() {
+        let mut membership = membership();
+        membership.members.insert(Slot(4), Member { node: None, spec: ServerSpec::parse("d:1:2").unwrap() });
+        let change = MembershipChange::AddLearner { node: NodeId(4) };
+        membership.apply(change, None);
+        let step = membership.next_step(NodeId(1), |_| Some(NodeId(4)), |_| true, false);
+        assert_eq!(step, Step::Change { change, server: Some(Slot(4)) });
+    }
+
+    #[test]
+    fn a_standalone_server_has_no_step_to_take() {
+        assert_eq!(Membership::default().next_step(NodeId(1), |_| None, |_| true, false), Step::Idle);
+    }
+
+    #[test]
+    fn a_node_is_the_disk_of_one_server() {
+        let mut membership = membership();
+        membership.apply(MembershipChange::AddVoter { node: NodeId(2) }, Some(Slot(3)));
+        let nodes = membership.members.values().map(|member| member.node);
+        assert_eq!(Vec::from_iter(nodes), [Some(NodeId(1)), None, Some(NodeId(2))]);
+    }
+
+    #[test]
+    fn the_change_of_an_observers_disk_may_finish_when_the_new_node_learns() {
+        let mut membership = membership();
+        assert!(!membership.may_finish(), "nothing is pending");
+        let change = PendingChange::Replace { server: Slot(3), node: NodeId(9) };
+        membership.pending = Some(PendingReconfig { begun: LogIndex(1), change });
+        assert!(!membership.may_finish());
+        membership.apply(MembershipChange::AddLearner { node: NodeId(9) }, Some(Slot(3)));
+        assert!(membership.may_finish());
+    }
 }

@@ -140,6 +140,8 @@ mod tests {
         assert_eq!(seat(&mut slots, &[1001], &[]), [(254, 1001)], "it comes back");
         assert_eq!(seat(&mut slots, &[254], &[]), [(254, 254)], "its own number, and nobody has it now");
         assert_eq!(slots.slot_of(id(1001)), None);
+        assert_eq!(seat(&mut slots, &[253], &[]), [(253, 253)]);
+        assert!(slots.are_plain(), "older releases can read it again");
         let all: Vec<i64> = (2000..2254).collect();
         assert_eq!(seat(&mut slots, &all, &[]).len(), 254);
         let servers = BTreeMap::from([(id(5000), ())]);

@@ -263,3 +263,30 @@ impl SessionStash {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Operation;
+    use crate::listing::tests::Writer;
+
+    #[test]
+    fn a_walk_holds_copies_only_of_what_it_has_yet_to_write() {
+        let mut writer = Writer::new();
+        for path in ["/a", "/b", "/c"] {
+            writer.create(path);
+        }
+        let mut walk = writer.state.begin_snapshot_walk();
+        // The first slice has the session and the four built-in znodes, the second "/a" and "/b".
+        for (slots, changed, copies) in [(4, ["/a", "/b"], 2), (2, ["/a", "/c"], 1)] {
+            writer.state.walk_slice(&mut walk, slots, &mut Vec::new());
+            for path in changed {
+                writer.write(Operation::SetData { path, data: None, version: -1 });
+            }
+            assert!(writer.state.sessions.stash.as_ref().unwrap().kept.0.is_empty());
+            let stash = writer.state.tree.znodes.stash.as_mut().unwrap();
+            stash.keep(ZnodeId(walk.end), None);
+            assert_eq!(stash.kept.0.len(), copies, "{changed:?}");
+        }
+    }
+}

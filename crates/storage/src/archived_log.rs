@@ -200,6 +200,21 @@ mod tests {
     }
 
     #[test]
+    fn an_entry_that_is_not_whole_is_refused_even_with_a_good_hash() {
+        let whole = archived(1, &[5]).encode();
+        let raw = zstd::bulk::decompress(&whole[HEADER..whole.len() - HASH], 100).unwrap();
+        for len in 0..raw.len() {
+            let stored = zstd::bulk::compress(&raw[..len], ZSTD_LEVEL).unwrap();
+            let mut file = [&whole[..40], &(len as u64).to_le_bytes(), &stored].concat();
+            file.extend_from_slice(&xxh3_64(&file).to_le_bytes());
+            assert_eq!(
+                ArchivedLog::decode(&file),
+                Err(ArchivedLogError::Damaged("its entries make no sense"))
+            );
+        }
+    }
+
+    #[test]
     fn a_file_without_room_for_header_and_hash_is_called_a_beginning() {
         let file = archived(1, &[1]).encode();
         for len in 0..file.len() {

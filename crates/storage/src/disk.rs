@@ -278,13 +278,16 @@ mod tests {
         let path = dir.path().join("lock");
         let held = RealDisk.lock(&path, "ostler pid 42\n").unwrap();
         assert_eq!(RealDisk.lock_holder(&path).unwrap().as_deref(), Some("ostler pid 42"));
+        let asked = std::time::Instant::now();
         match RealDisk.lock(&path, "second") {
             Err(LockError::Held { holder }) => assert_eq!(holder, "ostler pid 42"),
             other => panic!("the second lock must be refused, got {:?}", other.err()),
         }
+        assert!(asked.elapsed() >= Duration::from_millis(500), "the holder may be just exiting");
         drop(held);
         assert_eq!(RealDisk.lock_holder(&path).unwrap(), None);
-        RealDisk.lock(&path, "third").unwrap();
+        let _held = RealDisk.lock(&path, "third").unwrap();
+        assert_eq!(RealDisk.lock_holder(&path).unwrap().as_deref(), Some("third"));
     }
 
     #[test]

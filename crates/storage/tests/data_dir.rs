@@ -168,7 +168,8 @@ fn a_log_that_is_gone_is_never_replaced_by_an_empty_one() {
     append(&mut recover(&disk).unwrap(), 1..=1, 1);
     disk.lose(Path::new("/logs/ostler/0000000000000001.wal"));
     assert!(refused(&disk).starts_with("there is no log in /logs/ostler"));
-    assert_eq!(check(&disk, Path::new(DATA), Path::new(LOGS)).problems, [refused(&disk)]);
+    let report = check(&disk, Path::new(DATA), Path::new(LOGS));
+    assert_eq!((report.problems, report.identity), (vec![refused(&disk)], Some(ME)));
 }
 
 #[test]
@@ -353,6 +354,7 @@ fn a_damaged_identity_file_is_written_again_if_log_and_snapshot_agree() {
     disk.damage(identity, |bytes| bytes[20] ^= 1);
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));
     assert!(report.is_good() && report.warnings[0].contains("writes it again"), "{report}");
+    assert_eq!(report.identity, Some(ME));
     assert_eq!(recover(&disk).unwrap().recovered.identity, ME);
     let data_dir = open(&disk).unwrap();
     assert_eq!(data_dir.identity().unwrap(), Some(ME));
@@ -435,6 +437,7 @@ fn check_says_what_is_there_and_changes_nothing() {
     let log = report.log.as_ref().unwrap();
     assert_eq!((log.first_index, log.last_index, log.last_term), (19, 60, 1));
     assert_eq!((log.segments[0].first_index, log.segments[0].last_index), (Some(19), Some(24)));
+    assert_eq!(log.segments[0].used_bytes, 128 + 6 * 640);
     assert_eq!(log.hard_state, Some(HardState { term: 1, vote: 1, commit: 60 }));
     assert_eq!(log.torn_tail.as_ref().unwrap().bytes, 4080 - log.torn_tail.as_ref().unwrap().offset);
     assert_eq!(

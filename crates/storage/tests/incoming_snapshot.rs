@@ -270,3 +270,14 @@ fn a_file_that_cannot_be_read_is_not_taken_for_none() {
     disk.fail_read_at(0);
     assert!(matches!(store.open_file(&info.ticket()), Err(SnapshotError::Disk(_))));
 }
+
+#[test]
+fn an_adopted_snapshot_outlives_a_power_cut() {
+    let (info, bytes) = sent(b"some state");
+    for seed in 0..8 {
+        let disk = disk();
+        let taken = receive(&store(&disk), &bytes).unwrap().adopt(RECEIVER, &info.ticket()).unwrap();
+        disk.power_cut(seed);
+        assert_eq!(store(&disk).newest().unwrap().usable, Some(taken), "seed {seed}");
+    }
+}

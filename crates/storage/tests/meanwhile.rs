@@ -33,6 +33,16 @@ fn a_segment_may_grow_or_shrink_while_it_is_checked() {
 }
 
 #[test]
+fn a_segment_that_is_cut_short_while_it_is_checked_is_not_filled_up_with_zeros() {
+    let now = SimDisk::new(1);
+    server(&now);
+    let before = now.fork();
+    now.damage(Path::new("/data/ostler/0000000000000001.wal"), |bytes| bytes.truncate(4096));
+    let report = check(&Late { before, now }, Path::new(DATA), Path::new(DATA));
+    assert!(report.problems.concat().contains("but the file has 4096"), "{report}");
+}
+
+#[test]
 fn two_threads_may_purge_the_same_snapshots() {
     let now = SimDisk::new(1);
     let first = server(&now).snapshots;

@@ -60,3 +60,27 @@ fn the_holder_of_a_lock_without_a_note_is_called_another_process() {
     let _held = RealDisk.lock(&path, "").unwrap();
     assert_eq!(RealDisk.lock_holder(&path).unwrap().as_deref(), Some("another process"));
 }
+
+#[test]
+fn names_are_listed_in_order() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["d", "g", "a", "f", "c", "h", "b", "e"] {
+        RealDisk.open(&dir.path().join(name), OpenMode::CreateNew).unwrap();
+    }
+    assert_eq!(RealDisk.list(dir.path()).unwrap().concat(), "abcdefgh");
+}
+
+/// The system does not tell of a sync, only that the directory was opened, for which there is no other reason.
+#[cfg(target_os = "linux")]
+#[test]
+fn the_parent_of_a_new_directory_is_opened_to_be_synced() {
+    use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+
+    let dir = tempfile::tempdir().unwrap();
+    let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
+    inotify::add_watch(&events, dir.path(), WatchFlags::OPEN).unwrap();
+    RealDisk.create_dir_all(&dir.path().join("new")).unwrap();
+    let mut buffer = [std::mem::MaybeUninit::uninit(); 512];
+    let mut reader = inotify::Reader::new(&events, &mut buffer);
+    assert_eq!(reader.next().unwrap().file_name(), None, "the parent itself");
+}

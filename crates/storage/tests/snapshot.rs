@@ -345,3 +345,40 @@ fn other_files_are_neither_listed_nor_purged() {
     store.purge(1).unwrap();
     assert_eq!(disk.list(Path::new(DIR)).unwrap().len(), 3);
 }
+
+#[test]
+fn the_end_of_the_stream_follows_its_last_block() {
+    let store = store(&disk());
+    let mut reader = store.read(&write(&store, 5, &[b"state".to_vec()]).unwrap()).unwrap();
+    assert_eq!(reader.next_block().unwrap(), b"state");
+    assert_eq!(reader.next_block().unwrap(), b"");
+    assert_eq!(reader.read(&mut [0; 1]).unwrap(), 0);
+}
+
+#[test]
+fn a_wrong_header_or_footer_is_named_before_any_block_is_read() {
+    for (byte, expected) in [
+        (0, "this is not an Ostler snapshot"),
+        (8, "newer Ostler (snapshot version 2)"),
+        (32, "the header does not match its checksum"),
+        (79, "the file does not end with a snapshot's footer"),
+    ] {
+        let disk = disk();
+        let store = store(&disk);
+        let info = write(&store, 5, &[]).unwrap();
+        disk.damage(&info.path, |bytes| bytes[byte] += 1);
+        let message = store.read(&info).err().unwrap().to_string();
+        assert!(message.ends_with(expected), "{message}");
+    }
+}
+
+#[test]
+fn a_long_file_is_synced_after_every_8_mib() {
+    let disk = disk();
+    let mut writer = store(&disk).create(&meta(5)).unwrap();
+    let block = noise(1 << 20);
+    for mib in 1..=9 {
+        writer.push(&block).unwrap();
+        assert_eq!(!disk.has_unsynced(|_| true), mib == 8, "after {mib} MiB");
+    }
+}

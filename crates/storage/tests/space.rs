@@ -284,13 +284,47 @@ fn a_failed_write_is_fatal_unless_the_disk_is_full() {
 }
 
 #[test]
+fn an_error_of_the_device_is_fatal_at_every_operation_of_an_append() {
+    // A write and a sync. Before them, the zeros over an earlier attempt take two writes and a sync.
+    for (bytes, was_full, operations) in [(40_000, false, 2), (100, true, 5), (40_000, true, 5)] {
+        for at in 0..=operations {
+            let disk = SimDisk::new(1);
+            let mut log = open(&disk);
+            log.append(&[batch(1, 40_000)]).unwrap();
+            log.prepare_spare().unwrap();
+            if was_full {
+                disk.fail_at(0, Fault::Enospc);
+                log.append(&[batch(2, bytes)]).unwrap_err();
+            }
+            disk.fail_at(at, Fault::Eio);
+            let is_fatal = matches!(log.append(&[batch(2, bytes)]), Err(AppendError::Fatal { .. }));
+            assert_eq!(is_fatal, at < operations, "{bytes}, {was_full}, operation {at}");
+        }
+    }
+}
+
+#[test]
+fn a_segment_that_could_not_be_made_takes_no_room() {
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk);
+    log.append(&[batch(1, 40_000)]).unwrap();
+    // Create, write, sync, rename, and the sync of the directory.
+    for at in 0..5 {
+        disk.fail_at(at, Fault::Eio);
+        log.prepare_spare().unwrap_err();
+        assert_eq!(disk.list(Path::new(DIR)).unwrap(), ["0000000000000001.wal"], "operation {at}");
+    }
+}
+
+#[test]
 fn a_failed_append_gives_back_what_it_took_beyond_its_segment() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk);
     disk.set_capacity(Some(70 << 10));
     assert!(matches!(log.append(&[batch(1, 100 << 10)]), Err(AppendError::Full(_))));
+    log.prepare_spare().unwrap();
+    assert_eq!((disk.used(), log.space()), (OPTIONS.segment_bytes, Space::Ok));
     log.append(&[batch(1, 100)]).unwrap();
-    assert_eq!(disk.used(), OPTIONS.segment_bytes);
 }
 
 #[test]

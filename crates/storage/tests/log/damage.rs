@@ -1,9 +1,12 @@
 //! Damage to the log's files, as opposed to crashes, is found or harmless.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use crate::support::{DIR, Driver, Step};
-use ostler_storage::{Batch, Disk, Entry, Fault, HardState, LogOptions, OpenError, Recovered};
+use crate::support::{DIR, Driver, ME, Step};
+use ostler_storage::{
+    Batch, Disk, Entry, Fault, HardState, LogOptions, LogReadError, LogReader, OpenError, OpenMode, Recovered,
+};
 
 const TINY: LogOptions = LogOptions { segment_bytes: 4096, reserve_bytes: 512 };
 
@@ -49,6 +52,17 @@ fn forge_header(driver: &Driver, number: u64, change: impl FnOnce(&mut [u8])) {
         let crc = crc32c::crc32c(&bytes[..120]);
         bytes[120..124].copy_from_slice(&crc.to_le_bytes());
     });
+}
+
+/// Gives the header of a record the checksum that fits.
+fn seal_record(header: &mut [u8]) {
+    let crc =
+        crc32c::crc32c(&[&ME.cluster_id.to_le_bytes(), &ME.node_id.to_le_bytes(), &header[..28]].concat());
+    header[28..32].copy_from_slice(&crc.to_le_bytes());
+}
+
+fn read_all(driver: &Driver) -> Result<Vec<Entry>, LogReadError> {
+    LogReader::new(Arc::new(driver.disk.clone()), Path::new(DIR), ME, 1).read(7, 1 << 20)
 }
 
 fn copy(driver: &Driver) -> Driver {
@@ -123,6 +137,7 @@ fn zeros_over_durable_records_are_damage_if_later_data_prove_it() {
     // The end of an earlier segment.
     last.disk.damage(&segment(2), |bytes| bytes[2048..].fill(0));
     assert!(refused(&last).contains("proves that it was durable"));
+    assert!(matches!(read_all(&last), Err(LogReadError::Damage(_))));
     // The header of the last segment.
     grown.disk.damage(&segment(3), |bytes| bytes[..512].fill(0));
     assert!(refused(&grown).contains("the segment's header is gone"));
@@ -133,8 +148,9 @@ fn a_hole_in_a_segment_is_damage_if_the_next_one_was_begun() {
     let driver = three_segments();
     // As if the first write to the third segment had been torn: it has no header that could prove anything.
     driver.disk.damage(&segment(3), |bytes| bytes[..512].fill(0));
-    let (_, recovered) = copy(&driver).try_open().unwrap();
-    assert_eq!(recovered.last_index, 6);
+    let started = copy(&driver);
+    assert_eq!(started.try_open().unwrap().1.last_index, 6);
+    assert!(started.disk.contents(&segment(3)).unwrap() == [0; 4096] && !started.disk.has_unsynced(|_| true));
     driver.disk.damage(&segment(2), |bytes| bytes[3072..].fill(0));
     assert!(refused(&driver).contains("the next segment, already begun, proves that it was durable"));
 }
@@ -150,6 +166,7 @@ fn lost_and_misplaced_segments_are_refused() {
         driver.disk.lose(&segment(lost));
         let message = refused(&driver);
         assert!(message.contains(expected), "{message}");
+        assert!(matches!(read_all(&driver), Err(LogReadError::Gone { needed: 1 })));
     }
     let driver = copy(&original);
     driver.disk.rename(&segment(3), &segment(2)).unwrap();
@@ -170,6 +187,16 @@ fn segments_that_only_an_old_snapshot_needed_may_be_missing() {
 }
 
 #[test]
+fn a_start_removes_what_an_interrupted_purge_or_preparation_has_left() {
+    let mut driver = three_segments();
+    driver.disk.rename(&segment(2), &segment(2).with_extension("wal.free")).unwrap();
+    driver.disk.open(&segment(4).with_extension("wal.tmp"), OpenMode::CreateNew).unwrap();
+    driver.model.needed = 7;
+    driver.try_open().unwrap();
+    assert_eq!(driver.disk.list(Path::new(DIR)).unwrap(), ["0000000000000003.wal"]);
+}
+
+#[test]
 fn a_foreign_segment_is_refused() {
     let driver = three_segments();
     forge_header(&driver, 3, |bytes| bytes[32] ^= 1);
@@ -182,6 +209,19 @@ fn a_newer_format_is_refused_as_such() {
     let driver = three_segments();
     forge_header(&driver, 3, |bytes| bytes[8] = 2);
     assert!(refused(&driver).contains("written by a newer Ostler"));
+    let driver = three_segments();
+    driver.disk.damage(&segment(3), |bytes| {
+        bytes[128 + 24] = 9;
+        seal_record(&mut bytes[128..]);
+    });
+    assert!(refused(&driver).contains("record kind 9 version 1"));
+}
+
+#[test]
+fn a_file_of_another_kind_is_called_that() {
+    let driver = three_segments();
+    driver.disk.damage(&segment(3), |bytes| bytes.fill(b'x'));
+    assert!(refused(&driver).contains("this is not an Ostler log segment"));
 }
 
 #[test]
@@ -193,15 +233,12 @@ fn a_record_that_claims_a_huge_length_allocates_nothing() {
         // The log ends with a valid header of a record of that length.
         driver.disk.damage(&segment(3), |bytes| {
             let end = bytes.iter().rposition(|b| *b != 0).unwrap().next_multiple_of(32);
-            let seed = crc32c::crc32c(&0xc1u64.to_le_bytes());
-            let seed = crc32c::crc32c_append(seed, &1u64.to_le_bytes());
             let header = &mut bytes[end..end + 32];
             header[..4].copy_from_slice(&len.to_le_bytes());
             header[8..16].copy_from_slice(&3u64.to_le_bytes());
             header[24] = 1;
             header[25] = 1;
-            let crc = crc32c::crc32c_append(seed, &header[..28]);
-            header[28..].copy_from_slice(&crc.to_le_bytes());
+            seal_record(header);
         });
         if len == most {
             assert!(driver.try_open().unwrap().1.cut.is_some(), "it is the beginning of a write");
@@ -259,6 +296,7 @@ fn a_good_record_in_the_place_of_another_is_refused() {
     driver.disk.damage(&segment(1), |bytes| bytes.copy_within(2368..3488, 1248));
     let message = refused(&driver);
     assert!(message.contains("1248: entry 3 cannot follow a log that reaches from 1 to 1"), "{message}");
+    assert!(matches!(read_all(&driver), Err(LogReadError::Gone { needed: 2 })));
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use crate::support::{Driver, Step};
 use ostler_storage::{Batch, Entry, Fault, LogOptions, OpenError, Space};
 
-const TINY: LogOptions = LogOptions { segment_bytes: 4096, reserve_bytes: 512 };
+pub(crate) const TINY: LogOptions = LogOptions { segment_bytes: 4096, reserve_bytes: 512 };
 const STEPS: usize = 14;
 
 fn run(driver: &mut Driver, steps: usize) -> Step {
@@ -94,7 +94,7 @@ fn a_spare_whose_name_was_not_yet_durable_is_made_so_before_it_is_used() {
     }
 }
 
-fn one_entry(index: u64, bytes: usize) -> Batch {
+pub(crate) fn one_entry(index: u64, bytes: usize) -> Batch {
     let entry = Entry { term: 1, index, kind: 0, data: vec![1; bytes].into() };
     Batch { entries: vec![entry], must_sync: true, ..Batch::default() }
 }
@@ -180,5 +180,29 @@ fn a_read_error_at_start_is_reported_and_the_next_start_succeeds() {
         }
         driver.disk.clear_faults();
         assert_eq!(driver.open(), Step::Done);
+    }
+}
+
+#[test]
+fn what_a_start_finds_after_a_failed_sync_is_durable() {
+    for seed in 0..8 {
+        let mut driver = Driver::new(seed, TINY);
+        assert_eq!(driver.open(), Step::Done);
+        driver.disk.fail_at(1, Fault::Eio);
+        assert_eq!(driver.append(&[one_entry(1, 1000)]), Step::Dead);
+        driver.disk.kill();
+        assert_eq!(driver.try_open().unwrap().1.last_index, 1);
+        driver.disk.power_cut(seed);
+        assert_eq!(driver.try_open().unwrap().1.last_index, 1, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_segment_is_durable_before_the_next_one_says_where_it_ends() {
+    let mut driver = Driver::new(1, TINY);
+    assert_eq!(driver.open(), Step::Done);
+    for index in [1, 2] {
+        assert_eq!(driver.append(&[Batch { must_sync: false, ..one_entry(index, 2500) }]), Step::Done);
+        assert_eq!(driver.disk.has_unsynced(|_| true), index == 1);
     }
 }

@@ -5,4 +5,5 @@ mod damage;
 mod faults;
 mod properties;
 mod reader;
+mod reopening;
 mod support;

@@ -121,11 +121,25 @@ fn what_snapshots_have_replaced_is_called_gone() {
 fn a_received_snapshot_ends_only_readers_that_need_its_entries() {
     let (disk, mut log) = new_log();
     log.append(&[Batch { log_start: Some(LogStart { index: 90, term: 4 }), ..Batch::default() }]).unwrap();
-    assert!(matches!(reader(&disk, 90).read(90, 1 << 20), Err(LogReadError::Gone { needed: 90 })));
+    let mut ended = reader(&disk, 90);
+    for _ in 0..2 {
+        assert!(matches!(ended.read(90, 1 << 20), Err(LogReadError::Gone { needed: 90 })));
+    }
     append(&mut log, 4, 91..=91, Some(91));
     let mut reader = reader(&disk, 91);
     assert_eq!(told(&reader.read(0, 1 << 20).unwrap()), [(91, 4)]);
     assert_eq!(reader.next_index(), 92);
+}
+
+#[test]
+fn a_reader_at_the_end_of_the_log_does_not_read_its_segment_again() {
+    let (disk, mut log) = new_log();
+    let mut reader = reader(&disk, 1);
+    append(&mut log, 1, 1..=1, Some(1));
+    assert_eq!(told(&reader.read(0, 1 << 20).unwrap()), [(1, 1)]);
+    disk.damage(&Path::new(DIR).join("0000000000000001.wal"), |bytes| bytes[128..512].fill(0));
+    append(&mut log, 1, 2..=2, Some(2));
+    assert_eq!(told(&reader.read(0, 1 << 20).unwrap()), [(2, 1)]);
 }
 
 #[test]

@@ -285,8 +285,8 @@ fn a_failed_write_is_fatal_unless_the_disk_is_full() {
 
 #[test]
 fn an_error_of_the_device_is_fatal_at_every_operation_of_an_append() {
-    // A write and a sync. Before them, the zeros over an earlier attempt take two writes and a sync.
-    for (bytes, was_full, operations) in [(40_000, false, 2), (100, true, 5), (40_000, true, 5)] {
+    // A write and a sync. Before them, the zeros over an earlier attempt take two of each.
+    for (bytes, was_full, operations) in [(40_000, false, 2), (1_000, true, 6), (40_000, true, 6)] {
         for at in 0..=operations {
             let disk = SimDisk::new(1);
             let mut log = open(&disk);
@@ -300,6 +300,23 @@ fn an_error_of_the_device_is_fatal_at_every_operation_of_an_append() {
             let is_fatal = matches!(log.append(&[batch(2, bytes)]), Err(AppendError::Fatal { .. }));
             assert_eq!(is_fatal, at < operations, "{bytes}, {was_full}, operation {at}");
         }
+    }
+}
+
+#[test]
+fn power_that_fails_while_a_failed_append_is_cleared_leaves_no_damage() {
+    for (seed, at) in (0..60).flat_map(|seed| (0..4).map(move |at| (seed, at))) {
+        let disk = SimDisk::new(seed);
+        let mut log = open_with(&disk, LogOptions::with_segment_bytes(16 << 10));
+        // The next record begins 96 bytes before the end of a sector.
+        log.append(&[batch(1, 512 - 96 - 128 - RECORD)]).unwrap();
+        disk.fail_at(0, Fault::Enospc);
+        log.append(&[batch(2, 400), batch(3, 8_000)]).unwrap_err();
+        disk.fail_at(at, Fault::Crash);
+        log.append(&[batch(2, 1)]).unwrap_err();
+        drop(log);
+        disk.power_cut(seed);
+        assert!(open(&disk).last_index() >= 1, "seed {seed}, operation {at}");
     }
 }
 

@@ -497,11 +497,15 @@ impl Log {
             None => (&self.current.file, self.current.seq, self.current.limit),
         };
         let Range { start, end } = garbage.range;
-        let cleared = if end > limit {
-            file.set_len(start.max(limit)).and_then(|()| segment::clear(&**file, start..limit))
-        } else {
-            segment::clear(&**file, start..end)
-        };
+        let mut cleared = if end > limit { file.set_len(start.max(limit)) } else { Ok(()) };
+        for step in segment::clearing(start..end.min(limit)) {
+            cleared = cleared.and_then(|()| segment::write_zeros(&**file, step));
+            if cleared.is_ok()
+                && let Err(e) = file.sync_data()
+            {
+                return Err(self.fail("sync", seq, e));
+            }
+        }
         match cleared {
             Ok(()) => {}
             Err(e) if Obstacle::of(&e).is_space() => {
@@ -511,9 +515,6 @@ impl Log {
                 return Err(AppendError::Full(shortage));
             }
             Err(e) => return Err(self.fail("write", seq, e)),
-        }
-        if let Err(e) = file.sync_data() {
-            return Err(self.fail("sync", seq, e));
         }
         if let Some(spare) = garbage.spare {
             self.spares.put(spare);

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::HardState;
+use super::record::SECTOR;
 use crate::Identity;
 use crate::bytes_at::{u32_at, u64_at};
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -171,12 +172,16 @@ pub(crate) fn write_zeros(file: &dyn DiskFile, range: std::ops::Range<u64>) -> i
     Ok(())
 }
 
-/// Turns `range`, which begins at a record or at 0, into zeros, without syncing. The first header in it goes first, in
-/// one short write: after a crash in the middle, a reader finds no record there, rather than one with a hole in it.
+/// The steps in which `range`, which begins at a record or at 0, becomes zeros. The first is within one sector and has the first
+/// header. It must be durable before the second begins: after a crash a reader then finds no record, rather than one with a hole.
+pub(crate) fn clearing(range: std::ops::Range<u64>) -> [std::ops::Range<u64>; 2] {
+    let head = range.end.min((range.start + 1).next_multiple_of(SECTOR as u64));
+    [range.start..head, head..range.end]
+}
+
+/// Turns `range`, which begins at a record or at 0, into durable zeros.
 pub(crate) fn clear(file: &dyn DiskFile, range: std::ops::Range<u64>) -> io::Result<()> {
-    let head = range.end.min(range.start + SEGMENT_HEADER as u64);
-    write_zeros(file, range.start..head)?;
-    write_zeros(file, head..range.end)
+    clearing(range).into_iter().try_for_each(|step| zero_fill(file, step))
 }
 
 /// Makes a segment file of `bytes` durable zeros, from a purged one if there is one. The file gets its final name only

@@ -78,7 +78,9 @@ class Built:
 
 
 def fail(message: str) -> NoReturn:
-    print(message, file=sys.stderr)
+    # Programs that are ended because of the first failure fail too.
+    if not is_ending.is_set():
+        print(message, file=sys.stderr)
     sys.exit(2)
 
 

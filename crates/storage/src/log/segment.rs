@@ -172,10 +172,12 @@ pub(crate) fn write_zeros(file: &dyn DiskFile, range: std::ops::Range<u64>) -> i
     Ok(())
 }
 
-/// The steps in which `range`, which begins at a record or at 0, becomes zeros. The first is within one sector and has the first
-/// header. It must be durable before the second begins: after a crash a reader then finds no record, rather than one with a hole.
+/// The steps in which `range`, which begins at a record or at 0, becomes zeros. The first is one short write within one sector,
+/// and has the first header. It must be durable before the second begins: after a crash a reader then finds no record,
+/// rather than one with a hole.
 pub(crate) fn clearing(range: std::ops::Range<u64>) -> [std::ops::Range<u64>; 2] {
-    let head = range.end.min((range.start + 1).next_multiple_of(SECTOR as u64));
+    let sector_end = (range.start + 1).next_multiple_of(SECTOR as u64);
+    let head = range.end.min(range.start + SEGMENT_HEADER as u64).min(sector_end);
     [range.start..head, head..range.end]
 }
 

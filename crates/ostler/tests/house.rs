@@ -15,8 +15,9 @@ const FOR_TESTS: [&str; 2] = ["client", "testkit"];
 /// Crates with bugs that the simulator puts in, behind the feature `planted`.
 const HAVE_BUGS: [&str; 4] = ["types", "tree", "engine", "client"];
 /// Source files of a pure crate that may use the clock and threads. They report the simulator's running time and
-/// panics. The simulated code does not see them.
-const MAY_ACT: [&str; 4] = [
+/// panics, or test what a second thread sees. The simulated code does not see them.
+const MAY_ACT: [&str; 5] = [
+    "crates/engine/src/replica/tests/slices.rs",
     "testing/sim/src/main.rs",
     "testing/sim/src/work.rs",
     "testing/sim/src/effort.rs",

@@ -132,8 +132,8 @@ impl World {
         } else if self.wants_drill(Promise::Cleaner) && self.clients[client].pending.is_empty() {
             self.drilled.insert(Promise::Cleaner, now);
             self.write_short_lived(client);
-        } else if self.wants_drill(Promise::Ephemerals) {
-            self.drilled.insert(Promise::Ephemerals, now);
+        } else if self.wants_drill(Promise::Ephemerals) || self.wants_drill(Promise::Sequential) {
+            self.drilled.extend([(Promise::Ephemerals, now), (Promise::Sequential, now)]);
             // Faults may have taken every request that creates their parent.
             self.clients[client].work.begin_again();
         }

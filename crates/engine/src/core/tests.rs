@@ -746,8 +746,8 @@ fn a_late_offer_of_somebody_who_leads_no_more_does_not_replace_the_leaders() {
     assert!(world.news.contains(&(2, News::Installed { index: LogIndex(500) })));
 }
 
-#[test]
-fn a_snapshot_whose_leader_was_deposed_meanwhile_does_not_stand_in_the_way_of_the_next_leaders() {
+/// Node 2 fetches the snapshot of entry 500, and node 1 begins another term. Returns both terms too.
+fn elected_again_during_a_transfer() -> (World, Term, Term) {
     let mut world = World::led_by_first(2);
     let first = world.core(1).replicator.term();
     offer(&mut world, 500);
@@ -758,6 +758,12 @@ fn a_snapshot_whose_leader_was_deposed_meanwhile_does_not_stand_in_the_way_of_th
     world.settle();
     let second = world.core(1).replicator.term();
     assert!(second > first && world.core(2).replicator.term() == second);
+    (world, first, second)
+}
+
+#[test]
+fn a_snapshot_whose_leader_was_deposed_meanwhile_does_not_stand_in_the_way_of_the_next_leaders() {
+    let (mut world, first, second) = elected_again_during_a_transfer();
     // Both in one turn.
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, first)).unwrap();
     offer(&mut world, 500);

@@ -36,13 +36,13 @@ impl Admission for Open {
     }
 }
 
-/// An audit log that keeps the results.
+/// An audit log that keeps its entries.
 #[derive(Debug, Default)]
-pub(super) struct Results(parking_lot::Mutex<Vec<AuditResult>>);
+pub(super) struct Results(parking_lot::Mutex<Vec<AuditEntry>>);
 
 impl Audit for Results {
     fn record(&self, entry: AuditEntry) {
-        self.0.lock().push(entry.result);
+        self.0.lock().push(entry);
     }
 }
 
@@ -55,7 +55,8 @@ impl Results {
 
     #[track_caller]
     pub(super) fn assert_one_failure(&self, reason: &str) {
-        assert_eq!(*self.0.lock(), [AuditResult::Failure(reason.into())]);
+        let results: Vec<_> = self.0.lock().iter().map(|entry| entry.result.clone()).collect();
+        assert_eq!(results, [AuditResult::Failure(reason.into())]);
     }
 }
 

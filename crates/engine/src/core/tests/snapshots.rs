@@ -130,15 +130,7 @@ fn a_report_ends_the_wait_for_a_follower_whose_answer_to_its_snapshot_is_lost() 
 
 #[test]
 fn a_transfer_goes_on_for_the_next_leader_if_that_offers_the_same_snapshot() {
-    let mut world = World::led_by_first(2);
-    let first = world.core(1).replicator.term();
-    offer(&mut world, 500);
-    for node in [1, 2] {
-        world.core(node).replicator.leader_is_gone();
-    }
-    world.core(1).replicator.campaign();
-    world.settle();
-    let second = world.core(2).replicator.term();
+    let (mut world, first, second) = elected_again_during_a_transfer();
     world.dead.insert(1);
     world.news.clear();
     offer_in(&mut world, second, (first, 500));

@@ -1,16 +1,10 @@
 //! How writes are taken in, and what the log gets of them.
 
-use std::sync::Arc;
-
-use ostler_types::SessionId;
 use ostler_wire::Request;
-use parking_lot::Mutex;
 
-use super::encoded;
 use super::turns::{read, unanswered, write};
-use super::{S, START, send, with_session};
+use super::{Results, S, START, encoded, send, with_session};
 use crate::frontend::{ConnectionEnd, HELD_TIMES_LARGE, LARGE_REQUEST, Phase};
-use crate::{Audit, AuditEntry};
 
 #[test]
 fn a_write_in_pieces_is_numbered_without_the_state_when_it_is_whole() {
@@ -91,20 +85,10 @@ fn only_a_reconfig_with_a_large_id_is_marked_and_only_if_all_servers_know_such_i
     }
 }
 
-#[derive(Debug, Default)]
-struct AuditedSessions(Mutex<Vec<Option<SessionId>>>);
-
-impl Audit for AuditedSessions {
-    fn record(&self, entry: AuditEntry) {
-        self.0.lock().push(entry.session);
-    }
-}
-
 #[test]
 fn the_audit_log_is_told_the_session_of_a_refused_write() {
     let (mut frontend, _inbox, id) = with_session();
-    let log = Arc::<AuditedSessions>::default();
-    frontend.settings.audit = Some(log.clone());
+    let log = Results::of(&mut frontend);
     send(&mut frontend, id, &Request::Delete { path: "/zookeeper/ostler".into(), version: -1 }, START);
-    assert_eq!(*log.0.lock(), [Some(S)]);
+    assert_eq!(log.0.lock().iter().map(|entry| entry.session).collect::<Vec<_>>(), [Some(S)]);
 }

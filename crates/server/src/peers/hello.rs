@@ -71,6 +71,15 @@ pub struct Myself {
     pub members: String,
 }
 
+/// Cluster, node and server id. If one of them changes, all connections begin anew.
+pub(super) type Identity = (Option<u64>, u64, ServerId);
+
+impl Myself {
+    pub(super) fn identity(&self) -> Identity {
+        (self.cluster_id, self.node_id, self.server_id)
+    }
+}
+
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {

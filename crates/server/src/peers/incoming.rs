@@ -22,7 +22,7 @@ use super::judge::judge;
 use super::proof::{self, Mark, Transcript};
 use super::shared::Shared;
 use super::socket::{self, Stream};
-use super::{PeerEvent, question, secure, transfer};
+use super::{PeerEvent, Standing, question, secure, transfer};
 use crate::repeats::{self, Line};
 
 /// Connections that have not introduced themselves yet; for a further one the oldest is closed. An ensemble needs a few, and
@@ -295,6 +295,7 @@ async fn meet(
         }
     };
     let we_are_born = mine.from.cluster_id.is_some();
+    let (identity, is_member) = (mine.from.identity(), standing == Standing::Member);
     if !is_trusted {
         // Only members learn addresses and the length of the log.
         mine.from = Myself { members: String::new(), last_index: 0, last_term: 0, ..mine.from };
@@ -320,6 +321,11 @@ async fn meet(
         }
     } else {
         greet::say(stream, &answer).await?;
+    }
+    // A change ends the links that are in, and this one was not yet. The other server comes again, and hears what holds now.
+    let has_left = is_member && !matches!(shared.standing(&hello), Ok(Standing::Member));
+    if has_left || shared.identity() != identity {
+        return Ok(None);
     }
     Ok(Some(Guest { hello, we_are_born, is_trusted, marks }))
 }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::complaints::{About, Complaints};
 use super::dialer::Dialer;
-use super::hello::{Hello, Myself, Purpose, Refusal};
+use super::hello::{Hello, Identity, Myself, Purpose, Refusal};
 use super::incoming::Connected;
 use super::links::Links;
 use super::listening::Listening;
@@ -124,6 +124,10 @@ impl Shared {
 
     pub(super) fn server_id(&self) -> ServerId {
         self.myself.borrow().server_id
+    }
+
+    pub(super) fn identity(&self) -> Identity {
+        self.myself.borrow().identity()
     }
 
     /// Our Hello to a server.
@@ -239,8 +243,7 @@ pub(super) async fn run(
                 dialers.set(targets);
             }
             Command::Myself(myself) => {
-                let identity = |myself: &Myself| (myself.cluster_id, myself.node_id, myself.server_id);
-                let changed = identity(&myself) != identity(&shared.myself.borrow());
+                let changed = myself.identity() != shared.identity();
                 let joined = myself.cluster_id.filter(|_| shared.myself.borrow().cluster_id.is_none());
                 *shared.myself.borrow_mut() = myself;
                 if joined.is_some_and(|cluster_id| shared.trust.join(cluster_id)) {

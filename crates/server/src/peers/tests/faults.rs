@@ -5,6 +5,7 @@ use std::net::Shutdown;
 
 use super::super::frame::{FRAME_HEADER, frame_header};
 use super::super::hello::{Greeting, MAGIC};
+use super::super::proof::{Transcript, show_in_hello};
 use super::*;
 
 fn greeting(greeting: &Greeting) -> Vec<u8> {
@@ -73,6 +74,42 @@ fn a_process_that_was_taken_for_a_copy_may_return_when_it_is_the_only_one() {
     let (_again, answer) = as_run(1);
     assert!(let_in(&answer), "{answer:?}");
     wait_closed(returned);
+}
+
+/// Server 2 introduces itself. It says its last word after `meanwhile`.
+fn is_closed_after(server: &Server, meanwhile: impl FnOnce()) {
+    let mut said = Greeting::Hello(hello(2, 1)).encode();
+    show_in_hello(&mut said, &[]).unwrap();
+    let mut stream = connect(server);
+    stream.write_all(&[&MAGIC[..], &frame_header(&said), &said].concat()).unwrap();
+    assert!(matches!(read_greeting(&mut stream), Greeting::Answer { standing: Standing::Member, .. }));
+    meanwhile();
+    let last = Transcript::nothing();
+    // On a busy machine the server may have lost its patience.
+    let _ = stream.write_all(&[&frame_header(&last)[..], &last].concat());
+    wait_closed(stream);
+}
+
+#[test]
+fn a_link_that_was_not_in_yet_ends_when_the_server_becomes_another() {
+    let one = Server::new(1);
+    is_closed_after(&one, || {
+        one.peers.set_myself(Myself { cluster_id: Some(0xc2), ..myself(1) });
+        while !matches!(introduce(&one, hello(3, 1)).1, Greeting::Refusal(_)) {}
+    });
+}
+
+#[test]
+fn a_link_that_was_not_in_yet_ends_when_its_server_is_removed() {
+    struct Changing(Mutex<Standing>);
+    impl KnownServers for Changing {
+        fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
+            Ok(self.0.lock().unwrap().clone())
+        }
+    }
+    let known = Arc::new(Changing(Mutex::new(Standing::Member)));
+    let one = Server::asking(PeerSettings::default(), myself(1), known.clone());
+    is_closed_after(&one, || *known.0.lock().unwrap() = Standing::NotMember { index: 7 });
 }
 
 fn connect(server: &Server) -> TcpStream {
@@ -185,14 +222,12 @@ fn a_server_that_takes_nothing_has_its_frames_dropped_or_its_link_broken() {
     let two = myself(2).node_id;
     let frame = Bytes::from(vec![1; 100 << 10]);
     let send = |delivery| one.peers.send(two, vec![frame.clone()], delivery);
-    // The kernel takes some, then the queue.
-    while send(Delivery::MayDrop) == Sent::Queued {
-        assert!(one.peers.links.queued(two) <= 1 << 20);
-    }
+    // More than the kernel takes, so it stays in the queue.
+    assert_eq!(one.peers.send(two, vec![vec![1; 32 << 20].into()], Delivery::MayDrop), Sent::Queued);
     // All or nothing.
     assert_eq!(one.peers.send(two, vec!["a".into(), frame.clone()], Delivery::MayDrop), Sent::Full);
     assert!(one.events.try_recv().is_err(), "a dropped frame leaves the link as it is");
-    while send(Delivery::OrBreak) == Sent::Queued {}
+    assert_eq!(send(Delivery::OrBreak), Sent::Full);
     assert_eq!(send(Delivery::MayDrop), Sent::NoLink, "nothing passes what could not be queued");
     one.wait_down(2);
     let again = accept_link(&listener, 2);
@@ -207,11 +242,14 @@ fn a_receiver_that_is_not_done_stops_the_flow() {
     let frame = Bytes::from(vec![1; 32 << 20]);
     let mut credits = Vec::new();
     let mut sent = 0;
+    let began = Instant::now();
     // The sender's queue, the receiver's room and what is between them fill up.
     loop {
+        assert!(began.elapsed() < FAILED, "{sent} frames were sent, and {} have come", credits.len());
         match one.peers.send(two.node_id(), vec![frame.clone()], Delivery::MayDrop) {
             Sent::Queued => sent += 1,
-            Sent::Full if credits.len() >= 4 => break,
+            // The sender may still count the fourth frame when that has arrived.
+            Sent::Full if credits.len() >= 4 && sent > 4 => break,
             Sent::Full => {}
             Sent::NoLink => panic!("the link is up"),
         }
@@ -222,7 +260,7 @@ fn a_receiver_that_is_not_done_stops_the_flow() {
             }
         }
     }
-    assert!(sent > 4, "{sent} frames were sent");
+    assert_eq!(credits.len(), 4, "the receiver has room for four");
     let mut got = credits.len();
     drop(credits);
     while got < sent {

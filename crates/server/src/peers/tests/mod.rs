@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::hello::tests::myself;
@@ -96,15 +96,22 @@ impl Server {
                 return found;
             }
         }
+        let began = Instant::now();
         loop {
-            let event = self.events.recv_timeout(FAILED).unwrap_or_else(|_| {
-                panic!("server {} waits for {what}, but there was {:?}", self.server_id, self.passed)
-            });
+            let event = self.next_event(what, began);
             if let Some(found) = wanted(&event) {
                 return found;
             }
             self.passed.push_back(event);
         }
+    }
+
+    /// Some events come again and again, so the time counts from when the wait `began`.
+    fn next_event(&self, what: &str, began: Instant) -> PeerEvent {
+        let event = FAILED.checked_sub(began.elapsed()).and_then(|left| self.events.recv_timeout(left).ok());
+        event.unwrap_or_else(|| {
+            panic!("server {} waits for {what}, but there was {:?}", self.server_id, self.passed)
+        })
     }
 
     fn wait_up(&mut self, from: u8) -> Hello {
@@ -210,6 +217,9 @@ impl Write for LogLines {
 impl Log {
     fn start() -> Log {
         use tracing_subscriber::layer::SubscriberExt;
+        // With a single dispatcher, the thread that meets a line first decides for all whether it is logged.
+        static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| tracing::Dispatch::new(tracing_subscriber::registry()));
         let lines = Arc::new(Mutex::new(Vec::new()));
         let to = LogLines(Arc::clone(&lines));
         let layer =

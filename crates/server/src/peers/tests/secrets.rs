@@ -125,16 +125,20 @@ fn intrude(server: &Server, from: Myself) -> (Greeting, Vec<u8>) {
 fn servers_agree_on_a_secret_and_then_strangers_get_nothing() {
     let ensemble = Ensemble::new();
     let [mut one, mut two, mut three] = [1, 2, 3].map(|id| ensemble.start(id, &[]));
+    let wait_links = |servers: [&mut Server; 3]| {
+        for (server, others) in servers.into_iter().zip([[2, 3], [1, 3], [1, 2]]) {
+            others.into_iter().for_each(|other| drop(server.wait_up(other)));
+        }
+    };
+    // All links are there before the secret is.
+    let targets = vec![one.target(), two.target(), three.target()];
+    [&one, &two, &three].iter().for_each(|server| server.peers.set_targets(targets.clone()));
+    wait_links([&mut one, &mut two, &mut three]);
     ensemble.join(&[&one, &two, &three]);
     let secret = ensemble.secret(1);
     assert_eq!([ensemble.secret(2), ensemble.secret(3)], [secret.clone(), secret.clone()]);
     // Each link begins anew with proofs.
-    for (server, others) in [(&mut one, [2, 3]), (&mut two, [1, 3]), (&mut three, [1, 2])] {
-        others.into_iter().for_each(|other| {
-            server.wait_up(other);
-            server.wait_up(other);
-        });
-    }
+    wait_links([&mut one, &mut two, &mut three]);
     let (answer, rest) = intrude(&one, Myself { incarnation: 1, ..myself(2) });
     let Greeting::Refusal(refusal) = answer else { panic!("{answer:?}") };
     assert_eq!(refusal.code, RefusalCode::Unproven);
@@ -249,7 +253,7 @@ fn an_empty_server_is_told_even_if_nobody_has_missed_the_old_one() {
     let port_stays_open = port.try_clone().unwrap();
     let two = ensemble.start_on(port, &[], PROTOCOL, myself(2));
     ensemble.join(&[&one, &two]);
-    ensemble.secret(1);
+    ensemble.secret(2);
     one.wait_up(2);
     drop(two);
     std::fs::remove_dir_all(ensemble.directory(2)).unwrap();

@@ -83,8 +83,9 @@ enum End {
 
 impl Server {
     fn wait_fetch(&mut self, ticket: SnapshotTicket) -> End {
+        let began = Instant::now();
         loop {
-            match self.events.recv_timeout(FAILED).expect("a fetch ends") {
+            match self.next_event("the end of a fetch", began) {
                 PeerEvent::SnapshotFetched { ticket: of, file, .. } => {
                     assert_eq!(of, ticket);
                     return End::Fetched(file);

@@ -502,6 +502,9 @@ impl Disk for SimDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.alive(state.life)?;
+        // As a real disk does. A directory of this name may just have been renamed, and that must not take the new one's files with it.
+        let missing: Vec<&Path> = dir.ancestors().filter(|dir| !state.dirs.contains(*dir)).collect();
+        state.sync_names(|synced| missing.iter().any(|dir| dir.parent() == Some(synced)));
         state.dirs.extend(dir.ancestors().map(Path::to_owned));
         state.durable_dirs.extend(dir.ancestors().map(Path::to_owned));
         Ok(())

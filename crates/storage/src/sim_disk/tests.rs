@@ -148,3 +148,20 @@ fn a_directory_is_removed_one_file_after_the_other() {
     assert_eq!(disk.list(&dir).unwrap(), [""; 0]);
     assert_eq!(disk.remove_dir_all(&below).unwrap_err().kind(), io::ErrorKind::NotFound);
 }
+
+#[test]
+fn a_directory_that_is_made_again_keeps_its_files_when_the_rename_of_the_old_one_is_synced() {
+    let (disk, _) = disk();
+    let (dir, file) = (Path::new("/d/now"), Path::new("/d/now/f"));
+    for is_old in [true, false] {
+        disk.create_dir_all(dir).unwrap();
+        disk.open(file, OpenMode::CreateNew).unwrap();
+        disk.sync_dir(dir).unwrap();
+        if is_old {
+            disk.rename(dir, Path::new("/d/before")).unwrap();
+        }
+    }
+    disk.sync_dir(Path::new("/d")).unwrap();
+    disk.power_cut(0);
+    assert_eq!(disk.list(dir).unwrap(), ["f"]);
+}

@@ -621,9 +621,9 @@ impl Replicator {
         self.node.store().wanted_snapshot()
     }
 
-    /// Offers a snapshot to followers that need one. It replaces an older one.
+    /// Offers a snapshot to followers that need one. It replaces an older one, and one of the same entry, whose file is gone.
     pub fn offer_snapshot(&mut self, offer: SnapshotOffer) {
-        if self.node.store().offered().is_none_or(|index| index < offer.index) {
+        if self.node.store().offered().is_none_or(|index| index <= offer.index) {
             self.node.mut_store().offer(offer);
         }
     }

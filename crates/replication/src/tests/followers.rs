@@ -15,14 +15,19 @@ fn with_one_behind(settings: impl Fn(Settings) -> Settings, missed: usize) -> Ve
 }
 
 /// Lets the leader find out what node 3 lacks. Returns the snapshots that it offers, none of which arrives.
-fn offers(nodes: &mut [Replicator]) -> Vec<u64> {
+fn offered(nodes: &mut [Replicator]) -> Vec<SnapshotOffer> {
     let mut offered = Vec::new();
     nodes[0].greet();
     exchange_through(nodes, None, |message| {
-        offered.extend(message.has_snapshot().then(|| message.get_snapshot().get_metadata().index));
+        offered.extend(PeerMessage(message.clone()).snapshot());
         !message.has_snapshot()
     });
     offered
+}
+
+/// Their indexes.
+fn offers(nodes: &mut [Replicator]) -> Vec<u64> {
+    offered(nodes).iter().map(|offer| offer.index.0).collect()
 }
 
 fn snapshot_at(index: u64) -> SnapshotOffer {
@@ -92,6 +97,16 @@ fn a_node_that_is_far_behind_is_offered_the_newest_snapshot_again_when_it_has_fa
     assert_eq!(offers(&mut nodes), [], "it is fetching it");
     nodes[0].snapshot_failed(NodeId(3));
     assert_eq!(offers(&mut nodes), [5]);
+}
+
+#[test]
+fn a_snapshot_that_was_written_again_is_offered_with_its_new_ticket() {
+    let mut nodes = with_one_behind(keeping(2), 5);
+    for ticket in ["old", "new"] {
+        nodes[0].offer_snapshot(SnapshotOffer { ticket: ticket.into(), ..snapshot_at(5) });
+    }
+    let tickets: Vec<Bytes> = offered(&mut nodes).into_iter().map(|offer| offer.ticket).collect();
+    assert_eq!(tickets, ["new"]);
 }
 
 #[test]

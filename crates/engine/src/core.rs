@@ -264,6 +264,8 @@ struct Link {
     heard: Millis,
     /// When the link was last up.
     was_up: Millis,
+    /// How far its log was when it last failed to fetch a snapshot, and how often it has failed there.
+    failed_fetches: (LogIndex, u64),
 }
 
 /// See the module's documentation.
@@ -290,6 +292,8 @@ pub struct Core {
     agreement: Agreement,
     rounds: Rounds,
     install: Option<Install>,
+    /// The last offer of a snapshot, if this server has told its sender that it has failed.
+    failed_offer: Option<(NodeId, LogIndex)>,
     snapshot_running: bool,
     /// Whether a snapshot is wanted as soon as none is being written.
     is_snapshot_asked: bool,
@@ -346,6 +350,7 @@ impl Core {
             agreement: Agreement::default(),
             rounds: Rounds::default(),
             install: None,
+            failed_offer: None,
             snapshot_running: false,
             is_snapshot_asked: false,
             has_snapshot_failed: false,
@@ -403,7 +408,8 @@ impl Core {
 
     /// There is a link to `node`, which is server `server`. `version` is that of the protocol between servers.
     pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: Millis) {
-        self.links.insert(node, Link { server, version, up: true, heard: now, was_up: now });
+        let failed_fetches = (LogIndex(0), 0);
+        self.links.insert(node, Link { server, version, up: true, heard: now, was_up: now, failed_fetches });
         self.compare_software();
         // Reports may have been lost with the link before, or with an earlier process of that server.
         let slot = self.replica.state().read().membership().slot_of(server);
@@ -417,6 +423,7 @@ impl Core {
         // A linked server has a cluster.
         self.unborn.remove(&server);
         self.link_changed(node);
+        self.repeat_failure(node);
         // The greeting comes before the entries that the node lacks: if it has lost acknowledged entries, it must
         // notice and stop.
         self.replicator.greet();
@@ -456,7 +463,9 @@ impl Core {
             // Commands on the old link may be lost.
             self.pass_on_again();
         }
-        self.begin_snapshot_again(node);
+        if !self.plants.has(Planted::OfferNotRepeated) {
+            self.begin_snapshot_again(node);
+        }
     }
 
     /// A frame for `node` was dropped.
@@ -506,7 +515,7 @@ impl Core {
                     self.take_report_ack(number, commit);
                 }
             }
-            PeerFrame::SnapshotFailed { .. } => self.replicator.snapshot_failed(node),
+            PeerFrame::SnapshotFailed { .. } => self.failure_told(node),
             PeerFrame::Diverged { index, expected } => self.judge_own_state(index, expected),
             PeerFrame::NotMember { index } => self.told_not_member(index),
             PeerFrame::Time { wall_ms } => self.time_told(node, wall_ms, now),

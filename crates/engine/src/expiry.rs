@@ -6,6 +6,8 @@
 //! * up to the start of the last round in which a majority confirmed that this server leads; and
 //! * while this server was running: time in which its loop stood still does not count for any session.
 //!
+//! That third is never less than the shortest serving lease.
+//!
 //! Sessions whose time is over end in the order of their deadlines, and no more in a second than the operator allows. A
 //! session that has to wait is judged again when its turn comes.
 
@@ -128,6 +130,8 @@ pub(crate) struct Expiry {
     confirmed: Millis,
     /// Earliest deadline that waits for a later round of confirmation.
     unconfirmed: Option<Millis>,
+    /// A server that is out of touch serves every session for so long, even if a third of its timeout is less.
+    pub(crate) shortest_lease: Millis,
     pub(crate) plants: Plants,
 }
 
@@ -152,6 +156,7 @@ impl Expiry {
             long_stall: None,
             confirmed: 0,
             unconfirmed: None,
+            shortest_lease: 0,
             plants: Plants::default(),
         }
     }
@@ -204,6 +209,13 @@ impl Expiry {
             let since: Millis = later.map(|&(began, over)| over - began.max(at)).sum();
             liveness.stalled_when_heard = self.stalled - since;
             self.late -= usize::from(std::mem::take(&mut liveness.is_late));
+        }
+    }
+
+    /// These sessions were heard so many milliseconds before `sent`.
+    pub(crate) fn touch_all(&mut self, touches: Vec<(SessionId, u32)>, sent: Millis) {
+        for (session, age_ms) in touches {
+            self.touch(session, sent.saturating_sub(age_ms.into()));
         }
     }
 
@@ -418,6 +430,7 @@ impl Expiry {
         let timeout = Millis::from(liveness.timeout_ms);
         let mut silent_until = liveness.last_heard + timeout + (self.stalled - liveness.stalled_when_heard);
         let mut judged_through = now;
+        let granted = timeout + (timeout / 3).max(self.shortest_lease);
         match self.reports.get(&liveness.server) {
             Some(_) if self.plants.has(Planted::NoInterruptedGrace) => {}
             Some(reports) => {
@@ -427,24 +440,23 @@ impl Expiry {
                 if out_of_touch || was_interrupted {
                     silent_until += timeout / 3;
                 }
-                if out_of_touch {
+                if out_of_touch && !self.plants.has(Planted::LastReportIgnored) {
                     // Its client may have been answered for as long as that server had a lease, and said nothing
                     // in the last report because it paused before (found by the model, `lease`).
-                    silent_until = silent_until.max(reports.last + timeout + timeout / 3);
+                    silent_until = silent_until.max(reports.last + granted);
                 }
                 if !out_of_touch {
                     judged_through = reports.heard_through.min(now);
                 }
             }
             // Never heard of since this server leads.
-            None => silent_until += timeout / 3,
+            None => silent_until += granted - timeout,
         }
         // A new or stalled leader knows nothing of the time before. Nor can times be compared that were dated by
         // another clock.
         let clock_since = self.clocks.get(&liveness.server).map(SenderClock::since);
         let grants = [self.grace_from, clock_since].into_iter().flatten();
-        let grants =
-            grants.filter(|&from| liveness.last_heard <= from).map(|from| from + timeout + timeout / 3);
+        let grants = grants.filter(|&from| liveness.last_heard <= from).map(|from| from + granted);
         let earliest = grants.fold(silent_until, Millis::max);
         (earliest + jitter_ms(session, liveness.timeout_ms, self.jitter_percent), judged_through)
     }

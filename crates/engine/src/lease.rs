@@ -13,7 +13,7 @@ const MARGIN_MS: Millis = 20;
 /// the newest report that the leader acknowledged and whose commit index is applied here; on the leader, the start
 /// of its last confirmed round. A session of timeout T is served until contact + H. H is a third of T, but at most three
 /// elections, as long as they take here, and at least one with the configured timing. So whatever is read is at most H
-/// old. No ended session is served: those of a server that does not report last for T and a third.
+/// old. No ended session is served: those of a server that does not report last for T and at least H.
 ///
 /// It also tells the frontends what the core has heard of the other servers' software.
 #[derive(Debug)]

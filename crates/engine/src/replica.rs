@@ -317,7 +317,8 @@ impl Replica {
         let waiter = Waiter { frontend, connection };
         // The client has given up on this connection by now. Its next connection must not lose the session to this one.
         if now.saturating_sub(received) > STALE_HANDSHAKE_MS.min(Millis::from(timeout_ms) / 3) {
-            return self.refuse_session(Some(waiter), true);
+            let exists = !self.state.read().plants().has(Planted::StaleHandshakeExpired);
+            return self.refuse_session(Some(waiter), exists);
         }
         let server = self.slot;
         match handshake {
@@ -628,7 +629,9 @@ impl Replica {
             (Outcome::Ignored(_), Some(Key::Register(server, ..))) if is_ours && server == self.slot => {
                 // Another run of this server took the number.
                 let last = state.lane(self.slot).map_or(0, |(boot, _)| boot);
-                self.register_after(last);
+                if !state.plants().has(Planted::TakenBootAwaited) {
+                    self.register_after(last);
+                }
             }
             (Outcome::Ignored(_), _) => self.refuse_session(waiter, true),
             _ => {}

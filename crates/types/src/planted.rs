@@ -82,6 +82,20 @@ pub enum Planted {
     TimeStands,
     /// A server that has started again takes the leader's answer to the process before for its own.
     OldAcknowledgement,
+    /// A fetched snapshot that consensus has not accepted waits to be installed.
+    RefusedSnapshotKept,
+    /// A snapshot is not offered again after the link to its receiver was interrupted.
+    OfferNotRepeated,
+    /// A leader does not learn from reports that a follower has installed its snapshot.
+    SnapshotAnswerAwaited,
+    /// A server whose boot number was taken does not register another.
+    TakenBootAwaited,
+    /// A client whose handshake has waited too long is told that its session has expired.
+    StaleHandshakeExpired,
+    /// The barrier of a closed connection counts for the next one in its place.
+    BarrierOfFormerConnection,
+    /// Sessions of a server that is out of touch are not given time from its last report.
+    LastReportIgnored,
 }
 
 /// The bugs of one server or client.
@@ -89,6 +103,13 @@ pub enum Planted {
 pub struct Plants {
     #[cfg(feature = "planted")]
     set: u64,
+}
+
+#[cfg(feature = "planted")]
+impl FromIterator<Planted> for Plants {
+    fn from_iter<I: IntoIterator<Item = Planted>>(bugs: I) -> Plants {
+        Plants { set: bugs.into_iter().fold(0, |set, bug| set | Plants::of(bug).set) }
+    }
 }
 
 impl Plants {

@@ -36,7 +36,7 @@ pub(super) struct LogClock {
     /// The witnessed time at `at`. It may be too little, but never too much.
     witnessed_ms: i64,
     at: Millis,
-    /// The wall time that the newest entry known was stamped with, and when that was.
+    /// The wall time of the newest entry known, or of this server's election, and when that was.
     newest_ms: i64,
     newest_at: Millis,
     /// Whether entries tell the count: from then on every member can read it.
@@ -49,6 +49,8 @@ pub(super) struct LogClock {
     /// Under which leader and term this server has told its time last, when, and what its wall clock was ahead of its
     /// elapsed time then.
     told: Option<((Option<NodeId>, Term), Millis, i64)>,
+    /// The last term in which this server has begun to lead.
+    noted_in: Option<Term>,
     is_alarmed: bool,
 }
 
@@ -65,6 +67,7 @@ impl LogClock {
             ran: now,
             deaf_until: now,
             told: None,
+            noted_in: None,
             is_alarmed: false,
         }
     }
@@ -204,6 +207,15 @@ impl Core {
         }
     }
 
+    /// A new leader keeps what the clocks of its voters show. The voters may change before it has stamped an entry.
+    fn note_time(&mut self, now: Millis, wall_ms: i64) {
+        let term = self.replicator.term();
+        if self.clock.noted_in.replace(term) != Some(term) {
+            let time = self.log_time(now, wall_ms);
+            self.clock.stamped(time, false, now);
+        }
+    }
+
     /// Tells the leader what time it is here: now and then, and at once if the leader is new or the clock was set.
     ///
     /// While there is no leader every voter is told, and before it gets this server's vote. So a new leader knows what most
@@ -212,7 +224,7 @@ impl Core {
         self.clock.run(now);
         if self.replicator.is_leader() {
             self.clock.told = None;
-            return;
+            return self.note_time(now, wall_ms);
         }
         let ahead_ms = wall_ms.saturating_sub(i64::try_from(now).unwrap_or(i64::MAX));
         let is_known = self.clock.told.is_some_and(|(under, at, told_ms)| {

@@ -329,9 +329,16 @@ impl Core {
             if !is_node && understands && report.applied < self.applied {
                 self.send(node, &PeerFrame::NotMember { index: self.applied }, false);
             }
+            // If it is added again, the acknowledgement of a later report counts for this one.
+            if let Some(leader) = &mut self.leader {
+                leader.expiry.observe(now);
+                leader.expiry.touch_all(report.touches, now);
+            }
             return;
         };
-        self.replicator.has_applied(node, report.applied);
+        if !self.plants.has(Planted::SnapshotAnswerAwaited) {
+            self.replicator.has_applied(node, report.applied);
+        }
         if let Some((index, digest)) = report.checkpoint {
             self.compare(node, index, digest);
         }
@@ -343,9 +350,7 @@ impl Core {
             Some(clock) => leader.expiry.sent_at(server, clock, now),
             None => now,
         };
-        for (session, age_ms) in report.touches {
-            leader.expiry.touch(session, sent.saturating_sub(age_ms.into()));
-        }
+        leader.expiry.touch_all(report.touches, sent);
         let heard_through = sent.saturating_sub(report.heard_through_age_ms.into());
         leader.expiry.reported(server, heard_through, now);
         self.contact.counted.insert(node, report.number);

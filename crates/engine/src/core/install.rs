@@ -2,6 +2,7 @@
 
 use ostler_replication::{PeerMessage, SnapshotOffer};
 use ostler_tree::State;
+use ostler_types::planted::Planted;
 use ostler_types::{LogIndex, NodeId};
 
 use super::{Core, CoreEffect, CoreError, News};
@@ -38,6 +39,7 @@ impl Core {
             // that of the present leader, which would wait for ever.
             return Ok(self.replicator.receive(message)?);
         }
+        self.failed_offer = None;
         match &self.install {
             // A newer offer of the same snapshot: its message counts, the transfer goes on.
             Some(Install::Fetching { offer: known, .. })
@@ -48,7 +50,7 @@ impl Core {
             // The snapshot at hand is installed first. The leader offers another one if it is not enough.
             Some(Install::Restored { index, .. }) => {
                 if offer.index > *index {
-                    self.send(node, &PeerFrame::SnapshotFailed { index: offer.index }, true);
+                    self.tell_failure(node, offer.index);
                 }
             }
             _ => {
@@ -68,7 +70,8 @@ impl Core {
         match self.install.take() {
             Some(Install::Fetching { message, offer }) if offer.index == index => {
                 self.replicator.receive(*message)?;
-                if self.replicator.has_taken_snapshot(index) {
+                if self.replicator.has_taken_snapshot(index) || self.plants.has(Planted::RefusedSnapshotKept)
+                {
                     self.install = Some(Install::Restored { index, state, round: None });
                 } else {
                     // The leader was deposed meanwhile, or the log has passed the snapshot. The next leader's offer may
@@ -92,8 +95,34 @@ impl Core {
         {
             let leader = message.from();
             self.install = None;
-            self.send(leader, &PeerFrame::SnapshotFailed { index }, true);
+            self.tell_failure(leader, index);
         }
+    }
+
+    /// The leader sends nothing more to this server before it hears this.
+    fn tell_failure(&mut self, leader: NodeId, index: LogIndex) {
+        self.failed_offer = Some((leader, index));
+        self.send(leader, &PeerFrame::SnapshotFailed { index }, true);
+    }
+
+    /// There is a new link to `node`. A failure may have been lost with the old one, and its receiver does not notice that.
+    pub(super) fn repeat_failure(&mut self, node: NodeId) {
+        if let Some((_, index)) = self.failed_offer.filter(|&(leader, _)| leader == node) {
+            self.tell_failure(node, index);
+        }
+    }
+
+    /// A follower has failed to fetch a snapshot. The file may be damaged here, so a new one is written after 4, 16, 64... failures:
+    /// more often the cause is the follower's.
+    pub(super) fn failure_told(&mut self, node: NodeId) {
+        let waiting =
+            self.replicator.progress().into_iter().find(|peer| peer.node == node && peer.in_snapshot);
+        self.replicator.snapshot_failed(node);
+        let (Some(peer), Some(link)) = (waiting, self.links.get_mut(&node)) else { return };
+        let (matched, before) = link.failed_fetches;
+        let failures = if matched == peer.matched { before + 1 } else { 1 };
+        link.failed_fetches = (peer.matched, failures);
+        self.is_snapshot_asked |= failures > 1 && failures == 4_u64.pow(failures.ilog(4));
     }
 
     /// Consensus has accepted the snapshot. It is installed when this round is durable.

@@ -28,6 +28,7 @@ impl Core {
             agreement: _,
             rounds,
             install,
+            failed_offer: _,
             snapshot_running,
             is_snapshot_asked,
             has_snapshot_failed: _,

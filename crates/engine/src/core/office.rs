@@ -75,7 +75,7 @@ impl Core {
     pub(super) fn take_office(&mut self, now: Millis) {
         let feature_level = self.feature_level();
         let state = self.replica.state().read();
-        let leader = Leader::new(
+        let mut leader = Leader::new(
             self.replica.slot(),
             &Settings { feature_level, ..self.settings.replicated },
             self.settings.cleaner.clone(),
@@ -83,6 +83,7 @@ impl Core {
             &state,
             now,
         );
+        leader.expiry.shortest_lease = self.lease.length(0);
         let has_members = !state.membership().members.is_empty();
         let pending = state.membership().pending.as_ref().map(|pending| pending.begun);
         drop(state);

@@ -90,7 +90,10 @@ impl Frontend {
 
     /// A connection's barrier has passed.
     fn barrier_passed(&mut self, token: ConnToken, state: &State) {
-        if !self.is_current(token) || self.connections[token.id.0 as usize].end.is_some() {
+        let is_current = self.is_current(token)
+            || (state.plants().has(Planted::BarrierOfFormerConnection)
+                && self.connections.contains(token.id.0 as usize));
+        if !is_current || self.connections[token.id.0 as usize].end.is_some() {
             return;
         }
         let connection = &mut self.connections[token.id.0 as usize];

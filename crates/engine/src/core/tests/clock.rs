@@ -105,6 +105,24 @@ fn a_new_leader_knows_the_time_before_its_first_entry() {
 }
 
 #[test]
+fn a_new_leader_keeps_the_time_that_its_voters_have_told_when_it_hears_them_no_more() {
+    let mut world = World::led_by_first(3);
+    // The log's time is a minute old.
+    world.pass(60_000);
+    let now = world.now;
+    for node in [2, 3] {
+        let core = world.core(node);
+        core.clock = LogClock::new(&core.replica.state().read(), now);
+    }
+    assert!(world.core(1).hand_over());
+    world.settle();
+    let leader = world.core(1).known.0.unwrap().0;
+    assert_ne!(leader, 1);
+    let later = world.now + 6_000;
+    assert_eq!(world.core(leader).log_time(later, later as i64).time_ms, later as i64);
+}
+
+#[test]
 fn entries_tell_what_has_passed_when_every_member_has_shown_that_it_can_read_it() {
     let mut world = World::new(3);
     world.link(1, 3, TELLS_TIME - 1);

@@ -2,7 +2,7 @@
 //! entry committed by then, and perhaps none that was committed during the round.
 
 use bytes::Bytes;
-use ostler_types::{LogIndex, NodeId, SessionId};
+use ostler_types::{Generation, LogIndex, NodeId, SessionId, Slot};
 
 use super::{TICK_MS, World};
 use crate::core::contact::Contact;
@@ -425,4 +425,37 @@ fn a_server_that_was_removed_takes_no_acknowledgement_for_a_report_from_before()
     world.deliver(1, 2, PeerFrame::ReportAck { number, commit }.encode());
     world.settle();
     assert!(passed(&world, 2).is_empty());
+}
+
+#[test]
+fn a_client_that_a_removed_server_has_heard_counts_as_heard() {
+    let mut world = World::led_by_first(3);
+    world.ask_session(2);
+    world.settle();
+    world.pass(2_000);
+    let now = world.now;
+    let [(_, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
+    let report = Report { number: 1, touches: vec![(session, 30)], ..Report::default() };
+    world.core(1).frame(NodeId(9), PeerFrame::Report(report).encode(), now).unwrap();
+    assert_eq!(world.core(1).deadlines(now), [(now - 30 + 4_000, session)]);
+}
+
+#[test]
+fn a_short_session_outlasts_the_lease_of_a_server_that_is_not_heard() {
+    const TIMEOUT_MS: u32 = 600;
+    let mut world = World::led_by_first(3);
+    let (session, now) = (SessionId(7), world.now);
+    let served_ms = world.core(2).lease.length(TIMEOUT_MS);
+    assert!(served_ms > Millis::from(TIMEOUT_MS));
+    world.core(1).leader.as_mut().unwrap().expiry.add(session, Generation(1), TIMEOUT_MS, Slot(2), now);
+    ask_barrier(&mut world, 2, 1);
+    world.settle();
+    let expected = [(now + served_ms + Millis::from(TIMEOUT_MS), session)];
+    assert_eq!(world.core(1).deadlines(now + 5_000), expected, "its reports have ended");
+    world.core(1).leader.as_mut().unwrap().expiry.grant_all(now);
+    assert_eq!(world.core(1).deadlines(now), expected, "a new leader knows nothing of them");
+    let expiry = &mut world.core(1).leader.as_mut().unwrap().expiry;
+    expiry.grant_all(0);
+    expiry.add(session, Generation(2), TIMEOUT_MS, Slot(9), now);
+    assert_eq!(world.core(1).deadlines(now), expected, "its server has never reported");
 }

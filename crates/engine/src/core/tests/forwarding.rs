@@ -102,3 +102,24 @@ fn a_follower_whose_queue_was_full_is_sent_one_append_until_it_answers() {
     }
     assert_eq!((world.sessions(2), frames(&world, 1, 3).count()), (3, 1));
 }
+
+#[test]
+fn commands_are_passed_on_again_if_the_same_server_leads_in_a_new_term() {
+    let mut world = World::led_by_first(3);
+    world.muted.insert(2);
+    world.ask_session(2);
+    world.settle();
+    // The follower hears nothing of the election, so it never is without a leader.
+    world.dead.insert(2);
+    world.ask_session(1);
+    world.pass(1_000);
+    assert!(world.core(1).hand_over());
+    world.pass(1_000);
+    assert!(world.core(3).hand_over());
+    world.pass(1_000);
+    assert_eq!((world.core(3).known.0, world.sessions(1)), (Some(NodeId(1)), 1));
+    world.muted.clear();
+    world.dead.clear();
+    world.pass(200);
+    assert_eq!(world.sessions(1), 2);
+}

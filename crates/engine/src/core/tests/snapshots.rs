@@ -163,3 +163,54 @@ fn what_was_not_acknowledged_before_a_snapshot_is_reported_again() {
     install_on_second(&mut world);
     assert_eq!(last_report(&world, 2).touches, [(SessionId(5), 0)]);
 }
+
+#[test]
+fn a_failed_fetch_is_told_again_on_each_new_link_until_the_next_offer() {
+    let mut world = World::led_by_first(3);
+    let failures_on_link_to = |world: &mut World, node: u64| {
+        world.settle();
+        world.sent.clear();
+        let now = world.now;
+        world.core(2).link_up(NodeId(node), (node as u8).into(), PEER_VERSION, now);
+        world.settle();
+        world.sent.iter().filter(|sent| sent.2 == PeerFrame::SnapshotFailed { index: LogIndex(500) }).count()
+    };
+    offer(&mut world, 500);
+    world.core(2).fetch_failed(LogIndex(500));
+    assert_eq!([1, 3, 1].map(|node| failures_on_link_to(&mut world, node)), [1, 0, 1]);
+    offer(&mut world, 500);
+    assert_eq!(failures_on_link_to(&mut world, 1), 0);
+}
+
+#[test]
+fn a_server_begins_no_snapshot_of_its_own_while_it_fetches_one() {
+    let mut world = World::led_by_first(2);
+    offer(&mut world, 500);
+    world.core(2).ask_for_snapshot();
+    world.settle();
+    assert_eq!(world.snapshots, 0);
+    world.core(2).fetch_failed(LogIndex(500));
+    world.settle();
+    assert_eq!(world.snapshots, 1);
+}
+
+#[test]
+fn a_snapshot_that_cannot_be_fetched_is_written_anew_ever_more_rarely() {
+    let mut world = with_third_far_behind();
+    finish_snapshot(&mut world);
+    let mut renewed = Vec::new();
+    for failures in 1..=20 {
+        assert_eq!(offers(&mut world), failures);
+        let (before, index) = (world.snapshots, world.core(1).applied());
+        world.core(3).fetch_failed(index);
+        // A failure that is told twice counts once.
+        let (now, again) = (world.now, PeerFrame::SnapshotFailed { index }.encode());
+        world.core(1).frame(NodeId(3), again, now).unwrap();
+        world.settle();
+        if world.snapshots > before {
+            renewed.push(failures);
+            finish_snapshot(&mut world);
+        }
+    }
+    assert_eq!(renewed, [4, 16]);
+}

@@ -303,6 +303,7 @@ impl World {
         }
         let bytes = connect_request(session, &password, last_zxid, timeout_ms, may_read_only);
         self.client_sends(socket, bytes);
+        self.may_reset(socket);
         let state = &mut self.clients[client];
         state.link = Link::Asking { socket, since: self.now, timeout_ms };
         state.input.clear();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_types::SessionId;
 
+use crate::network::Socket;
 use crate::promises::at_rest::Held;
 use crate::promises::{Broken, Promises, Verdict, broken};
 use crate::server::Server;
@@ -13,6 +14,8 @@ use crate::{Failure, Micros, Outcome, Promise};
 const SECOND: Micros = 1_000_000;
 /// How long clients go on after the last fault.
 const AFTERWARDS: Micros = 8 * SECOND;
+/// The same under pressure, where runs are short. Servers have the rest of that time to settle.
+const AFTER_PRESSURE: Micros = 2 * SECOND;
 /// Limit for the requests that clients make on purpose, so that every judge has something to judge.
 const DRILLS: Micros = 40 * SECOND;
 /// Limit until every client has a session again and every request its answer.
@@ -25,7 +28,9 @@ impl World {
         self.look_at_sessions();
         self.run_until(self.options.faults_ms * 1_000);
         let faults = self.end_faults();
-        self.run_until(faults + AFTERWARDS);
+        let is_pressed = self.options.pressure > 0;
+        let afterwards = if is_pressed { AFTER_PRESSURE } else { AFTERWARDS };
+        self.run_until(faults + afterwards);
         // Until every judge has had something to judge.
         while self.failure.is_none()
             && self.now < faults + AFTERWARDS + DRILLS
@@ -33,12 +38,12 @@ impl World {
         {
             self.run_until(self.now + SECOND);
         }
-        if self.options.seed.is_multiple_of(4) {
+        if self.options.seed.is_multiple_of(if is_pressed { 15 } else { 4 }) {
             self.lose_one();
         }
         self.is_quiet = true;
         // A program needs up to a dozen writes, one after the other, to finish its work.
-        let deadline = self.now + PATIENCE + 6 * self.options.scenario.slack_us();
+        let deadline = self.now + (AFTERWARDS - afterwards) + PATIENCE + 6 * self.options.scenario.slack_us();
         // The last zxid when no client waited for an answer; frames under way arrive in the time after.
         let mut due = None;
         while self.failure.is_none() {
@@ -212,8 +217,12 @@ impl World {
             let session = client.session().unwrap_or(SessionId::NONE);
             let table = client.table();
             judges.watches.shown(number, table, due, &judges.chronicle)?;
+            // A connection that its client has left keeps its watches until its last bytes are given up.
+            let is_left = |socket: &Socket| {
+                socket.session == session && socket.at_server.is_some() && !socket.at_client
+            };
             // Otherwise an event may be on its way.
-            if judges.chronicle.zxid == due {
+            if judges.chronicle.zxid == due && !self.sockets.iter().any(is_left) {
                 judges.watches.are_held(number, table, held.get(&session).unwrap_or(&BTreeSet::new()))?;
             }
         }

@@ -45,9 +45,10 @@ use std::time::Duration;
 
 pub use clock::Clock;
 pub use faults::{Aim, Kind, Mix, Moment, Scenario};
-pub use plant::{BUGS, Bug, Plant};
+pub use plant::{BUGS, Bug, Plant, RARE};
 pub use promises::Promise;
 pub use random::Random;
+pub use reach::Situation;
 pub use search::Search;
 pub use shrink::shrink;
 pub use trace::Trace;
@@ -72,6 +73,8 @@ pub struct Options {
     pub faults_ms: u64,
     /// The mix of faults.
     pub scenario: Scenario,
+    /// Faults are brief, follow upon each other, and come so many times as often. 0 leaves the scenario as it is.
+    pub pressure: u8,
     /// Of its faults only these kinds.
     pub only: Option<BTreeSet<Kind>>,
     /// Of its faults none of these, by number.
@@ -97,6 +100,7 @@ impl Options {
             programs: if seed.is_multiple_of(3) { 0 } else { 3 },
             faults_ms: 30_000,
             scenario: if seed % 4 == 3 { Scenario::LeaderChanges } else { Scenario::Chaos },
+            pressure: 0,
             only: None,
             without: BTreeSet::new(),
             most_faults: None,
@@ -108,7 +112,12 @@ impl Options {
 
     /// Its kinds of faults, and how often each comes.
     pub(crate) fn mix(&self) -> Mix {
-        self.scenario.mix(&mut Random::new(self.seed ^ 0x5eed))
+        let mut random = Random::new(self.seed ^ 0x5eed);
+        let mut mix = self.scenario.mix(&mut random);
+        if self.pressure > 0 && random.chance(60) {
+            mix.blend(&mut random);
+        }
+        mix
     }
 
     /// A run of a scenario, with an ensemble drawn from the seed.
@@ -122,6 +131,19 @@ impl Options {
         };
         let (clients, faults_ms) = (scenario.clients(), scenario.faults_ms());
         Options { servers, clients, faults_ms, scenario, ..Options::new(seed) }
+    }
+
+    /// A run as the search makes them: small and short, so that its time goes to faults.
+    pub fn pressed(scenario: Scenario, seed: u64) -> Options {
+        let mut random = Random::new(seed ^ 0x5ea2);
+        Options {
+            servers: if random.chance(75) { 3 } else { Options::of(scenario, seed).servers },
+            clients: random.pick(&[2, 3, 4, 6, 10]),
+            programs: random.pick(&[0, 0, 0, 2]),
+            faults_ms: random.pick(&[8_000, 15_000, 30_000]),
+            pressure: random.pick(&[2, 8, 16, 16, 32]),
+            ..Options::of(scenario, seed)
+        }
     }
 }
 
@@ -142,11 +164,16 @@ impl std::fmt::Display for Options {
         if *faults_ms != usual.faults_ms {
             write!(f, " --faults-ms {faults_ms}")?;
         }
+        if self.pressure > 0 {
+            write!(f, " --pressure {}", self.pressure)?;
+        }
         if let Some(only) = &self.only {
             let kinds: Vec<&str> = only.iter().map(|kind| kind.name()).collect();
             write!(f, " --only {}", if kinds.is_empty() { "none".to_owned() } else { kinds.join(",") })?;
         }
+        let bugs = RARE.iter().filter(|&&bug| self.plant.is_some_and(|plant| plant.inside().has(bug)));
         for (option, values) in [
+            ("with", bugs.map(|bug| format!("{bug:?}")).collect()),
             ("without", self.without.iter().map(u64::to_string).collect::<Vec<_>>()),
             ("aim", self.aims.iter().map(Aim::to_string).collect()),
             ("turns", self.turns.iter().map(Micros::to_string).collect()),
@@ -205,8 +232,8 @@ pub struct Outcome {
     pub closed: BTreeMap<String, u64>,
     /// Reads of a counter that was there but not yet where it was read.
     pub late_counters: u64,
-    /// The states that it has reached, each a number.
-    pub reach: BTreeSet<u64>,
+    /// Under pressure: the situations that it has reached since its last turn, and when.
+    pub reach: BTreeMap<Situation, Micros>,
     /// Lines of the trace.
     pub lines: u64,
     /// Processor time that it took.

@@ -7,7 +7,6 @@ use ostler_tree::Settings;
 use crate::Scenario;
 use crate::faults::{Fault, Kind, Moment};
 use crate::promises::Verdict;
-use crate::reach::Step;
 use crate::world::{Event, World};
 
 impl World {
@@ -157,6 +156,7 @@ impl World {
         } else {
             self.random.between(2_000_000, 12_000_000)
         };
+        let down = self.faults.lasting(down);
         self.trouble(self.now + down);
         self.at(down, Event::Fault(Fault::Start { server }));
     }
@@ -173,7 +173,7 @@ impl World {
             self.outcome.crashes += 1;
             let power = if loses_power { ", and its machine loses power" } else { "" };
             self.note(format_args!("s{} dies{power}", server + 1));
-            self.reaches(server, Step::Dies);
+            self.reaches(Some(server), "dies");
             self.rare_of(&process.core.status());
             // The disk may have been in the middle of an operation.
             if process.is_writing && self.random.chance(60) {

@@ -1,6 +1,7 @@
 //! Runs seeds and reports the results.
 
 mod planted;
+mod race;
 mod report;
 mod work;
 
@@ -13,7 +14,10 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use ostler_sim::{Aim, Failure, Kind, Moment, Options, Outcome, Scenario, Search, run, run_printing, shrink};
+use ostler_sim::{
+    Aim, Failure, Kind, Moment, Options, Outcome, Plant, RARE, Scenario, Search, run, run_printing, shrink,
+};
+use ostler_types::planted::Planted;
 use report::Summary;
 use work::{Progress, on_threads};
 
@@ -49,8 +53,8 @@ struct Arguments {
     /// The same in hours.
     #[arg(long, value_name = "HOURS", value_parser = hours, conflicts_with_all = ["run_for", "seed"], help_heading = "Which runs")]
     soak: Option<Duration>,
-    /// Search: vary runs that have reached new states, rather than run one seed after the other. SEED decides where it
-    /// begins. A minute, unless --for says how long.
+    /// Search: make small runs under pressure, and return to the rarest situations that they reach. SEED decides where it
+    /// begins. A minute, unless --for says how long. A run that goes on from another has its own length and turns.
     #[arg(long, value_name = "SEED", num_args = 0..=1, default_missing_value = "0", conflicts_with_all = ["seeds", "seed"],
         help_heading = "Which runs")]
     search: Option<u64>,
@@ -85,6 +89,10 @@ struct Arguments {
     /// The same in minutes.
     #[arg(long, value_parser = minutes, conflicts_with = "faults_ms", help_heading = "What happens in them")]
     minutes: Option<Duration>,
+    /// Faults are brief, follow upon what servers do, and come so many times as often. Without it 0, which leaves the scenario as it
+    /// is; in a search from the seed.
+    #[arg(long, value_name = "TIMES", help_heading = "What happens in them")]
+    pressure: Option<u8>,
     /// Only these kinds of the scenario's faults, or `none`.
     #[arg(long, value_name = "KIND,..", value_delimiter = ',', help_heading = "What happens in them")]
     only: Option<Vec<String>>,
@@ -106,6 +114,10 @@ struct Arguments {
     /// At these virtual microseconds chance takes another course; what came before stays as it was.
     #[arg(long, value_name = "US,..", value_delimiter = ',', help_heading = "What happens in them")]
     turns: Vec<u64>,
+    /// Put in these bugs, of those that --rare looks for.
+    #[arg(long, value_name = "BUG,..", value_delimiter = ',', value_parser = rare_bug, conflicts_with_all = ["planted", "rare"],
+        help_heading = "What happens in them")]
+    with: Vec<Planted>,
     /// Print everything that happens; with --seed.
     #[arg(long, requires = "seed", help_heading = "What is printed")]
     trace: bool,
@@ -113,7 +125,7 @@ struct Arguments {
     #[arg(long, value_name = "LINES", default_value_t = 40, help_heading = "What is printed")]
     tail: usize,
     /// Runs spent on making a failure smaller; 0 leaves it as it is. Without it 400, and none for a planted bug.
-    #[arg(long, value_name = "RUNS", conflicts_with_all = ["new_seeds", "race"], help_heading = "What is printed")]
+    #[arg(long, value_name = "RUNS", conflicts_with = "new_seeds", help_heading = "What is printed")]
     shrink: Option<u32>,
     /// Print the summary as JSON.
     #[arg(long, help_heading = "What is printed")]
@@ -122,15 +134,20 @@ struct Arguments {
     /// --jobs, --shrink, and --for as the most processor time for a bug.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "", conflicts_with_all = [
         "seed", "search", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only", "without",
-        "most_faults", "aim", "turns", "soak", "keep_going", "tail", "json",
+        "most_faults", "aim", "turns", "pressure", "soak", "keep_going", "tail", "json",
     ])]
     planted: Option<String>,
     /// With --planted: print a seed for each bug, as testing/sim/src/plant/seeds.txt has them.
-    #[arg(long, requires = "planted", conflicts_with = "race")]
+    #[arg(long, requires = "planted")]
     new_seeds: bool,
-    /// With --planted: find each bug so often by random seeds and by search, and print how long both took.
-    #[arg(long, value_name = "TIMES", requires = "planted", value_parser = clap::value_parser!(u64).range(1..))]
-    race: Option<u64>,
+    /// Instead: put in all bugs that need a coincidence, and print when random seeds find each, in so many rounds. Heeds --search,
+    /// --jobs, and --for as the processor time of a round.
+    #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u64).range(1..=1_000),
+        conflicts_with_all = [
+        "seed", "seeds", "kept", "planted", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only",
+        "without", "most_faults", "aim", "turns", "pressure", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
+    ])]
+    rare: Option<u64>,
 }
 
 fn seeds(text: &str) -> Result<Range<u64>, String> {
@@ -177,6 +194,10 @@ fn servers(text: &str) -> Result<u8, String> {
     })
 }
 
+fn rare_bug(text: &str) -> Result<Planted, String> {
+    RARE.iter().copied().find(|bug| format!("{bug:?}") == text).ok_or_else(|| format!("there are {RARE:?}"))
+}
+
 fn at_least_one(text: &str, otherwise: &str) -> Result<usize, String> {
     let number = text.parse().ok().filter(|&number| number > 0);
     number.ok_or_else(|| format!("at least 1; {otherwise}"))
@@ -203,6 +224,10 @@ impl Arguments {
     /// How long to run at most.
     fn limit(&self) -> Option<Duration> {
         self.run_for.or(self.soak).or(self.search.map(|_| DEFAULT_SEARCH))
+    }
+
+    fn is_pressed(&self) -> bool {
+        self.pressure.map_or(self.search.is_some(), |pressure| pressure > 0)
     }
 
     /// The seeds to run, as far as there is time.
@@ -242,13 +267,23 @@ impl Plan {
         if scenario == Some(Scenario::LeaderChanges) && !arguments.aim.is_empty() {
             return Err("--aim: nothing but leaders may fail in leader-changes".to_owned());
         }
+        let is_pressed = arguments.is_pressed();
+        if let Some(scenario) = scenario.filter(|scenario| is_pressed && !scenario.bears_pressure()) {
+            return Err(format!(
+                "{scenario} bears no pressure, so it cannot be searched either; take another scenario"
+            ));
+        }
+        if arguments.search.is_some() && !is_pressed {
+            return Err("--search needs pressure; leave --pressure out, or give 1 at least".to_owned());
+        }
         Ok(Plan { arguments, scenario, only })
     }
 
     fn options(&self, seed: u64) -> Options {
-        let all = Scenario::ALL;
-        let scenario = self.scenario.unwrap_or(all[(seed % all.len() as u64) as usize]);
-        let mut options = Options::of(scenario, seed);
+        let of_seed = if self.arguments.is_pressed() { Scenario::pressed } else { Scenario::of };
+        let new = if self.arguments.search.is_some() { Options::pressed } else { Options::of };
+        let mut options = new(self.scenario.unwrap_or(of_seed(seed)), seed);
+        options.pressure = self.arguments.pressure.unwrap_or(options.pressure);
         let Arguments {
             servers,
             frontends,
@@ -273,6 +308,8 @@ impl Plan {
         options.most_faults = *most_faults;
         options.aims = aim.iter().copied().collect();
         options.turns = turns.iter().copied().collect();
+        let with = &self.arguments.with;
+        options.plant = (!with.is_empty()).then(|| Plant::Several(with.iter().copied().collect()));
         options
     }
 
@@ -332,9 +369,9 @@ impl Plan {
             }
             let (summary, progress) = &mut *locked(&total);
             if let Some(search) = &search {
-                let outcome = result.as_ref().unwrap_or_else(|failure| &failure.outcome);
                 let mut search = locked(search);
-                search.learn(&options, outcome);
+                // What goes on from a failed run would fail in the same way.
+                result.iter().for_each(|outcome| search.learn(&options, outcome));
                 summary.reached = Some(search.reached());
             }
             match result {
@@ -345,7 +382,7 @@ impl Plan {
             true
         });
         if let (Some(search), Some(path)) = (&search, &self.arguments.kept) {
-            let lines: String = locked(search).kept().map(|options| format!("{options}\n")).collect();
+            let lines: String = locked(search).kept().into_iter().map(|line| line + "\n").collect();
             if let Err(error) = std::fs::write(path, lines) {
                 eprintln!("{}: {error}", path.display());
             }
@@ -405,6 +442,9 @@ fn main() -> ExitCode {
     }
     if let Some(bug) = &arguments.planted {
         return planted::look(bug, &arguments);
+    }
+    if let Some(rounds) = arguments.rare {
+        return race::look(rounds, &arguments);
     }
     let plan = match Plan::new(arguments) {
         Ok(plan) => plan,
@@ -513,6 +553,13 @@ mod tests {
         }
         assert!(parse("sim --aim storm@vote.0+1").is_err());
         assert!(Plan::new(parse("sim --scenario leader-changes --aim crash@vote.0+1").unwrap()).is_err());
+        for line in [
+            "sim --scenario calm --search",
+            "sim --scenario leader-changes --pressure 2",
+            "sim --search --pressure 0",
+        ] {
+            assert!(Plan::new(parse(line).unwrap()).err().expect(line).contains("pressure"), "{line}");
+        }
         for line in ["sim --scenario weather", "sim --only weather", "sim --only crash,weather"] {
             let why = Plan::new(parse(line).unwrap()).err().expect(line);
             assert!(why.contains("weather") && why.contains("there are"), "{why}");
@@ -520,6 +567,19 @@ mod tests {
         for servers in ["1", "3", "5", "7"] {
             assert!(parse(&format!("sim --servers {servers}")).is_ok());
         }
+    }
+
+    #[test]
+    fn a_run_of_the_search_is_repeated_by_its_line() {
+        let plan = |line: &str| Plan::new(parse(line).unwrap()).unwrap();
+        for seed in 0..40 {
+            let options = plan("sim --search").options(seed);
+            assert_eq!(plan(&format!("sim {options}")).options(seed), options);
+        }
+        let options = plan("sim --with OfferNotRepeated,OldAcknowledgement").options(3);
+        assert!(options.plant.is_some());
+        assert_eq!(plan(&format!("sim {options}")).options(3), options);
+        assert_eq!(plan("sim --search --clients 7").options(0).clients, 7);
     }
 
     #[test]
@@ -531,12 +591,13 @@ mod tests {
             "--soak 2",
             "--json",
             "--minutes 1",
-            "--shrink 9 --race 1",
+            "--shrink 9 --new-seeds",
         ] {
             let line = format!("sim --planted LostEvent {option}");
             assert!(parse(&line).is_err(), "{line}");
         }
         assert!(parse("sim --planted LostEvent --seeds 3..40 --jobs 2").is_ok());
-        assert!(parse("sim --race 3").is_err());
+        assert!(parse("sim --rare 3 --search --for 1m --jobs 2").is_ok());
+        assert!(parse("sim --rare --servers 3").is_err());
     }
 }

@@ -106,8 +106,10 @@ impl World {
         for socket in self.sockets.iter().filter(|socket| socket.at_server.is_some() && socket.is_ready) {
             self.promises.expiry.may_live(socket.session, self.now);
         }
-        let steady_since = self.steady_since();
-        let result = self.promises.expiry.look(&self.promises.chronicle.sessions, steady_since, self.now);
+        // A server whose only fsync was a stalled one takes 13 s to miss its leader. Other judges see to that.
+        let steady_since = if self.leader().is_some() { self.steady_since() } else { self.now };
+        let (sessions, commit_us) = (&self.promises.chronicle.sessions, self.options.scenario.commit_us());
+        let result = self.promises.expiry.look(sessions, steady_since, commit_us, self.now);
         self.check(result);
         self.at(1_000_000, Event::SessionsLook);
     }

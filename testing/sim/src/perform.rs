@@ -31,7 +31,7 @@ const FULL_US: Micros = 500_000;
 impl World {
     /// Puts something into a core's channel.
     pub(crate) fn mail(&mut self, server: usize, mail: Mail) {
-        let at = self.now + self.random.below(60);
+        let at = self.now + self.random.below(60) + self.faults.lateness();
         let life = self.servers[server].life;
         let Some(process) = &mut self.servers[server].process else { return };
         process.mail.push_back(mail);
@@ -201,7 +201,7 @@ impl World {
                 match leader {
                     None => self.moment(server, Moment::Orphan),
                     Some(node) if node.0 == self.servers[server].node => self.moment(server, Moment::Lead),
-                    Some(_) => {}
+                    Some(_) => self.reaches(Some(server), "follows"),
                 }
             }
             // The judges read this from the log.
@@ -299,6 +299,7 @@ impl World {
         let node = self.servers[server].node;
         let entries: Vec<_> = round.entries.iter().map(known).collect();
         let install = round.install.map(|(index, _)| index.0);
+        self.servers[server].installed = install.or(self.servers[server].installed);
         self.servers[server].process.as_mut().expect("it lives").mirror(install, &entries);
         let written = entries
             .iter()
@@ -463,7 +464,7 @@ impl World {
     }
 
     pub(crate) fn wake_frontend(&mut self, server: usize, frontend: usize) {
-        let at = self.now + self.random.below(40);
+        let at = self.now + self.random.below(40) + self.faults.lateness();
         let life = self.servers[server].life;
         let Some(process) = &mut self.servers[server].process else { return };
         if let Some(at) = process.workers[frontend].next_turn.plan(at) {
@@ -564,14 +565,20 @@ impl World {
             self.choke(socket);
         }
         if !bytes.is_empty() {
-            let result = self.judge_service(socket);
-            self.check(result);
+            // What was applied before a pause is still told after it, with the end of the connection. The judge of freshness
+            // sees to reads.
+            let has_paused = self.servers[server].paused_until + SLACK_US > self.now;
+            if !has_paused || closed.is_none() {
+                let result = self.judge_service(socket);
+                self.check(result);
+            }
             self.server_sends(socket, bytes);
         }
         if let Some(closed) = closed {
             let client = self.sockets[socket].client;
             self.note(format_args!("s{} closes c{client}: {:?}", server + 1, closed.end));
             self.server_closes(socket);
+            self.reaches(Some(server), "closes");
             let steady_since = (!self.changes_members()).then(|| self.steady_since());
             let is_rude = closed.end == ConnectionEnd::NotReading && self.sockets[socket].is_choked;
             // A full disk has no room for new sessions.

@@ -63,6 +63,8 @@ pub enum Plant {
     OneServerDiffers,
     /// A bug inside the servers.
     Inside(Planted),
+    /// Any number of those.
+    Several(Plants),
 }
 
 /// A bug that must be found, and how.
@@ -108,7 +110,6 @@ pub const BUGS: &[Bug] = &[
         ..bug(Plant::Inside(Planted::UnconfirmedLeader), Promise::Lease, Scenario::FlakyNetwork)
     },
     bug(Plant::Inside(Planted::EarlyBarrier), Promise::Barrier, Scenario::Chaos),
-    bug(Plant::Inside(Planted::OldAcknowledgement), Promise::Lease, Scenario::CrashyDisks),
     bug(Plant::LostForward, Promise::Recovery, Scenario::Chaos),
     bug(Plant::RenumberedForward, Promise::ExactlyOnce, Scenario::Chaos),
     bug(Plant::FastClocks, Promise::Expiry, Scenario::Chaos),
@@ -161,6 +162,18 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::TimeStands), Promise::Cleaner, Scenario::Calm),
 ];
 
+/// Bugs that need a coincidence. They measure the search.
+pub const RARE: &[Planted] = &[
+    Planted::OldAcknowledgement,
+    Planted::RefusedSnapshotKept,
+    Planted::OfferNotRepeated,
+    Planted::SnapshotAnswerAwaited,
+    Planted::TakenBootAwaited,
+    Planted::StaleHandshakeExpired,
+    Planted::BarrierOfFormerConnection,
+    Planted::LastReportIgnored,
+];
+
 /// A bug and a seed that shows it, a line each. Whatever changes the course of runs changes the seeds. New ones:
 /// `cargo run -p ostler-sim --release -- --planted --new-seeds --seeds 3000 --jobs 2 > testing/sim/src/plant/seeds.txt`
 const SEEDS: &str = include_str!("plant/seeds.txt");
@@ -173,6 +186,7 @@ impl Plant {
     pub(crate) fn inside(self) -> Plants {
         match self {
             Plant::Inside(planted) => Plants::of(planted),
+            Plant::Several(plants) => plants,
             _ => Plants::default(),
         }
     }
@@ -196,7 +210,7 @@ impl Bug {
         self.known_seed().unwrap_or(0)
     }
 
-    /// `None` for a bug that seeds hardly ever show. It is there to measure the search by.
+    /// `None` for a bug that is not in the file yet.
     pub fn known_seed(&self) -> Option<u64> {
         let name = self.name();
         let mut lines = SEEDS.lines().filter_map(|line| line.split_once(' '));

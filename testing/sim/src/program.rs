@@ -128,7 +128,7 @@ impl World {
         let system = System::default();
         let desk = Desk::new(number, state.processes, state.random.number());
         let asks = match self.options.plant {
-            None => state.random.chance(50),
+            None | Some(Plant::Several(_)) => state.random.chance(50),
             // Nothing is drawn, so that the seeds stay good which are known to show other bugs.
             Some(plant) => plant == Plant::Inside(Planted::AppliedSentAgain),
         };

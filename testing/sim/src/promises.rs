@@ -383,7 +383,7 @@ impl Promises {
 
 /// The judges that had nothing to do and should have had.
 fn idle(judged: &BTreeMap<Promise, u64>, options: &Options) -> Vec<Promise> {
-    if options.faults_ms < LONG_ENOUGH_MS || options.clients < ENOUGH_CLIENTS {
+    if options.faults_ms < LONG_ENOUGH_MS || options.clients < ENOUGH_CLIENTS || options.pressure > 0 {
         return Vec::new();
     }
     let is_idle = |&(&promise, &judged): &(&Promise, &u64)| judged == 0 && !may_be_idle(promise, options);
@@ -453,6 +453,7 @@ mod tests {
             }
             let short = Options { faults_ms: LONG_ENOUGH_MS - 1, ..options.clone() };
             assert!(judges.none_was_idle(&short).is_ok());
+            assert!(judges.none_was_idle(&Options { pressure: 1, ..options.clone() }).is_ok());
             let lonely = Options { clients: ENOUGH_CLIENTS - 1, ..options };
             assert!(judges.none_was_idle(&lonely).is_ok());
         }

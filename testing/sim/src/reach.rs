@@ -1,85 +1,98 @@
-//! How far a run has come: the states that it has reached, each as a number. The search keeps runs that reach new ones.
+//! The situations that a run has reached. The search goes on from the rare ones.
 //!
-//! A state is cheap to tell and rough. It is what a server did last and does now, and how the others were at that moment: a crash
-//! just after a vote differs from one long after it, and a vote while another server leads from one while none does.
+//! A situation is cheap to tell and rough. It is a step of a server, such as a vote or a lost link, with the facts of that moment: a vote
+//! while another server fetches a snapshot differs from one while none does.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use crate::faults::{Kind, Moment};
+use crate::Micros;
+use crate::server::Server;
 use crate::trace::hashed;
 use crate::world::World;
-use crate::{Micros, Outcome};
 
-/// A step in the life of a server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    Moment(Moment),
-    Fault(Kind),
-    Dies,
+/// A process is young for so long, and a step is recent.
+const LATELY: Micros = 1_000_000;
+
+/// A step, and what was the case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Situation {
+    pub(crate) step: &'static str,
+    /// The step of the same server before, if it is recent and was another one.
+    pub(crate) before: &'static str,
+    /// A bit for each fact: of this server, of the leader, of any other.
+    pub(crate) facts: u64,
 }
 
-/// The last step of each server, and when it was.
+impl Situation {
+    /// A state is a step with any two of its circumstances, as a number. Whole situations are nearly all rare; a rare pair says more.
+    pub(crate) fn states(self) -> Vec<u64> {
+        let step = hashed(1, self.step.as_bytes());
+        let facts = (0..64).filter(|bit| self.facts >> bit & 1 == 1);
+        let all: Vec<u64> = facts.chain([hashed(2, self.before.as_bytes())]).collect();
+        let with = |hash: u64, fact: &u64| hashed(hash, &fact.to_le_bytes());
+        let from = |(at, first)| all[at..].iter().map(move |second| with(with(step, first), second));
+        all.iter().enumerate().flat_map(from).collect()
+    }
+}
+
+/// The situations of a run since its last turn, each with the time when it was first reached.
 #[derive(Debug, Default)]
 pub(crate) struct Reach {
-    last: Vec<Option<(Step, Micros)>>,
-    pub(crate) states: BTreeSet<u64>,
+    /// The last step of each server.
+    last: BTreeMap<usize, (&'static str, Micros)>,
+    pub(crate) situations: BTreeMap<Situation, Micros>,
 }
 
-impl Step {
-    fn number(self) -> u64 {
-        match self {
-            Step::Dies => 0,
-            Step::Moment(moment) => 1 + moment as u64,
-            Step::Fault(kind) => 100 + kind as u64,
-        }
-    }
-}
-
-/// 0 for what follows at once, before a disk or another server can have done anything; more for longer times.
-fn distance(from: Micros, to: Micros) -> u64 {
-    match to - from {
-        0..200 => 0,
-        200..5_000 => 1,
-        5_000..500_000 => 2,
-        _ => 3,
-    }
-}
-
-/// 0, 1, or 2 for more.
-fn few(count: usize) -> u64 {
-    count.min(2) as u64
-}
+/// Bits that the facts of one server take.
+const FACTS: usize = 18;
 
 impl World {
-    /// A server takes a step.
-    pub(crate) fn reaches(&mut self, server: usize, step: Step) {
-        let now = self.now;
-        let running = || self.servers.iter().filter_map(|server| server.process.as_ref());
-        let leaders = running().filter(|process| process.core.is_leader()).count();
-        let down = self.servers.len() - running().count();
-        let fetching = running().filter(|process| process.fetch.is_some()).count();
-        let is_cut = self.links.blocked_until() > now;
-        let others = few(leaders) * 27 + few(down) * 9 + few(fetching) * 3 + u64::from(is_cut);
-        let reach = &mut self.reach;
-        reach.last.resize(self.servers.len(), None);
-        let before = reach.last[server].replace((step, now));
-        let before = before.map_or(0, |(last, at)| 1 + 4 * last.number() + distance(at, now));
-        reach.states.insert(before << 16 | step.number() << 8 | 1);
-        reach.states.insert(others << 16 | step.number() << 8 | 2);
-    }
-}
-
-impl Outcome {
-    /// The states that a run has reached, those included that its figures tell: rare branches, reasons for which connections were
-    /// closed, each with its count, roughly.
-    pub(crate) fn add_reach(&mut self, mut states: BTreeSet<u64>) {
-        let rare = self.rare.iter().map(|(what, &count)| (*what, count));
-        let closed = self.closed.iter().map(|(why, &count)| (why.as_str(), count));
-        for (what, count) in rare.chain(closed).filter(|&(_, count)| count > 0) {
-            for power in 0..=count.ilog2().min(6) {
-                states.insert(hashed(1 + u64::from(power), what.as_bytes()));
-            }
+    /// A server takes a step, or something happens that is no server's.
+    pub(crate) fn reaches(&mut self, server: Option<usize>, step: &'static str) {
+        if self.options.pressure == 0 || self.is_calm {
+            return;
         }
-        self.reach = states;
+        let (now, mut facts) = (self.now, 0);
+        for (other, machine) in self.servers.iter().enumerate() {
+            let leads = machine.process.as_ref().is_some_and(|process| process.core.is_leader());
+            let place = if Some(other) == server { 0 } else { 2 - usize::from(leads) };
+            let holding = self.facts(other, machine).into_iter().enumerate().filter(|&(_, holds)| holds);
+            facts |= holding.map(|(bit, _)| 1_u64 << (FACTS * place + bit)).sum::<u64>();
+        }
+        let before = server.and_then(|server| self.reach.last.insert(server, (step, now)));
+        let before = before.filter(|&(last, at)| last != step && at + LATELY > now).map_or("", |it| it.0);
+        self.reach.situations.entry(Situation { step, before, facts }).or_insert(now);
+        self.may_follow(server, step);
+    }
+
+    fn facts(&self, server: usize, machine: &Server) -> [bool; FACTS] {
+        let now = self.now;
+        let mut facts = [false; FACTS];
+        let Some(process) = &machine.process else {
+            facts[usize::from(machine.is_unborn)] = true;
+            return facts;
+        };
+        let status = process.core.status();
+        let others = || (0..self.servers.len()).filter(|&other| other != server);
+        [
+            false,
+            false,
+            status.is_leader,
+            status.leader.is_none(),
+            machine.started + LATELY > now,
+            machine.paused_until > now,
+            machine.slow_disk.0.max(machine.stalled_until) > now,
+            !process.gate.has_room(),
+            !machine.clock.is_right(now),
+            status.pending.1 > 0,
+            status.last > status.committed,
+            self.promises.history.len() as u64 > status.applied.0 + 20,
+            process.writing.is_some(),
+            process.fetch.is_some(),
+            !status.membership.voters.contains(&status.node),
+            process.pending.is_some(),
+            others().any(|other| self.links.is_late(other, server, now)),
+            others().any(|other| self.links.is_late(server, other, now)),
+        ]
     }
 }

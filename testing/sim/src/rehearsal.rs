@@ -38,7 +38,7 @@ impl World {
         let home = Home { disk: Arc::new(copy.clone()), ..machine.home() };
         let mut mishap = "a power cut";
         if random.chance(30)
-            && let Some(newest) = dispensable(&home)
+            && let Some(newest) = dispensable(&home, machine.installed)
         {
             copy.lose(&newest);
             mishap = "a power cut that takes its newest snapshot";
@@ -57,12 +57,16 @@ impl World {
     }
 }
 
-/// The newest snapshot, if the one before it and the log can take its place.
-fn dispensable(home: &Home) -> Option<std::path::PathBuf> {
+/// The newest snapshot, if the one before it and the log can take its place. A server may have written the `installed` one again.
+fn dispensable(home: &Home, installed: Option<u64>) -> Option<std::path::PathBuf> {
     let directory = home.data_dir.join(ostler_storage::SUBDIRECTORY);
     let all = SnapshotStore::open(home.disk.clone(), &directory).ok()?.list().ok()?;
     match &all[..] {
-        [Ok(newest), Ok(_), ..] if newest.meta.origin == Origin::Local => Some(newest.path.clone()),
+        [Ok(newest), Ok(_), ..]
+            if newest.meta.origin == Origin::Local && Some(newest.meta.index) != installed =>
+        {
+            Some(newest.path.clone())
+        }
         _ => None,
     }
 }

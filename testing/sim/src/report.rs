@@ -11,8 +11,8 @@ pub(crate) struct Summary {
     pub(crate) seeds: u64,
     pub(crate) total: Outcome,
     pub(crate) failed: Vec<(Options, String)>,
-    /// The runs that a search has kept, and the states that it has reached.
-    pub(crate) reached: Option<(usize, usize)>,
+    /// The states that a search has reached.
+    pub(crate) reached: Option<usize>,
     /// By the clock on the wall.
     pub(crate) elapsed: Duration,
 }
@@ -59,7 +59,7 @@ impl Summary {
             .collect();
         serde_json::json!({
             "seeds": self.seeds,
-            "states_reached": self.reached.map(|(_, states)| states),
+            "states_reached": self.reached,
             "failed": failed,
             "virtual_ms": self.total.virtual_ms,
             "cpu_ms": self.total.took.as_millis() as u64,
@@ -88,8 +88,8 @@ impl fmt::Display for Summary {
             self.elapsed.as_secs_f64(),
             self.times_real_time()
         )?;
-        if let Some((kept, states)) = self.reached {
-            writeln!(f, "{states} states reached; {kept} runs kept, which were the first to reach one")?;
+        if let Some(states) = self.reached {
+            writeln!(f, "{states} states reached")?;
         }
         for (what, count) in self.figures() {
             writeln!(f, "  {what:40} {count:>12}  {:>10.1} a minute", count as f64 / per_minute.max(1e-9))?;

@@ -1,47 +1,51 @@
-//! Looks for runs that reach states which no run has reached before, and goes on from those.
+//! Makes runs under pressure, and goes on from those that have reached the rarest states.
 //!
-//! This is how fuzzers search, with the states of servers in place of lines of code. Random seeds soon run every line; what they hardly
-//! ever do is to have a rare fault at a rare moment.
+//! Random seeds soon run every line; what they hardly ever do is to have a rare fault at a rare moment. A run is repeated up to such a
+//! moment, and from there chance takes another course.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use crate::{Aim, Kind, Options, Outcome, Random, Scenario};
+use crate::{Micros, Options, Outcome, Random};
 
-/// So many runs of 100 are new ones, and no variations.
-const NEW_PERCENT: u64 = 20;
-/// Variations begin when so many runs are kept.
-const ENOUGH: usize = 20;
-/// Virtual milliseconds in which things go wrong: short runs reach more in the same time.
-const FAULTS_MS: u64 = 12_000;
+/// So many runs of 100 are new ones. They find most in the first minutes, since the way back to a state takes time too.
+const NEW_PERCENT: u64 = 75;
+/// The best of so many states is gone on from.
+const DRAWN: u64 = 200;
+/// The way to a later state takes too long.
+const FURTHEST: Micros = 40_000_000;
 
-/// A run that has reached new states.
+/// The cheapest known way to a state.
 #[derive(Debug)]
-struct Kept {
-    options: Options,
-    /// How many, and how often it was varied.
-    news: usize,
-    tries: usize,
+struct Way {
+    run: Arc<Options>,
+    at: Micros,
+    /// Events of that run.
+    cost: u64,
+    /// Runs that have reached the state or gone on from it.
+    visits: u64,
 }
 
-/// The runs that are worth varying.
+/// The states that runs have reached.
 pub struct Search {
     random: Random,
     /// The run of a seed.
     run_of: Box<dyn Fn(u64) -> Options + Send>,
-    kept: Vec<Kept>,
-    known: BTreeSet<u64>,
+    ways: Vec<Way>,
+    /// For each state its place in `ways`.
+    states: BTreeMap<u64, usize>,
     /// Runs from an earlier search.
     earlier: Vec<Options>,
 }
 
 impl Search {
-    /// `seed` decides the course, as far as the runs are told in the same order. `run_of` makes a run of a seed.
+    /// `seed` decides the course, as far as the runs are told in the same order. `run_of` makes a run under pressure of a seed.
     pub fn new(seed: u64, run_of: impl Fn(u64) -> Options + Send + 'static) -> Search {
         Search {
             random: Random::new(seed),
             run_of: Box::new(run_of),
-            kept: Vec::new(),
-            known: BTreeSet::new(),
+            ways: Vec::new(),
+            states: BTreeMap::new(),
             earlier: Vec::new(),
         }
     }
@@ -51,9 +55,14 @@ impl Search {
         self.earlier.extend(runs);
     }
 
-    /// The runs that are kept, and those of an earlier search that had no turn yet.
-    pub fn kept(&self) -> impl Iterator<Item = &Options> {
-        self.kept.iter().map(|kept| &kept.options).chain(&self.earlier)
+    /// The command lines of the runs that lead to a state, and of those of an earlier search that had no turn yet.
+    pub fn kept(&self) -> BTreeSet<String> {
+        self.ways.iter().map(|way| &*way.run).chain(&self.earlier).map(Options::to_string).collect()
+    }
+
+    /// How many states runs have reached.
+    pub fn reached(&self) -> usize {
+        self.ways.len()
     }
 
     /// The next run.
@@ -61,75 +70,45 @@ impl Search {
         if let Some(options) = self.earlier.pop() {
             return options;
         }
-        if self.kept.len() < ENOUGH || self.random.chance(NEW_PERCENT) {
-            let options = (self.run_of)(self.random.number() >> 16);
-            let mut options = Options { faults_ms: options.faults_ms.min(FAULTS_MS), ..options };
-            self.vary(&mut options);
-            return options;
+        let new = (self.run_of)(self.random.number() >> 16);
+        if self.ways.is_empty() || self.random.chance(NEW_PERCENT) {
+            return new;
         }
-        // Of a few the one that has brought most for the time spent on it.
-        let worth = |kept: &Kept| kept.news * 1_000 / (1 + kept.tries);
-        let drawn = [(); 4].map(|()| self.random.below(self.kept.len() as u64) as usize);
-        let best = drawn.into_iter().max_by_key(|&at| worth(&self.kept[at])).unwrap_or(0);
-        self.kept[best].tries += 1;
-        let mut options = self.kept[best].options.clone();
-        for _ in 0..self.random.between(1, 3) {
-            self.vary(&mut options);
+        let drawn = (0..DRAWN).map(|_| self.random.below(self.ways.len() as u64) as usize);
+        let best = drawn.min_by_key(|&at| self.ways[at].visits * self.ways[at].cost).expect("some are drawn");
+        let way = &mut self.ways[best];
+        way.visits += 1;
+        if self.random.chance(50) {
+            // Its ensemble and its mix of faults may lead to more of the kind.
+            let turns = [self.random.between(1, 1_000_000)].into();
+            return Options { turns, faults_ms: new.faults_ms, ..Options::clone(&way.run) };
         }
-        options
+        // Each return needs a time of its own, for that decides the new course.
+        let turn = way.at + way.visits;
+        let turns = way.run.turns.range(..=way.at).copied().chain([turn]).collect();
+        // A server that is stuck shows only if no later fault frees it.
+        let further = new.faults_ms / self.random.pick(&[1, 4, 16]);
+        Options { turns, faults_ms: turn / 1_000 + further, ..Options::clone(&way.run) }
     }
 
-    /// A run is over. Returns whether it is kept, because it has reached new states.
-    pub fn learn(&mut self, options: &Options, outcome: &Outcome) -> bool {
-        let before = self.known.len();
-        self.known.extend(&outcome.reach);
-        let news = self.known.len() - before;
-        if news > 0 {
-            self.kept.push(Kept { options: options.clone(), news, tries: 0 });
+    /// A run is over.
+    pub fn learn(&mut self, options: &Options, outcome: &Outcome) {
+        let mut reached: Vec<(u64, Micros)> = Vec::new();
+        for (situation, &at) in outcome.reach.iter().filter(|&(_, &at)| at < FURTHEST) {
+            reached.extend(situation.states().into_iter().map(|state| (state, at)));
         }
-        news > 0
-    }
-
-    /// How many runs are kept, and the states that they have reached.
-    pub fn reached(&self) -> (usize, usize) {
-        (self.kept.len(), self.known.len())
-    }
-
-    /// A fault more, less or at another moment, or another course from some time on.
-    fn vary(&mut self, options: &mut Options) {
-        let random = &mut self.random;
-        let kinds: Vec<Kind> = options.mix().weights.into_keys().filter(|kind| kind.may_wait()).collect();
-        let aims: Vec<Aim> = options.aims.iter().copied().collect();
-        let may_aim = options.scenario != Scenario::LeaderChanges && !kinds.is_empty();
-        match random.below(10) {
-            0..4 if may_aim => {
-                let kind = random.pick(&kinds);
-                options.aims.insert(Aim::draw(kind, random));
-            }
-            // Another one at the same moment.
-            4 if may_aim && !aims.is_empty() => {
-                let aim = random.pick(&aims);
-                options.aims.insert(Aim {
-                    moment: aim.moment,
-                    passed: aim.passed,
-                    ..Aim::draw(random.pick(&kinds), random)
-                });
-            }
-            5 if !aims.is_empty() => {
-                let aim = random.pick(&aims);
-                options.aims.remove(&aim);
-                options.aims.insert(Aim { moment: aim.moment, ..Aim::draw(aim.kind, random) });
-            }
-            6 if !aims.is_empty() => {
-                options.aims.remove(&random.pick(&aims));
-            }
-            7 => {
-                options.without.insert(random.below(8));
-            }
-            _ => {
-                let at = random.between(500_000, 1_000 * options.faults_ms);
-                options.turns.retain(|&turn| turn < at);
-                options.turns.insert(at);
+        reached.sort_unstable();
+        reached.dedup_by_key(|&mut (state, _)| state);
+        let (run, cost) = (Arc::new(options.clone()), outcome.events);
+        for (state, at) in reached {
+            let place = *self.states.entry(state).or_insert_with(|| {
+                self.ways.push(Way { run: Arc::clone(&run), at, cost, visits: 0 });
+                self.ways.len() - 1
+            });
+            let way = &mut self.ways[place];
+            way.visits += 1;
+            if cost < way.cost {
+                (way.run, way.at, way.cost) = (Arc::clone(&run), at, cost);
             }
         }
     }
@@ -138,32 +117,48 @@ impl Search {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Scenario, Situation};
+
+    fn run_of(seed: u64) -> Options {
+        Options::pressed(Scenario::Chaos, seed)
+    }
+
+    fn reaching(step: &'static str, at: Micros, events: u64) -> Outcome {
+        Outcome {
+            reach: [(Situation { step, before: "", facts: 0 }, at)].into(),
+            events,
+            ..Outcome::default()
+        }
+    }
 
     #[test]
-    fn what_reaches_something_new_is_kept_and_varied() {
-        let mut search = Search::new(1, |seed| Options::of(Scenario::Chaos, seed));
-        let outcome =
-            |states: &[u64]| Outcome { reach: states.iter().copied().collect(), ..Outcome::default() };
-        let first = search.next_run();
-        assert!(search.learn(&first, &outcome(&[1, 2])));
-        assert!(!search.learn(&first, &outcome(&[2])));
-        for state in 3..3 + ENOUGH as u64 {
-            let next = search.next_run();
-            assert!(search.learn(&next, &outcome(&[state])));
-        }
-        assert_eq!(search.reached(), (1 + ENOUGH, 2 + ENOUGH));
-        let seeds: BTreeSet<u64> = search.kept.iter().map(|kept| kept.options.seed).collect();
-        let varied = (0..50).filter(|_| seeds.contains(&search.next_run().seed)).count();
-        assert!((20..50).contains(&varied), "{varied} of 50 runs go on from others");
+    fn runs_go_on_from_the_rarest_state_by_the_cheapest_way() {
+        let mut search = Search::new(1, run_of);
+        (100..200).for_each(|seed| search.learn(&run_of(seed), &reaching("common", 2_000_000, 10)));
+        search.learn(&run_of(1), &reaching("rare", 3_000_000, 50));
+        let cheapest = Options { turns: [4_000_000, 9_000_000].into(), ..run_of(2) };
+        search.learn(&cheapest, &reaching("rare", 5_000_000, 10));
+        search.learn(&run_of(3), &reaching("late", FURTHEST, 1));
+        assert_eq!(search.reached(), 2);
+        assert_eq!(search.kept(), [run_of(100).to_string(), cheapest.to_string()].into());
+
+        let varied: Vec<Options> = (0..100).map(|_| search.next_run()).filter(|run| run.seed < 200).collect();
+        assert!((10..50).contains(&varied.len()), "{} of 100 runs go on from others", varied.len());
+        assert!(varied.iter().all(|run| run.seed == 2));
+        let returns: Vec<&Options> = varied.iter().filter(|run| run.turns.contains(&4_000_000)).collect();
+        let turns: BTreeSet<Micros> = returns.iter().map(|run| *run.turns.last().unwrap()).collect();
+        assert!(returns.len() > 1 && turns.len() == returns.len(), "each takes another course");
+        assert!(turns.iter().all(|turn| (5_000_001..5_000_100).contains(turn)), "{turns:?}");
+        assert!(returns.iter().all(|run| run.faults_ms > 5_000));
     }
 
     #[test]
     fn the_same_seed_searches_in_the_same_way() {
         let lines = || {
-            let mut search = Search::new(7, |seed| Options::of(Scenario::Swarm, seed));
+            let mut search = Search::new(7, run_of);
             let next = |at: u64| {
                 let options = search.next_run();
-                search.learn(&options, &Outcome { reach: [at / 2].into(), ..Outcome::default() });
+                search.learn(&options, &reaching(["one", "other"][at as usize % 2], at, 100 - at));
                 options.to_string()
             };
             (0..100).map(next).collect::<Vec<String>>()

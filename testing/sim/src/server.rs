@@ -89,6 +89,8 @@ pub(crate) struct Server {
     pub(crate) is_rotten: bool,
     /// The node whose data was old, damaged or given up, until the server runs as another one.
     pub(crate) damaged: Option<u64>,
+    /// The last entry of the snapshot that its log was last begun from.
+    pub(crate) installed: Option<u64>,
     /// An old copy of the disk, and the node it belonged to.
     pub(crate) copy: Option<(SimDisk, u64)>,
     /// What its lease is made of: the longest time before an election begins.
@@ -268,6 +270,7 @@ impl Server {
             is_suspect: false,
             is_rotten: false,
             damaged: None,
+            installed: None,
             copy: None,
             lease_ms: ELECTION_MS,
             plants: Default::default(),

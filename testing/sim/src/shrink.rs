@@ -81,7 +81,7 @@ impl Shrinking {
 /// Smaller options, the smallest first.
 type Change = fn(&Options, &Outcome) -> Vec<Options>;
 
-const CHANGES: [Change; 7] = [time, clients, servers, aims, kinds, number_of_faults, single_faults];
+const CHANGES: [Change; 8] = [time, clients, servers, pressure, aims, kinds, number_of_faults, single_faults];
 
 /// Nothing need go wrong after the failure.
 fn time(options: &Options, outcome: &Outcome) -> Vec<Options> {
@@ -104,6 +104,11 @@ fn servers(options: &Options, _: &Outcome) -> Vec<Options> {
     let fewer = [1, 3, 5].into_iter().filter(|&servers| servers < options.servers);
     let servers = fewer.map(|servers| Options { servers, ..options.clone() });
     servers.chain((options.frontends > 1).then(|| Options { frontends: 1, ..options.clone() })).collect()
+}
+
+fn pressure(options: &Options, _: &Outcome) -> Vec<Options> {
+    let less = [0, options.pressure / 2].into_iter().filter(|&less| less < options.pressure);
+    less.map(|pressure| Options { pressure, ..options.clone() }).collect()
 }
 
 /// Faults that wait for a moment, and turns of chance.

@@ -1,9 +1,13 @@
 //! Runs on several threads, and how far they are.
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::ops::Range;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::locked;
 use crate::report::Summary;
 
 /// Does some work again and again, on so many threads, until there is none.
@@ -13,6 +17,20 @@ pub(crate) fn on_threads(threads: usize, work: impl Fn() -> bool + Sync) {
             scope.spawn(|| while work() {});
         }
     });
+}
+
+/// The results of some work, in order.
+pub(crate) fn each<T: Sync, R: Send>(jobs: usize, of: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    let next = AtomicUsize::new(0);
+    let results = Mutex::new(BTreeMap::new());
+    on_threads(jobs, || {
+        let at = next.fetch_add(1, Ordering::Relaxed);
+        let Some(one) = of.get(at) else { return false };
+        let result = work(one);
+        locked(&results).insert(at, result);
+        true
+    });
+    results.into_inner().expect("no thread has panicked").into_values().collect()
 }
 
 /// A line on the terminal that tells how far it is.
@@ -42,7 +60,7 @@ impl Progress {
             None => summary.seeds as f64 / (self.seeds.end - self.seeds.start).max(1) as f64,
         }
         .min(1.0);
-        let states = summary.reached.map_or_else(String::new, |(_, states)| format!("{states} states, "));
+        let states = summary.reached.map_or_else(String::new, |states| format!("{states} states, "));
         let line = format!(
             "[{:<20}] {:3.0} %  {states}{} seeds, {} failed, {:.1} virtual hours, {} s",
             "#".repeat((done * 20.0) as usize),

@@ -283,6 +283,7 @@ impl World {
     /// Counts a rarely reached branch.
     pub(crate) fn rare(&mut self, what: &'static str) {
         *self.outcome.rare.entry(what).or_default() += 1;
+        self.reaches(None, what);
     }
 
     /// Adds the counters of a core that ends.
@@ -361,7 +362,7 @@ impl World {
             *self.outcome.rare.entry(what).or_default() += count;
         }
         self.outcome.faults = std::mem::take(&mut self.faults.counts);
-        self.outcome.add_reach(self.reach.states);
+        self.outcome.reach = self.reach.situations;
         (self.outcome.trace_hash, self.outcome.lines) = (self.trace.hash(), self.trace.lines());
         self.outcome.virtual_ms = self.now / 1_000;
         self.outcome.entries = self.promises.history.len() as u64;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ostler_sim::{BUGS, Bug, Options, Plant, Promise, Scenario, run};
+use ostler_sim::{BUGS, Bug, Options, Plant, Promise, RARE, Scenario, Search, run};
 
 /// Seeds that a bug may take, from the one on that is known to show it.
 const SEEDS: u64 = 200;
@@ -67,9 +67,34 @@ fn frames_that_arrive_twice_do_no_harm() {
 }
 
 #[test]
-fn every_bug_has_a_seed_but_one_that_a_test_of_the_engine_shows() {
+fn every_bug_has_a_seed() {
     let without: Vec<String> = BUGS.iter().filter(|bug| bug.known_seed().is_none()).map(Bug::name).collect();
-    assert_eq!(without, ["OldAcknowledgement"]);
+    assert!(without.is_empty(), "{without:?}");
+}
+
+/// Rare bugs are planted together. One that changed every run would seem needed for the failures of all others.
+#[test]
+fn rare_bugs_leave_a_calm_run_as_it_is() {
+    let calm = Options { servers: 3, faults_ms: 10_000, ..Options::of(Scenario::Calm, 1) };
+    let planted = Options { plant: Some(Plant::Several(RARE.iter().copied().collect())), ..calm.clone() };
+    assert_eq!(run(planted, false).unwrap().trace_hash, run(calm, false).unwrap().trace_hash);
+}
+
+#[test]
+fn the_search_finds_a_rare_bug() {
+    let plant = Some(Plant::Several(RARE.iter().copied().collect()));
+    let mut search =
+        Search::new(0, move |seed| Options { plant, ..Options::pressed(Scenario::pressed(seed), seed) });
+    // One run of about 25 shows one.
+    let failure = (0..400).find_map(|_| {
+        let options = search.next_run();
+        run(options.clone(), false).map(|outcome| search.learn(&options, &outcome)).err()
+    });
+    let options = failure.expect("none is found").options;
+    assert!(
+        run(Options { plant: None, ..options.clone() }, false).is_ok(),
+        "clean code fails with {options}"
+    );
 }
 
 #[test]

@@ -33,6 +33,26 @@ fn every_scenario_keeps_the_promises_and_the_same_seed_gives_the_same_trace() {
 }
 
 #[test]
+fn runs_under_pressure_keep_the_promises_and_are_repeated_by_their_seeds() {
+    for seed in 0..Scenario::ALL.len() as u64 {
+        let options = Options::pressed(Scenario::pressed(seed), seed);
+        assert_eq!(keeps_its_promises(options.clone()), keeps_its_promises(options));
+    }
+}
+
+#[test]
+fn pressure_brings_more_faults_and_a_turn_forgets_what_was_reached_before() {
+    let usual = Options { faults_ms: 12_000, clients: 2, programs: 0, ..Options::of(Scenario::Chaos, 5) };
+    let pressed = Options { pressure: 16, ..usual.clone() };
+    let turned = Options { turns: [6_000_000].into(), ..pressed.clone() };
+    let [usual, pressed, turned] = [usual, pressed, turned].map(|options| run(options, false).unwrap());
+    let [few, many] = [&usual, &pressed].map(|outcome| outcome.faults.values().sum::<u64>());
+    assert!(many > 2 * few, "{many} faults and {few}");
+    assert!(usual.reach.is_empty() && pressed.reach.values().any(|&at| at < 6_000_000));
+    assert!(turned.reach.values().min().is_some_and(|&at| at >= 6_000_000));
+}
+
+#[test]
 fn three_servers_and_everything_goes_wrong() {
     for seed in 0..4 {
         keeps_its_promises(Options { faults_ms: 20_000, ..Options::new(4 * seed) });

@@ -92,7 +92,7 @@ impl World {
         if program.is_none() && self.clients[client].is_away() {
             return false;
         }
-        let length = self.faults.between(100_000, 40 * SECOND);
+        let length = self.faults.span(100_000, 40 * SECOND);
         self.note(format_args!("c{client} stalls for {} ms", length / 1_000));
         if let Some(program) = program
             && self.faults.chance(50)
@@ -118,7 +118,7 @@ impl World {
         if self.clients[client].is_away() {
             return false;
         }
-        let length = self.faults.between(500_000, 20 * SECOND);
+        let length = self.faults.span(500_000, 20 * SECOND);
         self.note(format_args!("c{client} takes no answers for {} ms", length / 1_000));
         self.faults.manners.entry(client).or_default().deaf_until = self.now + length;
         self.at(0, Event::Fault(Fault::Flood { client, socket }));
@@ -146,7 +146,7 @@ impl World {
         let away = if self.faults.chance(50) {
             self.faults.between(10_000, 3 * SECOND)
         } else {
-            self.faults.between(SECOND, 45 * SECOND)
+            self.faults.span(SECOND, 45 * SECOND)
         };
         let is_process_only = self.faults.chance(40);
         self.vanish(client, away, is_process_only)

@@ -23,7 +23,7 @@ impl World {
 
     pub(super) fn inject_stalled_disk(&mut self) -> bool {
         let server = self.some_server();
-        let length = self.faults.between(SECOND, 15 * SECOND);
+        let length = self.faults.span(SECOND, 15 * SECOND);
         self.note(format_args!("disk of s{} stands still for {} ms", server + 1, length / 1_000));
         self.servers[server].stalled_until = self.now + length;
         self.trouble(self.now + length);
@@ -91,7 +91,7 @@ impl World {
         if self.faults.delicate == Some(server) {
             self.faults.delicate = None;
         }
-        let down = self.faults.between(100_000, 7 * SECOND);
+        let down = self.faults.span(100_000, 7 * SECOND);
         self.trouble(self.now + down + 20 * SECOND);
         self.at(down, Event::Fault(Fault::Start { server }));
     }

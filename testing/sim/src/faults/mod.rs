@@ -8,6 +8,7 @@ mod kind;
 mod moment;
 mod named;
 mod network;
+mod pressure;
 mod processes;
 mod scenario;
 
@@ -17,7 +18,8 @@ pub use kind::Kind;
 pub use moment::{Aim, Moment};
 pub use scenario::{Mix, Scenario};
 
-use crate::reach::Step;
+use pressure::Pressure;
+
 use crate::world::{Event, World};
 use crate::{Micros, Options, Random};
 
@@ -32,6 +34,10 @@ pub(crate) enum Fault {
     Next,
     /// One that has waited for a moment of this server.
     Aimed { aim: Aim, server: usize },
+    /// Under pressure, one that a step has drawn. It hits this server, or any.
+    Follows { server: Option<usize> },
+    /// Under pressure, a young connection is reset.
+    Reset { socket: usize },
     /// Chance takes another course from now on.
     Turn,
     /// A process is started again.
@@ -55,6 +61,7 @@ pub(crate) enum Fault {
 pub(crate) struct Faults {
     pub(crate) mix: Mix,
     random: Random,
+    pressure: Option<Pressure>,
     /// How many were drawn, those left out included.
     drawn: u64,
     limit: u64,
@@ -104,6 +111,7 @@ impl Faults {
         Faults {
             mix,
             random,
+            pressure: Pressure::of(options),
             drawn: 0,
             limit: options.most_faults.unwrap_or(u64::MAX),
             skipped: options.without.clone(),
@@ -128,7 +136,13 @@ impl Faults {
 
     /// How long something lasts.
     fn length(&mut self) -> Micros {
-        if self.chance(60) { self.between(10_000, 2 * SECOND) } else { self.between(SECOND, 9 * SECOND) }
+        if self.chance(60) { self.span(10_000, 2 * SECOND) } else { self.span(SECOND, 9 * SECOND) }
+    }
+
+    /// The same between two bounds, which hold without pressure.
+    fn span(&mut self, from: Micros, to: Micros) -> Micros {
+        let usual = self.between(from, to);
+        self.lasting(usual)
     }
 }
 
@@ -160,7 +174,8 @@ impl World {
     /// Begins the faults.
     pub(crate) fn begin_faults(&mut self) {
         if !self.faults.mix.weights.is_empty() {
-            self.at(3 * SECOND, Event::Fault(Fault::Next));
+            let first = self.faults.pressure.as_ref().map_or(3 * SECOND, |pressure| pressure.from);
+            self.at(first, Event::Fault(Fault::Next));
         }
         for at in self.options.turns.clone() {
             self.at_time(at, Event::Fault(Fault::Turn));
@@ -221,9 +236,18 @@ impl World {
 
     pub(crate) fn fault(&mut self, fault: Fault) {
         match fault {
-            Fault::Next if self.is_calm => {}
+            Fault::Next | Fault::Follows { .. } | Fault::Reset { .. } if self.is_calm => {}
+            Fault::Reset { socket } => {
+                if self.sockets[socket].at_client {
+                    let client = self.sockets[socket].client;
+                    self.note(format_args!("the young connection of c{client} is reset"));
+                    self.reset(socket);
+                }
+            }
+            Fault::Follows { server } => self.go_on_with_faults(server),
             Fault::Next => {
-                self.go_on_with_faults();
+                self.go_on_with_faults(None);
+                let level = self.faults.pressure.as_ref().map_or(1, |pressure| pressure.level);
                 let (shortest, longest) = self.faults.mix.pause;
                 let is_burst = self.faults.chance(self.faults.mix.burst_percent);
                 let pause = if is_burst {
@@ -231,7 +255,7 @@ impl World {
                 } else {
                     self.faults.between(shortest, longest)
                 };
-                self.at(pause, Event::Fault(Fault::Next));
+                self.at(pause / level, Event::Fault(Fault::Next));
             }
             Fault::Aimed { aim, server } => self.aimed(aim, server),
             Fault::Turn => {
@@ -239,6 +263,8 @@ impl World {
                 for random in [&mut self.random, &mut self.faults.random] {
                     *random = Random::new(random.number() ^ now);
                 }
+                self.reach.situations.clear();
+                self.follow_turn();
             }
             Fault::Start { server } => self.start(server),
             Fault::StopGracefully { server } => {
@@ -267,27 +293,31 @@ impl World {
         }
     }
 
-    /// Draws a fault and has it happen.
-    fn go_on_with_faults(&mut self) {
-        if !self.is_delicate_over() || self.faults.drawn >= self.faults.limit {
+    /// Draws a fault and has it happen, to this server or any.
+    fn go_on_with_faults(&mut self, target: Option<usize>) {
+        if !self.is_delicate_over() || self.faults.drawn >= self.faults.limit || !self.bears_more() {
             return;
         }
         let mix = self.faults.mix.clone();
+        let victim = self.faults.pressure.as_ref().and_then(|pressure| pressure.victim);
         // Not everything is possible at any time.
         for _ in 0..4 {
             let Some(kind) = mix.draw(&mut self.faults.random) else { return };
+            if victim.is_some() && kind.hits_all() {
+                continue;
+            }
             let number = self.faults.drawn;
             if self.faults.skipped.contains(&number) {
                 self.faults.drawn += 1;
                 return self.note(format_args!("fault {number}, {kind}, is left out"));
             }
-            if kind.may_wait() && self.faults.chance(WAITING_PERCENT) {
+            if self.faults.pressure.is_none() && kind.may_wait() && self.faults.chance(WAITING_PERCENT) {
                 let aim = Aim::draw(kind, &mut self.faults.random);
                 self.faults.waiting.push((aim, aim.passed));
                 self.faults.drawn += 1;
                 return self.note(format_args!("fault {number} waits: {aim}"));
             }
-            if self.strike(kind, None) {
+            if self.strike(kind, victim.or(target)) {
                 self.faults.drawn += 1;
                 return self.note(format_args!("that was fault {number}, {kind}"));
             }
@@ -343,9 +373,7 @@ impl World {
         self.faults.target = None;
         if has_happened {
             *self.faults.counts.entry(kind).or_default() += 1;
-            if let Some(server) = self.faults.hit {
-                self.reaches(server, Step::Fault(kind));
-            }
+            self.reaches(self.faults.hit, kind.name());
         }
         has_happened
     }

@@ -6,7 +6,6 @@ use std::str::FromStr;
 use super::Fault;
 use super::kind::Kind;
 use super::named::named;
-use crate::reach::Step;
 use crate::world::{Event, World};
 use crate::{Micros, Random};
 
@@ -116,12 +115,14 @@ impl Kind {
     }
 }
 
+/// Between a moment and its fault at most. A disk needs 0.2 to 3 ms for an fsync, and a message half of that.
+pub(super) const DELAYS: [Micros; 4] = [200, 3_000, 50_000, 1_000_000];
+
 impl Aim {
     /// A fault of this kind, at any moment.
     pub(crate) fn draw(kind: Kind, random: &mut Random) -> Aim {
         let moment = random.pick(Moment::ALL);
-        // A disk needs 0.2 to 3 ms for an fsync, and a message half of that.
-        let longest = random.pick(&[200, 3_000, 50_000, 1_000_000]);
+        let longest = random.pick(&DELAYS);
         Aim { kind, moment, passed: random.below(4) as u32, delay: random.below(longest) }
     }
 }
@@ -129,7 +130,7 @@ impl Aim {
 impl World {
     /// A moment of a server has come. The faults that waited for it follow.
     pub(crate) fn moment(&mut self, server: usize, moment: Moment) {
-        self.reaches(server, Step::Moment(moment));
+        self.reaches(Some(server), moment.name());
         let mut due = Vec::new();
         self.faults.waiting.retain_mut(|(aim, left)| {
             let is_due = aim.moment == moment && *left == 0;

@@ -64,7 +64,7 @@ impl World {
         if self.servers.iter().all(|server| server.is_unborn) {
             return false;
         }
-        let length = self.faults.between(5 * SECOND, 16 * SECOND);
+        let length = self.faults.span(5 * SECOND, 16 * SECOND);
         self.note(format_args!("no server hears another one for {} ms", length / 1_000));
         let until = self.now + length;
         for a in 0..self.servers.len() {

@@ -24,7 +24,7 @@ impl World {
         for server in 0..self.servers.len() {
             if !self.servers[server].is_down() {
                 self.die(server, true);
-                let down = self.faults.between(100_000, 3 * SECOND);
+                let down = self.faults.span(100_000, 3 * SECOND);
                 self.trouble(self.now + down);
                 self.at(down, Event::Fault(Fault::Start { server }));
             }
@@ -57,7 +57,7 @@ impl World {
         let server = self.some_server();
         let mut length = self.faults.length();
         if is_long {
-            length = self.faults.between(5 * SECOND, 40 * SECOND);
+            length = self.faults.span(5 * SECOND, 40 * SECOND);
         } else if self.faults.chance(20) {
             length *= 3;
         }

@@ -204,6 +204,21 @@ fn swarm(random: &mut Random) -> Mix {
 }
 
 impl Scenario {
+    /// The one whose turn it is.
+    pub fn of(seed: u64) -> Scenario {
+        Scenario::ALL[(seed % Scenario::ALL.len() as u64) as usize]
+    }
+
+    /// The same for a run under pressure.
+    pub fn pressed(seed: u64) -> Scenario {
+        Some(Scenario::of(seed)).filter(|scenario| scenario.bears_pressure()).unwrap_or(Scenario::Swarm)
+    }
+
+    /// Whether there can be more of its faults. The judges of leader-changes count on one at a time.
+    pub fn bears_pressure(self) -> bool {
+        !matches!(self, Scenario::Calm | Scenario::LeaderChanges)
+    }
+
     /// Its faults. Those of a swarm are random, the others are fixed.
     pub(crate) fn mix(self, random: &mut Random) -> Mix {
         let mix = |weights: &[(Kind, u32)], pause: (Micros, Micros), burst_percent| Mix {
@@ -253,6 +268,11 @@ impl Scenario {
         10 * (self.sync_us() + self.distance_us())
     }
 
+    /// How much longer than elsewhere a leader takes to be confirmed and commit an entry. The entry may wait for the fsync of another.
+    pub(crate) fn commit_us(self) -> Micros {
+        2 * self.sync_us() + 4 * self.distance_us()
+    }
+
     /// Clients that suit it.
     pub(crate) fn clients(self) -> usize {
         match self {
@@ -278,6 +298,17 @@ impl Scenario {
 }
 
 impl Mix {
+    /// Adds some faults of the chaos, and a few of any kind. Together they are about as likely as its own.
+    pub(crate) fn blend(&mut self, random: &mut Random) {
+        let weight = (self.weights.values().sum::<u32>() / 8).max(1);
+        for &kind in Kind::ALL.iter().filter(|&&kind| kind != LeaderEnd) {
+            let is_common = CHAOS.iter().any(|&(common, _)| common == kind);
+            if random.chance(if is_common { 40 } else { 10 }) {
+                self.weights.entry(kind).or_insert(weight);
+            }
+        }
+    }
+
     /// Whether `kind` is among its faults.
     pub(crate) fn has(&self, kind: Kind) -> bool {
         self.weights.get(&kind).is_some_and(|&weight| weight > 0)

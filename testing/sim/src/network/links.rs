@@ -123,6 +123,12 @@ impl Links {
         )
     }
 
+    /// Whether frames from one server to another are held up or slow.
+    pub(crate) fn is_late(&self, from: usize, to: usize, now: Micros) -> bool {
+        let way = &self.ways[from * self.servers + to];
+        way.blocked_until.max(way.slow.0) > now
+    }
+
     /// Mends all links. Frames that are held up stay so for their time.
     pub(crate) fn heal(&mut self) {
         for way in &mut self.ways {
@@ -167,7 +173,7 @@ impl World {
     /// Whether there was room.
     fn queue_frame(&mut self, from: usize, to: usize, bytes: Bytes, room: usize) -> bool {
         let bytes = self.planted_frame(bytes);
-        let (now, node, life) = (self.now, self.servers[from].node, self.servers[to].life);
+        let (now, node, life) = (self.now, self.servers[from].node, self.links.way(from, to).there);
         let distance = self.options.scenario.distance_us();
         let delay = self.random.between(DELAY_US.0, DELAY_US.1) + distance;
         let way = self.links.way(from, to);
@@ -261,6 +267,7 @@ impl World {
         }
         self.note(format_args!("s{} has lost its link to s{}", from + 1, to + 1));
         self.mail(from, Mail::LinkDown { peer: to });
+        self.reaches(Some(from), "loses a link");
         let way = self.links.way(from, to);
         if way.link == link {
             way.missed = way.incoming.or(way.missed);
@@ -353,6 +360,9 @@ impl World {
         }
         self.note(format_args!("s{} has a link to s{}", from + 1, to + 1));
         self.moment(from, Moment::Link);
+        if self.leader() == Some(from) {
+            self.promises.expiry.reports_may_end(self.now);
+        }
         self.mail(from, Mail::LinkUp { peer: to, node, link, not_member });
         if self.servers[to].life != there {
             // It ended meanwhile.

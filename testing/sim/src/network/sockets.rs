@@ -232,7 +232,7 @@ impl World {
         }
     }
 
-    fn reset(&mut self, socket: usize) {
+    pub(crate) fn reset(&mut self, socket: usize) {
         let at = self.now + self.random.between(DELAY_US.0, DELAY_US.1);
         let kept = self.random.below(self.sockets[socket].to_server.bytes as u64 + 1) as usize;
         if let Some(at) = self.sockets[socket].to_server.cut(kept, at) {

@@ -9,6 +9,7 @@ use ostler_types::SessionId;
 use super::chronicle::Session;
 use super::{Verdict, broken};
 use crate::Micros;
+use crate::server::ELECTION_MS;
 
 /// Two clocks differ by this much in a second, at most, and a judge is a bit slower than a leader.
 const SLACK_PERCENT: u64 = 1;
@@ -175,17 +176,18 @@ impl Expiry {
         self.signs.entry(session).or_default().at = now;
     }
 
-    /// A server may have been removed. Its sessions are then given time from its last report (8c).
+    /// A server may have been removed, or the leader has a new link to it. Its sessions are then given time from its last report (8c).
     pub(crate) fn reports_may_end(&mut self, now: Micros) {
         self.steady_since = self.steady_since.max(now);
     }
 
     /// A look at all sessions. There were no faults of servers and their network since `steady_since`. So no session may be left
-    /// whose client gave its last sign so long ago that every extension is over.
+    /// whose client gave its last sign so long ago that every extension is over. Slow disks and long ways add `commit_us` to its end.
     pub(crate) fn look(
         &mut self,
         sessions: &BTreeMap<SessionId, Session>,
         steady_since: Micros,
+        commit_us: Micros,
         now: Micros,
     ) -> Verdict {
         self.steady_since = self.steady_since.max(steady_since).max(self.led_since());
@@ -195,8 +197,14 @@ impl Expiry {
                 *sign = Sign { at: now, attaches: row.attached.len() };
             }
             let timeout = Micros::from(row.timeout_ms) * 1_000;
-            let granted = timeout + timeout / 3;
-            if now > sign.at.max(self.steady_since) + granted + granted * SLACK_PERCENT / 100 + END_US {
+            let granted = timeout + (timeout / 3).max(ELECTION_MS * 1_000);
+            if now
+                > sign.at.max(self.steady_since)
+                    + granted
+                    + granted * SLACK_PERCENT / 100
+                    + END_US
+                    + commit_us
+            {
                 return broken!(
                     Expiry,
                     "session {session} of {} ms is there {} ms after its client was heard",

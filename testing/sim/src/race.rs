@@ -1,0 +1,108 @@
+//! `--rare`: how long random seeds, or the search, take for bugs that hardly ever show.
+//!
+//! All of them are planted at once, so that an hour tells about each. A bug that is found is taken out.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use ostler_sim::{Failure, Options, Plant, RARE, Scenario, Search, run};
+use ostler_types::planted::Planted;
+
+use crate::Arguments;
+use crate::work::each;
+
+/// Processor time for a round if nobody says how long.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Prints when each bug was found in each round.
+pub(crate) fn look(rounds: u64, arguments: &Arguments) -> ExitCode {
+    let patience = arguments.run_for.unwrap_or(PATIENCE);
+    let first = arguments.search.unwrap_or(1);
+    let rounds: Vec<u64> = (0..rounds).map(|round| first.wrapping_add(round)).collect();
+    let all = each(arguments.jobs, &rounds, |&round| find(round, arguments.search.is_some(), patience));
+    println!("| bug | seconds in each round |\n|---|---|");
+    for bug in RARE {
+        let time =
+            |found: &Found| found.bugs.iter().find(|(it, _)| it == bug).map(|(_, took)| took.as_secs_f64());
+        let times =
+            all.iter().map(|found| time(found).map_or_else(|| "-".to_owned(), |it| format!("{it:.1}")));
+        println!("| {bug:?} | {} |", times.collect::<Vec<_>>().join(", "));
+    }
+    let counts: Vec<String> = all.iter().map(|found| found.bugs.len().to_string()).collect();
+    println!("found in {} s, of {}: {}", patience.as_secs(), RARE.len(), counts.join(", "));
+    if all.iter().any(|found| found.has_clean_failure) { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+}
+
+#[derive(Default)]
+struct Found {
+    /// With the processor time until then.
+    bugs: Vec<(Planted, Duration)>,
+    has_clean_failure: bool,
+}
+
+fn planted(options: &Options, bugs: &[Planted]) -> Options {
+    Options { plant: Some(Plant::Several(bugs.iter().copied().collect())), ..options.clone() }
+}
+
+fn find(round: u64, is_search: bool, patience: Duration) -> Found {
+    let mut search =
+        is_search.then(|| Search::new(round, |seed| Options::pressed(Scenario::pressed(seed), seed)));
+    let (mut seed, mut took) = (round << 32, Duration::ZERO);
+    let (mut left, mut found) = (RARE.to_vec(), Found::default());
+    while took < patience && !left.is_empty() {
+        let options = search.as_mut().map_or_else(|| Options::of(Scenario::of(seed), seed), Search::next_run);
+        seed += 1;
+        let result = run(planted(&options, &left), false);
+        let outcome = result.as_ref().unwrap_or_else(|failure| &failure.outcome);
+        let began = Instant::now();
+        if let Some(search) = search.as_mut().filter(|_| result.is_ok()) {
+            search.learn(&options, outcome);
+        }
+        took += outcome.took + began.elapsed();
+        let Err(failure) = result else { continue };
+        match needed(&failure, &left)[..] {
+            [] => {
+                eprintln!("clean code fails with {options}: {}", failure.why);
+                found.has_clean_failure = true;
+            }
+            [bug] if took < patience => {
+                eprintln!(
+                    "{bug:?} after {:.1} s, with {}: {}",
+                    took.as_secs_f64(),
+                    planted(&options, &[bug]),
+                    failure.why
+                );
+                left.retain(|&other| other != bug);
+                found.bugs.push((bug, took));
+            }
+            [_] => {}
+            ref several => {
+                eprintln!("no single bug is to blame for {}: {}", planted(&options, several), failure.why)
+            }
+        }
+    }
+    found
+}
+
+/// Those of the bugs without which the run does not fail in this way.
+fn needed(failure: &Failure, bugs: &[Planted]) -> Vec<Planted> {
+    let fails = |bugs: &[Planted]| {
+        run(planted(&failure.options, bugs), false).is_err_and(|other| other.promise == failure.promise)
+    };
+    let (mut needed, mut part) = (bugs.to_vec(), bugs.len());
+    loop {
+        let mut from = 0;
+        while from < needed.len() {
+            let without = [&needed[..from], &needed[needed.len().min(from + part)..]].concat();
+            if fails(&without) {
+                needed = without;
+            } else {
+                from += part;
+            }
+        }
+        if part == 1 {
+            return needed;
+        }
+        part = part.div_ceil(2);
+    }
+}

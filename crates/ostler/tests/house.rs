@@ -16,9 +16,10 @@ const FOR_TESTS: [&str; 2] = ["client", "testkit"];
 const HAVE_BUGS: [&str; 4] = ["types", "tree", "engine", "client"];
 /// Source files of a pure crate that may use the clock and threads. They report the simulator's running time and
 /// panics, or test what a second thread sees. The simulated code does not see them.
-const MAY_ACT: [&str; 5] = [
+const MAY_ACT: [&str; 6] = [
     "crates/engine/src/replica/tests/slices.rs",
     "testing/sim/src/main.rs",
+    "testing/sim/src/race.rs",
     "testing/sim/src/work.rs",
     "testing/sim/src/effort.rs",
     "testing/sim/src/panics.rs",

@@ -268,6 +268,7 @@ impl Core {
             let mut barriers = round.map(|round| round.barriers).unwrap_or_default();
             merge(&mut barriers, std::mem::take(&mut self.contact.barriers));
             self.pass_barriers(barriers);
+            self.replica.register();
             return;
         }
         if now < self.contact.next_round() {

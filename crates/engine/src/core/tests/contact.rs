@@ -459,3 +459,13 @@ fn a_short_session_outlasts_the_lease_of_a_server_that_is_not_heard() {
     expiry.add(session, Generation(2), TIMEOUT_MS, Slot(9), now);
     assert_eq!(world.core(1).deadlines(now), expected, "its server has never reported");
 }
+
+#[test]
+fn a_leader_that_is_left_alone_before_its_first_contact_opens_its_lane() {
+    let mut world = World::led_by_first(1);
+    // As in a leader that has taken office while it had a learner.
+    world.core(1).replica.begin_install(&mut Vec::new());
+    assert!(!world.core(1).is_serving());
+    world.pass(200);
+    assert!(world.core(1).is_serving());
+}

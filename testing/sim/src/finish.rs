@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ostler_types::SessionId;
 
-use crate::network::Socket;
 use crate::promises::at_rest::Held;
 use crate::promises::{Broken, Promises, Verdict, broken};
 use crate::server::Server;
@@ -143,10 +142,7 @@ impl World {
                 continue;
             };
             // A client that is gone may have left a connection with whatever it had asked for.
-            let is_left = self
-                .sockets
-                .iter()
-                .any(|socket| socket.server == server && socket.at_server.is_some() && !socket.at_client);
+            let is_left = self.sockets.iter().any(|socket| socket.server == server && socket.is_left());
             let now = machine.clock.now(self.now);
             let workers = process.workers.iter().filter(|_| !is_left);
             let by_frontends = workers.flat_map(|worker| worker.frontend.leftovers(now));
@@ -218,11 +214,9 @@ impl World {
             let table = client.table();
             judges.watches.shown(number, table, due, &judges.chronicle)?;
             // A connection that its client has left keeps its watches until its last bytes are given up.
-            let is_left = |socket: &Socket| {
-                socket.session == session && socket.at_server.is_some() && !socket.at_client
-            };
+            let is_left = self.sockets.iter().any(|socket| socket.session == session && socket.is_left());
             // Otherwise an event may be on its way.
-            if judges.chronicle.zxid == due && !self.sockets.iter().any(is_left) {
+            if judges.chronicle.zxid == due && !is_left {
                 judges.watches.are_held(number, table, held.get(&session).unwrap_or(&BTreeSet::new()))?;
             }
         }

@@ -136,13 +136,14 @@ impl Options {
     /// A run as the search makes them: small and short, so that its time goes to faults.
     pub fn pressed(scenario: Scenario, seed: u64) -> Options {
         let mut random = Random::new(seed ^ 0x5ea2);
+        let usual = Options::of(scenario, seed);
         Options {
-            servers: if random.chance(75) { 3 } else { Options::of(scenario, seed).servers },
+            servers: if random.chance(75) { 3 } else { usual.servers },
             clients: random.pick(&[2, 3, 4, 6, 10]),
             programs: random.pick(&[0, 0, 0, 2]),
             faults_ms: random.pick(&[8_000, 15_000, 30_000]),
             pressure: random.pick(&[2, 8, 16, 16, 32]),
-            ..Options::of(scenario, seed)
+            ..usual
         }
     }
 }

@@ -110,6 +110,13 @@ impl Pipe {
     }
 }
 
+impl Socket {
+    /// Whether its client has gone, and its server still holds it.
+    pub(crate) fn is_left(&self) -> bool {
+        self.at_server.is_some() && !self.at_client
+    }
+}
+
 impl World {
     /// A client opens a connection. Returns its number.
     pub(crate) fn connect(&mut self, client: usize, server: usize) -> usize {

@@ -81,7 +81,7 @@ fn its_own_thread_tells_in_how_long_sessions_expire() {
     let [(in_ms, session)] = replies.try_recv().unwrap()[..] else { panic!("there is one session") };
     assert_eq!([session], server.sessions()[..]);
     let timeout = Millis::from(TIMEOUT_MS);
-    assert!((timeout / 2..=timeout + NEVER).contains(&in_ms), "{in_ms}");
+    assert!((timeout / 2..=timeout * 4 / 3).contains(&in_ms), "{in_ms}");
 }
 
 #[test]

@@ -164,7 +164,9 @@ impl Server {
             is_standalone,
             queue_bytes: 1 << 20,
         };
-        let core = Core::new(settings, replicator, replica, Arc::new(Lease::new(NEVER)), 2, clock::now());
+        // It outlasts a test. A longer one would make sessions last longer too.
+        let lease = Arc::new(Lease::new(Millis::from(TIMEOUT_MS) / 3));
+        let core = Core::new(settings, replicator, replica, lease, 2, clock::now());
 
         let ((snapshots, jobs), (to_archive, archive)) = (channel(), channel());
         let (to_serving, serving) = sync_channel(1);

@@ -300,10 +300,7 @@ pub struct Core {
     /// Whether the last snapshot could not be written.
     has_snapshot_failed: bool,
     no_snapshot_before: Millis,
-    /// When to stand for election, because the leader's process has died.
-    campaign_at: Option<Millis>,
-    /// How many more times to stand for that reason.
-    campaigns_left: u8,
+    campaigns: Option<failover::Campaigns>,
     membership: Nodes,
     reconfiguring: office::Reconfiguring,
     /// Whether the leader's own work is to be looked at in this turn.
@@ -355,8 +352,7 @@ impl Core {
             is_snapshot_asked: false,
             has_snapshot_failed: false,
             no_snapshot_before: 0,
-            campaign_at: None,
-            campaigns_left: 0,
+            campaigns: None,
             membership,
             reconfiguring: office::Reconfiguring::default(),
             is_office_stirred: false,
@@ -592,7 +588,8 @@ impl Core {
     pub fn next_deadline(&self) -> Option<Millis> {
         let office = self.leader.as_ref().filter(|_| self.may_propose()).and_then(Leader::next_deadline);
         let backlog = (!self.committed.is_empty()).then_some(0);
-        [office, self.contact.next_deadline(), self.campaign_at, backlog].into_iter().flatten().min()
+        let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
+        [office, self.contact.next_deadline(), campaign, backlog].into_iter().flatten().min()
     }
 
     /// What the server must do, in order.
@@ -670,7 +667,7 @@ impl Core {
             // The loss of a leader whose process died was expected, so the planned election stands. Another leader or a
             // newer term cancels it.
             if known.0.is_some() || known.1 != had.1 {
-                self.campaign_at = None;
+                self.campaigns = None;
             }
             // Other servers pass on their commands again when they learn of the change.
             self.batch.clear();

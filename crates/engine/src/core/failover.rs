@@ -1,8 +1,8 @@
 //! Elections after the leader's process has died, and the change of leader before this server stops.
 
 use crate::Millis;
-use ostler_types::NodeId;
 use ostler_types::planted::Planted;
+use ostler_types::{NodeId, Term};
 
 /// The servers stand for election one after the other, this far apart where answers come at once. Elsewhere they are as
 /// far apart as the shortest election timeout.
@@ -10,6 +10,15 @@ const CAMPAIGN_STAGGER_MS: Millis = 30;
 /// How often each server stands. An early candidate gets no vote from servers that do not know yet that the leader is
 /// gone, and the next one's log may be too short. After that the usual timeouts decide.
 const CAMPAIGNS: u8 = 4;
+
+/// The elections that this server plans, because the leader's process has died.
+pub(super) struct Campaigns {
+    /// The leader that has died.
+    gone: NodeId,
+    /// When this server stands next.
+    pub(super) next: Millis,
+    left: u8,
+}
 
 impl super::Core {
     /// Plans when this server stands for election: the servers do so one after the other, so that they do not split the
@@ -25,10 +34,17 @@ impl super::Core {
         if let Some(rank) = voters.iter().position(|&node| node == me) {
             // Another server is the first in each term.
             let turn = (rank + self.replicator.term().0 as usize) % voters.len();
-            self.campaign_at = Some(now + turn as Millis * self.campaign_stagger());
-            self.campaigns_left = CAMPAIGNS;
+            let next = now + turn as Millis * self.campaign_stagger();
+            self.campaigns = Some(Campaigns { gone: leader, next, left: CAMPAIGNS });
             self.campaign_if_due(now);
         }
+    }
+
+    /// Whether a message of this term was under way when its sender, the leader, died. The two directions are different connections,
+    /// so it can arrive after the news of that death, and would renew the leader's lease.
+    pub(super) fn is_from_dead_leader(&self, node: NodeId, term: Term) -> bool {
+        let is_gone = self.campaigns.as_ref().is_some_and(|campaigns| campaigns.gone == node);
+        is_gone && term == self.replicator.term() && self.links.get(&node).is_some_and(|link| !link.up)
     }
 
     fn campaign_stagger(&self) -> Millis {
@@ -47,13 +63,10 @@ impl super::Core {
 
     /// Stands for election if it is this server's turn.
     pub(super) fn campaign_if_due(&mut self, now: Millis) {
-        if self.campaign_at.is_none_or(|at| now < at) {
-            return;
-        }
-        self.campaigns_left -= 1;
+        let Some(due) = self.campaigns.take_if(|campaigns| campaigns.next <= now) else { return };
         let turns = self.membership.voters.len().max(1) as Millis;
-        let again = now + turns * self.campaign_stagger();
-        self.campaign_at = (self.campaigns_left > 0).then_some(again);
+        let next = now + turns * self.campaign_stagger();
+        self.campaigns = (due.left > 1).then_some(Campaigns { next, left: due.left - 1, ..due });
         if self.replicator.leader().is_none() {
             self.replicator.campaign();
         }

@@ -32,6 +32,9 @@ impl Core {
     /// Takes a message of consensus. One that offers a snapshot waits until the snapshot is fetched.
     pub(super) fn consensus(&mut self, node: NodeId, message: PeerMessage) -> Result<(), CoreError> {
         let Some(offer) = message.snapshot() else {
+            if self.is_from_dead_leader(node, message.term()) {
+                return Ok(());
+            }
             return Ok(self.replicator.receive(message)?);
         };
         if offer.index <= self.applied() || message.term() < self.replicator.term() {

@@ -77,6 +77,44 @@ fn no_election_stays_planned_when_a_leader_is_heard() {
 }
 
 #[test]
+fn a_heartbeat_that_arrives_after_the_news_of_the_leaders_death_does_not_delay_the_election() {
+    let mut world = World::led_by_first(3);
+    world.sent.clear();
+    world.pass(2 * TICK_MS);
+    let last = [2, 3].map(|node| (node, frames(&world, 1, node).map(PeerFrame::encode).collect::<Vec<_>>()));
+    world.dead.insert(1);
+    let now = world.now;
+    for (node, frames) in last {
+        assert!(!frames.is_empty());
+        world.core(node).link_down(NodeId(1), true, now);
+        frames.into_iter().for_each(|frame| world.core(node).frame(NodeId(1), frame, now).unwrap());
+    }
+    world.pass(TICK_MS);
+    assert!(world.core(2).is_leader() || world.core(3).is_leader());
+}
+
+#[test]
+fn a_leader_that_only_seemed_dead_is_followed_again_after_the_planned_elections() {
+    let mut world = World::led_by_first(3);
+    let now = world.now;
+    world.core(3).link_down(NodeId(1), true, now);
+    world.pass(600);
+    assert_eq!(world.core(3).status().leader, Some(NodeId(1)));
+}
+
+#[test]
+fn only_the_messages_of_the_dead_leaders_term_are_taken_for_its_last() {
+    let mut world = World::led_by_first(3);
+    let (now, core) = (world.now, world.core(3));
+    let term = core.status().term;
+    core.link_down(NodeId(2), false, now);
+    core.link_down(NodeId(1), true, now);
+    assert!(core.is_from_dead_leader(NodeId(1), term));
+    assert!(!core.is_from_dead_leader(NodeId(1), Term(term.0 + 1)), "it has started again, and leads");
+    assert!(!core.is_from_dead_leader(NodeId(2), term));
+}
+
+#[test]
 fn a_leader_hands_over_to_a_voter_that_is_linked_and_answers() {
     for (is_linked, answers, next) in [(true, true, 2), (false, true, 3), (true, false, 3)] {
         let mut world = World::led_by_first(3);

@@ -637,13 +637,15 @@ impl Replicator {
         let mut ready = self.node.ready();
         let number = ready.number();
         self.open_round = Some(number);
-        if let Some(hard_state) = ready.hs()
-            && (hard_state.term, NodeId(hard_state.vote)) != self.vote
-        {
-            self.vote = (hard_state.term, NodeId(hard_state.vote));
+        // Not the library's changes alone: a start takes the term of the last entry if a crash has torn off the hard state behind it.
+        let now = self.node.raft.hard_state();
+        let vote = (now.term, NodeId(now.vote));
+        let is_new_vote = std::mem::replace(&mut self.vote, vote) != vote;
+        if is_new_vote {
             self.vote_at_disk = Some(number);
         }
-        if ready.must_sync() {
+        let must_sync = ready.must_sync() || is_new_vote;
+        if must_sync {
             self.pace.handed(number);
         }
         let (messages, persisted_messages) =
@@ -669,9 +671,11 @@ impl Replicator {
                 (*node == self.settings.node_id.0.to_be_bytes()).then_some((number, LogIndex(state.index)))
             })
             .collect();
-        let must_sync = ready.must_sync();
-        let changed =
-            ready.hs().map(|hs| HardState { term: hs.term, vote: NodeId(hs.vote), commit: hs.commit });
+        let changed = (is_new_vote || ready.hs().is_some()).then_some(HardState {
+            term: now.term,
+            vote: NodeId(now.vote),
+            commit: now.commit,
+        });
         let mut hard_state = changed.or(self.unwritten.take());
         if append.is_empty() && !must_sync {
             self.unwritten = hard_state.take();

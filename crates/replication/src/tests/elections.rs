@@ -126,6 +126,22 @@ fn a_vote_is_written_and_synced_before_it_is_sent() {
 }
 
 #[test]
+fn a_term_that_only_the_last_entry_knows_is_written_and_synced_before_it_is_spoken_in() {
+    for (written, must_be_written) in [(1, true), (2, false)] {
+        let hard_state = HardState { term: written, vote: NodeId(3), commit: 0 };
+        let entries = vec![LogEntry { term: Term(2), index: LogIndex(1), ..Default::default() }];
+        let recovered = Recovered { hard_state, entries, ..Default::default() };
+        let mut node = Replicator::new(Settings::new(NodeId(2)), recovered, &of(&[1, 2, 3])).unwrap();
+        node.receive(PeerMessage(bare(MsgHeartbeat, 1, 2, 2))).unwrap();
+        let round = node.poll().unwrap();
+        let term = must_be_written.then_some(HardState { term: 2, ..Default::default() });
+        assert_eq!((round.hard_state, round.must_sync), (term, must_be_written));
+        let answers = if must_be_written { round.persisted_messages } else { round.messages };
+        assert_eq!(kinds(&answers), [MsgHeartbeatResponse]);
+    }
+}
+
+#[test]
 fn only_the_time_since_a_node_asked_for_votes_makes_its_elections_slower() {
     let mut node = fresh(1, &of(&[1, 2]));
     node.campaign();

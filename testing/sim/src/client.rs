@@ -4,6 +4,7 @@
 mod answers;
 mod antics;
 mod doubts;
+mod idlers;
 mod workload;
 
 use std::collections::VecDeque;
@@ -114,6 +115,8 @@ pub(crate) struct Client {
     keeper: Option<workload::Keeper>,
     antics: antics::Antics,
     doubts: doubts::Doubts,
+    /// It only holds its session.
+    idler: Option<idlers::Idler>,
 }
 
 impl Client {
@@ -152,6 +155,7 @@ impl Client {
             keeper: random.chance(25).then(workload::Keeper::default),
             antics: antics::Antics::new(random),
             doubts: doubts::Doubts::default(),
+            idler: None,
         };
         client.table = Table::of(client.who());
         client
@@ -268,7 +272,11 @@ impl World {
                     if now >= last_sent + timeout / 3 {
                         self.send(client, Xid::PING.0, &Request::Ping);
                     }
-                    self.work(client);
+                    if self.clients[client].idler.is_some() {
+                        self.idle(client);
+                    } else {
+                        self.work(client);
+                    }
                 }
             }
         }
@@ -329,6 +337,7 @@ impl World {
             return now.max(shortest);
         }
         let next = match client {
+            _ if self.clients[client].idler.is_some() => self.random.pick(&idlers::TIMEOUTS_MS),
             0 => self.random.pick(&[500, 3_000, 3_500]),
             1 | SLOW => self.random.pick(&[4_000, 5_000]),
             _ => self.random.pick(&[1_000, 4_000, 6_000, 10_000, 30_000, 90_000]),

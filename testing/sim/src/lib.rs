@@ -67,6 +67,8 @@ pub struct Options {
     /// Session frontends of each server.
     pub frontends: usize,
     pub clients: usize,
+    /// Further clients, which only hold a session.
+    pub idlers: usize,
     /// Programs on the Rust client.
     pub programs: usize,
     /// Virtual milliseconds in which things go wrong; the time to heal comes on top.
@@ -97,6 +99,7 @@ impl Options {
             servers: 3,
             frontends: 1 + (seed % 2) as usize,
             clients: 6,
+            idlers: 0,
             programs: if seed.is_multiple_of(3) { 0 } else { 3 },
             faults_ms: 30_000,
             scenario: if seed % 4 == 3 { Scenario::LeaderChanges } else { Scenario::Chaos },
@@ -143,6 +146,7 @@ impl Options {
             programs: random.pick(&[0, 0, 0, 2]),
             faults_ms: random.pick(&[8_000, 15_000, 30_000]),
             pressure: random.pick(&[2, 8, 16, 16, 32]),
+            idlers: random.pick(&[0, 0, 10, 30]),
             ..usual
         }
     }
@@ -158,6 +162,9 @@ impl std::fmt::Display for Options {
         }
         if *clients != usual.clients {
             write!(f, " --clients {clients}")?;
+        }
+        if self.idlers != usual.idlers {
+            write!(f, " --idlers {}", self.idlers)?;
         }
         if *programs != usual.programs {
             write!(f, " --programs {programs}")?;

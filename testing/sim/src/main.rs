@@ -79,6 +79,9 @@ struct Arguments {
     /// Clients; without it as many as suit the scenario. With fewer than 5, judges may have nothing to judge.
     #[arg(long, value_parser = clients, help_heading = "What happens in them")]
     clients: Option<usize>,
+    /// Further clients, which only hold a session; without it none, and in a search from the seed.
+    #[arg(long, help_heading = "What happens in them")]
+    idlers: Option<u16>,
     /// Programs on the Rust client, `ostler-client`; without it 3 for two seeds of three, and none for the third.
     #[arg(long, help_heading = "What happens in them")]
     programs: Option<usize>,
@@ -134,7 +137,7 @@ struct Arguments {
     /// --jobs, --shrink, and --for as the most processor time for a bug.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "", conflicts_with_all = [
         "seed", "search", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only", "without",
-        "most_faults", "aim", "turns", "pressure", "soak", "keep_going", "tail", "json",
+        "most_faults", "aim", "turns", "pressure", "idlers", "soak", "keep_going", "tail", "json",
     ])]
     planted: Option<String>,
     /// With --planted: print a seed for each bug, as testing/sim/src/plant/seeds.txt has them.
@@ -145,7 +148,7 @@ struct Arguments {
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u64).range(1..=1_000),
         conflicts_with_all = [
         "seed", "seeds", "kept", "planted", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only",
-        "without", "most_faults", "aim", "turns", "pressure", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
+        "without", "most_faults", "aim", "turns", "pressure", "idlers", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
     ])]
     rare: Option<u64>,
 }
@@ -300,6 +303,7 @@ impl Plan {
         options.servers = servers.unwrap_or(options.servers);
         options.frontends = frontends.unwrap_or(options.frontends);
         options.clients = clients.unwrap_or(options.clients);
+        options.idlers = self.arguments.idlers.map_or(options.idlers, usize::from);
         options.programs = programs.unwrap_or(options.programs);
         let minutes = minutes.map(|minutes| minutes.as_millis() as u64);
         options.faults_ms = minutes.or(*faults_ms).unwrap_or(options.faults_ms);

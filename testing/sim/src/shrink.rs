@@ -92,12 +92,14 @@ fn time(options: &Options, outcome: &Outcome) -> Vec<Options> {
 }
 
 fn clients(options: &Options, _: &Outcome) -> Vec<Options> {
-    let Options { clients, programs, .. } = *options;
+    let Options { clients, idlers, programs, .. } = *options;
     let fewer = |now: usize, least: usize| {
         [least, now / 2, now.saturating_sub(1)].into_iter().filter(move |few| (least..now).contains(few))
     };
     let clients = fewer(clients, 1).map(|clients| Options { clients, ..options.clone() });
-    clients.chain(fewer(programs, 0).map(|programs| Options { programs, ..options.clone() })).collect()
+    let idlers = fewer(idlers, 0).map(|idlers| Options { idlers, ..options.clone() });
+    let programs = fewer(programs, 0).map(|programs| Options { programs, ..options.clone() });
+    idlers.chain(clients).chain(programs).collect()
 }
 
 fn servers(options: &Options, _: &Outcome) -> Vec<Options> {

@@ -214,10 +214,11 @@ impl World {
     }
 
     fn begin_clients(&mut self) {
-        for number in 0..self.options.clients {
+        for number in 0..self.options.clients + self.options.idlers {
             // In every other run some clients have their writes remembered.
             let is_remembered = self.options.seed.is_multiple_of(2) && number.is_multiple_of(2);
-            let new = if is_remembered { Client::remembered } else { Client::new };
+            let worker = if is_remembered { Client::remembered } else { Client::new };
+            let new = if number < self.options.clients { worker } else { Client::idler };
             let mut client = new(number, &mut self.random);
             client.set_shortest_timeout(self.options.scenario.shortest_timeout_ms());
             self.clients.push(client);

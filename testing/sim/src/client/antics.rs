@@ -78,7 +78,7 @@ impl World {
         }
         self.haunt(client);
         let Link::Up { socket } = self.clients[client].link else { return None };
-        if self.clients[client].is_read_only {
+        if self.clients[client].is_read_only || self.clients[client].idler.is_some() {
             return None;
         }
         if self.is_calm {

@@ -325,7 +325,6 @@ impl Core {
         frontends: usize,
         now: Millis,
     ) -> Core {
-        let membership = replicator.membership();
         let clock = LogClock::new(&replica.state().read(), now);
         let forgets = replica.state().read().plants().has(Planted::OldAcknowledgement);
         let contact = Contact::new(frontends, if forgets { 0 } else { replica.nonce() }, now);
@@ -353,7 +352,7 @@ impl Core {
             has_snapshot_failed: false,
             no_snapshot_before: 0,
             campaigns: None,
-            membership,
+            membership: Nodes::default(),
             reconfiguring: office::Reconfiguring::default(),
             is_office_stirred: false,
             applied: LogIndex(0),
@@ -368,6 +367,7 @@ impl Core {
         let (applied, plants) = (state.applied_index(), state.plants());
         drop(state);
         (core.applied, core.plants) = (applied, plants);
+        core.note_membership();
         if core.replicator.is_alone() {
             core.replicator.campaign();
         }
@@ -827,7 +827,7 @@ impl Core {
         let server = parse_membership_context(&change.context);
         let change = office::to_tree(&change);
         self.replica.apply_membership((entry.term, entry.index), change, server, &mut self.woken);
-        self.membership = self.replicator.membership();
+        self.note_membership();
         self.compare_software();
         self.is_office_stirred = true;
         self.effects.push(CoreEffect::News(News::Nodes(self.membership.clone())));

@@ -23,6 +23,8 @@ pub struct Lease {
     /// Elections take so many times as long here, as disks or other servers are slow to answer.
     slowness: AtomicU64,
     is_any_id_known: AtomicBool,
+    /// Whether the applied entries count this server among the voters or learners.
+    is_node: AtomicBool,
 }
 
 /// Contact of a server that is alone.
@@ -37,7 +39,8 @@ impl Lease {
     /// A lease without contact yet. `election_ms` is the longest time until an election begins.
     pub fn new(election_ms: Millis) -> Lease {
         let (contact, slowness) = (AtomicU64::new(0), AtomicU64::new(1));
-        Lease { contact, election_ms, slowness, is_any_id_known: AtomicBool::new(true) }
+        let (is_any_id_known, is_node) = (AtomicBool::new(true), AtomicBool::new(true));
+        Lease { contact, election_ms, slowness, is_any_id_known, is_node }
     }
 
     /// The lease of a server that is an ensemble of one: it never ends.
@@ -84,6 +87,8 @@ impl Lease {
         let contact = self.contact();
         contact != ALONE
             && contact != ENDED
+            // A start forgets the end of the lease.
+            && self.is_node.load(Ordering::Relaxed)
             // This begins no later than `holds` ends, because a client that is disconnected then may come again at
             // once.
             && now + MARGIN_MS >= contact.max(began).saturating_add(self.length(u32::MAX).max(CUT_OFF_MS))
@@ -96,6 +101,10 @@ impl Lease {
 
     pub(crate) fn set_any_id_known(&self, is_known: bool) {
         self.is_any_id_known.store(is_known, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_node(&self, is_node: bool) {
+        self.is_node.store(is_node, Ordering::Relaxed);
     }
 
     /// The last contact; 0 is never.

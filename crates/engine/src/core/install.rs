@@ -141,7 +141,7 @@ impl Core {
             }
             _ => unreachable!("consensus installs the snapshot it was handed"),
         }
-        self.membership = self.replicator.membership();
+        self.note_membership();
         self.compare_software();
     }
 

@@ -15,6 +15,12 @@ impl Core {
         }
     }
 
+    /// Takes over the voters and learners that consensus has now.
+    pub(super) fn note_membership(&mut self) {
+        self.membership = self.replicator.membership();
+        self.lease.set_node(self.is_node());
+    }
+
     /// After entries are applied: notices that this server was removed or added.
     pub(super) fn judge_own_place(&mut self, was_node: bool) {
         if self.is_node() {

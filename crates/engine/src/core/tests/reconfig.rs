@@ -65,6 +65,17 @@ fn a_server_that_leaves_stops_serving_and_can_join_again() {
 }
 
 #[test]
+fn a_server_that_starts_as_no_member_does_not_count_as_cut_off_until_it_has_joined() {
+    let mut world = ensemble(3);
+    start_another(&mut world);
+    let later = world.now + 60_000;
+    assert!(!world.core(4).lease.is_cut_off(0, later), "it would serve its old state read-only for ever");
+    reconfig(&mut world, 1, &[4], "participant", "");
+    world.pass(500);
+    assert!(world.core(4).lease.is_cut_off(0, later));
+}
+
+#[test]
 fn the_steps_of_a_change_follow_each_other_without_a_pause() {
     let mut world = ensemble(4);
     reconfig(&mut world, 1, &[], "", "3,4");

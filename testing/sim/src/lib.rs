@@ -71,6 +71,8 @@ pub struct Options {
     pub idlers: usize,
     /// Programs on the Rust client.
     pub programs: usize,
+    /// Writes between two snapshots. Without it each start of a server draws a number.
+    pub snap_count: Option<u64>,
     /// Virtual milliseconds in which things go wrong; the time to heal comes on top.
     pub faults_ms: u64,
     /// The mix of faults.
@@ -101,6 +103,7 @@ impl Options {
             clients: 6,
             idlers: 0,
             programs: if seed.is_multiple_of(3) { 0 } else { 3 },
+            snap_count: None,
             faults_ms: 30_000,
             scenario: if seed % 4 == 3 { Scenario::LeaderChanges } else { Scenario::Chaos },
             pressure: 0,
@@ -168,6 +171,9 @@ impl std::fmt::Display for Options {
         }
         if *programs != usual.programs {
             write!(f, " --programs {programs}")?;
+        }
+        if let Some(count) = self.snap_count {
+            write!(f, " --snap-count {count}")?;
         }
         if *faults_ms != usual.faults_ms {
             write!(f, " --faults-ms {faults_ms}")?;

@@ -97,6 +97,8 @@ pub(crate) struct Server {
     pub(crate) lease_ms: Millis,
     /// Bugs inside it.
     pub(crate) plants: ostler_types::planted::Plants,
+    /// Writes between two snapshots, if the run says.
+    pub(crate) snap_count: Option<u64>,
     /// A planted bug: a new process has forgotten the vote of the last one.
     pub(crate) forgets_votes: bool,
     /// Nobody who lags a little needs a snapshot from it.
@@ -274,6 +276,7 @@ impl Server {
             copy: None,
             lease_ms: ELECTION_MS,
             plants: Default::default(),
+            snap_count: None,
             forgets_votes: false,
             remembers_log: false,
             dies_after: None,
@@ -384,7 +387,7 @@ impl Server {
         let settings = ReplicaSettings {
             server: self.id.into(),
             nonce: random.number(),
-            snap_count: random.pick(&[60, 200, 100_000]),
+            snap_count: self.snap_count.unwrap_or_else(|| random.pick(&[60, 200, 100_000])),
             snap_bytes: None,
             recorder,
             audit: None,

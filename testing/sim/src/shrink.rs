@@ -8,6 +8,8 @@ use crate::{Failure, Options, Outcome, run};
 const FEW_LINES: u64 = 100;
 /// Virtual milliseconds for a few faults and what follows from them.
 const SHORT_MS: u64 = 12_000;
+/// So few writes between snapshots bring one soon.
+const EARLY_SNAPSHOTS: u64 = 20;
 
 /// Looks for a smaller run with the same kind of failure: fewer faults, clients and servers, less time, and if that is not enough
 /// another seed. Tries at most `runs` runs. Returns the one with the shortest trace.
@@ -73,6 +75,9 @@ impl Shrinking {
         if seed & 2 != 0 {
             options.servers = options.servers.min(3);
             options.faults_ms = options.faults_ms.min(SHORT_MS);
+        }
+        if seed & 4 != 0 {
+            options.snap_count = Some(EARLY_SNAPSHOTS);
         }
         self.attempt(options)
     }

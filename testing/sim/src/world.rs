@@ -134,8 +134,9 @@ impl World {
         let mut random = Random::new(options.seed);
         let faults = Faults::new(&options, &mut random);
         let spares = u8::from(faults.mix.has(Kind::Reconfig));
-        let servers: Vec<Server> =
+        let mut servers: Vec<Server> =
             (1..=options.servers + spares).map(|id| Server::new(id, &mut random)).collect();
+        servers.iter_mut().for_each(|server| server.snap_count = options.snap_count);
         // Mostly plenty, sometimes so little that it is used up.
         let queue_bytes = random.pick(&[64 << 20, 64 << 20, 64 << 10]);
         let window = random.pick(&[256 << 10, 16 << 10, 4 << 10]);

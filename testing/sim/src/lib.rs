@@ -14,6 +14,7 @@
 //! ```
 
 mod birth;
+mod bounds;
 mod client;
 mod clock;
 mod effort;
@@ -71,6 +72,8 @@ pub struct Options {
     pub idlers: usize,
     /// Programs on the Rust client.
     pub programs: usize,
+    /// Whether the servers have limits that a few clients reach.
+    pub is_tight: bool,
     /// Writes between two snapshots. Without it each start of a server draws a number.
     pub snap_count: Option<u64>,
     /// Virtual milliseconds in which things go wrong; the time to heal comes on top.
@@ -103,6 +106,7 @@ impl Options {
             clients: 6,
             idlers: 0,
             programs: if seed.is_multiple_of(3) { 0 } else { 3 },
+            is_tight: false,
             snap_count: None,
             faults_ms: 30_000,
             scenario: if seed % 4 == 3 { Scenario::LeaderChanges } else { Scenario::Chaos },
@@ -136,7 +140,7 @@ impl Options {
             _ => 7,
         };
         let (clients, faults_ms) = (scenario.clients(), scenario.faults_ms());
-        Options { servers, clients, faults_ms, scenario, ..Options::new(seed) }
+        Options { servers, clients, is_tight: random.chance(25), faults_ms, scenario, ..Options::new(seed) }
     }
 
     /// A run as the search makes them: small and short, so that its time goes to faults.
@@ -171,6 +175,9 @@ impl std::fmt::Display for Options {
         }
         if *programs != usual.programs {
             write!(f, " --programs {programs}")?;
+        }
+        if self.is_tight != usual.is_tight {
+            write!(f, " --tight {}", self.is_tight)?;
         }
         if let Some(count) = self.snap_count {
             write!(f, " --snap-count {count}")?;

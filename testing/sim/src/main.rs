@@ -85,6 +85,10 @@ struct Arguments {
     /// Programs on the Rust client, `ostler-client`; without it 3 for two seeds of three, and none for the third.
     #[arg(long, help_heading = "What happens in them")]
     programs: Option<usize>,
+    /// Whether the servers have limits that a few clients reach: for requests in flight, unsent answers, expiries in a second and
+    /// records of sessions. Without it for one seed of four.
+    #[arg(long, help_heading = "What happens in them")]
+    tight: Option<bool>,
     /// Writes between two snapshots, as the setting snapCount; without it from the seed, at each start of a server.
     #[arg(long, value_name = "WRITES", value_parser = clap::value_parser!(u64).range(2..), help_heading = "What happens in them")]
     snap_count: Option<u64>,
@@ -140,7 +144,7 @@ struct Arguments {
     /// --jobs, --shrink, and --for as the most processor time for a bug.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "", conflicts_with_all = [
         "seed", "search", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only", "without",
-        "most_faults", "aim", "turns", "pressure", "idlers", "snap_count", "soak", "keep_going", "tail", "json",
+        "most_faults", "aim", "turns", "pressure", "idlers", "tight", "snap_count", "soak", "keep_going", "tail", "json",
     ])]
     planted: Option<String>,
     /// With --planted: print a seed for each bug, as testing/sim/src/plant/seeds.txt has them.
@@ -151,7 +155,7 @@ struct Arguments {
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "1", value_parser = clap::value_parser!(u64).range(1..=1_000),
         conflicts_with_all = [
         "seed", "seeds", "kept", "planted", "trace", "scenario", "servers", "frontends", "clients", "programs", "faults_ms", "minutes", "only",
-        "without", "most_faults", "aim", "turns", "pressure", "idlers", "snap_count", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
+        "without", "most_faults", "aim", "turns", "pressure", "idlers", "tight", "snap_count", "soak", "keep_going", "tail", "json", "shrink", "new_seeds",
     ])]
     rare: Option<u64>,
 }
@@ -307,6 +311,7 @@ impl Plan {
         options.frontends = frontends.unwrap_or(options.frontends);
         options.clients = clients.unwrap_or(options.clients);
         options.idlers = self.arguments.idlers.map_or(options.idlers, usize::from);
+        options.is_tight = self.arguments.tight.unwrap_or(options.is_tight);
         options.snap_count = self.arguments.snap_count;
         options.programs = programs.unwrap_or(options.programs);
         let minutes = minutes.map(|minutes| minutes.as_millis() as u64);

@@ -109,7 +109,8 @@ impl World {
         // A server whose only fsync was a stalled one takes 13 s to miss its leader. Other judges see to that.
         let steady_since = if self.leader().is_some() { self.steady_since() } else { self.now };
         let (sessions, commit_us) = (&self.promises.chronicle.sessions, self.options.scenario.commit_us());
-        let result = self.promises.expiry.look(sessions, steady_since, commit_us, self.now);
+        let delay = commit_us + self.servers[0].bounds.expiry_delay(sessions.len());
+        let result = self.promises.expiry.look(sessions, steady_since, delay, self.now);
         self.check(result);
         self.at(1_000_000, Event::SessionsLook);
     }

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ostler_engine::{
-    AuthSettings, CleanerSettings, Core, CoreSettings, ExpirySettings, Frontend, FrontendId,
-    FrontendRequests, FrontendSettings, FrontendStats, Inbox, Lease, Millis, Recorder, Replica,
-    ReplicaSettings, SharedState,
+    AuthSettings, CleanerSettings, Core, CoreSettings, Frontend, FrontendId, FrontendRequests,
+    FrontendSettings, FrontendStats, Inbox, Lease, Millis, Recorder, Replica, ReplicaSettings, SharedState,
 };
 use ostler_node::{CoreTurns, Home, LostData, Recovered, Rejoin, Rounds, SnapshotInProgress};
 use ostler_replication::{EntryKind, LogEntry, Nodes, Recovered as LogTail, Replicator, SnapshotOffer};
@@ -20,6 +19,7 @@ use ostler_types::{LogIndex, NodeId};
 use ostler_wire::Limits;
 
 use crate::birth::{Newborn, line};
+use crate::bounds::Bounds;
 use crate::client::SUPER;
 use crate::gate::Gate;
 use crate::trace::hashed;
@@ -97,8 +97,7 @@ pub(crate) struct Server {
     pub(crate) lease_ms: Millis,
     /// Bugs inside it.
     pub(crate) plants: ostler_types::planted::Plants,
-    /// Writes between two snapshots, if the run says.
-    pub(crate) snap_count: Option<u64>,
+    pub(crate) bounds: Bounds,
     /// A planted bug: a new process has forgotten the vote of the last one.
     pub(crate) forgets_votes: bool,
     /// Nobody who lags a little needs a snapshot from it.
@@ -249,7 +248,7 @@ pub(crate) fn hash_entry(kind: EntryKind, data: &[u8]) -> u64 {
 }
 
 impl Server {
-    pub(crate) fn new(id: u8, random: &mut Random) -> Server {
+    pub(crate) fn new(id: u8, bounds: Bounds, random: &mut Random) -> Server {
         Server {
             id,
             node: random.number() | 1,
@@ -276,7 +275,7 @@ impl Server {
             copy: None,
             lease_ms: ELECTION_MS,
             plants: Default::default(),
-            snap_count: None,
+            bounds,
             forgets_votes: false,
             remembers_log: false,
             dies_after: None,
@@ -366,7 +365,7 @@ impl Server {
         let now = self.clock.now(at);
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
         let lease = Arc::new(Lease::new(self.lease_ms));
-        let recorder = Arc::new(Recorder::default());
+        let recorder = Arc::new(Recorder::new(self.bounds.recorder));
         let gate = Arc::new(Gate::default());
         let (mut workers, mut inboxes) = (Vec::new(), Vec::new());
         for number in 0..frontends {
@@ -387,8 +386,8 @@ impl Server {
         let settings = ReplicaSettings {
             server: self.id.into(),
             nonce: random.number(),
-            snap_count: self.snap_count.unwrap_or_else(|| random.pick(&[60, 200, 100_000])),
-            snap_bytes: None,
+            snap_count: self.bounds.snap_count.unwrap_or_else(|| random.pick(&[60, 200, 100_000])),
+            snap_bytes: self.bounds.snap_bytes,
             recorder,
             audit: None,
         };
@@ -397,7 +396,7 @@ impl Server {
         let settings = CoreSettings {
             replicated,
             cleaner,
-            expiry: ExpirySettings::default(),
+            expiry: self.bounds.expiry.clone(),
             own_members: BTreeMap::new(),
             is_standalone: false,
             queue_bytes,
@@ -475,9 +474,9 @@ impl Server {
             max_frame,
             limits: Limits { max_field_bytes: max_frame },
             session_timeout_ms: SESSION_TIMEOUT_MS,
-            outstanding_limit: 1_000,
-            held_limit: 32 << 20,
-            unsent_limit: 64 << 20,
+            outstanding_limit: self.bounds.outstanding,
+            held_limit: self.bounds.held_bytes,
+            unsent_limit: self.bounds.unsent_bytes + max_frame,
             sessionless_timeout_ms: 10_000,
             auth: AuthSettings { super_digest: Some(SUPER.to_owned()), ..AuthSettings::default() },
             admission: gate,

@@ -110,7 +110,9 @@ fn clients(options: &Options, _: &Outcome) -> Vec<Options> {
 fn servers(options: &Options, _: &Outcome) -> Vec<Options> {
     let fewer = [1, 3, 5].into_iter().filter(|&servers| servers < options.servers);
     let servers = fewer.map(|servers| Options { servers, ..options.clone() });
-    servers.chain((options.frontends > 1).then(|| Options { frontends: 1, ..options.clone() })).collect()
+    let one_frontend = (options.frontends > 1).then(|| Options { frontends: 1, ..options.clone() });
+    let usual_limits = options.is_tight.then(|| Options { is_tight: false, ..options.clone() });
+    servers.chain(one_frontend).chain(usual_limits).collect()
 }
 
 fn pressure(options: &Options, _: &Outcome) -> Vec<Options> {

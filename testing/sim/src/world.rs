@@ -7,6 +7,7 @@ use std::fmt::Arguments;
 use ostler_engine::CoreStatus;
 
 use crate::birth::say_new;
+use crate::bounds::Bounds;
 use crate::client::Client;
 use crate::faults::{Fault, Faults, Kind};
 use crate::network::{Links, NewLink, Socket};
@@ -134,9 +135,9 @@ impl World {
         let mut random = Random::new(options.seed);
         let faults = Faults::new(&options, &mut random);
         let spares = u8::from(faults.mix.has(Kind::Reconfig));
-        let mut servers: Vec<Server> =
-            (1..=options.servers + spares).map(|id| Server::new(id, &mut random)).collect();
-        servers.iter_mut().for_each(|server| server.snap_count = options.snap_count);
+        let servers: Vec<Server> = (1..=options.servers + spares)
+            .map(|id| Server::new(id, Bounds::of(&options), &mut random))
+            .collect();
         // Mostly plenty, sometimes so little that it is used up.
         let queue_bytes = random.pick(&[64 << 20, 64 << 20, 64 << 10]);
         let window = random.pick(&[256 << 10, 16 << 10, 4 << 10]);

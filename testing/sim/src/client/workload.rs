@@ -13,6 +13,7 @@ use crate::world::World;
 mod any;
 mod bursts;
 mod keeper;
+mod members;
 mod operator;
 mod special;
 
@@ -429,23 +430,5 @@ impl World {
                 self.request(client, What::Read { watch: None }, &Request::MultiRead(ops.to_vec()));
             }
         }
-    }
-
-    /// Asks for a server to join or leave. The servers may refuse that.
-    pub(crate) fn reconfigure(&mut self, client: usize) {
-        let id = self.random.below(self.servers.len() as u64) + 1;
-        let (joining, leaving) = match self.random.below(5) {
-            0..2 => (Some(format!("server.{id}=127.0.0.{id}:2888:3888;2181")), None),
-            2 => (Some(format!("server.{id}=127.0.0.{id}:2888:3888:observer;2181")), None),
-            _ => (None, Some(id.to_string())),
-        };
-        self.note(format_args!("c{client} wants {joining:?} in, {leaving:?} out"));
-        let request = Request::Reconfig {
-            joining: joining.map(Into::into),
-            leaving: leaving.map(Into::into),
-            new_members: None,
-            config_id: -1,
-        };
-        self.request(client, What::Reconfigure, &request);
     }
 }

@@ -17,6 +17,8 @@ named! {
         Pause = "pause",
         /// The same for longer than sessions last.
         LongPause = "long-pause",
+        /// A process is told to stop: it hands over, answers what it has read, ends, and starts again later.
+        Stop = "stop",
         /// The leader hands over.
         HandOver = "hand-over",
         /// The leader's process ends, having handed over or not; everything else is well.

@@ -11,6 +11,7 @@ mod network;
 mod pressure;
 mod processes;
 mod scenario;
+mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,6 +45,8 @@ pub(crate) enum Fault {
     Start { server: usize },
     /// The leader, having handed over, ends.
     StopGracefully { server: usize },
+    /// A look at a process that was told to stop.
+    Stopping { server: usize, life: u64, until: Micros },
     /// A server's disk is replaced by an empty one.
     Wipe { server: usize, node: u64 },
     /// A disk has space again.
@@ -269,9 +272,10 @@ impl World {
             Fault::Start { server } => self.start(server),
             Fault::StopGracefully { server } => {
                 if !self.is_calm {
-                    self.end_leader(server);
+                    self.end_process(server);
                 }
             }
+            Fault::Stopping { server, life, until } => self.go_on_stopping(server, life, until),
             // It may have got another one meanwhile.
             Fault::Wipe { server, node } if self.servers[server].node != node => {}
             Fault::Wipe { server, .. } => self.wipe(server),
@@ -386,6 +390,7 @@ impl World {
             Kind::CrashAtDisk => self.inject_crash_at_disk(),
             Kind::Pause => self.inject_pause(false),
             Kind::LongPause => self.inject_pause(true),
+            Kind::Stop => self.inject_stop(),
             Kind::HandOver => self.inject_hand_over(),
             Kind::LeaderEnd => self.inject_leader_end(),
             Kind::WallJump => self.inject_wall_jump(),

@@ -99,6 +99,7 @@ impl Kind {
                 | CrashAtDisk
                 | Pause
                 | LongPause
+                | Stop
                 | HandOver
                 | Block
                 | Isolate

@@ -88,7 +88,7 @@ impl World {
             return false;
         }
         if self.faults.chance(50) {
-            self.end_leader(server);
+            self.end_process(server);
         } else {
             self.note(format_args!("s{} hands over and ends", server + 1));
             self.mail(server, Mail::HandOver);
@@ -97,7 +97,7 @@ impl World {
         true
     }
 
-    pub(super) fn end_leader(&mut self, server: usize) {
+    pub(super) fn end_process(&mut self, server: usize) {
         self.die(server, false);
         let down = self.faults.between(50_000, 2 * SECOND);
         self.trouble(self.now + down);

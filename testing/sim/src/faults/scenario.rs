@@ -67,6 +67,7 @@ const CHAOS: &[(Kind, u32)] = &[
     (CrashAtEffect, 8),
     (CrashAtDisk, 5),
     (PowerCut, 2),
+    (Stop, 8),
     (Pause, 12),
     (Block, 10),
     (Isolate, 10),
@@ -110,6 +111,7 @@ const SLOW_LEADER: &[(Kind, u32)] = &[
     (StalledDisk, 20),
     (Pause, 15),
     (HandOver, 20),
+    (Stop, 10),
     (SlowLink, 10),
     (Crash, 5),
 ];
@@ -122,6 +124,7 @@ const CHURN: &[(Kind, u32)] = &[
     (ClientVanish, 20),
     (ClientMove, 20),
     (Crash, 5),
+    (Stop, 5),
     (Block, 5),
     (Isolate, 4),
     (HandOver, 4),
@@ -135,6 +138,7 @@ const NO_QUORUM: &[(Kind, u32)] =
 
 const RECONFIGURATION: &[(Kind, u32)] = &[
     (Reconfig, 60),
+    (Stop, 8),
     (Crash, 12),
     (CrashAtEffect, 4),
     (CrashAtDisk, 3),

@@ -182,12 +182,12 @@ impl Expiry {
     }
 
     /// A look at all sessions. There were no faults of servers and their network since `steady_since`. So no session may be left
-    /// whose client gave its last sign so long ago that every extension is over. Slow disks and long ways add `commit_us` to its end.
+    /// whose client gave its last sign so long ago that every extension is over. Slow disks, long ways and settings add `delay` to its end.
     pub(crate) fn look(
         &mut self,
         sessions: &BTreeMap<SessionId, Session>,
         steady_since: Micros,
-        commit_us: Micros,
+        delay: Micros,
         now: Micros,
     ) -> Verdict {
         self.steady_since = self.steady_since.max(steady_since).max(self.led_since());
@@ -198,12 +198,7 @@ impl Expiry {
             }
             let timeout = Micros::from(row.timeout_ms) * 1_000;
             let granted = timeout + (timeout / 3).max(ELECTION_MS * 1_000);
-            if now
-                > sign.at.max(self.steady_since)
-                    + granted
-                    + granted * SLACK_PERCENT / 100
-                    + END_US
-                    + commit_us
+            if now > sign.at.max(self.steady_since) + granted + granted * SLACK_PERCENT / 100 + END_US + delay
             {
                 return broken!(
                     Expiry,

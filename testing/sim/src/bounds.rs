@@ -1,0 +1,66 @@
+//! The limits of a run's servers. A few clients never reach the usual ones, so some runs have tight ones.
+
+use std::num::NonZeroU32;
+
+use ostler_engine::{ExpirySettings, RecorderSettings};
+
+use crate::server::SESSION_TIMEOUT_MS;
+use crate::{Micros, Options, Random};
+
+/// Settings that all servers of a run have.
+#[derive(Clone, Debug)]
+pub(crate) struct Bounds {
+    /// Of each frontend: requests in flight, their bytes, and bytes that wait for clients besides one large answer.
+    pub(crate) outstanding: usize,
+    pub(crate) held_bytes: usize,
+    pub(crate) unsent_bytes: usize,
+    /// Writes between two snapshots. Without it each start draws a number.
+    pub(crate) snap_count: Option<u64>,
+    pub(crate) snap_bytes: Option<u64>,
+    pub(crate) expiry: ExpirySettings,
+    pub(crate) recorder: RecorderSettings,
+}
+
+impl Bounds {
+    pub(crate) fn of(options: &Options) -> Bounds {
+        let usual = Bounds {
+            outstanding: 1_000,
+            held_bytes: 32 << 20,
+            unsent_bytes: 64 << 20,
+            snap_count: options.snap_count,
+            snap_bytes: None,
+            expiry: ExpirySettings::default(),
+            recorder: RecorderSettings::default(),
+        };
+        if !options.is_tight {
+            return usual;
+        }
+        let mut random = Random::new(options.seed ^ 0x716b);
+        Bounds {
+            outstanding: random.pick(&[1, 4, usual.outstanding]),
+            held_bytes: random.pick(&[200, 4 << 10, usual.held_bytes]),
+            unsent_bytes: random.pick(&[16 << 10, usual.unsent_bytes]),
+            snap_bytes: random.pick(&[Some(20 << 10), None]),
+            expiry: ExpirySettings {
+                // Sessions that may not expire together take an fsync each.
+                per_second: NonZeroU32::new(random.pick(&[0, 10]))
+                    .filter(|_| options.scenario.sync_us() == 0),
+                jitter_percent: random.pick(&[0, 5]),
+                ..usual.expiry
+            },
+            recorder: RecorderSettings {
+                ended: 4,
+                ended_ms: random.pick(&[5_000, 3_600_000]),
+                ..usual.recorder
+            },
+            ..usual
+        }
+    }
+
+    /// How much later a session may expire than with the usual settings, if there have been so many.
+    pub(crate) fn expiry_delay(&self, sessions: usize) -> Micros {
+        let jitter = Micros::from(SESSION_TIMEOUT_MS.end() * self.expiry.jitter_percent) * 10;
+        let queue = self.expiry.per_second.map(|rate| sessions as u64 * 1_000_000 / u64::from(rate.get()));
+        jitter + queue.unwrap_or(0)
+    }
+}

@@ -1,0 +1,50 @@
+//! A server that is stopped by a signal, in the steps of `ostler-server`: it hands over, answers what it has read, and ends.
+
+use super::Fault;
+use crate::Micros;
+use crate::server::Mail;
+use crate::world::{Event, World};
+
+/// Between two looks at a server that stops.
+const LOOK_US: Micros = 10_000;
+/// As on a real server: how long it waits for another leader, and for clients to get their answers.
+const HAND_OVER_US: Micros = 1_500_000;
+const LINGER_US: Micros = 2_000_000;
+
+impl World {
+    pub(super) fn inject_stop(&mut self) -> bool {
+        let server = self.some_server();
+        if self.servers[server].process.is_none() {
+            return false;
+        }
+        self.note(format_args!("s{} is told to stop", server + 1));
+        self.go_on_stopping(server, self.servers[server].life, self.now + HAND_OVER_US);
+        true
+    }
+
+    /// A look at a process that stops. Its present step ends at `until` at the latest.
+    pub(super) fn go_on_stopping(&mut self, server: usize, life: u64, mut until: Micros) {
+        if !self.lives(server, life) {
+            return;
+        }
+        let is_paused = self.servers[server].paused_until > self.now;
+        let is_over = self.now >= until || self.is_calm;
+        let process = self.servers[server].process.as_mut().expect("it lives");
+        if is_paused {
+        } else if process.stopping {
+            if is_over || process.workers.iter().all(|worker| worker.sockets.is_empty()) {
+                return self.end_process(server);
+            }
+        } else if process.core.is_leader() && process.voters.len() > 1 && !is_over {
+            self.mail(server, Mail::HandOver);
+        } else {
+            process.stopping = true;
+            process.workers.iter_mut().for_each(|worker| worker.frontend.begin_shutdown());
+            (0..self.options.frontends).for_each(|frontend| self.wake_frontend(server, frontend));
+            self.reaches(Some(server), "stops");
+            until = self.now + LINGER_US;
+        }
+        self.trouble(self.now + LOOK_US);
+        self.at(LOOK_US, Event::Fault(Fault::Stopping { server, life, until }));
+    }
+}

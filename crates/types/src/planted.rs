@@ -22,6 +22,8 @@ pub enum Planted {
     SequenceFromChildren,
     /// A session's end says that its client wanted it.
     WrongCause,
+    /// A program that starts ends the session of another one with the same name, which has a connection.
+    ConnectedReplaced,
     /// The time in which the leader stood still counts as the clients' silence.
     NoStallCredit,
     /// Clients of a server that was out of touch with the leader are not given the extra third of their timeout.

@@ -540,6 +540,9 @@ impl World {
         } else {
             self.sockets[socket].session = answer.session;
             self.clients[client].antics.taken_over();
+            if had.is_none() && last_zxid == 0 {
+                self.promises.session_ends.has_just_started(answer.session);
+            }
         }
         self.identify(client);
         if had.is_some() && !self.clients[client].table.is_empty() {

@@ -153,7 +153,7 @@ impl Options {
             programs: random.pick(&[0, 0, 0, 2]),
             faults_ms: random.pick(&[8_000, 15_000, 30_000]),
             pressure: random.pick(&[2, 8, 16, 16, 32]),
-            idlers: random.pick(&[0, 0, 10, 30]),
+            idlers: random.pick(&[0, 10, 30]),
             ..usual
         }
     }

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use crate::Micros;
 use crate::client::Mark;
+use crate::network::Socket;
 use crate::program;
 use crate::promises::chronicle::{Found, Founding, Void};
 use crate::promises::replicas::members_of;
-use crate::promises::session_ends::EXPIRED;
+use crate::promises::session_ends::{EXPIRED, SessionEnds};
 use crate::promises::{Promises, Verdict, broken};
 use crate::world::{Event, World};
 
@@ -91,6 +92,14 @@ impl World {
             if let Found::Void(void) = found {
                 voids.insert(*void);
             }
+            if let Found::Ended { session, end, .. } = found {
+                // A connection that could not send everything may be closed already.
+                let is_its = |socket: &Socket| {
+                    let is_open = socket.at_client && socket.at_server.is_some() && !socket.was_choked;
+                    is_open && socket.session == *session && socket.server + 1 == usize::from(end.owner)
+                };
+                SessionEnds::may_be_replaced(*session, *end, || self.sockets.iter().any(is_its))?;
+            }
             judges.judge(found, exists, owners, now)?;
         }
         if judges.chronicle.index == applied {
@@ -151,6 +160,7 @@ impl Promises {
                 Void::Gap | Void::Attached | Void::NotDue => {}
             },
             Found::Write { zxid, at } => {
+                self.session_ends.wrote(at.session, &self.chronicle);
                 let transaction = &self.chronicle.transactions[zxid];
                 let fenced = self.chronicle.znodes.at(program::FENCED_AT_SERVERS, *zxid);
                 let fenced = fenced.filter(|fenced| fenced.stat.mzxid.0 == *zxid);

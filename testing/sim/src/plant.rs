@@ -132,6 +132,7 @@ pub const BUGS: &[Bug] = &[
     bug(Plant::Inside(Planted::EphemeralLeft), Promise::Ephemerals, Scenario::Chaos),
     bug(Plant::Inside(Planted::SequenceFromChildren), Promise::Sequential, Scenario::Chaos),
     bug(Plant::Inside(Planted::WrongCause), Promise::SessionEnds, Scenario::Chaos),
+    bug(Plant::Inside(Planted::ConnectedReplaced), Promise::SessionEnds, Scenario::Churn),
     bug_alone(Plant::Inside(Planted::NoStallCredit), Promise::Expiry, Scenario::PausesAndSkew),
     bug(Plant::Inside(Planted::NoInterruptedGrace), Promise::Expiry, Scenario::FlakyNetwork),
     bug(Plant::Inside(Planted::SessionsForgotten), Promise::Expiry, Scenario::Chaos),

@@ -129,6 +129,8 @@ impl World {
             What::Kill(victim) => self.told_killed(client, *victim, &answer)?,
             What::Doubts => self.told_of_doubts(client, &answer)?,
             What::Features => self.told_of_features(client, &answer)?,
+            What::Limit if error == 0 => {}
+            What::Limit => Err(format!("client {client} is not told how large a request may be: {error}"))?,
             What::Sync => {
                 let judges = &mut self.promises;
                 judges.order.read(client, zxid, sent.floor, now)?;

@@ -101,6 +101,9 @@ impl World {
                 let length = timeout * self.random.between(percent.0, percent.1) / 100;
                 return Some(self.vanish_for(client, length));
             }
+            1 | 3 if self.clients[client].is_clickhouse() && self.random.chance(50) => {
+                self.start_again(client, socket);
+            }
             1 => {
                 self.leave_ghost(client, socket);
             }

@@ -3,7 +3,9 @@
 //! Each is silent between its pings, and has seen no zxid when its session is new. They cost few events, so a fault meets many
 //! sessions, each at another point of its life.
 
-use super::{Client, Link};
+use ostler_wire::Request;
+
+use super::{Client, Link, What};
 use crate::world::World;
 use crate::{Micros, Random};
 
@@ -28,7 +30,7 @@ impl Client {
 }
 
 impl World {
-    /// The turn of an idler that has a connection. A restless one moves its session, or ends it.
+    /// The turn of an idler that has a connection. A restless one moves its session, ends it, or asks for a sync that it may not wait for.
     pub(super) fn idle(&mut self, client: usize) {
         let Client { idler: Some(idler), link: Link::Up { socket }, .. } = &mut self.clients[client] else {
             return;
@@ -41,13 +43,13 @@ impl World {
             self.clients[client].next_request = leaves_at;
         } else {
             idler.leaves_at = None;
-            if self.random.chance(40)
-                && !self.clients[client].is_read_only
-                && !self.clients[client].is_closing()
-            {
-                self.close_session(client);
-            } else {
-                self.hang_up(client, socket);
+            let may_ask = !self.clients[client].is_read_only && !self.clients[client].awaits_answer();
+            match self.random.below(4) {
+                0 if may_ask => self.close_session(client),
+                1 | 2 if may_ask => {
+                    self.request(client, What::Sync, &Request::Sync { path: Some("/".into()) })
+                }
+                _ => self.hang_up(client, socket),
             }
         }
     }

@@ -12,6 +12,7 @@ use crate::world::World;
 
 mod any;
 mod bursts;
+mod clickhouse;
 mod keeper;
 mod members;
 mod operator;
@@ -112,6 +113,8 @@ pub(crate) enum What {
     PutBack,
     /// Learn what Keeper's clients may ask for.
     Features,
+    /// Learn how large a request may be.
+    Limit,
     /// Read something as they do.
     KeepersReads(KeeperOp),
 }
@@ -259,7 +262,8 @@ impl World {
     /// Makes one of the znodes everything else needs. Returns whether there was one to make.
     fn begin(&mut self, client: usize) -> bool {
         let begun = self.clients[client].work.begun;
-        let mut single = [&PARENTS[..], &REGISTER_PATHS, &LARGE, &any::GROUND].into_iter().flatten();
+        let mut single =
+            [&PARENTS[..], &REGISTER_PATHS, &LARGE, &any::GROUND, &clickhouse::GROUND].into_iter().flatten();
         let count = single.clone().count();
         if begun > count {
             return false;

@@ -213,9 +213,13 @@ impl Scenario {
         Scenario::ALL[(seed % Scenario::ALL.len() as u64) as usize]
     }
 
-    /// The same for a run under pressure.
+    /// The same for a run under pressure. Long ways come more often there: much can happen between a message and its answer.
     pub fn pressed(seed: u64) -> Scenario {
-        Some(Scenario::of(seed)).filter(|scenario| scenario.bears_pressure()).unwrap_or(Scenario::Swarm)
+        match Scenario::of(seed) {
+            Scenario::Calm => Scenario::Continents,
+            Scenario::LeaderChanges => Scenario::Swarm,
+            other => other,
+        }
     }
 
     /// Whether there can be more of its faults. The judges of leader-changes count on one at a time.

@@ -17,6 +17,10 @@ const REPLACED: u8 = 4;
 pub(crate) struct SessionEnds {
     /// Sessions that their clients have asked to close, or the super user to end.
     asked: BTreeSet<SessionId>,
+    /// Sessions of clients that had seen nothing, until they have told their name.
+    newcomers: BTreeSet<SessionId>,
+    /// Sessions with the name of a program that has started since.
+    former: BTreeSet<SessionId>,
     pub(crate) judged: u64,
 }
 
@@ -24,6 +28,28 @@ impl SessionEnds {
     /// A client asks for the end of its session.
     pub(crate) fn asked(&mut self, session: SessionId) {
         self.asked.insert(session);
+    }
+
+    /// A client that had seen no transaction has got this session.
+    pub(crate) fn has_just_started(&mut self, session: SessionId) {
+        self.newcomers.insert(session);
+    }
+
+    /// A write of a session is in the log. It may have told the name of its program.
+    pub(crate) fn wrote(&mut self, session: SessionId, chronicle: &Chronicle) {
+        let name = &chronicle.sessions[&session].program;
+        if name.is_some() && self.newcomers.remove(&session) {
+            let alike = chronicle.sessions.iter().filter(|&(&id, row)| id != session && row.program == *name);
+            self.former.extend(alike.map(|(&id, _)| id));
+        }
+    }
+
+    /// A session that ends because its program has started again must have no connection: another program has the same name.
+    pub(crate) fn may_be_replaced(session: SessionId, end: End, is_connected: impl Fn() -> bool) -> Verdict {
+        if end.cause == REPLACED && is_connected() {
+            return broken!(SessionEnds, "session {session} was replaced, and its client has a connection");
+        }
+        Ok(())
     }
 
     /// The end of a session is in the log. `owners` are all servers there are.
@@ -42,8 +68,7 @@ impl SessionEnds {
                 SessionEnds,
                 "session {session} of {timeout_ms} ms expired, its end says, after {silent_ms} ms of silence"
             ),
-            // The program that it belongs to has started again.
-            (REPLACED, false) if row.program.is_some() => Ok(()),
+            (REPLACED, false) if self.former.contains(&session) => Ok(()),
             _ => broken!(
                 SessionEnds,
                 "session {session} ended, and the cause is given as {cause} (asked for by its client: {by_client})"

@@ -101,6 +101,11 @@ impl<'d> Lots<'_, 'd> {
 }
 
 impl Client {
+    /// Whether it is a ClickHouse server. None of them reads without a majority.
+    pub(in crate::client) fn is_clickhouse(&self) -> bool {
+        self.keeper.is_some() && !self.may_read_only
+    }
+
     /// Whether it is told errors by Keeper's codes.
     pub(in crate::client) fn has_keepers_codes(&self) -> bool {
         self.keeper.is_some() && !self.doubts.is_asking
@@ -129,6 +134,9 @@ impl World {
         };
         self.clients[client].keeper =
             Some(Keeper { may_write: keeper::has_feature(flags, Feature::TryRemove) });
+        if self.clients[client].is_clickhouse() && !self.is_quiet {
+            self.tell_name(client);
+        }
         Ok(())
     }
 

@@ -1,0 +1,30 @@
+//! ClickHouse servers: they tell their name on each connection, and are killed and started again (decision 13).
+
+use ostler_wire::Request;
+use ostler_wire::keeper::MAX_REQUEST_SIZE;
+
+use super::{What, create};
+use crate::world::World;
+
+/// The znodes above their names.
+pub(super) const GROUND: [&str; 2] = ["/sessions", "/sessions/zookeeper"];
+
+impl World {
+    /// Writes the znode of its name. There are two names, so at times two servers that run have the same.
+    pub(super) fn tell_name(&mut self, client: usize) {
+        let path = format!("{}/0d4e8ab2-19a3-4c0d-8f6b-{:012}", GROUND[1], client / 2 % 2);
+        self.request(client, What::Limit, &Request::GetData { path: MAX_REQUEST_SIZE.into(), watch: false });
+        let set = Request::SetData { path: path.as_str().into(), data: Some(&[]), version: -1 };
+        self.request(client, What::Write(None), &set);
+        self.request(client, What::Write(None), &Request::Create(create(&path, &[], 0)));
+    }
+
+    /// Its process is killed, and the next one knows nothing of the session.
+    pub(in crate::client) fn start_again(&mut self, client: usize, socket: usize) {
+        self.note(format_args!("c{client} is killed, and starts again"));
+        self.hang_up(client, socket);
+        let state = &mut self.clients[client];
+        (state.session, state.last_zxid) = (None, 0);
+        state.table.clear();
+    }
+}

@@ -381,7 +381,11 @@ impl World {
 
     fn connection_lost(&mut self, client: usize) {
         let state = &self.clients[client];
-        let longest = if state.mark.client == SLOW { state.timeout_us() * 9 / 10 } else { 300_000 };
+        let longest = match &state.idler {
+            Some(idler) if idler.is_slow && !self.is_calm => state.timeout_us() * 2,
+            _ if state.mark.client == SLOW => state.timeout_us() * 9 / 10,
+            _ => 300_000,
+        };
         let retry = self.now + self.random.between(1_000, longest);
         self.client_leaves(client, retry);
     }

@@ -18,13 +18,16 @@ const STAYS_US: [Micros; 3] = [20_000, 500_000, 5_000_000];
 pub(super) struct Idler {
     /// Whether it leaves connections that work.
     is_restless: bool,
+    /// Whether it may let its session expire before it looks for another server.
+    pub(super) is_slow: bool,
     /// When it leaves the one that it has.
     leaves_at: Option<Micros>,
 }
 
 impl Client {
     pub(crate) fn idler(number: usize, random: &mut Random) -> Client {
-        let idler = Some(Idler { is_restless: random.chance(30), leaves_at: None });
+        let idler =
+            Some(Idler { is_restless: random.chance(30), is_slow: random.chance(50), leaves_at: None });
         Client { idler, timeout_ms: random.pick(&TIMEOUTS_MS), keeper: None, ..Client::new(number, random) }
     }
 }

@@ -1,6 +1,8 @@
 //! Elections after the leader's process has died, and the change of leader before this server stops.
 
+use super::CoreError;
 use crate::Millis;
+use ostler_replication::PeerMessage;
 use ostler_types::planted::Planted;
 use ostler_types::{NodeId, Term};
 
@@ -40,8 +42,17 @@ impl super::Core {
         }
     }
 
-    /// Whether a message of this term was under way when its sender, the leader, died. The two directions are different connections,
-    /// so it can arrive after the news of that death, and would renew the leader's lease.
+    /// Hands a message to consensus. A leader's last ones can arrive after the news of its death, since the two directions are
+    /// different connections. They must not make it the leader again.
+    pub(super) fn take_message(&mut self, message: PeerMessage) -> Result<(), CoreError> {
+        let is_late = self.is_from_dead_leader(message.from(), message.term());
+        self.replicator.receive(message)?;
+        if is_late {
+            self.replicator.leader_is_gone();
+        }
+        Ok(())
+    }
+
     pub(super) fn is_from_dead_leader(&self, node: NodeId, term: Term) -> bool {
         let is_gone = self.campaigns.as_ref().is_some_and(|campaigns| campaigns.gone == node);
         is_gone && term == self.replicator.term() && self.links.get(&node).is_some_and(|link| !link.up)

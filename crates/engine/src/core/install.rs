@@ -32,15 +32,12 @@ impl Core {
     /// Takes a message of consensus. One that offers a snapshot waits until the snapshot is fetched.
     pub(super) fn consensus(&mut self, node: NodeId, message: PeerMessage) -> Result<(), CoreError> {
         let Some(offer) = message.snapshot() else {
-            if self.is_from_dead_leader(node, message.term()) {
-                return Ok(());
-            }
-            return Ok(self.replicator.receive(message)?);
+            return self.take_message(message);
         };
         if offer.index <= self.applied() || message.term() < self.replicator.term() {
             // Consensus answers that its log is longer, or ignores a deposed leader. Such an offer must not replace
             // that of the present leader, which would wait for ever.
-            return Ok(self.replicator.receive(message)?);
+            return self.take_message(message);
         }
         self.failed_offer = None;
         match &self.install {
@@ -72,7 +69,7 @@ impl Core {
     pub fn snapshot_fetched(&mut self, index: LogIndex, state: Box<State>) -> Result<(), CoreError> {
         match self.install.take() {
             Some(Install::Fetching { message, offer }) if offer.index == index => {
-                self.replicator.receive(*message)?;
+                self.take_message(*message)?;
                 if self.replicator.has_taken_snapshot(index) || self.plants.has(Planted::RefusedSnapshotKept)
                 {
                     self.install = Some(Install::Restored { index, state, round: None });

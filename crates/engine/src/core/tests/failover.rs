@@ -94,6 +94,19 @@ fn a_heartbeat_that_arrives_after_the_news_of_the_leaders_death_does_not_delay_t
 }
 
 #[test]
+fn a_snapshot_that_is_installed_after_the_leaders_death_does_not_make_it_the_leader_again() {
+    let mut world = World::led_by_first(2);
+    let (now, term) = (world.now, world.core(1).replicator.term());
+    world.dead.insert(1);
+    offer(&mut world, 500);
+    world.core(2).link_down(NodeId(1), true, now);
+    world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
+    world.settle();
+    let status = world.core(2).status();
+    assert_eq!((status.applied, status.leader), (LogIndex(500), None));
+}
+
+#[test]
 fn a_leader_that_only_seemed_dead_is_followed_again_after_the_planned_elections() {
     let mut world = World::led_by_first(3);
     let now = world.now;

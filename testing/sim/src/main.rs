@@ -58,7 +58,7 @@ struct Arguments {
     #[arg(long, value_name = "SEED", num_args = 0..=1, default_missing_value = "0", conflicts_with_all = ["seeds", "seed"],
         help_heading = "Which runs")]
     search: Option<u64>,
-    /// Begin the search with the runs in this file, and write those that are worth it into the file at the end.
+    /// Begin the search with the runs in this file, as they stand there, and write those that are worth it into the file at the end.
     #[arg(long, value_name = "FILE", requires = "search", help_heading = "Which runs")]
     kept: Option<PathBuf>,
     /// Threads.

@@ -15,6 +15,10 @@ const FLOOD_US: Micros = 20_000;
 
 impl World {
     fn some_client(&mut self) -> Option<usize> {
+        // Idlers are many, and would take nearly all faults.
+        if self.options.idlers > 0 && self.options.clients > 0 && self.faults.chance(50) {
+            return Some(self.faults.random.below(self.options.clients as u64) as usize);
+        }
         let clients = (self.clients.len() + self.programs.len()) as u64;
         (clients > 0).then(|| self.faults.random.below(clients) as usize)
     }

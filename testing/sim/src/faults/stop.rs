@@ -27,11 +27,14 @@ impl World {
         if !self.lives(server, life) {
             return;
         }
-        let is_paused = self.servers[server].paused_until > self.now;
+        let paused_until = self.servers[server].paused_until;
+        if paused_until > self.now {
+            self.trouble(paused_until + LOOK_US);
+            return self.at_time(paused_until, Event::Fault(Fault::Stopping { server, life, until }));
+        }
         let is_over = self.now >= until || self.is_calm;
         let process = self.servers[server].process.as_mut().expect("it lives");
-        if is_paused {
-        } else if process.stopping {
+        if process.stopping {
             if is_over || process.workers.iter().all(|worker| worker.sockets.is_empty()) {
                 return self.end_process(server);
             }

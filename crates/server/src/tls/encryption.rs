@@ -125,7 +125,10 @@ impl Encryption {
 
     /// After an error there may be something to say about it.
     fn seal_alert(&mut self, rest: &mut [u8]) {
-        while let Ok(ConnectionState::EncodeTlsData(data)) = self.connection.process_tls_records(rest).state {
+        // With nothing left to say, rustls would read the bad record again, which it does not expect.
+        while self.connection.wants_write()
+            && let Ok(ConnectionState::EncodeTlsData(data)) = self.connection.process_tls_records(rest).state
+        {
             encode(data, &mut self.sealed);
         }
     }

@@ -53,7 +53,9 @@ class Tests:
         return COPY / "crates" / self.crate
 
     def build(self) -> Built:
-        return build(OPTIMISED if self.mutants >= MANY else PLAIN, "test", "--no-run", "--tests", "-p", f"ostler-{self.crate}")
+        # The tests of the server mostly wait.
+        is_worth_it = self.mutants >= MANY and self.crate != "server"
+        return build(OPTIMISED if is_worth_it else PLAIN, "test", "--no-run", "--tests", "-p", f"ostler-{self.crate}")
 
     def names(self, program: str) -> list[str]:
         lines = execute([program, "--list"], self.directory, {}).output.splitlines()

@@ -250,7 +250,11 @@ impl Acceptor {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+    use crate::core_desk::tests::FAILED;
+    use crate::worker::{WorkerHandle, WorkerMessage};
 
     #[test]
     fn ports_are_local_if_all_their_addresses_are() {
@@ -265,18 +269,49 @@ mod tests {
         assert!(!listener.is_local().unwrap());
     }
 
+    /// With a port of each kind.
+    fn three_ports() -> ListenConfig {
+        let local = || Some(ListenAddress { host: Some("127.0.0.1".into()), port: 0 });
+        ListenConfig {
+            client: local(),
+            linearizable: local(),
+            secure: local(),
+            ..crate::admission::tests::listen()
+        }
+    }
+
+    #[test]
+    fn all_who_wait_go_to_a_worker_who_is_told_at_which_port_they_came() {
+        let (config, poll) = (three_ports(), Poll::new().unwrap());
+        let listener = Listener::bind(&config).unwrap();
+        let addresses = [listener.address(), listener.linearizable_address(), listener.secure_address()];
+        let addresses = addresses.map(|address| address.unwrap().unwrap());
+        let copies = listener.ports().unwrap();
+        let copies = copies.iter().map(|(port, is_secure)| (port.local_addr().unwrap(), *is_secure));
+        assert!(copies.eq(addresses.into_iter().zip([false, false, true])));
+
+        let connect = |at: usize| (std::net::TcpStream::connect(addresses[at]).unwrap(), at == 1);
+        let clients: Vec<_> = [0; ACCEPTED_AT_ONCE + 1].into_iter().chain([1]).map(connect).collect();
+        let ((worker, messages), gate) = (WorkerHandle::waking(&poll), Arc::new(Gate::new(&config, None, 0)));
+        let secure = SecureDoor { handshakes: None, only_while_serving: None };
+        let (mut acceptor, handle) =
+            Acceptor::new(listener, gate, Dealer::new(vec![worker]), secure).unwrap();
+        assert!(acceptor.accept_all(2), "that nobody waits is no failure");
+        let thread = std::thread::spawn(move || acceptor.run());
+        let arrive = |_| match messages.recv_timeout(FAILED) {
+            Ok(WorkerMessage::Accepted(arrival)) => (arrival.peer, arrival.is_linearizable),
+            _ => panic!("one is left waiting"),
+        };
+        let arrived: BTreeSet<_> = clients.iter().map(arrive).collect();
+        assert_eq!(arrived, clients.iter().map(|(client, is)| (client.local_addr().unwrap(), *is)).collect());
+        handle.stop();
+        thread.join().unwrap();
+    }
+
     #[test]
     fn what_is_accepted_has_the_options_of_its_port() {
-        let local = ListenAddress { host: Some("127.0.0.1".into()), port: 0 };
         for tcp_keep_alive in [true, false] {
-            let config = ListenConfig {
-                client: Some(local.clone()),
-                linearizable: Some(local.clone()),
-                secure: Some(local.clone()),
-                tcp_keep_alive,
-                ..crate::admission::tests::listen()
-            };
-            let listener = Listener::bind(&config).unwrap();
+            let listener = Listener::bind(&ListenConfig { tcp_keep_alive, ..three_ports() }).unwrap();
             for (socket, _) in listener.all() {
                 let _client = std::net::TcpStream::connect(socket.local_addr().unwrap()).unwrap();
                 socket.set_nonblocking(false).unwrap();

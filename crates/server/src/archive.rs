@@ -191,3 +191,89 @@ impl Archive {
 fn name_of(info: &SnapshotInfo) -> SnapshotName {
     SnapshotName { index: LogIndex(info.meta.index), created_ms: info.meta.created_ms }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::num::NonZeroU64;
+    use std::sync::mpsc::channel;
+
+    use ostler_storage::SimDisk;
+
+    use super::*;
+    use crate::core_thread::tests::{CONNECTION, store_on};
+    use crate::room::tests::write_snapshot;
+
+    fn archive(disk: &SimDisk) -> Archive {
+        Archive::new(store_on(disk), Vec::new(), CoreSender::new().0, Pace::new(None))
+    }
+
+    #[test]
+    fn a_snapshot_is_read_in_the_parts_that_its_description_tells_of() {
+        let disk = SimDisk::new(1);
+        let (mut archive, mut noise) = (archive(&disk), vec![0; 300 << 10]);
+        getrandom::fill(&mut noise).unwrap();
+        let info = write_snapshot(&archive.store, 5, &noise);
+        let (name, file) = (name_of(&info), disk.contents(&info.path).unwrap());
+        let told: serde_json::Value = serde_json::from_slice(&archive.describe(name.index).unwrap()).unwrap();
+        let expected = [json!("5-5"), json!(file.len()), json!(262_144)];
+        assert_eq!(["name", "bytes", "part_bytes"].map(|key| told[key].clone()), expected);
+        assert!([0, 1].map(|part| archive.part(name, part).unwrap()).concat() == file);
+        let others = [SnapshotName { created_ms: 6, ..name }, SnapshotName { index: LogIndex(6), ..name }];
+        for (name, part) in [(name, 2), (name, u64::MAX), (others[0], 0), (others[1], 0)] {
+            assert_eq!(archive.part(name, part), Err(ErrorCode::NoNode), "{name}/{part}");
+        }
+
+        // A part takes a millisecond.
+        archive.pace = Pace::new(NonZeroU64::new(PART_BYTES * 1_000));
+        let began = Instant::now();
+        archive.part(name, 0).unwrap();
+        let next = archive.pace.reserve(0, began);
+        archive.part(name, 0).unwrap();
+        assert!(Instant::now() >= next);
+
+        disk.damage(&info.path, |bytes| bytes.truncate(bytes.len() - 1));
+        assert_eq!(archive.part(name, 1), Err(ErrorCode::ThrottledOp));
+    }
+
+    #[test]
+    fn the_files_that_were_used_last_can_be_read_after_they_are_purged() {
+        let mut archive = archive(&SimDisk::new(1));
+        let names = [1, 2, 3, 4, 5, 6].map(|index| name_of(&write_snapshot(&archive.store, index, &[])));
+        let first_parts = [0, 1, 2, 3, 0].map(|at| archive.part(names[at], 0).unwrap());
+        assert!(first_parts.windows(2).all(|pair| pair[0] != pair[1]));
+        archive.describe(names[4].index).unwrap();
+        archive.store.purge(1).unwrap();
+        assert_eq!(
+            [0, 1, 2, 3, 4].map(|at| archive.part(names[at], 0).is_ok()),
+            [true, false, true, true, true]
+        );
+    }
+
+    #[test]
+    fn clients_and_operators_are_answered_and_a_new_snapshot_is_the_cores_business() {
+        let (poll, mut archive) = (mio::Poll::new().unwrap(), archive(&SimDisk::new(1)));
+        let ((worker, messages), (core, to_core)) = (WorkerHandle::waking(&poll), CoreSender::new());
+        (archive.workers, archive.core) = (vec![worker], core);
+        let name = name_of(&write_snapshot(&archive.store, 5, &[]));
+        let client = || Asker::Client { frontend: FrontendId(0), connection: CONNECTION };
+        let ((operator, mut told), (events, receiver)) = (oneshot::channel(), channel());
+        for event in [
+            ArchiveEvent::Asked(client(), SnapshotRead::New),
+            ArchiveEvent::Written(vec![client()], None),
+            ArchiveEvent::Written(vec![Asker::Operator(operator), client()], Some(name.index)),
+            ArchiveEvent::Asked(client(), SnapshotRead::Part { name, part: 1 }),
+        ] {
+            events.send(event).unwrap();
+        }
+        drop(events);
+        archive.run(&receiver);
+        assert!(matches!(to_core.try_recv(), Ok(CoreEvent::SaveSnapshot(_))));
+        let answer = |message| match message {
+            WorkerMessage::Snapshot(CONNECTION, answer) => answer,
+            _ => panic!("it is about snapshots"),
+        };
+        let expected =
+            [Err(ErrorCode::ThrottledOp), Ok(told.try_recv().unwrap().unwrap()), Err(ErrorCode::NoNode)];
+        assert_eq!(Vec::from_iter(messages.try_iter().map(answer)), expected);
+    }
+}

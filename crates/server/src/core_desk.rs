@@ -203,6 +203,11 @@ pub(crate) mod tests {
         pub(crate) fn sleeper(&self) -> Sleeper {
             Sleeper::at(&self.desk.thread)
         }
+
+        /// Puts a core in its place, without a thread of its own.
+        pub(crate) fn seat(&self, core: CoreThread) {
+            *self.desk.core.lock() = Some(core);
+        }
     }
 
     #[test]
@@ -242,7 +247,7 @@ pub(crate) mod tests {
     #[test]
     fn a_visitor_wakes_the_cores_thread_for_what_he_leaves_to_it() {
         let Server { core, sender, .. } = Server::serving();
-        *sender.desk.core.lock() = Some(core);
+        sender.seat(core);
         sender.desk.looks_at.store(clock::now(), Ordering::Relaxed);
         let thread = sender.sleeper();
         sender.put(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
@@ -255,14 +260,14 @@ pub(crate) mod tests {
         let mut server = Server::serving();
         server.hear(new_session());
         server.write_log();
-        *server.sender.desk.core.lock() = Some(server.core);
+        server.sender.seat(server.core);
         assert!(server.sender.turn(Some(FrontendId(0))).has_mail);
     }
 
     #[test]
     fn the_logs_thread_takes_the_turn_after_a_write() {
         let Server { core, sender, log_writer, serving, .. } = Server::alone();
-        *sender.desk.core.lock() = Some(core);
+        sender.seat(core);
         sender.turn(None);
         let thread = std::thread::spawn(move || log_writer.unwrap().run());
         serving.recv_timeout(FAILED).unwrap();

@@ -448,6 +448,16 @@ mod tests {
         }
     }
 
+    impl LogSharer {
+        pub(crate) fn sleeper(&self) -> Sleeper {
+            Sleeper::at(&self.0.thread)
+        }
+
+        pub(crate) fn set_quick(&self, is_quick: bool) {
+            self.0.took_us.store(QUICK_US - u64::from(is_quick), Ordering::Relaxed);
+        }
+    }
+
     #[test]
     fn a_stop_gives_up_what_a_full_disk_has_no_room_for() {
         let Desk { disk, gate, writer, handle, core, .. } = desk();

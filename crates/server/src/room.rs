@@ -89,29 +89,60 @@ impl RoomMaker {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::path::Path;
-    use std::sync::Arc;
+pub(crate) mod tests {
+    use ostler_storage::{Identity, Origin, SimDisk, SnapshotInfo, SnapshotMeta};
 
-    use ostler_storage::{Disk, Identity, Origin, SimDisk, SnapshotMeta};
+    use super::*;
+    use crate::core_thread::tests::store_on;
 
     fn indexes(store: &SnapshotStore) -> Vec<u64> {
         store.list().unwrap().into_iter().map(|info| info.unwrap().meta.index).collect()
     }
 
+    /// Writes a snapshot of these bytes, whose time is its index too.
+    pub(crate) fn write_snapshot(store: &SnapshotStore, index: u64, bytes: &[u8]) -> SnapshotInfo {
+        let (identity, origin) = (Identity { cluster_id: 1, node_id: 2 }, Origin::Local);
+        let meta = SnapshotMeta {
+            identity,
+            index,
+            term: 1,
+            zxid: 1,
+            created_ms: index,
+            origin,
+            conf_state: Vec::new(),
+        };
+        let mut snapshot = store.create(&meta).unwrap();
+        snapshot.push(bytes).unwrap();
+        snapshot.finish(0, 0).unwrap()
+    }
+
+    /// Snapshots at the indexes from 1 to 9, all of one size.
+    fn nine() -> (SimDisk, SnapshotStore) {
+        let disk = SimDisk::new(1);
+        let store = store_on(&disk);
+        (1..=9).for_each(|index| drop(write_snapshot(&store, index, &[])));
+        (disk, store)
+    }
+
+    #[test]
+    fn old_snapshots_give_way_to_the_log_on_a_full_disk_and_under_a_quota_that_they_share() {
+        let mut config = crate::config::standalone_default(&Default::default()).unwrap().config.data;
+        for (obstacle, log_dir, kept) in
+            [(Obstacle::Full, "/log", 6), (Obstacle::Quota, "/d", 3), (Obstacle::Quota, "/log", 9)]
+        {
+            let (disk, store) = nine();
+            let one = disk.used() / 9;
+            disk.set_capacity(Some(disk.used() + one));
+            (config.data_dir, config.data_log_dir) = ("/d".into(), log_dir.into());
+            config.segment_bytes = one.try_into().unwrap();
+            RoomMaker::new(store.clone(), &config).for_log(obstacle);
+            assert_eq!(indexes(&store).len(), kept, "{obstacle:?} at {log_dir}");
+        }
+    }
+
     #[test]
     fn old_snapshots_go_when_their_room_is_needed_and_the_newest_three_never() {
-        let disk = SimDisk::new(1);
-        disk.create_dir_all(Path::new("/d")).unwrap();
-        let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/d")).unwrap();
-        let identity = Identity { cluster_id: 1, node_id: 2 };
-        for index in 1..=9 {
-            let (term, zxid, created_ms, conf_state) = (1, 1, 1, Vec::new());
-            let origin = Origin::Local;
-            let meta = SnapshotMeta { identity, index, term, zxid, created_ms, origin, conf_state };
-            store.create(&meta).unwrap().finish(0, 0).unwrap();
-        }
+        let (disk, store) = nine();
         let one = disk.used() / 9;
         let room = RoomMaker { store: store.clone(), log_bytes: one, is_log_beside: false };
         assert!(!room.for_snapshot(), "there is no end of space");

@@ -42,6 +42,8 @@ mod heard;
 mod readers;
 mod reads;
 mod stand_in;
+#[cfg(test)]
+mod tests;
 mod thread;
 mod turns;
 
@@ -281,18 +283,11 @@ impl Worker {
     }
 
     /// A turn of the loop.
-    fn turn(&mut self, room: &mut Room) -> Next {
+    fn turn(&mut self, room: &mut Room, clock: impl Fn() -> Millis) -> Next {
         let Room { events, scratch } = room;
         self.turn += 1;
-        let before = clock::now();
-        let timeout = if self.is_idle() {
-            let closing = [&self.last_output, &self.lingering].map(|queue| queue.front());
-            let closing =
-                closing.into_iter().flatten().map(|&(until, _)| until).chain(self.farewells.due()).min();
-            clock::until(self.frontend.next_deadline().min(closing.unwrap_or(Millis::MAX)), before)
-        } else {
-            Duration::ZERO
-        };
+        let before = clock();
+        let timeout = self.rest(before);
         if let Err(error) = self.poll.poll(events, Some(timeout))
             && error.kind() != ErrorKind::Interrupted
         {
@@ -300,7 +295,7 @@ impl Worker {
             tracing::error!(%error, frontend = self.frontend_id.0, "cannot wait for sockets, stopping");
             crate::exit(crate::EXIT_FAILURE);
         }
-        let now = clock::now();
+        let now = clock();
         for event in &*events {
             if event.token() == WAKE {
                 continue;
@@ -313,7 +308,7 @@ impl Worker {
                 self.mark_readable(id, event.is_read_closed() || event.is_error(), now);
             }
         }
-        if events.iter().count() < EVENTS {
+        if events.iter().count() < events.capacity() {
             self.heard_through.found_all(before, &self.ready);
         }
         if self.take_messages(now).is_none() {
@@ -358,6 +353,17 @@ impl Worker {
             return Next::End;
         }
         next
+    }
+
+    /// How long it may wait for its sockets.
+    fn rest(&self, now: Millis) -> Duration {
+        if !self.is_idle() {
+            return Duration::ZERO;
+        }
+        let closing = [&self.last_output, &self.lingering].map(|queue| queue.front());
+        let closing =
+            closing.into_iter().flatten().map(|&(until, _)| until).chain(self.farewells.due()).min();
+        clock::until(self.frontend.next_deadline().min(closing.unwrap_or(Millis::MAX)), now)
     }
 
     /// Whether there is nothing to do until something happens.
@@ -679,9 +685,10 @@ impl Worker {
 
 #[cfg(test)]
 impl WorkerHandle {
-    /// Of no worker: it only wakes `poll`.
-    pub(crate) fn waking(poll: &Poll) -> WorkerHandle {
+    /// Of no worker: it wakes `poll`, and the test gets its messages.
+    pub(crate) fn waking(poll: &Poll) -> (WorkerHandle, Receiver<WorkerMessage>) {
         let waker = Arc::new(Waker::new(poll.registry(), WAKE).unwrap());
-        WorkerHandle { messages: std::sync::mpsc::channel().0, waker, connections: Arc::default() }
+        let (messages, receiver) = std::sync::mpsc::channel();
+        (WorkerHandle { messages, waker, connections: Arc::default() }, receiver)
     }
 }

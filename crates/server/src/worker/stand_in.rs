@@ -87,3 +87,14 @@ impl StandIn {
         None
     }
 }
+
+#[cfg(test)]
+impl StandIn {
+    pub(super) fn wait_until_asleep(&self) {
+        let since = Instant::now();
+        while !self.place.lock().is_asleep {
+            assert!(since.elapsed() < crate::core_desk::tests::FAILED, "he never sleeps");
+            std::thread::sleep(PATIENCE);
+        }
+    }
+}

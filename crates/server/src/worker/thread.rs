@@ -3,6 +3,7 @@
 use mio::Events;
 
 use super::{EVENTS, READ_BYTES, StandIn, Worker};
+use crate::clock;
 
 /// What a thread needs to serve any worker.
 pub(super) struct Room {
@@ -22,7 +23,7 @@ pub(super) enum Next {
 pub(crate) fn serve(mut worker: Option<Box<Worker>>, stand_in: &StandIn) {
     let mut room = Room { events: Events::with_capacity(EVENTS), scratch: vec![0; READ_BYTES] };
     while let Some(mut mine) = worker.take().or_else(|| stand_in.wait()) {
-        let next = mine.turn(&mut room);
+        let next = mine.turn(&mut room, clock::now);
         worker = match next {
             Next::Turn => Some(mine),
             Next::Write => write(mine, stand_in),
@@ -35,7 +36,7 @@ pub(crate) fn serve(mut worker: Option<Box<Worker>>, stand_in: &StandIn) {
 }
 
 /// Writes the log, and has the core hear of it. The worker is gone if that took long.
-fn write(worker: Box<Worker>, stand_in: &StandIn) -> Option<Box<Worker>> {
+pub(super) fn write(worker: Box<Worker>, stand_in: &StandIn) -> Option<Box<Worker>> {
     let (core, log) = (worker.core.clone(), worker.log.clone());
     let Some(mut turn) = log.begin() else { return Some(worker) };
     stand_in.leave(worker);

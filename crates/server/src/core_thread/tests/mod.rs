@@ -11,7 +11,7 @@ use std::sync::mpsc::{channel, sync_channel};
 use std::time::Instant;
 
 use ostler_engine::{
-    ConnId, ConnToken, CoreSettings, Handshake, Lease, RecorderSettings, Replica, ReplicaSettings,
+    ConnId, ConnToken, CoreSettings, Handshake, Inbox, Lease, RecorderSettings, Replica, ReplicaSettings,
 };
 use ostler_replication::{HardState, Nodes, Recovered as LogTail, Replicator, Settings};
 use ostler_storage::{DataDir, Disk as _, ExpectIdentity, Identity, LogOptions, SimDisk};
@@ -23,7 +23,7 @@ use super::*;
 use crate::config::{Overrides, ServerConfig, standalone_default};
 use crate::core_desk::CoreSender;
 use crate::core_desk::tests::FAILED;
-use crate::log_writer::LogWriter;
+use crate::log_writer::{LogSharer, LogWriter};
 use crate::peers::{Myself, PeerSettings};
 use crate::roster::tests::{config_of, hello};
 use crate::session_records::SessionRecords;
@@ -33,7 +33,7 @@ use crate::snapshots::SnapshotWriter;
 const NEVER: Millis = 1_000_000;
 const TIMEOUT_MS: u32 = 600_000;
 const CLUSTER: u64 = 0xc07e;
-const CONNECTION: ConnToken = ConnToken { id: ConnId(0), serial: 1 };
+pub(crate) const CONNECTION: ConnToken = ConnToken { id: ConnId(0), serial: 1 };
 
 /// A core, and the other ends of its channels.
 pub(crate) struct Server {
@@ -49,6 +49,8 @@ pub(crate) struct Server {
     snapshot_disk: SimDisk,
     jobs: Receiver<SnapshotJob>,
     archive: Receiver<ArchiveEvent>,
+    /// Of frontend 0.
+    inbox: Arc<Inbox>,
     /// Of its two workers.
     polls: [mio::Poll; 2],
     _data_dir: TempDir,
@@ -65,7 +67,7 @@ fn node(server: u8) -> NodeId {
     NodeId(100 + u64::from(server))
 }
 
-fn store_on(disk: &SimDisk) -> SnapshotStore {
+pub(crate) fn store_on(disk: &SimDisk) -> SnapshotStore {
     disk.create_dir_all(Path::new("/d")).unwrap();
     SnapshotStore::open(Arc::new(disk.clone()), Path::new("/d")).unwrap()
 }
@@ -146,7 +148,8 @@ impl Server {
             recorder: recorder.clone(),
             audit: None,
         };
-        let replica = Replica::new(replica, state.clone(), vec![Arc::default(), Arc::default()]);
+        let inbox = Arc::<Inbox>::default();
+        let replica = Replica::new(replica, state.clone(), vec![inbox.clone(), Arc::default()]);
         let hard_state = HardState { term, commit: index, ..HardState::default() };
         let tail = LogTail { snapshot: (index, term), hard_state, entries: Vec::new() };
         let settings =
@@ -181,7 +184,7 @@ impl Server {
             store,
             state,
             gate,
-            workers: polls.iter().map(WorkerHandle::waking).collect(),
+            workers: polls.iter().map(|poll| WorkerHandle::waking(poll).0).collect(),
             peers,
             membership: crate::membership_writer::watch(&config, id.into()).0,
             stats: Arc::default(),
@@ -202,9 +205,17 @@ impl Server {
             snapshot_disk,
             jobs,
             archive,
+            inbox,
             polls,
             _data_dir: data_dir,
         }
+    }
+
+    /// Leaves its turns to visitors. Returns what the worker of frontend 0 needs.
+    pub(crate) fn for_a_worker(self) -> ((CoreSender, LogSharer), SharedState, Arc<Inbox>) {
+        let (log, state) = (self.core.log.sharer(), self.core.state.clone());
+        self.sender.seat(self.core);
+        ((self.sender, log), state, self.inbox)
     }
 
     fn put(&self, event: CoreEvent) {

@@ -42,6 +42,8 @@ class Tests:
     crate: str
     # Tests that take more seconds of the processor are left out.
     longest: float
+    # Whether the programs in tests/ are left out.
+    unit: bool
     mutants: int
     verdict = TESTS
 
@@ -55,7 +57,8 @@ class Tests:
     def build(self) -> Built:
         # The tests of the server mostly wait.
         is_worth_it = self.mutants >= MANY and self.crate != "server"
-        return build(OPTIMISED if is_worth_it else PLAIN, "test", "--no-run", "--tests", "-p", f"ostler-{self.crate}")
+        targets = "--lib" if self.unit else "--tests"
+        return build(OPTIMISED if is_worth_it else PLAIN, "test", "--no-run", targets, "-p", f"ostler-{self.crate}")
 
     def names(self, program: str) -> list[str]:
         lines = execute([program, "--list"], self.directory, {}).output.splitlines()

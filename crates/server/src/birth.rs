@@ -68,7 +68,7 @@ pub(crate) fn wait(
             }
             return Ok(Some(birth));
         }
-        reason.tell(nursery.reason());
+        reason.tell(nursery.reason(), Instant::now());
     }
 }
 
@@ -91,13 +91,13 @@ impl Reason {
         Reason { text, since: Instant::now(), told: Some(Instant::now()) }
     }
 
-    fn tell(&mut self, text: String) {
+    fn tell(&mut self, text: String, now: Instant) {
         if self.text != text {
-            *self = Reason { text, since: Instant::now(), told: None };
+            *self = Reason { text, since: now, told: None };
         }
-        if self.told.map_or(self.since.elapsed() >= SETTLED, |told| told.elapsed() >= REMIND) {
+        if self.told.map_or(now - self.since >= SETTLED, |told| now - told >= REMIND) {
             tracing::warn!("{}", self.text);
-            self.told = Some(Instant::now());
+            self.told = Some(now);
         }
     }
 }
@@ -112,6 +112,7 @@ mod tests {
     use ostler_storage::{Disk as _, Identity, LogOptions, SimDisk};
 
     use super::*;
+    use crate::peers::tests::Log;
     use crate::roster::tests::{config_of, hello};
 
     const LINES: [&str; 3] = ["a:1:9", "b:1:9", "c:1:9"];
@@ -171,5 +172,32 @@ mod tests {
         let birth = wait((101, &past), &config_of(1, &LINES), &home, &events, &WaitsFor::default(), announce);
         assert_eq!(birth, Ok(None));
         assert!(said.borrow().ends_with(",lost"), "{said:?}");
+    }
+
+    #[test]
+    fn the_others_hear_of_an_operators_word_and_he_hears_who_is_still_missing() {
+        let (home, (sender, events), waits_for) = (home(), channel(), WaitsFor::default());
+        home.disk.create_dir_all(&home.data_dir.join(ostler_node::WORD)).unwrap();
+        sender.send(heard(2, None, None)).unwrap();
+        let (sender, said) = (RefCell::new(Some(sender)), RefCell::new(String::new()));
+        let announce = |text| {
+            *said.borrow_mut() = text;
+            sender.take();
+        };
+        wait((101, &Past::New), &config_of(1, &LINES), &home, &events, &waits_for, announce).unwrap_err();
+        assert!(said.borrow().ends_with(",new"), "{said:?}");
+        let reason = waits_for.lock();
+        assert!(reason.contains("server 3 (") && !reason.contains("server 2 ("), "{reason}");
+    }
+
+    #[test]
+    fn what_is_waited_for_is_told_when_it_has_settled_and_then_now_and_again() {
+        let (log, mut reason, mut now) =
+            (Log::start(), Reason::tell_first("for all".to_owned()), Instant::now());
+        for (after, told) in [(SETTLED, 0), (SETTLED / 2, 0), (SETTLED / 2, 1), (SETTLED, 1), (REMIND, 2)] {
+            now += after;
+            reason.tell("for one".to_owned(), now);
+            assert_eq!(log.count("for one"), told);
+        }
     }
 }

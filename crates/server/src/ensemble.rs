@@ -204,22 +204,7 @@ fn begin_to_talk(
     certificates: &Arc<CertificateEnds>,
 ) -> Result<(Peers, Arc<Roster>), StartError> {
     let roster = Arc::new(Roster::new(ensemble.clone()));
-    let configured = match (&config.quorum.secret_file, &config.quorum.logins) {
-        (Some(file), _) => Secret::read_all(file)?,
-        (None, Some(logins)) => quorum_logins::secrets(logins)?,
-        (None, None) => Vec::new(),
-    };
-    let secrets = Secrets { configured, directory: Some(directory.to_owned()) };
-    let versions = config.peer_versions.as_ref();
-    let settings = PeerSettings {
-        versions: versions
-            .map_or(PROTOCOL, |range| Versions { oldest: *range.start(), newest: *range.end() }),
-        queue_bytes: Sizes::new(config).queue,
-        snapshot_bytes_per_second: config.snapshot_bytes_per_second,
-        secrets,
-        tls: PeerTls::load(&config.quorum, certificates.clone()).map_err(StartError::PeerTls)?,
-        ..PeerSettings::default()
-    };
+    let settings = peer_settings(config, directory, certificates)?;
     // Not earlier: secrets of passwords take a while, and others would wait for an answer.
     let mut listeners = Vec::new();
     for address in ensemble.quorum_listen() {
@@ -240,4 +225,137 @@ fn begin_to_talk(
     };
     let peers = Peers::start(settings, listeners, myself, roster.clone(), on_event)?;
     Ok((peers, roster))
+}
+
+fn peer_settings(
+    config: &ServerConfig,
+    directory: &Path,
+    certificates: &Arc<CertificateEnds>,
+) -> Result<PeerSettings, StartError> {
+    let configured = match (&config.quorum.secret_file, &config.quorum.logins) {
+        (Some(file), _) => Secret::read_all(file)?,
+        (None, Some(logins)) => quorum_logins::secrets(logins)?,
+        (None, None) => Vec::new(),
+    };
+    let secrets = Secrets { configured, directory: Some(directory.to_owned()) };
+    let versions = config.peer_versions.as_ref();
+    Ok(PeerSettings {
+        versions: versions
+            .map_or(PROTOCOL, |range| Versions { oldest: *range.start(), newest: *range.end() }),
+        queue_bytes: Sizes::new(config).queue,
+        snapshot_bytes_per_second: config.snapshot_bytes_per_second,
+        secrets,
+        tls: PeerTls::load(&config.quorum, certificates.clone()).map_err(StartError::PeerTls)?,
+        ..PeerSettings::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_node::WORD;
+    use ostler_testkit::ports::Ports;
+    use ostler_types::NodeId;
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::config::{self, Overrides};
+    use crate::core_desk::tests::FAILED;
+
+    /// The directories and ports of servers 1 and 2.
+    struct Two([TempDir; 2], Ports);
+
+    impl Two {
+        fn new() -> Two {
+            Two([(); 2].map(|()| tempfile::tempdir().unwrap()), Ports::reserve(4).unwrap())
+        }
+
+        /// Of this server, with the lines of so many.
+        fn config(&self, id: u8, lines: usize, settings: &str) -> ServerConfig {
+            let Two(dirs, ports) = self;
+            let line = |at| format!("server.{}=127.0.0.1:{}:{}\n", at + 1, ports[at], ports[at + 2]);
+            let text = format!(
+                "clientPort=0\npreAllocSize=64\n{}{settings}",
+                String::from_iter((0..lines).map(line))
+            );
+            let data_dir = Some(dirs[usize::from(id) - 1].path().to_owned());
+            let overrides =
+                Overrides { data_dir, server_id: (lines > 0).then(|| id.into()), ..Overrides::default() };
+            config::parse("test.cfg", text.as_bytes(), &overrides).unwrap().config
+        }
+    }
+
+    fn opened(config: &ServerConfig) -> Result<Opened, StartError> {
+        let (sender, events) = CoreSender::new();
+        open(config, &sender, &events, &WaitsFor::default(), &Arc::default())
+    }
+
+    fn own_node(opened: &Opened) -> NodeId {
+        NodeId(opened.recovered.data.identity.node_id)
+    }
+
+    #[test]
+    fn one_server_founds_and_the_other_joins_and_neither_goes_on_alone() {
+        let (two, (opens, open)) = (Two::new(), std::sync::mpsc::channel());
+        for id in [1, 2] {
+            let (config, opens) = (two.config(id, 2, ""), opens.clone());
+            std::thread::spawn(move || opens.send(opened(&config).unwrap()));
+        }
+        let Opened { recovered, peers, membership } = open.recv_timeout(FAILED).unwrap();
+        let (peers, roster) = peers.unwrap();
+        let state = recovered.data.state;
+        roster.set_state(Arc::new(state.into()));
+        let joined = open.recv_timeout(FAILED).unwrap();
+        assert!(membership.voters.len() == 2 && membership.voters.contains(&own_node(&joined)));
+        assert_eq!(joined.membership.voters, [], "only the leader can tell");
+        for peers in [peers, joined.peers.unwrap().0] {
+            Arc::into_inner(peers).unwrap().stop();
+        }
+        drop((joined.recovered, recovered.data.data_dir, recovered.data.log, recovered.data.snapshots));
+
+        assert_eq!(opened(&two.config(2, 2, "")).unwrap().membership.voters, []);
+        let without_lines = opened(&two.config(1, 0, ""));
+        assert!(matches!(without_lines, Err(StartError::Recovery(RecoveryError::NoServerLines(_)))));
+        let with_one_line = opened(&two.config(1, 1, "")).unwrap();
+        assert!(with_one_line.peers.is_some() && with_one_line.membership == membership);
+    }
+
+    #[test]
+    fn a_server_with_one_line_decides_alone_and_has_a_port_for_others_if_it_may_grow() {
+        for (may_grow, was_unborn) in [(false, false), (false, true), (true, false), (true, true)] {
+            let two = Two::new();
+            let config = two.config(1, 1, &format!("reconfigEnabled={may_grow}"));
+            let (home, word) = (recovery::home(&config.data), config.data.data_dir.join(WORD));
+            std::fs::write(&word, "").unwrap();
+            if was_unborn {
+                home.begin_birth(&home.open().unwrap(), 7).unwrap();
+            }
+            let opened = opened(&config).unwrap();
+            assert_eq!(opened.membership.voters, [own_node(&opened)]);
+            assert_eq!([opened.peers.is_some(), !word.exists()], [may_grow; 2]);
+            assert_eq!(own_node(&opened) == NodeId(7), may_grow && was_unborn);
+            assert!(!opened.recovered.data.data_dir.snapshot_dir().join("unborn").exists());
+        }
+    }
+
+    #[test]
+    fn the_peers_get_what_is_configured_for_them() {
+        let two = Two::new();
+        let (dir, secret) = (two.0[0].path(), two.0[0].path().join("secret"));
+        std::fs::write(&secret, "s".repeat(40)).unwrap();
+        let lines = format!(
+            "ostler.test.peerVersions=2..3\nostler.snapshotBytesPerSecond=7\nmemoryLimit=64M\nquorum.secretFile={}",
+            secret.display()
+        );
+        let mut config = two.config(1, 2, &lines);
+        let settings = peer_settings(&config, dir, &Arc::default()).unwrap();
+        assert_eq!(settings.versions, Versions { oldest: 2, newest: 3 });
+        assert_eq!((settings.queue_bytes, settings.snapshot_bytes_per_second.unwrap().get()), (4 << 20, 7));
+        assert_eq!(
+            (settings.secrets.configured.len(), settings.secrets.directory.as_deref()),
+            (1, Some(dir))
+        );
+        // Without keys.
+        (config.quorum.has_tls, config.quorum.tls) = (true, Some(Default::default()));
+        assert!(matches!(peer_settings(&config, dir, &Arc::default()), Err(StartError::PeerTls(_))));
+    }
 }

@@ -96,6 +96,16 @@ fn start_again(why: std::fmt::Arguments<'_>) -> ! {
 
 /// Ends the process when its log is written.
 fn exit(code: i32) -> ! {
+    if cfg!(test) {
+        std::panic::panic_any(code);
+    }
     logging::finish();
     std::process::exit(code)
+}
+
+/// The code with which this would have ended the process.
+#[cfg(test)]
+fn exit_code<T>(work: impl FnOnce() -> T) -> Option<i32> {
+    let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).err()?;
+    Some(*panic.downcast().unwrap_or_else(|other| std::panic::resume_unwind(other)))
 }

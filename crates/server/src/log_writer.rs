@@ -384,7 +384,7 @@ mod tests {
     use ostler_types::{LogIndex, Term};
 
     use crate::core_desk::tests::{FAILED, Sleeper};
-    use crate::peers::tests::pair;
+    use crate::peers::tests::{Log, pair};
 
     const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
 
@@ -667,5 +667,44 @@ mod tests {
         handle.push(round(1, 10, true));
         sharer.begin().unwrap().write();
         assert!(!sharer.is_quick());
+    }
+
+    #[test]
+    fn a_log_that_cannot_be_made_durable_ends_the_process_and_nothing_is_told() {
+        for (number, code) in [(1, crate::EXIT_DATA), (2, crate::EXIT_FAILURE)] {
+            let Desk { disk, writer, handle, core, .. } = desk();
+            disk.fail_from(0, Fault::Eio);
+            // The second one would leave a gap.
+            handle.push(round(number, 10, true));
+            drop(handle);
+            assert_eq!(crate::exit_code(|| writer.run()), Some(code));
+            assert!(core.try_recv().is_err());
+        }
+    }
+
+    #[test]
+    fn a_stop_whose_last_fsync_fails_is_no_success() {
+        let Desk { disk, writer, handle, .. } = desk();
+        handle.push(round(1, 10, false));
+        handle.sharer().begin().unwrap().write();
+        disk.fail_from(0, Fault::Eio);
+        drop(handle);
+        assert_eq!(crate::exit_code(|| writer.run()), Some(crate::EXIT_DATA));
+    }
+
+    #[test]
+    fn a_full_disk_is_told_once_each_time() {
+        let (log, Desk { disk, handle, .. }) = (Log::start(), desk());
+        let write = || handle.sharer().begin().unwrap().write();
+        for number in 1..=2 {
+            disk.fail_from(0, Fault::Enospc);
+            handle.push(round(number, 10, true));
+            (0..2).for_each(|_| write());
+            disk.clear_faults();
+            write();
+            let told =
+                ["nothing can be written", "the log has space again"].map(|line| log.count(line) as u64);
+            assert_eq!(told, [number; 2], "{}", log.text());
+        }
     }
 }

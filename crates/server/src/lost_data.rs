@@ -123,13 +123,33 @@ mod tests {
     }
 
     #[test]
+    fn the_age_of_data_that_was_set_aside_is_read_from_its_name() {
+        let aside = SetAside { dir: PathBuf::new(), at: read_stamp("20010909T014640Z").unwrap() };
+        assert!(aside.unix_seconds() == 1_000_000_000 && aside.age() > Duration::from_secs(86_400));
+    }
+
+    #[test]
+    fn a_mark_stays_until_it_is_forgotten() {
+        let dir = tempfile::tempdir().unwrap();
+        mark(dir.path(), false, "a bit flipped").unwrap();
+        assert!(find(dir.path()).unwrap().is_some());
+        forget(dir.path()).unwrap();
+        assert!(find(dir.path()).unwrap().is_none());
+    }
+
+    #[test]
     fn the_secret_goes_on_to_the_new_data_if_there_is_one() {
+        let log = crate::peers::tests::Log::start();
         let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         keep_secret(from.path(), to.path());
         assert!(!to.path().join(SECRET_FILE).exists());
         fs::write(from.path().join(SECRET_FILE), "secret").unwrap();
         keep_secret(from.path(), to.path());
         assert_eq!(fs::read(to.path().join(SECRET_FILE)).unwrap(), b"secret");
+        assert_eq!(log.text(), "");
+        // A file is no directory.
+        keep_secret(from.path(), &to.path().join(SECRET_FILE));
+        assert_eq!(log.count("cannot copy the secret"), 1);
     }
 
     #[test]

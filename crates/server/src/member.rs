@@ -210,7 +210,9 @@ mod tests {
         assert!(ours.join("identity").exists(), "nothing is touched yet");
 
         std::fs::write(ours.join(SECRET_FILE), "of the ensemble").unwrap();
+        let log = crate::peers::tests::Log::start();
         let identity = begin_life(&config, again).unwrap();
+        assert_eq!(log.count("is set aside: remove it"), 1);
         assert_eq!(std::fs::read(ours.join(SECRET_FILE)).unwrap(), b"of the ensemble");
         assert!(lost_data::last_aside(&config.data_dir).unwrap().dir.join("identity").exists());
         assert_eq!(data(&config).identity, identity);
@@ -256,5 +258,17 @@ mod tests {
         std::fs::remove_dir_all(config.data_dir.join(SUBDIRECTORY)).unwrap();
         let emptied = unborn(&config);
         assert!(emptied.node == node && matches!(emptied.past, Past::Lost(_)));
+    }
+
+    #[test]
+    fn a_member_brings_the_data_of_zookeeper_and_does_not_go_on_if_zookeeper_has() {
+        let ((root, config), waits_for) = (take_over::tests::volume("stopped"), WaitsFor::default());
+        let mut member = Member::new(&config, &waits_for);
+        let Ok(Start::Unborn(unborn)) = member.start() else { panic!("there is no data of ours") };
+        assert_eq!(unborn.past, Past::ZooKeeper(member.volume.unwrap().age));
+        begin_life(&config, unborn).unwrap();
+        data(&config);
+        std::fs::write(root.path().join("version-2/log.ffff"), "").unwrap();
+        assert!(matches!(Member::new(&config, &waits_for).start(), Err(RecoveryError::ZooKeeperWentOn(_))));
     }
 }

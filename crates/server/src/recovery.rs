@@ -274,6 +274,8 @@ pub(crate) fn random_id() -> u64 {
 mod tests {
     use super::*;
     use crate::config::{Overrides, standalone_default};
+    use crate::core_thread::tests::store_on;
+    use crate::room::tests::write_snapshot;
 
     #[test]
     fn missing_directories_are_not_made_if_that_is_not_wanted() {
@@ -300,5 +302,33 @@ mod tests {
             std::fs::create_dir(dir.join(SUBDIRECTORY)).unwrap();
         }
         open(&config).unwrap();
+    }
+
+    #[test]
+    fn half_a_segment_of_the_log_is_kept_in_reserve() {
+        let options = log_options(&standalone_default(&Overrides::default()).unwrap().config.data);
+        assert_eq!(options.reserve_bytes * 2, options.segment_bytes);
+    }
+
+    #[test]
+    fn a_start_has_the_newest_snapshot_and_the_whole_log_to_check() {
+        let root = tempfile::tempdir().unwrap();
+        let data_dir = DataDir::open(Arc::new(RealDisk), root.path(), root.path()).unwrap();
+        for (name, bytes) in [("1.snap", 1), ("2.snap", 2), ("1.wal", 4), ("2.wal", 8), ("3.tmp", 16)] {
+            std::fs::write(data_dir.snapshot_dir().join(name), vec![0; bytes]).unwrap();
+        }
+        assert_eq!(bytes_to_check(&data_dir), 14);
+    }
+
+    #[test]
+    fn how_far_a_snapshot_is_read_is_told_when_it_is_time() {
+        let (log, store) = (crate::peers::tests::Log::start(), store_on(&ostler_storage::SimDisk::new(1)));
+        let info = SnapshotInfo { raw_bytes: 5 << 20, ..write_snapshot(&store, 1, &[]) };
+        let (mut progress, before) = (Progress { tell_at: Millis::MAX }, clock::now());
+        progress.tell(&info, 1 << 20);
+        progress.tell_at = before;
+        progress.tell(&info, 2 << 20);
+        assert_eq!([log.count("reading a snapshot"), log.count("read_mib=2 of_mib=5\n")], [1, 1]);
+        assert!((before..=clock::now()).contains(&(progress.tell_at - PROGRESS_MS)));
     }
 }

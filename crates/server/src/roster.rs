@@ -242,6 +242,7 @@ pub(crate) mod tests {
     use std::net::TcpListener;
     use std::sync::Arc;
 
+    use ostler_testkit::ports::Ports;
     use ostler_tree::{Command, Member, Moment};
     use ostler_types::{LogIndex, Slot, Term};
 
@@ -281,6 +282,12 @@ pub(crate) mod tests {
             to_server_id: 1.into(),
             purpose: Purpose::Link,
             software: "ostler 0.1.0".to_owned(),
+        }
+    }
+
+    impl Roster {
+        pub(crate) fn dialed(&self) -> Vec<ServerId> {
+            self.told.lock().targets.iter().map(|target| target.server_id).collect()
         }
     }
 
@@ -421,5 +428,26 @@ pub(crate) mod tests {
         let changing = state_with(&lines, 3);
         changing.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(7) }, None);
         assert_eq!(agrees(2, changing), None);
+    }
+
+    #[test]
+    fn a_server_whose_line_changes_opens_its_new_port_and_says_where_it_is() {
+        let ((one, mut two), ports) = (crate::peers::tests::pair(), Ports::reserve(1).unwrap());
+        let mut lines = [&one, &two].map(|server| format!("{}:9", server.peers.addresses()[0]));
+        let roster = Roster::new(config_of(1, &lines));
+        lines[0] = format!("127.0.0.1:{}:9", ports[0]);
+        roster.set_state(state_with(&lines, 2));
+        roster.tell(&one.peers);
+        let moved = PeerTarget { server_id: 1.into(), addresses: quorum_addresses(&spec(&lines[0])) };
+        two.peers.set_targets(Vec::new());
+        two.peers.set_targets(vec![moved]);
+        assert_eq!(ostler_node::own_line(&two.wait_up(1).from.members), Some(spec(&lines[0])));
+    }
+
+    #[test]
+    fn only_so_many_addresses_of_a_server_are_tried() {
+        let many = (1..=20).map(|port| spec(&format!("b:{port}:99"))).collect();
+        let targets = roster().targets(BTreeMap::from([(2.into(), many)]), &[], &[]);
+        assert_eq!(targets[0].addresses.len(), MOST_ADDRESSES);
     }
 }

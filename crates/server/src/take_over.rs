@@ -187,7 +187,7 @@ fn current_epoch(data_dir: &Path) -> i64 {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use ostler_node::DataError;
     use ostler_storage::SUBDIRECTORY;
     use ostler_types::Zxid;
@@ -196,7 +196,7 @@ mod tests {
     use crate::config::{Overrides, standalone_default};
 
     /// A volume of a real server, which is to be taken over.
-    fn volume(name: &str) -> (tempfile::TempDir, DataConfig) {
+    pub(crate) fn volume(name: &str) -> (tempfile::TempDir, DataConfig) {
         let root = tempfile::tempdir().unwrap();
         let golden =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden").join(name).join(VERSION_2);

@@ -149,3 +149,29 @@ fn an_empty_server_gets_the_place_of_a_member_only_if_it_is_trusted() {
         assert_eq!(server.status().membership.learners, Vec::from_iter(is_trusted.then(|| node(2))));
     }
 }
+
+#[test]
+fn news_and_the_end_of_a_session_are_logged_once() {
+    let (log, mut server) = (Log::start(), Server::serving());
+    server.put(new_session());
+    server.settle();
+    server.put(CoreEvent::Frontend(end(server.sessions()[0], EndCause::Killed)));
+    server.settle();
+    server.core.tell(News::PeerDiverged { node: node(2), index: LogIndex(1) });
+    assert_eq!(["session ended", "another server differs"].map(|line| log.count(line)), [1, 1]);
+    assert_eq!(server.core.stats.counts().differences, 1);
+}
+
+#[test]
+fn the_way_of_an_entry_is_measured_once_and_in_the_turn_that_applies_it() {
+    let mut server = Server::serving();
+    let measured = |server: &Server| server.core.stats.propagation.distribution().count;
+    let before = measured(&server);
+    // The next entry may be of the same millisecond.
+    server.core.newest_ms = 0;
+    server.hear(new_session());
+    assert_eq!(measured(&server), before);
+    server.settle();
+    server.core.note_propagation();
+    assert_eq!(measured(&server), before + 1);
+}

@@ -2,21 +2,14 @@
 
 use std::num::NonZeroU64;
 
-use ostler_engine::{PEER_VERSION, PeerFrame};
-use ostler_tree::{Command, EndCondition};
-use ostler_types::Slot;
-
 use super::*;
 use crate::config::MemoryLimit;
 use crate::memory::MemoryWatch;
 use crate::metrics::Number;
+use crate::peers::KnownServers as _;
 
 fn down(server: u8) -> CoreEvent {
     CoreEvent::Peer(PeerEvent::Down { server_id: server.into(), node_id: node(server).0 })
-}
-
-fn link_to_leader(link: u64, standing: Standing) -> CoreEvent {
-    CoreEvent::Peer(PeerEvent::Up { hello: hello(1, ""), version: PEER_VERSION, standing, link })
 }
 
 /// Asks a server to hand over, at this time.
@@ -33,15 +26,7 @@ fn a_session_is_counted_as_ended_by_the_leader_and_as_expired_by_the_server_that
     for cause in [EndCause::Killed, EndCause::Expired, EndCause::Expired] {
         ensemble.servers[1].put(new_session());
         ensemble.until("the session", |servers| servers.iter().all(|server| server.sessions().len() == 1));
-        let (session, mut requests) = (ensemble.servers[1].sessions()[0], no_requests());
-        let (condition, owner) = (EndCondition::Always, Slot(2));
-        requests.commands.push_command(&Command::EndSession {
-            session,
-            condition,
-            cause,
-            last_heard_ms: 0,
-            owner,
-        });
+        let requests = end(ensemble.servers[1].sessions()[0], cause);
         ensemble.servers[0].put(CoreEvent::Frontend(requests));
         ensemble.until("its end", |servers| servers.iter().all(|server| server.sessions().is_empty()));
     }
@@ -127,4 +112,27 @@ fn the_tree_grows_nowhere_while_one_voter_is_short_of_memory() {
     ensemble.until("the others to know", |servers| {
         [0, 2].iter().all(|&at| servers[at].core.gate.memory().elsewhere() == Some(2.into()))
     });
+}
+
+#[test]
+fn whom_a_server_dials_follows_the_membership_and_who_has_called() {
+    let mut ensemble = Ensemble::serving();
+    let (follower, caller) = (&mut ensemble.servers[1], TcpListener::bind("127.0.0.1:0").unwrap());
+    let (_, roster) = follower.core.peers.clone().unwrap();
+    let dials = |follower: &mut Server, servers: &[u8]| {
+        follower.tick();
+        assert_eq!(roster.dialed(), Vec::from_iter(servers.iter().map(|&id| ServerId::from(id))));
+    };
+    roster.met(&hello(4, &format!("self={}:9", caller.local_addr().unwrap())));
+    dials(follower, &[1, 3, 4]);
+    follower.put(CoreEvent::Peer(PeerEvent::Gone { server_id: 4.into(), node_id: node(4).0 }));
+    dials(follower, &[1, 3]);
+
+    let [smaller, other] = [[1, 2], [2, 3]].map(|servers| follower.founded_by(&servers));
+    *follower.core.state.write() = smaller;
+    dials(follower, &[1]);
+    // Neither the version nor the number of members tells this one from the last.
+    *follower.core.state.write() = other;
+    follower.core.tell(News::Installed { index: LogIndex(1) });
+    dials(follower, &[3]);
 }

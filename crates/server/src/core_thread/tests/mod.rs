@@ -1,6 +1,7 @@
 //! Cores whose turns, ticks, log and snapshots are in the hands of the test. Those of an ensemble talk over sockets on loopback.
 
 mod alone;
+mod ends;
 mod ensemble;
 mod snapshots;
 
@@ -11,11 +12,13 @@ use std::sync::mpsc::{channel, sync_channel};
 use std::time::Instant;
 
 use ostler_engine::{
-    ConnId, ConnToken, CoreSettings, Handshake, Inbox, Lease, RecorderSettings, Replica, ReplicaSettings,
+    ConnId, ConnToken, CoreSettings, Handshake, Inbox, Lease, PEER_VERSION, PeerFrame, RecorderSettings,
+    Replica, ReplicaSettings,
 };
 use ostler_replication::{HardState, Nodes, Recovered as LogTail, Replicator, Settings};
 use ostler_storage::{DataDir, Disk as _, ExpectIdentity, Identity, LogOptions, SimDisk};
-use ostler_tree::Member;
+use ostler_tree::{Command, EndCondition, Member};
+use ostler_types::Slot;
 use ostler_types::member::ServerSpec;
 use tempfile::TempDir;
 
@@ -24,6 +27,7 @@ use crate::config::{Overrides, ServerConfig, standalone_default};
 use crate::core_desk::CoreSender;
 use crate::core_desk::tests::FAILED;
 use crate::log_writer::{LogSharer, LogWriter};
+use crate::peers::tests::Log;
 use crate::peers::{Myself, PeerSettings};
 use crate::roster::tests::{config_of, hello};
 use crate::session_records::SessionRecords;
@@ -90,6 +94,23 @@ pub(crate) fn new_session() -> CoreEvent {
     let (connection, received) = (CONNECTION, clock::now());
     let create = Handshake::Create { connection, timeout_ms: TIMEOUT_MS, secret_hash: [1; 32], received };
     CoreEvent::Frontend(FrontendRequests { handshakes: vec![create], ..no_requests() })
+}
+
+fn link_to_leader(link: u64, standing: Standing) -> CoreEvent {
+    CoreEvent::Peer(PeerEvent::Up { hello: hello(1, ""), version: PEER_VERSION, standing, link })
+}
+
+/// Frontend 0 has a session of server 2 ended.
+fn end(session: SessionId, cause: EndCause) -> FrontendRequests {
+    let (mut requests, condition, owner) = (no_requests(), EndCondition::Always, Slot(2));
+    requests.commands.push_command(&Command::EndSession {
+        session,
+        condition,
+        cause,
+        last_heard_ms: 0,
+        owner,
+    });
+    requests
 }
 
 impl Server {
@@ -160,7 +181,7 @@ impl Server {
             replicator.campaign();
         }
         let settings = CoreSettings {
-            replicated: Default::default(),
+            replicated: ostler_tree::Settings { enforce_quota: true, ..Default::default() },
             cleaner: Default::default(),
             expiry: Default::default(),
             own_members: BTreeMap::new(),
@@ -263,6 +284,17 @@ impl Server {
     /// How it stands now, which reports learn later.
     fn status(&self) -> CoreStatus {
         self.core.core.status()
+    }
+
+    pub(crate) fn stats(&self) -> Arc<CoreStats> {
+        self.core.stats.clone()
+    }
+
+    /// The state of a cluster that was founded just now by these of its members.
+    fn founded_by(&self, servers: &[u8]) -> State {
+        let state = self.core.state.read();
+        let member = |&id: &u8| (id.into(), state.membership().members[&Slot(id)].clone());
+        ostler_node::founded(servers.iter().map(member).collect(), 7, 1)
     }
 
     fn sessions(&self) -> Vec<SessionId> {

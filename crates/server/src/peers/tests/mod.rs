@@ -114,7 +114,7 @@ impl Server {
         })
     }
 
-    fn wait_up(&mut self, from: u8) -> Hello {
+    pub(crate) fn wait_up(&mut self, from: u8) -> Hello {
         self.wait("Up", |event| match event {
             PeerEvent::Up { hello, .. } if hello.from.server_id == from.into() => Some(hello.clone()),
             _ => None,
@@ -195,7 +195,7 @@ pub(crate) fn pair() -> (Server, Server) {
 }
 
 /// What is logged by the servers started while it exists.
-struct Log {
+pub(crate) struct Log {
     lines: Arc<Mutex<Vec<u8>>>,
     _guard: tracing::dispatcher::DefaultGuard,
 }
@@ -215,7 +215,7 @@ impl Write for LogLines {
 }
 
 impl Log {
-    fn start() -> Log {
+    pub(crate) fn start() -> Log {
         use tracing_subscriber::layer::SubscriberExt;
         // With a single dispatcher, the thread that meets a line first decides for all whether it is logged.
         static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
@@ -228,7 +228,7 @@ impl Log {
         Log { lines, _guard: tracing::dispatcher::set_default(&dispatch) }
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8(self.lines.lock().unwrap().clone()).unwrap()
     }
 
@@ -241,7 +241,7 @@ impl Log {
         }
     }
 
-    fn count(&self, expected: &str) -> usize {
+    pub(crate) fn count(&self, expected: &str) -> usize {
         self.text().matches(expected).count()
     }
 }

@@ -163,7 +163,11 @@ fn errors(mut replies: &[u8]) -> Vec<i32> {
 
 impl Desk {
     fn new() -> Desk {
-        let (reached, state, inbox) = Server::serving().for_a_worker();
+        Desk::of(Server::serving())
+    }
+
+    fn of(server: Server) -> Desk {
+        let (reached, state, inbox) = server.for_a_worker();
         let settings = FrontendSettings {
             server: 1.into(),
             max_frame: MUCH,

@@ -3,8 +3,11 @@
 use std::cell::Cell;
 
 use ostler_engine::SnapshotRead;
+use ostler_types::Perms;
+use ostler_wire::{AclEntry, Create, CreateForm};
 
 use super::*;
+use crate::peers::tests::Log;
 
 #[test]
 fn a_crowd_of_new_connections_is_taken_over_in_several_turns() {
@@ -158,4 +161,28 @@ fn what_has_come_with_the_end_of_a_handshake_counts_as_read() {
         client.send(b"");
     }));
     assert_eq!(desk.connections(), 0);
+}
+
+#[test]
+fn a_write_that_a_quota_refuses_is_logged_and_counted() {
+    let (log, server) = (Log::start(), Server::serving());
+    let (stats, mut desk) = (server.stats(), Desk::of(server));
+    let mut client = desk.with_session(arrival());
+    let create = |(path, data): (&'static str, &'static str)| {
+        let acl =
+            vec![AclEntry { perms: Perms::ALL, scheme: Some("world".into()), id: Some("anyone".into()) }];
+        let (form, data) = (CreateForm::Create, Some(data.as_bytes()));
+        Request::Create(Create { form, path: path.into(), data, acl: Some(acl), flags: 0 })
+    };
+    let znodes = [
+        ("/q", ""),
+        ("/zookeeper/quota/q", ""),
+        ("/zookeeper/quota/q/zookeeper_limits", "count=-1,bytes=-1=;countHardLimit=1"),
+        ("/zookeeper/quota/q/zookeeper_stats", "count=1,bytes=0"),
+        ("/q/a", ""),
+    ];
+    client.ask(&znodes.map(create));
+    desk.commit();
+    assert_eq!(client.replies(), [0, 0, 0, 0, ErrorCode::QuotaExceeded as i32]);
+    assert_eq!((log.count("a write went over a quota"), stats.counts().quota_errors["q"]), (1, 1));
 }

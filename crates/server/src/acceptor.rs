@@ -251,6 +251,7 @@ impl Acceptor {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::sync::mpsc::Receiver;
 
     use super::*;
     use crate::core_desk::tests::FAILED;
@@ -280,10 +281,22 @@ mod tests {
         }
     }
 
+    /// For so many connections, and for one worker that waits at `poll`.
+    fn acceptor(
+        listener: Listener,
+        poll: &Poll,
+        places: Option<usize>,
+    ) -> (Acceptor, AcceptorHandle, Receiver<WorkerMessage>) {
+        let ((worker, messages), gate) = (WorkerHandle::waking(poll), Gate::new(&three_ports(), places, 0));
+        let secure = SecureDoor { handshakes: None, only_while_serving: None };
+        let (acceptor, handle) =
+            Acceptor::new(listener, gate.into(), Dealer::new(vec![worker]), secure).unwrap();
+        (acceptor, handle, messages)
+    }
+
     #[test]
     fn all_who_wait_go_to_a_worker_who_is_told_at_which_port_they_came() {
-        let (config, poll) = (three_ports(), Poll::new().unwrap());
-        let listener = Listener::bind(&config).unwrap();
+        let (listener, mut poll) = (Listener::bind(&three_ports()).unwrap(), Poll::new().unwrap());
         let addresses = [listener.address(), listener.linearizable_address(), listener.secure_address()];
         let addresses = addresses.map(|address| address.unwrap().unwrap());
         let copies = listener.ports().unwrap();
@@ -292,11 +305,7 @@ mod tests {
 
         let connect = |at: usize| (std::net::TcpStream::connect(addresses[at]).unwrap(), at == 1);
         let clients: Vec<_> = [0; ACCEPTED_AT_ONCE + 1].into_iter().chain([1]).map(connect).collect();
-        let ((worker, messages), gate) = (WorkerHandle::waking(&poll), Arc::new(Gate::new(&config, None, 0)));
-        let secure = SecureDoor { handshakes: None, only_while_serving: None };
-        let (mut acceptor, handle) =
-            Acceptor::new(listener, gate, Dealer::new(vec![worker]), secure).unwrap();
-        assert!(acceptor.accept_all(2), "that nobody waits is no failure");
+        let (acceptor, handle, messages) = acceptor(listener, &poll, None);
         let thread = std::thread::spawn(move || acceptor.run());
         let arrive = |_| match messages.recv_timeout(FAILED) {
             Ok(WorkerMessage::Accepted(arrival)) => (arrival.peer, arrival.is_linearizable),
@@ -304,8 +313,26 @@ mod tests {
         };
         let arrived: BTreeSet<_> = clients.iter().map(arrive).collect();
         assert_eq!(arrived, clients.iter().map(|(client, is)| (client.local_addr().unwrap(), *is)).collect());
+        let mut woken = Events::with_capacity(1);
+        poll.poll(&mut woken, Some(FAILED)).unwrap();
+        assert!(!woken.is_empty());
         handle.stop();
         thread.join().unwrap();
+    }
+
+    #[test]
+    fn one_too_many_is_reset_and_a_port_that_fails_is_left_for_later() {
+        let (listener, poll) = (Listener::bind(&three_ports()).unwrap(), Poll::new().unwrap());
+        let mut client = std::net::TcpStream::connect(listener.address().unwrap().unwrap()).unwrap();
+        let (log, (mut acceptor, ..)) =
+            (crate::peers::tests::Log::start(), acceptor(listener, &poll, Some(0)));
+        while acceptor.gate.rejected() == 0 {
+            assert!(acceptor.accept_all(0));
+        }
+        let refused = std::io::Read::read(&mut client, &mut [0]).unwrap_err();
+        assert_eq!((refused.kind(), log.count("too many connections")), (ErrorKind::ConnectionReset, 1));
+        SockRef::from(&acceptor.listeners[0].0).shutdown(std::net::Shutdown::Both).unwrap();
+        assert!(!acceptor.accept_all(0));
     }
 
     #[test]

@@ -292,7 +292,8 @@ pub(crate) mod tests {
         let _secure = [a, a, b].map(|address| gate.admit(Door::Secure, address).unwrap());
         assert_eq!(gate.admit(Door::Secure, b).unwrap_err(), Refusal::Total(3));
         drop(places);
-        admit(b).unwrap();
+        drop([a, a].map(|address| admit(address).unwrap()));
+        assert_eq!(*gate.connections[Door::Plain as usize].by_address.lock().unwrap(), [(b, 1)].into());
         assert_eq!(gate.rejected(), 3);
         gate.reset_counters();
         assert_eq!(gate.rejected(), 0);
@@ -319,6 +320,8 @@ pub(crate) mod tests {
         assert!(gate.connect_allowed(true, 11));
         assert!(gate.connect_allowed(false, 1_000));
         assert_eq!(gate.throttled(), 2);
+        gate.reset_counters();
+        assert_eq!(gate.throttled(), 0);
     }
 
     #[test]
@@ -337,6 +340,9 @@ pub(crate) mod tests {
         let new = gate();
         assert_eq!([0, 101, 1_000_000].map(|now| admitted(&new, false, now)), [10, 2, 10]);
         assert_eq!(admitted(&gate(), true, 0), 15);
+        // 110 ms make six tokens, and 10 ms are left over for the next.
+        let new = gate();
+        assert_eq!([0, 110, 200, 201].map(|now| admitted(&new, false, now)), [10, 2, 0, 2]);
     }
 
     #[test]
@@ -369,7 +375,23 @@ pub(crate) mod tests {
         assert_eq!(allowed(Space::Scarce, full), (true, [false, true, true, true]));
         assert_eq!(allowed(Space::Low, full), (false, [false, false, false, true]));
         assert_eq!(allowed(Space::Full, Some(Obstacle::ReadOnly)), (true, [false, false, false, true]));
+        assert_eq!(gate.log_obstacle(), Some(Obstacle::ReadOnly));
         assert_eq!(allowed(Space::Ok, full), (true, [true; 4]));
         assert_eq!(gate.log_obstacle(), None);
+    }
+
+    #[test]
+    fn the_argument_of_stmk_is_waited_for_only_if_the_word_is_answered() {
+        for (words, waits) in [(Whitelist::NONE, false), (Whitelist::all(), true)] {
+            assert_eq!(Gate::new(&listen(), None, 0).answering(words).takes_trace_mask(), waits);
+        }
+    }
+
+    #[test]
+    fn the_tree_does_not_grow_while_another_server_is_short_of_memory() {
+        let gate = Gate::new(&listen(), None, 0);
+        assert!(gate.growth_allowed() && gate.memory_left() == u64::MAX);
+        gate.memory().set_elsewhere(Some(2.into()));
+        assert!(!gate.growth_allowed());
     }
 }

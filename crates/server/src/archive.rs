@@ -276,4 +276,26 @@ mod tests {
             [Err(ErrorCode::ThrottledOp), Ok(told.try_recv().unwrap().unwrap()), Err(ErrorCode::NoNode)];
         assert_eq!(Vec::from_iter(messages.try_iter().map(answer)), expected);
     }
+
+    #[test]
+    fn a_purged_file_is_closed_when_nobody_has_read_it_for_long() {
+        let mut archive = archive(&SimDisk::new(1));
+        let names = [1, 2, 3].map(|index| name_of(&write_snapshot(&archive.store, index, &[])));
+        let (events, receiver) = channel();
+        let answers = [names[0], names[1]].map(|name| {
+            let (operator, told) = oneshot::channel();
+            archive.part(name, 0).unwrap();
+            events
+                .send(ArchiveEvent::Asked(Asker::Operator(operator), SnapshotRead::Part { name, part: 0 }))
+                .unwrap();
+            told
+        });
+        archive.open[0].used -= CLOSE_AFTER;
+        // The test may stand still.
+        archive.open[1].used += CLOSE_AFTER * 60;
+        archive.store.purge(1).unwrap();
+        drop(events);
+        archive.run(&receiver);
+        assert_eq!(answers.map(|mut told| told.try_recv().unwrap().is_ok()), [false, true]);
+    }
 }

@@ -220,6 +220,10 @@ pub(crate) mod tests {
         let desk = sender.clone();
         let thread = std::thread::spawn(move || desk.run(core));
         replies.recv_timeout(FAILED).unwrap();
+        // Its turn is over then.
+        drop(sender.desk.core.lock());
+        assert!(!sender.desk.has_new() && sender.desk.looks_at.load(Ordering::Relaxed) > 0);
+        assert_eq!(sender.desk.thread.get().unwrap().id(), thread.thread().id());
         sender.send(CoreEvent::Stop).unwrap();
         thread.join().unwrap();
         assert!(sender.send(CoreEvent::Stop).is_err(), "the core is dropped, which ends the other threads");
@@ -252,6 +256,25 @@ pub(crate) mod tests {
         let thread = sender.sleeper();
         sender.put(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
         sender.turn(None);
+        thread.wait_until_woken();
+        assert_eq!(sender.desk.looks_at.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_visitor_takes_a_few_turns_while_events_come_and_then_wakes_the_cores_thread() {
+        let (Server { core, sender, .. }, most) = (Server::serving(), ostler_node::CoreTurns::events(true));
+        sender.seat(core);
+        // A turn waits for each reply to be taken.
+        let ((reply, replies), thread) = (sync_channel(0), sender.sleeper());
+        (0..VISITOR_TURNS * most).for_each(|_| sender.put(CoreEvent::Pulse(reply.clone())).unwrap());
+        let visitor = sender.clone();
+        std::thread::spawn(move || visitor.turn(None));
+        for taken in 0..VISITOR_TURNS * most {
+            replies.recv_timeout(FAILED).unwrap();
+            if taken % most == 0 {
+                sender.put(CoreEvent::ResetProposals).unwrap();
+            }
+        }
         thread.wait_until_woken();
     }
 

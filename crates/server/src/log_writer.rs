@@ -617,6 +617,7 @@ mod tests {
         drop(handle);
         writer.run();
         assert_eq!(sharer.0.writer.lock().log.first_index(), 3);
+        assert!(sharer.0.thread.get().is_some(), "others know whom to wake");
     }
 
     #[test]
@@ -694,9 +695,11 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_told_once_each_time() {
-        let (log, Desk { disk, handle, .. }) = (Log::start(), desk());
+        let (log, Desk { disk, gate, handle, .. }) = (Log::start(), desk());
         let write = || handle.sharer().begin().unwrap().write();
         for number in 1..=2 {
+            // As when the reserve was begun.
+            gate.set_log_room(Space::Low, Some(ostler_storage::Obstacle::Full));
             disk.fail_from(0, Fault::Enospc);
             handle.push(round(number, 10, true));
             (0..2).for_each(|_| write());

@@ -250,14 +250,15 @@ mod tests {
     fn an_empty_disk_is_new_and_one_that_was_emptied_after_a_loss_is_not() {
         let root = tempfile::tempdir().unwrap();
         let config = config(&root);
-        assert_eq!(unborn(&config).past, Past::New);
+        let Unborn { node: other, past, .. } = unborn(&config);
+        assert_eq!(past, Past::New);
         let root = tempfile::tempdir().unwrap();
         let config = self::config(&root);
         damaged(&config);
         let node = unborn(&config).node;
         std::fs::remove_dir_all(config.data_dir.join(SUBDIRECTORY)).unwrap();
         let emptied = unborn(&config);
-        assert!(emptied.node == node && matches!(emptied.past, Past::Lost(_)));
+        assert!(emptied.node == node && node != other && matches!(emptied.past, Past::Lost(_)));
     }
 
     #[test]

@@ -211,7 +211,7 @@ mod tests {
     }
 
     fn lines(ids: &[u8]) -> BTreeMap<ServerId, ServerSpec> {
-        specs(&Membership::default().by_id(&members(ids)))
+        members(ids).into_iter().map(|(slot, member)| (slot.0.into(), member.spec)).collect()
     }
 
     fn membership(version: i64, ids: &[u8], target: Option<(u64, &[u8])>) -> Membership {
@@ -285,5 +285,42 @@ mod tests {
         assert_eq!(change("h:1:2;4"), None, "said once");
         assert_eq!(change("h:1:2;5"), Some(OwnChange::Moves));
         assert_eq!(change("h:1:2;3"), Some(OwnChange::MovesBack));
+    }
+
+    #[test]
+    fn nodes_that_come_are_changes_with_nothing_to_write_and_an_ensemble_that_shrinks_to_one_is_written() {
+        let ((mut watch, jobs), mut now) = (watching(0), membership(5, &[1, 2], None));
+        watch.look(&membership(4, &[1, 2], Some((7, &[1, 2]))), Zxid(4));
+        watch.look(&now, Zxid(9));
+        assert_eq!(jobs.try_iter().count(), 2);
+        for node in [1, 2].map(NodeId) {
+            now.learners.insert(node);
+            assert!(watch.look(&now, Zxid(9)) && jobs.try_recv().is_err());
+        }
+        watch.look(&membership(6, &[1], None), Zxid(9));
+        assert_eq!(jobs.try_recv(), Ok(Job::Commit(lines(&[1]), Zxid(6))));
+    }
+
+    #[test]
+    fn a_new_address_for_clients_reaches_the_files_and_the_log_asks_for_a_restart() {
+        let (log, dir) = (crate::peers::tests::Log::start(), tempfile::tempdir().unwrap());
+        let (file, text) = (
+            dir.path().join("zoo.cfg"),
+            "dataDir=/d\nreconfigEnabled=true\nserver.1=h1:1:2;3\nserver.2=h2:1:2;3\n",
+        );
+        std::fs::write(&file, text).unwrap();
+        let myid = |_: &std::path::Path| Ok(b"1".to_vec());
+        let loaded =
+            crate::config::parse_with("zoo.cfg", Some(&file), text.as_bytes(), &Default::default(), &myid);
+        let (mut watch, writer) = watch(&loaded.unwrap().config, 1.into());
+        let mut moved = membership(6, &[1, 2], None);
+        moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("h1:1:2;4").unwrap();
+        watch.look(&membership(5, &[1, 2], None), Zxid(9));
+        watch.look(&moved, Zxid(9));
+        drop(watch);
+        writer.unwrap().run();
+        let written = std::fs::read_to_string(dir.path().join("zoo.cfg.dynamic.6")).unwrap();
+        assert!(written.contains("server.1=h1:1:2:participant;0.0.0.0:4"), "{written}");
+        assert_eq!(log.count("takes effect when this server is restarted"), 1);
     }
 }

@@ -286,6 +286,10 @@ mod tests {
         config.create_missing = false;
         assert!(matches!(open(&config), Err(RecoveryError::Missing(dir)) if dir == data_dir));
         assert!(!data_dir.exists());
+        for create_missing in [true, false] {
+            let opened = open(&DataConfig { create_missing, ..config.clone() }).unwrap();
+            assert_eq!(directories(&config), (opened.snapshot_dir().into(), opened.log_dir().into()));
+        }
     }
 
     #[test]

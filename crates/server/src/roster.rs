@@ -335,6 +335,7 @@ pub(crate) mod tests {
         assert_eq!(shown(&swapped), ["2 c:1 b:2", "3 b:1"], "the old one is another server's by now");
         let removed = roster.targets(BTreeMap::from([(3.into(), vec![spec("b:1:9")])]), &own, &swapped);
         assert_eq!(shown(&removed), ["3 b:1 c:1"]);
+        assert_eq!(roster.targets(BTreeMap::new(), &own, &removed), [], "it is the only member");
     }
 
     #[test]
@@ -383,6 +384,8 @@ pub(crate) mod tests {
         let call = |server, line: &str| roster.met(&hello(server, &format!("self={line}")));
         let only_b = [format!("2 {b}")];
         assert_eq!(dialed(), only_b);
+        call(2, &lines[1]);
+        assert!(roster.callers.lock().is_empty(), "it is dialed there anyway");
         call(1, &lines[2]);
         call(3, &format!("0.0.0.0:{}:9", c.port()));
         assert_eq!(dialed(), only_b, "neither says where another server is");

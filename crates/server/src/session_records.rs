@@ -109,16 +109,43 @@ impl SessionRecords {
 mod tests {
     use super::*;
 
+    impl SessionRecords {
+        pub(crate) fn at(file: &std::path::Path) -> SessionRecords {
+            SessionRecords { recorder: Arc::default(), file: file.to_owned(), saved: Mutex::default() }
+        }
+    }
+
+    #[test]
+    fn the_file_is_written_at_the_end_and_only_if_there_is_something_new() {
+        let dir = tempfile::tempdir().unwrap();
+        let records = SessionRecords::at(&dir.path().join(FILE));
+        let (_, stop) = std::sync::mpsc::channel();
+        records.run(&stop, || panic!("no minute has passed"));
+        fs::remove_file(&records.file).unwrap();
+        records.save();
+        assert!(!records.file.exists());
+    }
+
+    #[test]
+    fn a_file_that_can_be_neither_read_nor_replaced_is_told_of_and_nothing_is_left_beside_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let records = SessionRecords::at(&dir.path().join(FILE));
+        fs::create_dir(&records.file).unwrap();
+        records.save();
+        assert!(records.load().is_err() && fs::read_dir(&dir).unwrap().count() == 1);
+    }
+
     #[test]
     fn a_file_that_is_not_the_servers_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join(FILE);
-        let records = SessionRecords { recorder: Arc::default(), file, saved: Mutex::default() };
+        let records = SessionRecords::at(&dir.path().join(FILE));
         assert_eq!(records.load(), Ok(()), "there is none");
         records.save();
         assert_eq!(records.load(), Ok(()));
         let saved = fs::read(&records.file).unwrap();
-        for wrong in [&saved[1..], &saved[..saved.len() - 1], &[]] {
+        let mut other_checksum = saved.clone();
+        *other_checksum.last_mut().unwrap() ^= 1;
+        for wrong in [&other_checksum, &saved[1..], &saved[..saved.len() - 1], &[]] {
             fs::write(&records.file, wrong).unwrap();
             assert!(records.load().is_err(), "{wrong:?}");
         }

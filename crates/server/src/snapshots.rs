@@ -482,4 +482,28 @@ mod tests {
         drop(jobs);
         thread.join().unwrap();
     }
+
+    #[test]
+    fn a_snapshot_that_is_written_ends_the_attempts_and_the_records_of_sessions_are_saved_with_it() {
+        let (dir, mut writer) = (tempfile::tempdir().unwrap(), writer(1));
+        let file = dir.path().join("sessions");
+        (writer.records, writer.try_again) = (Arc::new(SessionRecords::at(&file)), Some(Instant::now()));
+        write_up_to(&mut writer, 1);
+        assert!(file.exists() && writer.try_again.is_none());
+    }
+
+    #[test]
+    fn snapshots_are_not_purged_more_often_than_is_configured() {
+        let (log, interval, since) =
+            (crate::peers::tests::Log::start(), Duration::from_millis(10), Instant::now());
+        let (writer, (jobs, receiver)) = (writer_on(&SimDisk::new(1), 1, Some(interval)), channel());
+        let logged = tracing::dispatcher::get_default(Clone::clone);
+        std::thread::spawn(move || tracing::dispatcher::with_default(&logged, || writer.run(receiver)));
+        while log.count("purged old snapshots") < 5 {
+            assert!(since.elapsed() < FAILED, "nothing is purged");
+            std::thread::sleep(interval / 10);
+        }
+        assert!(since.elapsed() >= interval * 4);
+        drop(jobs);
+    }
 }

@@ -57,13 +57,13 @@ fn a_socket_that_fails_is_closed() {
         assert_eq!(desk.connections(), 0, "it cannot be written to");
     }
     for connection in both() {
-        let mut client = desk.with_session(connection);
+        let (log, mut client) = (Log::start(), desk.with_session(connection));
         client.ask(&[read("/")]);
         desk.settle();
         // With bytes that it has not read, this is a reset.
         drop(client);
         desk.settle();
-        assert_eq!(desk.connections(), 0);
+        assert_eq!((desk.connections(), log.count("socket error")), (0, 1), "{}", log.text());
     }
 }
 
@@ -168,4 +168,24 @@ fn a_worker_ends_when_its_core_or_its_handle_is_gone() {
     let Desk { mut worker, mut room, handle, .. } = Desk::new();
     drop(handle);
     assert!(matches!(worker.turn(&mut room, clock::now), Next::End));
+}
+
+#[test]
+fn a_connection_that_asks_for_no_session_is_closed() {
+    let mut desk = Desk::new();
+    let mut client = desk.admit(arrival());
+    desk.pass(TIMEOUT_MS.into());
+    assert!(client.take().is_empty() && client.has_ended);
+}
+
+#[test]
+fn what_a_client_has_sent_while_its_last_bytes_waited_does_not_hide_its_end() {
+    let mut desk = Desk::new();
+    let mut client = desk.answered(arrival(), MUCH);
+    desk.settle();
+    client.send(b"more");
+    assert_eq!(desk.pour(&mut client).len(), MUCH);
+    client.end();
+    desk.settle();
+    assert_eq!(desk.connections(), 0);
 }

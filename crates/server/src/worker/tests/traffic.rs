@@ -7,7 +7,6 @@ use ostler_types::Perms;
 use ostler_wire::{AclEntry, Create, CreateForm};
 
 use super::*;
-use crate::peers::tests::Log;
 
 #[test]
 fn a_crowd_of_new_connections_is_taken_over_in_several_turns() {
@@ -185,4 +184,23 @@ fn a_write_that_a_quota_refuses_is_logged_and_counted() {
     desk.commit();
     assert_eq!(client.replies(), [0, 0, 0, 0, ErrorCode::QuotaExceeded as i32]);
     assert_eq!((log.count("a write went over a quota"), stats.counts().quota_errors["q"]), (1, 1));
+}
+
+#[test]
+fn it_describes_its_connections_watches_and_paths() {
+    fn ask<T>(desk: &mut Desk, message: impl FnOnce(SyncSender<T>) -> WorkerMessage) -> T {
+        let (reply, replies) = sync_channel(1);
+        desk.handle.send(message(reply));
+        desk.turn();
+        replies.try_recv().unwrap()
+    }
+    let desk = &mut Desk::new();
+    let mut client = desk.with_session(arrival());
+    client.ask(&[Request::Exists { path: "/".into(), watch: true }]);
+    desk.settle();
+    assert_eq!(ask(desk, WorkerMessage::Connections).len(), 1);
+    assert_eq!(ask(desk, WorkerMessage::Watches).len(), 1);
+    assert_eq!(ask(desk, |reply| WorkerMessage::WatchersOf("/".into(), reply)).len(), 1);
+    assert_eq!(ask(desk, |reply| WorkerMessage::WatchedMost(0, 1, reply)).0, [("/".to_owned(), 1)]);
+    assert!(ask(desk, WorkerMessage::Paths).iter().all(|facts| &*facts.path == "/"));
 }

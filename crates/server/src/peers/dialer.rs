@@ -482,4 +482,26 @@ mod tests {
         pause.link_ended(GOOD_LINK);
         assert_eq!(pause.next(), Duration::ZERO);
     }
+
+    #[tokio::test]
+    async fn a_link_that_ends_leaves_no_trace() {
+        let (shared, _events) = super::super::tests::shared();
+        let link = OpenLink::new(&shared, 2.into(), 7, true);
+        let linked = Linked { address: ([127, 0, 0, 1], 1).into(), version: 1 };
+        shared.links.linked.lock().insert(2.into(), linked);
+        assert_eq!(shared.open_links.get(), 1);
+        drop(link);
+        assert!(shared.links.linked.lock().is_empty() && shared.without_secret.borrow().is_empty());
+        assert!(shared.open_links.get() == 0 && pin!(shared.link_ended.notified()).enable());
+    }
+
+    #[test]
+    fn only_a_refused_connection_shows_that_a_process_is_gone() {
+        let failed = |kind: io::ErrorKind| DialError::Connect {
+            address: ([127, 0, 0, 1], 1).into(),
+            error: kind.into(),
+        };
+        assert!(failed(io::ErrorKind::ConnectionRefused).is_refused_connection());
+        assert!(!failed(io::ErrorKind::TimedOut).is_refused_connection());
+    }
 }

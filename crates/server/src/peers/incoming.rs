@@ -470,4 +470,44 @@ mod tests {
             () = deals => {}
         }
     }
+
+    fn endless() -> AbortHandle {
+        tokio::spawn(std::future::pending::<()>()).abort_handle()
+    }
+
+    #[tokio::test]
+    async fn links_end_that_have_proven_nothing_or_are_not_wanted_any_more() {
+        let (mut connected, tasks) = (Connected::default(), [(); 3].map(|()| endless()));
+        for (id, task) in (1..).zip(&tasks) {
+            connected.enter(
+                &crate::roster::tests::hello(id, ""),
+                ([127, 0, 0, 1], 1).into(),
+                id > 1,
+                task.clone(),
+            );
+        }
+        let ended = async || {
+            yield_now().await;
+            tasks.each_ref().map(AbortHandle::is_finished)
+        };
+        connected.close_unproven();
+        assert_eq!(ended().await, [true, false, false]);
+        connected.keep(|server| server == 3.into());
+        assert_eq!(ended().await, [true, true, false]);
+    }
+
+    #[tokio::test]
+    async fn the_oldest_stranger_gives_way_and_who_has_introduced_himself_is_none() {
+        let strangers = Rc::new(Strangers::default());
+        let come = |_| {
+            let (stranger, task) = (strangers.next(), endless());
+            strangers.tasks.borrow_mut().insert(stranger.number, task.clone());
+            (stranger, task)
+        };
+        let mut crowd: Vec<_> = (0..STRANGERS).map(come).collect();
+        crowd.remove(0);
+        assert!(strangers.surplus().is_none());
+        crowd.push(come(0));
+        assert_eq!(strangers.surplus().unwrap().id(), crowd[0].1.id());
+    }
 }

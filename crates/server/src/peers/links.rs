@@ -382,11 +382,13 @@ mod tests {
     use tokio::io::{DuplexStream, ReadHalf};
     use tokio::net::{TcpListener, TcpStream};
     use tokio::task::yield_now;
+    use tokio::time::timeout;
 
     use super::super::frame::FrameReader;
     use super::super::proof::mark_for_tests;
     use super::super::socket::Stream;
     use super::*;
+    use crate::core_desk::tests::FAILED;
 
     const NODE: u64 = 7;
 
@@ -429,6 +431,11 @@ mod tests {
         assert_eq!(links.queued(NODE), 1000);
         assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::Full);
         assert_eq!(links.queued(NODE), 1000);
+        let (links, _queue) = open(1000);
+        assert_eq!(
+            [1, 983].map(|len| links.send(NODE, None, frame(len), Delivery::MayDrop)),
+            [Sent::Queued; 2]
+        );
         let (links, _queue) = open(1000);
         assert_eq!(links.send(NODE, None, frame(5000), Delivery::MayDrop), Sent::Queued);
         assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::Full);
@@ -536,5 +543,39 @@ mod tests {
         while links.send(NODE, None, frame(1), Delivery::MayDrop) == Sent::Queued {}
         assert_eq!(links.send(NODE, None, frame(1), Delivery::OrBreak), Sent::NoLink);
         assert!(matches!(task.await, LinkEnd::Io(_)));
+    }
+
+    #[tokio::test]
+    async fn the_task_writes_what_a_sender_has_left_although_nothing_comes_after_it() {
+        let (links, mut queue) = open(1 << 30);
+        let ((ours, mut theirs), mut sent) = (connection().await, 1);
+        let mut task = pin!(queue.run(Stream::Plain(ours).split(), None));
+        // Senders write only to a socket that is known to take bytes.
+        links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
+        while links.queued(NODE) > 0 {
+            turn(&mut task).await;
+        }
+        while links.queued(NODE) == 0 {
+            links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
+            sent += 1;
+        }
+        let mut all = vec![0; sent * (FRAME_HEADER + GATHER_BYTES)];
+        tokio::select! {
+            end = task => panic!("{end}"),
+            read = timeout(FAILED, theirs.read_exact(&mut all)) => read.unwrap().unwrap(),
+        };
+    }
+
+    #[tokio::test]
+    async fn a_link_keeps_nothing_back_and_ends_when_another_takes_its_place() {
+        let ((links, mut queue), (ours, mut theirs)) = (open(1000), tokio::io::duplex(1000));
+        let (reader, writer) = tokio::io::split(ours);
+        let mut task =
+            pin!(queue.run((reader, Writer::Task(Box::new(tokio::io::BufWriter::new(writer)))), None));
+        links.send(NODE, None, frame(1), Delivery::MayDrop);
+        turn(&mut task).await;
+        assert_eq!(timeout(FAILED, theirs.read(&mut [0; 100])).await.unwrap().unwrap(), FRAME_HEADER + 1);
+        let _next = links.open(NODE);
+        assert!(matches!(timeout(FAILED, task).await, Ok(LinkEnd::Stopped)));
     }
 }

@@ -403,6 +403,27 @@ mod tests {
         assert_eq!([chunk(1), chunk(1 << 20), chunk(100 << 20)], [4 << 10, (1 << 20) / 10, CHUNK_BYTES]);
     }
 
+    #[tokio::test]
+    async fn only_the_next_part_of_the_file_is_taken_and_progress_is_told_now_and_then() {
+        let ((shared, events), (chunks, mut written)) = (super::super::tests::shared(), channel(4));
+        let at = 2 * PROGRESS_BYTES - 2;
+        let (server_id, ticket) = (2.into(), SnapshotTicket { file_bytes: at + 4, ..TICKET });
+        let mut received =
+            Received { server_id, node_id: 2, ticket, bytes: at, reported: PROGRESS_BYTES, chunks };
+        let chunk = |kind: u8, offset: u64, bytes: &[u8]| {
+            Bytes::from([&[kind][..], &offset.to_le_bytes(), bytes].concat())
+        };
+        for wrong in [chunk(3, at, b"a"), chunk(1, at, b""), chunk(1, at + 1, b"a"), chunk(1, at, b"abcde")] {
+            assert!(matches!(received.take(&shared, wrong).await, Err(Stop::Again(_))));
+        }
+        for (offset, told) in (at..).zip([0, 1, 0]) {
+            assert!(received.take(&shared, chunk(1, offset, b"a")).await.is_ok());
+            assert_eq!((written.try_recv().unwrap(), events.try_iter().count()), ("a".into(), told));
+        }
+        drop(written);
+        assert!(matches!(received.take(&shared, chunk(1, at + 3, b"a")).await, Err(Stop::Disk)));
+    }
+
     proptest! {
         #[test]
         fn hostile_requests_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..80)) {

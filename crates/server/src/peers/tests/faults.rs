@@ -76,10 +76,10 @@ fn a_process_that_was_taken_for_a_copy_may_return_when_it_is_the_only_one() {
     wait_closed(returned);
 }
 
-/// Server 2 introduces itself. It says its last word after `meanwhile`.
-fn is_closed_after(server: &Server, meanwhile: impl FnOnce()) {
+/// Server 2 introduces itself and shows these secrets. Its last word, which proves nothing, comes after `meanwhile`.
+fn is_closed_after(server: &Server, secrets: &[Secret], meanwhile: impl FnOnce()) {
     let mut said = Greeting::Hello(hello(2, 1)).encode();
-    show_in_hello(&mut said, &[]).unwrap();
+    show_in_hello(&mut said, secrets).unwrap();
     let mut stream = connect(server);
     stream.write_all(&[&MAGIC[..], &frame_header(&said), &said].concat()).unwrap();
     assert!(matches!(read_greeting(&mut stream), Greeting::Answer { standing: Standing::Member, .. }));
@@ -93,7 +93,7 @@ fn is_closed_after(server: &Server, meanwhile: impl FnOnce()) {
 #[test]
 fn a_link_that_was_not_in_yet_ends_when_the_server_becomes_another() {
     let one = Server::new(1);
-    is_closed_after(&one, || {
+    is_closed_after(&one, &[], || {
         one.peers.set_myself(Myself { cluster_id: Some(0xc2), ..myself(1) });
         while !matches!(introduce(&one, hello(3, 1)).1, Greeting::Refusal(_)) {}
     });
@@ -109,7 +109,27 @@ fn a_link_that_was_not_in_yet_ends_when_its_server_is_removed() {
     }
     let known = Arc::new(Changing(Mutex::new(Standing::Member)));
     let one = Server::asking(PeerSettings::default(), myself(1), known.clone());
-    is_closed_after(&one, || *known.0.lock().unwrap() = Standing::NotMember { index: 7 });
+    is_closed_after(&one, &[], || *known.0.lock().unwrap() = Standing::NotMember { index: 7 });
+}
+
+#[test]
+fn a_hello_that_is_only_repeated_gets_no_link() {
+    let one = Server::with(with_a_secret(), myself(1), Standing::Member);
+    is_closed_after(&one, &with_a_secret().secrets.configured, || {});
+}
+
+#[test]
+fn a_server_that_answers_wrongly_gets_no_link_and_is_dialed_ever_less_often() {
+    let (log, listener, since) =
+        (Log::start(), TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), Instant::now());
+    let one = Server::new(1);
+    one.peers.set_targets(vec![target(2, listener.local_addr().unwrap())]);
+    for _ in 0..6 {
+        wait_closed(accept_with(&listener, 2, PROTOCOL.newest - 1));
+    }
+    // Pauses of 10, 20 and 40 ms, less their jitter.
+    assert!(since.elapsed() >= Duration::from_millis(52));
+    assert!(log.count("it chose version") > 0 && one.events.try_recv().is_err(), "{}", log.text());
 }
 
 fn connect(server: &Server) -> TcpStream {
@@ -128,10 +148,14 @@ fn wait_closed(mut stream: TcpStream) {
 
 /// Accepts server `from`'s link, as server `to`.
 fn accept_link(listener: &TcpListener, to: u8) -> TcpStream {
+    accept_with(listener, to, PROTOCOL.newest)
+}
+
+fn accept_with(listener: &TcpListener, to: u8, version: u16) -> TcpStream {
     let mut stream = accept(listener);
     let Greeting::Hello(theirs) = read_greeting(&mut stream) else { panic!("a server begins with a Hello") };
     let (hello, standing) = (hello(to, theirs.from.server_id.get() as u8), Standing::Member);
-    let answer = Greeting::Answer { hello, version: PROTOCOL.newest, standing };
+    let answer = Greeting::Answer { hello, version, standing };
     stream.write_all(&greeting(&answer)).unwrap();
     stream
 }

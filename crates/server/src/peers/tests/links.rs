@@ -162,7 +162,7 @@ fn unborn_servers_introduce_themselves_until_they_belong_to_a_cluster() {
     two.peers.set_targets(vec![one.target()]);
     let standing_of = |server: &mut Server| {
         server.wait("an answer", |event| match event {
-            PeerEvent::Heard { standing, .. } => standing.clone(),
+            PeerEvent::Heard { standing, is_trusted: true, .. } => standing.clone(),
             _ => None,
         })
     };
@@ -262,4 +262,26 @@ fn a_name_is_looked_up() {
     let address = PeerAddress { host: "localhost".to_owned(), port: two.address().port() };
     one.peers.set_targets(vec![PeerTarget { server_id: 2.into(), addresses: vec![address] }]);
     one.wait_up(2);
+}
+
+#[test]
+fn the_membership_hears_of_a_server_whoever_has_dialed() {
+    struct Meeting(std::sync::mpsc::Sender<ServerId>);
+    impl KnownServers for Meeting {
+        fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
+            Ok(Standing::Member)
+        }
+
+        fn met(&self, hello: &Hello) {
+            // The test may be over.
+            let _ = self.0.send(hello.from.server_id);
+        }
+    }
+    let (meets, met) = std::sync::mpsc::channel();
+    let one = Server::asking(PeerSettings::default(), myself(1), Arc::new(Meeting(meets)));
+    let (two, three) = (Server::new(2), Server::new(3));
+    one.peers.set_targets(vec![two.target()]);
+    assert_eq!(met.recv_timeout(FAILED), Ok(2.into()));
+    three.peers.set_targets(vec![one.target()]);
+    while met.recv_timeout(FAILED).unwrap() != 3.into() {}
 }

@@ -159,6 +159,21 @@ impl Server {
     }
 }
 
+/// What the tasks of server 1 share, for a test that runs one of them itself, and their events.
+pub(super) fn shared() -> (Shared, Receiver<PeerEvent>) {
+    let ((sender, events), trust) =
+        (std::sync::mpsc::channel(), Trust::new(Secrets::default(), PROTOCOL).unwrap());
+    let (everybody, links) = (Arc::new(Everybody(Ok(Standing::Member))), Arc::new(Links::new(1)));
+    let on_event = Box::new(move |event| drop(sender.send(event)));
+    (Shared::new(PeerSettings::default(), (trust, None), myself(1), everybody, on_event, links), events)
+}
+
+/// With the secret that an operator has given to all.
+fn with_a_secret() -> PeerSettings {
+    let secrets = Secrets { configured: vec![Secret::new(&"s".repeat(32))], directory: None };
+    PeerSettings { secrets, ..PeerSettings::default() }
+}
+
 /// Waits for a connection that is dialed to a test.
 fn accept(listener: &TcpListener) -> TcpStream {
     listener.set_nonblocking(true).unwrap();

@@ -236,16 +236,25 @@ fn an_empty_server_that_proves_nothing_is_not_believed() {
     ensemble.join(&[&one, &two]);
     ensemble.secret(1);
     let empty = Myself { cluster_id: None, node_id: 0xee, ..myself(3) };
-    let third = ensemble.start_as(&[], PROTOCOL, empty);
+    let mut third = ensemble.start_as(&[], PROTOCOL, empty);
     third.peers.set_targets(vec![one.target()]);
     let is_trusted = |event: &PeerEvent| match event {
         PeerEvent::Heard { hello, is_trusted, .. } if hello.from.server_id == 3.into() => Some(*is_trusted),
         _ => None,
     };
     assert!(!one.wait("the empty server", is_trusted));
+    assert_eq!(
+        third.wait_heard(1).from,
+        Myself { members: String::new(), last_index: 0, last_term: 0, ..myself(1) }
+    );
+    one.peers.set_targets(vec![two.target(), third.target()]);
+    let has_answered = |event: &PeerEvent| {
+        is_trusted(event).filter(|_| matches!(event, PeerEvent::Heard { standing: Some(_), .. }))
+    };
+    assert!(!one.wait("its answer", has_answered));
     // When it is to become a member, it is told where it is.
     ensemble.join(&[&one, &two, &third]);
-    one.wait("proof", |event| is_trusted(event).filter(|&is_trusted| is_trusted));
+    one.wait("proof", |event| has_answered(event).filter(|&is_trusted| is_trusted));
     assert!(!ensemble.directory(3).join(SECRET_FILE).exists(), "it belongs to nobody yet");
 }
 

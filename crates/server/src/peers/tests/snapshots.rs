@@ -287,3 +287,21 @@ fn a_slow_rate_still_moves() {
     two.peers.fetch_snapshot(1.into(), one.node_id(), info.ticket(), store.receive(20).unwrap());
     two.fetched(info.ticket()).adopt(identity(2), &info.ticket()).unwrap();
 }
+
+#[test]
+fn a_snapshot_with_marks_arrives_in_one_go_at_the_configured_rate_and_is_counted() {
+    let (log, store_of_one) = (Log::start(), store(&SimDisk::new(1)));
+    let info = snapshot(&store_of_one, 9 << 10);
+    // Three chunks of 4 KiB, each of which takes a tenth of a second.
+    let settings = PeerSettings { snapshot_bytes_per_second: NonZeroU64::new(40 << 10), ..with_a_secret() };
+    let [one, mut two] = [1, 2].map(|id| Server::with(settings.clone(), myself(id), Standing::Member));
+    one.peers.serve_snapshots(store_of_one);
+    two.peers.set_targets(vec![one.target()]);
+    let (store, since) = (store(&SimDisk::new(2)), Instant::now());
+    two.peers.fetch_snapshot(1.into(), one.node_id(), info.ticket(), store.receive(20).unwrap());
+    two.fetched(info.ticket()).adopt(identity(2), &info.ticket()).unwrap();
+    assert!(since.elapsed() >= Duration::from_millis(150));
+    log.wait("snapshot sent");
+    let sent = one.peers.snapshots_sent().load(std::sync::atomic::Ordering::Relaxed);
+    assert_eq!((log.count("sending a snapshot"), sent), (1, 1), "{}", log.text());
+}

@@ -87,6 +87,7 @@ fn a_closed_session_is_answered_and_its_connection_stays_until_the_client_has_cl
         client.ask(&[Request::CloseSession]);
         desk.commit();
         assert!(client.replies() == [0] && client.has_ended);
+        assert!(client.tls.as_mut().is_none_or(|tls| tls.process_new_packets().unwrap().peer_has_closed()));
         for _ in 0..2 {
             client.send(&[0; 2 * READ_BYTES]);
             desk.settle();

@@ -4,8 +4,12 @@ use super::*;
 
 /// A worker whose only client has been busy, and has just sent these requests.
 fn asked(requests: &[Request<'_>]) -> (Desk, Client) {
+    asked_over(arrival(), requests)
+}
+
+fn asked_over(connection: (Arrival, Client), requests: &[Request<'_>]) -> (Desk, Client) {
     let mut desk = Desk::new();
-    let mut client = desk.with_session(arrival());
+    let mut client = desk.with_session(connection);
     for _ in 0..3 {
         client.ask(&[read("/")]);
         desk.turn();
@@ -18,7 +22,7 @@ fn asked(requests: &[Request<'_>]) -> (Desk, Client) {
 #[test]
 fn a_worker_writes_the_log_itself_only_for_a_client_that_is_alone_and_only_on_a_quick_disk() {
     for (is_alone, is_quick) in [(true, true), (true, false), (false, true)] {
-        let (mut desk, _client) = asked(&[write()]);
+        let (mut desk, _client) = asked_over(encrypted(|_| {}), &[write()]);
         if !is_alone {
             desk.worker.readers.note(ConnId(9));
         }
@@ -110,4 +114,23 @@ fn a_connection_goes_to_the_worker_that_has_fewest_and_among_equals_to_the_next(
     }
     let _stays = desks[1].admit(arrival());
     assert_eq!(deal(&mut desks).0, [2]);
+}
+
+#[test]
+fn an_io_thread_goes_on_with_a_worker_that_was_left_long_ago_and_all_end_with_the_last_worker() {
+    let (Desk { worker, handle, .. }, stand_in) = (Desk::new(), Arc::new(StandIn::new(1)));
+    let ((ends, ended), (reply, replies)) = (channel(), sync_channel(1));
+    stand_in.leave(worker);
+    std::thread::sleep(Duration::from_millis(3));
+    for (stand_in, ends) in [(); 2].map(|()| (stand_in.clone(), ends.clone())) {
+        std::thread::spawn(move || {
+            serve(None, &stand_in);
+            ends.send(())
+        });
+    }
+    handle.send(WorkerMessage::Pulse(reply));
+    replies.recv_timeout(FAILED).unwrap();
+    stand_in.wait_until_asleep();
+    handle.send(WorkerMessage::Stop);
+    (0..2).for_each(|_| ended.recv_timeout(FAILED).unwrap());
 }

@@ -152,6 +152,10 @@ fn it_tells_who_speaks_tls_and_resets_the_counters_of_its_connections() {
 fn what_has_come_with_the_end_of_a_handshake_counts_as_read() {
     let mut desk = Desk::new();
     let mut client = desk.admit(encrypted(|client| client.send(b"ruok")));
+    assert!(
+        !desk.worker.sockets[0].as_ref().unwrap().encryption.as_ref().unwrap().has_unsent(),
+        "its tickets"
+    );
     desk.answer(4);
     assert_eq!(desk.pour(&mut client), [7; 4]);
     drop(client);

@@ -313,6 +313,18 @@ mod tests {
     }
 
     #[test]
+    fn no_two_introductions_are_the_same_and_a_transcript_knows_where_the_first_ends() {
+        let [one, other] = [(); 2].map(|()| {
+            let mut hello = Vec::new();
+            show_in_hello(&mut hello, &vec![secret("a"); MOST_SECRETS]).unwrap();
+            hello
+        });
+        assert!(one != other && shown(&one, 0).has_secret());
+        assert_eq!(Transcript::new(b"ab", b"c").bytes, b"\x02\0\0\0abc");
+        assert_eq!(Transcript::nothing(), [0]);
+    }
+
+    #[test]
     fn marks_tell_place_direction_and_connection() {
         let marks = |hello: &[u8]| Transcript::new(hello, b"answer").marks(&secret("a"));
         let ([mut one, mut back], [mut other, _]) = (marks(b"1"), marks(b"2"));

@@ -215,6 +215,20 @@ mod tests {
     }
 
     #[test]
+    fn a_file_that_cannot_be_read_is_not_taken_for_none() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join(SECRET_FILE)).unwrap();
+        assert!(Secret::load(root.path()).is_err());
+    }
+
+    #[test]
+    fn only_what_a_server_would_make_is_taken_for_an_agreed_secret_and_no_two_are_the_same() {
+        let texts = ["a".repeat(AGREED_BYTES), "a".repeat(AGREED_BYTES - 1), "x".repeat(AGREED_BYTES)];
+        assert_eq!(texts.map(|text| Secret::agreed(text.as_bytes()).is_some()), [true, false, false]);
+        assert_ne!(Secret::random().unwrap(), Secret::random().unwrap());
+    }
+
+    #[test]
     fn a_file_of_an_operators_may_have_two_for_the_time_of_a_change() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("secrets");

@@ -202,3 +202,43 @@ impl Trust {
         Err(Refusal { code: RefusalCode::Unproven, reason })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Of a server that has no secret yet.
+    fn wanting() -> (tempfile::TempDir, Trust) {
+        let dir = tempfile::tempdir().unwrap();
+        let secrets = Secrets { configured: Vec::new(), directory: Some(dir.path().to_owned()) };
+        (dir, Trust::new(secrets, crate::peers::PROTOCOL).unwrap())
+    }
+
+    fn secrets<const N: usize>(numbers: [u8; N]) -> [Secret; N] {
+        numbers.map(|number| Secret::new(&number.to_string()))
+    }
+
+    #[test]
+    fn the_last_few_secrets_that_were_brought_are_shown_until_one_is_confirmed() {
+        let (_dir, trust) = wanting();
+        let mut changed = std::pin::pin!(trust.changed.notified());
+        secrets([1, 2, 3, 4, 5, 5]).into_iter().for_each(|secret| trust.bring(secret));
+        assert!(changed.as_mut().enable() && trust.secrets() == secrets([5, 4, 3, 2]));
+        let [dropped, right, late] = secrets([1, 3, 6]);
+        assert!(!trust.confirmed(&dropped, Some(7), true) && !trust.is_required());
+        assert!(trust.confirmed(&right, Some(7), true) && !trust.wants());
+        trust.bring(late);
+        assert_eq!(trust.secrets(), [right]);
+    }
+
+    #[test]
+    fn a_server_that_joins_takes_the_secret_of_that_cluster_and_forgets_those_of_others() {
+        for (cluster_id, left) in [(7, 1), (8, 2)] {
+            let ((_dir, trust), brought) = (wanting(), secrets([1, 2]));
+            brought.iter().for_each(|secret| trust.bring(secret.clone()));
+            assert!(!trust.confirmed(&brought[0], Some(7), false));
+            assert_eq!([trust.join(cluster_id), trust.is_required()], [cluster_id == 7; 2]);
+            assert_eq!(trust.secrets(), secrets([left]));
+        }
+    }
+}

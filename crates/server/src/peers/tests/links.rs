@@ -118,8 +118,12 @@ fn what_is_queued_is_sent_before_a_stop() {
 #[test]
 fn targets_can_be_taken_away_and_given_back() {
     let (mut one, mut two) = pair();
+    // Then the link from the other one is in.
+    assert_eq!(two.send(&one, b"in"), Sent::Queued);
+    one.wait_frames(2, 1);
     one.peers.set_targets(vec![]);
     one.wait_down(2);
+    two.wait_down(1);
     assert_eq!(one.send(&two, b"x"), Sent::NoLink);
     one.peers.set_targets(vec![two.target()]);
     one.wait_up(2);
@@ -128,15 +132,20 @@ fn targets_can_be_taken_away_and_given_back() {
     assert_eq!(one.send(&two, b"y"), Sent::Queued);
     assert_eq!(two.wait_frames(1, 1), ["y"]);
     assert!(!one.passed.iter().any(|event| matches!(event, PeerEvent::Down { .. })));
+    one.peers.set_targets(vec![]);
+    one.wait_down(2);
 }
 
 #[test]
 fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
+    let log = Log::start();
     let (one, mut two) = pair();
     let ports = Ports::reserve(1).unwrap();
     let moved: SocketAddr = (Ipv4Addr::LOCALHOST, ports[0]).into();
     let blocked = TcpListener::bind(moved).unwrap();
-    two.peers.listen_also(vec![ListenAddress { host: Some("127.0.0.1".to_owned()), port: ports[0] }]);
+    let at = |port| ListenAddress { host: Some("127.0.0.1".to_owned()), port };
+    two.peers.listen_also(vec![at(two.address().port()), at(ports[0])]);
+    log.wait("it goes on listening where it did");
     two.peers.set_members("server.2=moved".to_owned());
     one.peers.set_targets(vec![target(2, moved)]);
     assert_eq!(one.send(&two, b"x"), Sent::Queued);
@@ -151,6 +160,7 @@ fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
     let mut four = Server::new(4);
     four.peers.set_targets(vec![two.target()]);
     four.wait_up(2);
+    assert_eq!(log.count("it goes on listening where it did"), 1, "{}", log.text());
 }
 
 #[test]

@@ -231,7 +231,7 @@ fn nobody_has_to_prove_anything_while_a_member_cannot() {
 #[test]
 fn an_empty_server_that_proves_nothing_is_not_believed() {
     let ensemble = Ensemble::new();
-    let mut one = ensemble.start(1, &[]);
+    let mut one = ensemble.start_as(&[], PROTOCOL, Myself { last_index: 7, last_term: 3, ..myself(1) });
     let two = ensemble.start(2, &[]);
     ensemble.join(&[&one, &two]);
     ensemble.secret(1);

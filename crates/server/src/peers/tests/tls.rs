@@ -235,3 +235,27 @@ fn strangers_in_the_middle_of_a_handshake_are_in_nobodys_way() {
     link(&mut one, &mut files.start(2, ONLY_TLS, &key));
     drop(strangers);
 }
+
+#[test]
+fn a_port_is_called_open_to_all_unless_it_asks_for_a_secret_or_for_certificates() {
+    let (log, files) = (Log::start(), Files::new());
+    let (key, warnings) =
+        (files.issue("127.0.0.1"), || log.count("any program that reaches the quorum port"));
+    Server::with(with_a_secret(), myself(1), Standing::Member);
+    files.start(1, ONLY_TLS, &key);
+    assert_eq!(warnings(), 0);
+    files.start(1, (true, true), &key);
+    let mut trusting = files.security(ONLY_TLS, &key, NameCheck::Off);
+    trusting.tls.as_mut().unwrap().client_auth = ostler_tls::ClientAuth::None;
+    start(1, &trusting, "127.0.0.1");
+    assert_eq!(warnings(), 2);
+}
+
+#[test]
+fn a_certificate_for_another_address_does_not_fit_because_its_server_calls_from_home() {
+    let (log, files) = (Log::start(), Files::new());
+    let [one, two] =
+        [(1, "127.0.0.1"), (2, "127.0.0.2")].map(|(id, name)| files.start(id, ONLY_TLS, &files.issue(name)));
+    two.peers.set_targets(vec![one.target()]);
+    log.wait("refused a server: the certificate of server 2 is for 127.0.0.2");
+}

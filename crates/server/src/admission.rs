@@ -291,7 +291,10 @@ pub(crate) mod tests {
         assert_eq!(admit(b).unwrap_err(), Refusal::Total(3));
         let _secure = [a, a, b].map(|address| gate.admit(Door::Secure, address).unwrap());
         assert_eq!(gate.admit(Door::Secure, b).unwrap_err(), Refusal::Total(3));
-        drop(places);
+        let [first, second] = places;
+        drop(first);
+        assert_eq!(gate.connections[Door::Plain as usize].by_address.lock().unwrap()[&a], 1);
+        drop(second);
         drop([a, a].map(|address| admit(address).unwrap()));
         assert_eq!(*gate.connections[Door::Plain as usize].by_address.lock().unwrap(), [(b, 1)].into());
         assert_eq!(gate.rejected(), 3);

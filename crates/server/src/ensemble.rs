@@ -298,7 +298,7 @@ mod tests {
         let (two, (opens, open)) = (Two::new(), std::sync::mpsc::channel());
         for id in [1, 2] {
             let (config, opens) = (two.config(id, 2, ""), opens.clone());
-            std::thread::spawn(move || opens.send(opened(&config).unwrap()));
+            std::thread::spawn(move || drop(opens.send(opened(&config).unwrap())));
         }
         let Opened { recovered, peers, membership } = open.recv_timeout(FAILED).unwrap();
         let (peers, roster) = peers.unwrap();

@@ -556,6 +556,7 @@ mod tests {
             turn(&mut task).await;
         }
         while links.queued(NODE) == 0 {
+            turn(&mut task).await;
             links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
             sent += 1;
         }

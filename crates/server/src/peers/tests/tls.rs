@@ -259,3 +259,16 @@ fn a_certificate_for_another_address_does_not_fit_because_its_server_calls_from_
     two.peers.set_targets(vec![one.target()]);
     log.wait("refused a server: the certificate of server 2 is for 127.0.0.2");
 }
+
+#[test]
+fn nobody_is_refused_for_his_name_unless_that_is_asked_for() {
+    let (log, files) = (Log::start(), Files::new());
+    let key = files.issue("127.0.0.2");
+    for check in [NameCheck::Off, NameCheck::Told] {
+        let [mut one, mut two] =
+            [1, 2].map(|id| start(id, &files.security(ONLY_TLS, &key, check), "127.0.0.1"));
+        link(&mut one, &mut two);
+        assert_eq!(log.count("it would be refused") > 0, check == NameCheck::Told);
+    }
+    assert_eq!(log.count("refuses"), 0, "{}", log.text());
+}

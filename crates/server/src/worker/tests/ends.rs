@@ -2,6 +2,16 @@
 
 use super::*;
 
+/// A worker that is told to stop while a write of its client waits for the log.
+fn stopping() -> (Desk, Client) {
+    let mut desk = Desk::new();
+    let mut client = desk.with_session(arrival());
+    client.ask(&[write()]);
+    desk.settle();
+    desk.handle.send(WorkerMessage::Stop);
+    (desk, client)
+}
+
 #[test]
 fn a_connection_that_cannot_be_served_is_closed_and_counts_no_more() {
     let spoilers: [fn(&mut Arrival, &mut Client); 3] = [
@@ -132,11 +142,7 @@ fn the_time_of_a_connection_that_has_ended_is_not_that_of_the_next_one_in_its_pl
 
 #[test]
 fn a_worker_that_stops_answers_what_is_under_way_takes_nobody_new_and_ends_with_its_last_connection() {
-    let mut desk = Desk::new();
-    let mut client = desk.with_session(arrival());
-    client.ask(&[write()]);
-    desk.settle();
-    desk.handle.send(WorkerMessage::Stop);
+    let (mut desk, mut client) = stopping();
     let _late = desk.admit(arrival());
     assert!(matches!(desk.turn(), Next::Turn) && desk.connections() == 1);
     desk.commit();
@@ -149,11 +155,7 @@ fn a_worker_that_stops_answers_what_is_under_way_takes_nobody_new_and_ends_with_
 
 #[test]
 fn a_worker_that_stops_does_not_wait_for_ever_for_the_log() {
-    let mut desk = Desk::new();
-    let mut client = desk.with_session(arrival());
-    client.ask(&[write()]);
-    desk.settle();
-    desk.handle.send(WorkerMessage::Stop);
+    let (mut desk, mut client) = stopping();
     for (ms, is_over) in [(0, false), (2 * LINGER_MS - 1, false), (1, true)] {
         desk.now += ms;
         assert_eq!(matches!(desk.turn(), Next::End), is_over);

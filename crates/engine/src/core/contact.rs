@@ -323,6 +323,10 @@ impl Core {
 
     /// Counts a follower's report.
     pub(super) fn take_report(&mut self, node: NodeId, report: Report, now: Millis) {
+        // After a stall, reports come before the leader's own work. What they tell of is no older for that stall.
+        if let Some(leader) = &mut self.leader {
+            leader.expiry.observe(now);
+        }
         let is_node = self.membership.voters.contains(&node) || self.membership.learners.contains(&node);
         let Some(server) = self.slot_of(node).filter(|_| is_node) else {
             // The server was removed and does not know it. Its link may be from before, and it gets no log any more.
@@ -332,7 +336,6 @@ impl Core {
             }
             // If it is added again, the acknowledgement of a later report counts for this one.
             if let Some(leader) = &mut self.leader {
-                leader.expiry.observe(now);
                 leader.expiry.touch_all(report.touches, now);
             }
             return;
@@ -345,8 +348,6 @@ impl Core {
         }
         // Nothing can be counted before the term has begun here. Then all sessions get more time.
         let Some(leader) = &mut self.leader else { return };
-        // After a stall, reports come before the leader's own work. What they tell of is no older for that stall.
-        leader.expiry.observe(now);
         let sent = match report.clock {
             Some(clock) => leader.expiry.sent_at(server, clock, now),
             None => now,

@@ -63,6 +63,16 @@ fn a_silent_session_ends_after_its_timeout_and_not_before() {
 }
 
 #[test]
+fn a_session_that_waits_for_a_report_does_not_keep_the_leader_busy() {
+    let mut expiry = expiry(OTHER);
+    for now in (10_000..=11_000).step_by(50) {
+        expiry.reported(OTHER, 10_000, now);
+        assert_eq!(turn(&mut expiry, now), []);
+    }
+    assert_eq!(expiry.next_deadline(), Some(11_000 + STALL_MS));
+}
+
+#[test]
 fn a_touch_moves_the_deadline() {
     let mut expiry = expiry(ME);
     assert_eq!(run(&mut expiry, 10_000, 10_900, Some(ME)), None);

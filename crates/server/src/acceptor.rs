@@ -255,6 +255,7 @@ mod tests {
 
     use super::*;
     use crate::core_desk::tests::FAILED;
+    use crate::test_log::Log;
     use crate::worker::{WorkerHandle, WorkerMessage};
 
     #[test]
@@ -321,18 +322,30 @@ mod tests {
     }
 
     #[test]
-    fn one_too_many_is_reset_and_a_port_that_fails_is_left_for_later() {
+    fn one_too_many_is_reset() {
         let (listener, poll) = (Listener::bind(&three_ports()).unwrap(), Poll::new().unwrap());
         let mut client = std::net::TcpStream::connect(listener.address().unwrap().unwrap()).unwrap();
-        let (log, (mut acceptor, ..)) =
-            (crate::peers::tests::Log::start(), acceptor(listener, &poll, Some(0)));
+        let (log, (mut acceptor, ..)) = (Log::start(), acceptor(listener, &poll, Some(0)));
         while acceptor.gate.rejected() == 0 {
             assert!(acceptor.accept_all(0));
         }
         let refused = std::io::Read::read(&mut client, &mut [0]).unwrap_err();
         assert_eq!((refused.kind(), log.count("too many connections")), (ErrorKind::ConnectionReset, 1));
-        SockRef::from(&acceptor.listeners[0].0).shutdown(std::net::Shutdown::Both).unwrap();
-        assert!(!acceptor.accept_all(0));
+    }
+
+    #[test]
+    fn a_port_that_fails_is_tried_again_without_a_new_connection() {
+        let listener =
+            Listener::bind(&ListenConfig { linearizable: None, secure: None, ..three_ports() }).unwrap();
+        SockRef::from(&listener.clients[0]).shutdown(std::net::Shutdown::Both).unwrap();
+        let (log, poll) = (Log::start(), Poll::new().unwrap());
+        let (acceptor, handle, _) = acceptor(listener, &poll, None);
+        let to_log = tracing::dispatcher::get_default(tracing::Dispatch::clone);
+        let thread =
+            std::thread::spawn(move || tracing::dispatcher::with_default(&to_log, || acceptor.run()));
+        log.wait_times("cannot accept connections", 2);
+        handle.stop();
+        thread.join().unwrap();
     }
 
     #[test]

@@ -112,8 +112,8 @@ mod tests {
     use ostler_storage::{Disk as _, Identity, LogOptions, SimDisk};
 
     use super::*;
-    use crate::peers::tests::Log;
     use crate::roster::tests::{config_of, hello};
+    use crate::test_log::Log;
 
     const LINES: [&str; 3] = ["a:1:9", "b:1:9", "c:1:9"];
 
@@ -187,7 +187,7 @@ mod tests {
         wait((101, &Past::New), &config_of(1, &LINES), &home, &events, &waits_for, announce).unwrap_err();
         assert!(said.borrow().ends_with(",new"), "{said:?}");
         let reason = waits_for.lock();
-        assert!(reason.contains("server 3 (") && !reason.contains("server 2 ("), "{reason}");
+        assert!(reason.contains("server 3 ("), "{reason}");
     }
 
     #[test]

@@ -338,6 +338,26 @@ mod tests {
     }
 
     #[test]
+    fn files_of_zookeeper_are_history_after_a_birth() {
+        let (two, waits_for, (sender, events)) = (Two::new(), WaitsFor::default(), CoreSender::new());
+        let mut config = two.config(1, 1, "reconfigEnabled=true");
+        config.data.take_over_zookeeper = true;
+        let (home, old) = (recovery::home(&config.data), config.data.data_dir.join("version-2"));
+        let data_dir = home.open().unwrap();
+        home.begin_birth(&data_dir, 7).unwrap();
+        std::fs::create_dir(&old).unwrap();
+        std::fs::write(old.join("log.1"), "").unwrap();
+        let unborn = Unborn { node: 7, past: Past::New, place: Place::Empty(data_dir) };
+        let (ensemble, member) = (config.ensemble.as_ref().unwrap(), Member::new(&config.data, &waits_for));
+        be_born(&config, ensemble, (member, unborn), (&sender, &events), &waits_for, &Arc::default())
+            .unwrap();
+        assert!(matches!(
+            take_over::look(&config.data, &waits_for),
+            Ok(take_over::Zookeepers::TakenBefore(_))
+        ));
+    }
+
+    #[test]
     fn the_peers_get_what_is_configured_for_them() {
         let two = Two::new();
         let (dir, secret) = (two.0[0].path(), two.0[0].path().join("secret"));

@@ -45,6 +45,8 @@ mod session_records;
 mod snapshots;
 mod super_user;
 mod take_over;
+#[cfg(test)]
+mod test_log;
 mod tls;
 mod turn_away;
 pub mod words;
@@ -96,16 +98,25 @@ fn start_again(why: std::fmt::Arguments<'_>) -> ! {
 
 /// Ends the process when its log is written.
 fn exit(code: i32) -> ! {
-    if cfg!(test) {
+    #[cfg(test)]
+    if IS_EXIT_CAUGHT.get() {
         std::panic::panic_any(code);
     }
     logging::finish();
     std::process::exit(code)
 }
 
+#[cfg(test)]
+thread_local! {
+    /// Any other exit ends the tests: a panic on a thread that nobody joins would pass unnoticed.
+    static IS_EXIT_CAUGHT: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 /// The code with which this would have ended the process.
 #[cfg(test)]
 fn exit_code<T>(work: impl FnOnce() -> T) -> Option<i32> {
-    let panic = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).err()?;
-    Some(*panic.downcast().unwrap_or_else(|other| std::panic::resume_unwind(other)))
+    IS_EXIT_CAUGHT.set(true);
+    let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
+    IS_EXIT_CAUGHT.set(false);
+    Some(*ended.err()?.downcast().unwrap_or_else(|other| std::panic::resume_unwind(other)))
 }

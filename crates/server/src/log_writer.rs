@@ -384,7 +384,8 @@ mod tests {
     use ostler_types::{LogIndex, Term};
 
     use crate::core_desk::tests::{FAILED, Sleeper};
-    use crate::peers::tests::{Log, pair};
+    use crate::peers::tests::pair;
+    use crate::test_log::Log;
 
     const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
 

@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn the_secret_goes_on_to_the_new_data_if_there_is_one() {
-        let log = crate::peers::tests::Log::start();
+        let log = crate::test_log::Log::start();
         let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         keep_secret(from.path(), to.path());
         assert!(!to.path().join(SECRET_FILE).exists());

@@ -210,7 +210,7 @@ mod tests {
         assert!(ours.join("identity").exists(), "nothing is touched yet");
 
         std::fs::write(ours.join(SECRET_FILE), "of the ensemble").unwrap();
-        let log = crate::peers::tests::Log::start();
+        let log = crate::test_log::Log::start();
         let identity = begin_life(&config, again).unwrap();
         assert_eq!(log.count("is set aside: remove it"), 1);
         assert_eq!(std::fs::read(ours.join(SECRET_FILE)).unwrap(), b"of the ensemble");

@@ -303,7 +303,7 @@ mod tests {
 
     #[test]
     fn a_new_address_for_clients_reaches_the_files_and_the_log_asks_for_a_restart() {
-        let (log, dir) = (crate::peers::tests::Log::start(), tempfile::tempdir().unwrap());
+        let (log, dir) = (crate::test_log::Log::start(), tempfile::tempdir().unwrap());
         let (file, text) = (
             dir.path().join("zoo.cfg"),
             "dataDir=/d\nreconfigEnabled=true\nserver.1=h1:1:2;3\nserver.2=h2:1:2;3\n",

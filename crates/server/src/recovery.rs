@@ -160,7 +160,9 @@ pub(crate) fn recover(
     fresh: Identity,
     config: &DataConfig,
 ) -> Result<Recovered, RecoveryError> {
-    let data = telling_progress(&data_dir, || {
+    let tell =
+        |read_mib, of_mib| tracing::info!(read_mib, of_mib, "checking the newest snapshot and the log");
+    let data = telling_progress(&data_dir, Duration::from_millis(PROGRESS_MS), tell, || {
         data_dir.recover(ExpectIdentity::OrCreate(fresh), log_options(config))
     })?;
     for error in &data.unusable {
@@ -193,16 +195,21 @@ pub(crate) fn recover(
 /// Time between two lines about how far a start is, milliseconds.
 pub(crate) const PROGRESS_MS: Millis = 2_000;
 
-/// Logs the progress of `work`, which checks the data directory.
-fn telling_progress<T>(data_dir: &DataDir, work: impl FnOnce() -> T) -> T {
+/// Tells how many MiB `work` has read, and of how many. It checks the data directory.
+fn telling_progress<T>(
+    data_dir: &DataDir,
+    every: Duration,
+    tell: impl Fn(u64, u64) + Send,
+    work: impl FnOnce() -> T,
+) -> T {
     let before = RealDisk::bytes_read();
     let of_mib = bytes_to_check(data_dir) >> 20;
     let (working, is_over) = std::sync::mpsc::channel::<()>();
     std::thread::scope(|scope| {
         scope.spawn(move || {
-            while is_over.recv_timeout(Duration::from_millis(PROGRESS_MS)) == Err(RecvTimeoutError::Timeout) {
+            while is_over.recv_timeout(every) == Err(RecvTimeoutError::Timeout) {
                 let read_mib = (RealDisk::bytes_read() - before) >> 20;
-                tracing::info!(read_mib, of_mib, "checking the newest snapshot and the log");
+                tell(read_mib, of_mib);
             }
         });
         let done = work();
@@ -274,6 +281,7 @@ pub(crate) fn random_id() -> u64 {
 mod tests {
     use super::*;
     use crate::config::{Overrides, standalone_default};
+    use crate::core_desk::tests::FAILED;
     use crate::core_thread::tests::store_on;
     use crate::room::tests::write_snapshot;
 
@@ -325,8 +333,45 @@ mod tests {
     }
 
     #[test]
+    fn how_far_the_check_is_counts_from_its_beginning() {
+        let root = tempfile::tempdir().unwrap();
+        let data_dir = DataDir::open(Arc::new(RealDisk), root.path(), root.path()).unwrap();
+        let (path, (tells, told)) = (data_dir.log_dir().join("1.wal"), std::sync::mpsc::channel());
+        std::fs::File::create(&path).unwrap().set_len(3 << 20).unwrap();
+        let file = std::fs::File::open(&path).unwrap();
+        let read = || ostler_storage::DiskFile::read_at(&file, &mut vec![0; 2 << 20], 0).unwrap();
+        read();
+        let before = RealDisk::bytes_read();
+        let tell = |read_mib, of_mib| tells.send((read_mib, of_mib)).unwrap();
+        let (read_mib, of_mib) = telling_progress(&data_dir, Duration::from_millis(1), tell, || {
+            read();
+            told.try_iter().for_each(drop);
+            // The first may have been counted earlier.
+            [(); 2].map(|()| told.recv_timeout(FAILED).unwrap())[1]
+        });
+        // Other tests read too.
+        assert!((2..=(RealDisk::bytes_read() - before) >> 20).contains(&read_mib), "{read_mib}");
+        assert_eq!(of_mib, 3);
+    }
+
+    #[test]
+    fn a_snapshot_can_be_read_while_its_directory_is_in_use() {
+        let root = tempfile::tempdir().unwrap();
+        let overrides = Overrides { data_dir: Some(root.path().to_owned()), ..Overrides::default() };
+        let mut config = standalone_default(&overrides).unwrap().config.data;
+        config.segment_bytes = std::num::NonZero::new(64 << 10).unwrap();
+        let (data_dir, identity) = (open(&config).unwrap(), new_identity());
+        let mut state = ostler_node::founded(BTreeMap::new(), 7, 1);
+        write_founding(&data_dir, identity, &mut state, &config).unwrap();
+        let running = recover(data_dir, identity, &config).unwrap().data;
+        let read = read_snapshot(running.snapshot.as_ref().unwrap()).unwrap();
+        assert_eq!(read.applied_index(), state.applied_index());
+        assert_ne!(read.applied_index(), State::new().applied_index());
+    }
+
+    #[test]
     fn how_far_a_snapshot_is_read_is_told_when_it_is_time() {
-        let (log, store) = (crate::peers::tests::Log::start(), store_on(&ostler_storage::SimDisk::new(1)));
+        let (log, store) = (crate::test_log::Log::start(), store_on(&ostler_storage::SimDisk::new(1)));
         let info = SnapshotInfo { raw_bytes: 5 << 20, ..write_snapshot(&store, 1, &[]) };
         let (mut progress, before) = (Progress { tell_at: Millis::MAX }, clock::now());
         progress.tell(&info, 1 << 20);

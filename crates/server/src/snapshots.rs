@@ -495,7 +495,7 @@ mod tests {
     #[test]
     fn snapshots_are_not_purged_more_often_than_is_configured() {
         let (log, interval, since) =
-            (crate::peers::tests::Log::start(), Duration::from_millis(10), Instant::now());
+            (crate::test_log::Log::start(), Duration::from_millis(10), Instant::now());
         let (writer, (jobs, receiver)) = (writer_on(&SimDisk::new(1), 1, Some(interval)), channel());
         let logged = tracing::dispatcher::get_default(Clone::clone);
         std::thread::spawn(move || tracing::dispatcher::with_default(&logged, || writer.run(receiver)));

@@ -497,6 +497,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_link_that_has_proven_nothing_ends_some_time_after_a_secret_is_agreed() {
+        let agree = |renewed_after| {
+            let (mut shared, _) = crate::peers::tests::shared();
+            shared.renewed_after = renewed_after;
+            let (shared, link) = (Rc::new(shared), tokio::spawn(std::future::pending::<()>()));
+            let (hello, address) = (crate::roster::tests::hello(2, ""), ([127, 0, 0, 1], 1).into());
+            shared.connected.borrow_mut().enter(&hello, address, false, link.abort_handle());
+            shared.has_agreed();
+            link
+        };
+        let test = async {
+            let [early, late] = [Duration::from_secs(3_600), Duration::from_millis(1)].map(agree);
+            let ended = tokio::time::timeout(crate::core_desk::tests::FAILED, late).await;
+            assert!(ended.unwrap().unwrap_err().is_cancelled() && !early.is_finished());
+        };
+        tokio::task::LocalSet::new().run_until(test).await;
+    }
+
+    #[tokio::test]
     async fn the_oldest_stranger_gives_way_and_who_has_introduced_himself_is_none() {
         let strangers = Rc::new(Strangers::default());
         let come = |_| {

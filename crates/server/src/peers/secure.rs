@@ -56,6 +56,8 @@ pub struct PeerTls {
     trust_store: Arc<str>,
     keys: Mutex<Keys>,
     watch: Mutex<(Reloader<ServerConfig>, Reloader<ClientConfig>)>,
+    /// [`LOOK_EVERY`], except in tests.
+    pub(super) look_every: Duration,
     ends: Arc<CertificateEnds>,
 }
 
@@ -95,6 +97,7 @@ impl PeerTls {
             trust_store: trust_store.unwrap_or_default().into(),
             keys: Mutex::new(Keys { accepting: accepting.config, connecting: connecting.config }),
             watch: Mutex::new((of_accepting, of_connecting)),
+            look_every: LOOK_EVERY,
             ends,
         })))
     }
@@ -144,7 +147,7 @@ impl Handshakes {
             runtime.block_on(async {
                 let looks = async {
                     loop {
-                        tokio::time::sleep(LOOK_EVERY).await;
+                        tokio::time::sleep(watched.look_every).await;
                         watched.look();
                         watched.ends.warn(SystemTime::now());
                     }

@@ -65,6 +65,8 @@ pub(super) struct Shared {
     pub(super) without_secret: RefCell<HashSet<u64>>,
     pub(super) links: Arc<Links>,
     pub(super) connected: RefCell<Connected>,
+    /// [`RENEWED_AFTER`], except in tests.
+    pub(super) renewed_after: Duration,
     complaints: RefCell<Complaints>,
     /// Cuts short the pause before the next attempt to dial a server.
     kicks: RefCell<HashMap<ServerId, Rc<Notify>>>,
@@ -106,6 +108,7 @@ impl Shared {
             without_secret: RefCell::default(),
             links,
             connected: RefCell::default(),
+            renewed_after: RENEWED_AFTER,
             complaints: RefCell::default(),
             kicks: RefCell::default(),
             snapshots: RefCell::default(),
@@ -166,11 +169,11 @@ impl Shared {
     }
 
     /// There is a secret that was not there before.
-    fn has_agreed(self: &Rc<Self>) {
+    pub(super) fn has_agreed(self: &Rc<Self>) {
         self.keep_secret();
         let shared = Rc::clone(self);
         spawn_local(async move {
-            tokio::time::sleep(RENEWED_AFTER).await;
+            tokio::time::sleep(shared.renewed_after).await;
             shared.connected.borrow_mut().close_unproven();
         });
     }

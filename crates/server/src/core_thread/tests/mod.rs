@@ -15,7 +15,8 @@ use ostler_engine::{
     ConnId, ConnToken, CoreSettings, Handshake, Inbox, Lease, PEER_VERSION, PeerFrame, RecorderSettings,
     Replica, ReplicaSettings,
 };
-use ostler_replication::{HardState, Nodes, Recovered as LogTail, Replicator, Settings};
+use ostler_node::Recovered;
+use ostler_replication::{Nodes, Replicator, Settings};
 use ostler_storage::{DataDir, Disk as _, ExpectIdentity, Identity, LogOptions, SimDisk};
 use ostler_tree::{Command, EndCondition, Member};
 use ostler_types::Slot;
@@ -27,11 +28,11 @@ use crate::config::{Overrides, ServerConfig, standalone_default};
 use crate::core_desk::CoreSender;
 use crate::core_desk::tests::FAILED;
 use crate::log_writer::{LogSharer, LogWriter};
-use crate::peers::tests::Log;
 use crate::peers::{Myself, PeerSettings};
 use crate::roster::tests::{config_of, hello};
 use crate::session_records::SessionRecords;
 use crate::snapshots::SnapshotWriter;
+use crate::test_log::Log;
 
 /// Longer than any test, in milliseconds or in ticks.
 const NEVER: Millis = 1_000_000;
@@ -49,7 +50,7 @@ pub(crate) struct Server {
     by: By,
     identity: Identity,
     config: ServerConfig,
-    log_disk: SimDisk,
+    pub(crate) log_disk: SimDisk,
     snapshot_disk: SimDisk,
     jobs: Receiver<SnapshotJob>,
     archive: Receiver<ArchiveEvent>,
@@ -119,6 +120,14 @@ impl Server {
         Server::new(1, State::new(), vec![node(1)], CoreSender::new(), None)
     }
 
+    /// A standalone server that starts again with this log, and has replayed it.
+    pub(crate) fn replaying(log_disk: &SimDisk) -> Server {
+        let mut server = Server::on(log_disk.fork(), 1, State::new(), vec![node(1)], CoreSender::new(), None);
+        server.settle();
+        assert!(server.status().serving);
+        server
+    }
+
     /// A standalone server that serves.
     pub(crate) fn serving() -> Server {
         let mut server = Server::alone();
@@ -131,6 +140,17 @@ impl Server {
         id: u8,
         state: State,
         voters: Vec<NodeId>,
+        channel: (CoreSender, Receiver<CoreEvent>),
+        peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    ) -> Server {
+        Server::on(SimDisk::new(1), id, state, voters, channel, peers)
+    }
+
+    fn on(
+        log_disk: SimDisk,
+        id: u8,
+        state: State,
+        voters: Vec<NodeId>,
         (sender, events): (CoreSender, Receiver<CoreEvent>),
         peers: Option<(Arc<Peers>, Arc<Roster>)>,
     ) -> Server {
@@ -138,17 +158,17 @@ impl Server {
         let overrides = Overrides { data_dir: Some(data_dir.path().to_owned()), ..Overrides::default() };
         let config = standalone_default(&overrides).unwrap().config;
         let identity = Identity { cluster_id: CLUSTER, node_id: node(id).0 };
-        let (index, term) = (state.applied_index().0, state.applied_term().0);
         let is_standalone = peers.is_none() && state.membership().members.is_empty();
 
-        let (log_disk, snapshot_disk) = (SimDisk::new(1), SimDisk::new(1));
+        let snapshot_disk = SimDisk::new(1);
         let dir = DataDir::open(Arc::new(log_disk.clone()), Path::new("/d"), Path::new("/d")).unwrap();
         let options = LogOptions::with_segment_bytes(64 << 10);
         let mut state = state;
-        if index > 0 {
+        if state.applied_index() > LogIndex(0) {
             ostler_node::write_founding(&dir, identity, &mut state, options, 1).unwrap();
         }
-        let log = dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap().log;
+        let data = dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap();
+        let Recovered { log, log_tail, .. } = Recovered::read(dir, data, 7, &mut |_, _| ()).unwrap();
         let gate = Arc::new(Gate::new(&config.listen, None, 0));
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
         let (log_writer, log) =
@@ -171,12 +191,10 @@ impl Server {
         };
         let inbox = Arc::<Inbox>::default();
         let replica = Replica::new(replica, state.clone(), vec![inbox.clone(), Arc::default()]);
-        let hard_state = HardState { term, commit: index, ..HardState::default() };
-        let tail = LogTail { snapshot: (index, term), hard_state, entries: Vec::new() };
         let settings =
             Settings { election_ticks: NEVER as usize, heartbeat_ticks: 1, ..Settings::new(node(id)) };
         let mut replicator =
-            Replicator::new(settings, tail, &Nodes { voters, learners: Vec::new() }).unwrap();
+            Replicator::new(settings, log_tail, &Nodes { voters, learners: Vec::new() }).unwrap();
         if id == 1 && peers.is_some() {
             replicator.campaign();
         }
@@ -297,7 +315,7 @@ impl Server {
         ostler_node::founded(servers.iter().map(member).collect(), 7, 1)
     }
 
-    fn sessions(&self) -> Vec<SessionId> {
+    pub(crate) fn sessions(&self) -> Vec<SessionId> {
         self.core.state.read().sessions().map(|(session, _)| session).collect()
     }
 }

@@ -129,3 +129,30 @@ fn a_snapshot_that_the_leader_does_not_send_is_fetched_again() {
     leader.serve_snapshots(ensemble.servers[0].core.store.clone());
     install(&mut ensemble);
 }
+
+#[test]
+fn an_offer_counts_as_lost_when_the_link_is_full() {
+    let mut ensemble = with_an_offer();
+    let is_offered = |leader: &Server| leader.status().peers.iter().any(|peer| peer.in_snapshot);
+    ensemble.until("the offer", |servers| is_offered(&servers[0]));
+    // More than the third server takes without a turn. The second time finds the link full, and ends it.
+    let (leader, flood) = (&mut ensemble.servers[0], vec![Bytes::from(vec![0; 1 << 20]); 512]);
+    for _ in 0..2 {
+        leader.core.send(Some((node(3), Delivery::OrBreak, flood.clone())));
+    }
+    assert!(!is_offered(leader));
+}
+
+#[test]
+fn each_tick_tells_the_core_anew_how_much_log_a_start_has_memory_for() {
+    let mut server = Server::serving();
+    for (is_tick, snapshots) in [(true, 0), (false, 1)] {
+        // As if memory had been short. Now it has no limit.
+        server.core.core.limit_replay(1);
+        if is_tick {
+            server.tick();
+        }
+        server.settle();
+        assert_eq!(server.jobs.try_iter().count(), snapshots);
+    }
+}

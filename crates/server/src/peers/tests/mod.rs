@@ -12,11 +12,12 @@ use std::collections::VecDeque;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::hello::tests::myself;
 use super::*;
+use crate::test_log::Log;
 
 /// So long that only a test that has failed waits for it.
 const FAILED: Duration = Duration::from_secs(60);
@@ -207,56 +208,4 @@ pub(crate) fn pair() -> (Server, Server) {
     one.wait_up(2);
     two.wait_up(1);
     (one, two)
-}
-
-/// What is logged by the servers started while it exists.
-pub(crate) struct Log {
-    lines: Arc<Mutex<Vec<u8>>>,
-    _guard: tracing::dispatcher::DefaultGuard,
-}
-
-#[derive(Clone)]
-struct LogLines(Arc<Mutex<Vec<u8>>>);
-
-impl Write for LogLines {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Log {
-    pub(crate) fn start() -> Log {
-        use tracing_subscriber::layer::SubscriberExt;
-        // With a single dispatcher, the thread that meets a line first decides for all whether it is logged.
-        static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
-        SECOND.get_or_init(|| tracing::Dispatch::new(tracing_subscriber::registry()));
-        let lines = Arc::new(Mutex::new(Vec::new()));
-        let to = LogLines(Arc::clone(&lines));
-        let layer =
-            tracing_subscriber::fmt::layer().with_ansi(false).without_time().with_writer(move || to.clone());
-        let dispatch = tracing::Dispatch::new(tracing_subscriber::registry().with(layer));
-        Log { lines, _guard: tracing::dispatcher::set_default(&dispatch) }
-    }
-
-    pub(crate) fn text(&self) -> String {
-        String::from_utf8(self.lines.lock().unwrap().clone()).unwrap()
-    }
-
-    /// Waits until this is in the log.
-    fn wait(&self, expected: &str) {
-        let given_up = Instant::now() + FAILED;
-        while !self.text().contains(expected) {
-            assert!(Instant::now() < given_up, "not logged: {expected}\nbut:\n{}", self.text());
-            std::thread::yield_now();
-        }
-    }
-
-    pub(crate) fn count(&self, expected: &str) -> usize {
-        self.text().matches(expected).count()
-    }
 }

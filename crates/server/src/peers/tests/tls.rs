@@ -221,6 +221,19 @@ fn new_files_count_for_new_connections() {
 }
 
 #[test]
+fn a_server_finds_new_files_by_itself() {
+    let (log, files) = (Log::start(), Files::new());
+    let write = |key| files.security(ONLY_TLS, &key, NameCheck::Required);
+    let mut tls = PeerTls::load(&write(files.issue("127.0.0.1")), Arc::default()).unwrap().unwrap();
+    assert_eq!(log.count("TLS between servers"), 1);
+    Arc::get_mut(&mut tls).unwrap().look_every = Duration::from_millis(1);
+    write(files.issue("127.0.0.1"));
+    let settings = PeerSettings { tls: Some(tls), ..PeerSettings::default() };
+    let _one = Server::with(settings, myself(1), Standing::Member);
+    log.wait("new connections between servers use the new key and trust stores");
+}
+
+#[test]
 fn strangers_in_the_middle_of_a_handshake_are_in_nobodys_way() {
     let files = Files::new();
     let key = files.issue("127.0.0.1");

@@ -21,7 +21,7 @@ use super::*;
 use crate::admission::{Door, Gate};
 use crate::core_desk::tests::FAILED;
 use crate::core_thread::tests::Server;
-use crate::peers::tests::Log;
+use crate::test_log::Log;
 use crate::tls::Secured;
 
 const TIMEOUT_MS: u32 = 600_000;

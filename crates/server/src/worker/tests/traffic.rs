@@ -167,9 +167,9 @@ fn what_has_come_with_the_end_of_a_handshake_counts_as_read() {
 }
 
 #[test]
-fn a_write_that_a_quota_refuses_is_logged_and_counted() {
+fn a_write_that_a_quota_refuses_is_logged_and_counted_but_not_when_it_is_replayed() {
     let (log, server) = (Log::start(), Server::serving());
-    let (stats, mut desk) = (server.stats(), Desk::of(server));
+    let (stats, disk, mut desk) = (server.stats(), server.log_disk.clone(), Desk::of(server));
     let mut client = desk.with_session(arrival());
     let create = |(path, data): (&'static str, &'static str)| {
         let acl =
@@ -188,6 +188,9 @@ fn a_write_that_a_quota_refuses_is_logged_and_counted() {
     desk.commit();
     assert_eq!(client.replies(), [0, 0, 0, 0, ErrorCode::QuotaExceeded as i32]);
     assert_eq!((log.count("a write went over a quota"), stats.counts().quota_errors["q"]), (1, 1));
+    let again = Server::replaying(&disk);
+    assert_eq!((again.sessions().len(), log.count("a write went over a quota")), (1, 1));
+    assert!(again.stats().counts().quota_errors.is_empty());
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use ostler_engine::ConnId;
+
 use crate::Micros;
 use crate::client::Mark;
 use crate::network::Socket;
@@ -112,8 +114,15 @@ impl World {
     /// Looks for sessions that should have ended, now and every second from now on.
     pub(crate) fn look_at_sessions(&mut self) {
         // A server does not blame a client for what it has not read.
-        for socket in self.sockets.iter().filter(|socket| socket.at_server.is_some() && socket.is_ready) {
-            self.promises.expiry.may_live(socket.session, self.now);
+        for socket in &self.sockets {
+            let (Some(id), Some(process)) = (socket.at_server, &self.servers[socket.server].process) else {
+                continue;
+            };
+            let waits_for_room =
+                !socket.is_choked && !process.workers[socket.frontend].frontend.wants_read(ConnId(id));
+            if socket.is_ready || waits_for_room {
+                self.promises.expiry.may_live(socket.session, self.now);
+            }
         }
         // A server whose only fsync was a stalled one takes 13 s to miss its leader. Other judges see to that.
         let steady_since = if self.leader().is_some() { self.steady_since() } else { self.now };

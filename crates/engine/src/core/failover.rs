@@ -43,11 +43,13 @@ impl super::Core {
     }
 
     /// Hands a message to consensus. A leader's last ones can arrive after the news of its death, since the two directions are
-    /// different connections. They must not make it the leader again.
+    /// different connections. While elections are planned, they must not make it the leader again.
     pub(super) fn take_message(&mut self, message: PeerMessage) -> Result<(), CoreError> {
-        let is_late = self.is_from_dead_leader(message.from(), message.term());
+        let from = message.from();
+        let is_late = self.is_from_dead_leader(from, message.term());
         self.replicator.receive(message)?;
-        if is_late {
+        // A leader that was handing over has made this server a candidate instead.
+        if is_late && self.replicator.leader() == Some(from) {
             self.replicator.leader_is_gone();
         }
         Ok(())

@@ -94,6 +94,23 @@ fn a_heartbeat_that_arrives_after_the_news_of_the_leaders_death_does_not_delay_t
 }
 
 #[test]
+fn a_hand_over_that_arrives_after_the_news_of_the_leaders_death_is_taken() {
+    let mut world = World::led_by_first(3);
+    let now = world.now;
+    world.sent.clear();
+    world.muted.insert(1);
+    // It is not this node's turn to stand.
+    world.core(1).replicator.transfer_leadership(NodeId(3));
+    world.settle();
+    let last: Vec<Bytes> = frames(&world, 1, 3).map(PeerFrame::encode).collect();
+    world.dead.insert(1);
+    world.core(3).link_down(NodeId(1), true, now);
+    last.into_iter().for_each(|frame| world.core(3).frame(NodeId(1), frame, now).unwrap());
+    world.settle();
+    assert!(world.core(3).is_leader());
+}
+
+#[test]
 fn a_snapshot_that_is_installed_after_the_leaders_death_does_not_make_it_the_leader_again() {
     let mut world = World::led_by_first(2);
     let (now, term) = (world.now, world.core(1).replicator.term());

@@ -452,10 +452,11 @@ impl Server {
         let seed = random.number();
         // Little enough that a server that was away for long needs a snapshot.
         let kept = random.pick(&[500, 5_000, 1 << 20]);
+        let usual = ostler_replication::Settings::new(NodeId(self.node));
         let settings = ostler_replication::Settings {
             seed,
-            keep_bytes: if self.remembers_log { 1 << 20 } else { kept },
-            ..ostler_replication::Settings::new(NodeId(self.node))
+            keep_bytes: if self.remembers_log { usual.keep_bytes } else { kept },
+            ..usual
         };
         ostler_node::replicator(settings, log_tail, snapshot, membership).map_err(|error| error.to_string())
     }

@@ -214,7 +214,7 @@ impl World {
             let table = client.table();
             judges.watches.shown(number, table, due, &judges.chronicle)?;
             // A connection that its client has left keeps its watches until its last bytes are given up.
-            let is_left = self.sockets.iter().any(|socket| socket.session == session && socket.is_left());
+            let is_left = self.sockets.iter().any(|socket| socket.client == number && socket.is_left());
             // Otherwise an event may be on its way.
             if judges.chronicle.zxid == due && !is_left {
                 judges.watches.are_held(number, table, held.get(&session).unwrap_or(&BTreeSet::new()))?;

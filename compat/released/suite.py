@@ -1,5 +1,5 @@
-"""Earlier releases, held against the server under test: their data, a program of their time, their commands and settings, and an
-ensemble of theirs that is upgraded.
+"""Earlier releases, held against the server under test: their data, a program of their time, their commands, settings and HTTP routes,
+and an ensemble of theirs that is upgraded.
 
 Each directory here stands for the commit it is named after and brings its own checks, which stay as they are.
 """
@@ -28,6 +28,8 @@ SUMMARY = "what was stored with earlier releases, written for them and configure
 NEEDS_SERVER = False
 
 LIMIT_S = 900
+# Number of adjacent ports, for the checks that take the first one as an argument.
+PORTS = {"check-data": 1, "check-program": 2, "check-http": 12}
 
 
 def prepare(kit: Kit) -> None:
@@ -38,27 +40,34 @@ def run(kit: Kit) -> list[outcomes.Case]:
     if kit.server_kind != "ostler":
         return [outcomes.Case("(all)", outcomes.SKIPPED, "this is about Ostler's releases")]
     binary = toolchain.ostler_binary()
-    checks: dict[str, list[str]] = {
-        "check-data": [binary, str(free_ports()[0])],
-        "check-program": [str(toolchain.REPOSITORY), binary, str(free_ports(2)[0])],
-        "check-cli": [binary],
-        "check-settings": [binary],
-    }
     python = kit.work("python", "venv", "bin")
     environment = dict(os.environ, PATH=f"{python}{os.pathsep}{os.environ['PATH']}")
     # The program is a workspace of its own, but shares the builds of what it has in common with this one.
     environment["CARGO_TARGET_DIR"] = str(toolchain.target())
     cases: list[outcomes.Case] = []
     with open(kit.log_file(), "w") as log:
-        for release in sorted(path for path in HERE.iterdir() if (path / "check-data").is_file()):
-            for check, arguments in checks.items():
-                cases.append(run_check(release, check, arguments, environment, log))
+        for release in sorted(path for path in HERE.iterdir() if (path / "check-cli").is_file()):
+            for check in sorted(release.glob("check*")):
+                cases.append(run_check(f"{release.name}.{check.name}", command(check, binary), environment, log))
             # Its program takes minutes to build.
             if kit.quick and not upgrade.is_built(release.name):
                 print(f"left out: the upgrade from {release.name}, which builds the program of that time")
             else:
                 cases.append(run_upgrade(release.name, Path(binary), kit.work("upgrade", release.name)))
     return cases
+
+
+def command(check: Path, binary: str) -> list[str]:
+    """The command line of a check."""
+    line = [str(check), binary]
+    if check.name == "check-program":
+        line.insert(1, str(toolchain.REPOSITORY))
+    if check.name in PORTS:
+        line.append(str(free_ports(PORTS[check.name])[0]))
+    # Its ports are fixed, so concurrent runs need a network namespace each.
+    if check.name == "check" and toolchain.has_namespaces():
+        return ["unshare", "--net", "sh", "-ec", '"$0" link set lo up; exec "$@"', toolchain.tool("ip"), *line]
+    return line
 
 
 def run_upgrade(release: str, binary: Path, room: Path) -> outcomes.Case:
@@ -70,11 +79,10 @@ def run_upgrade(release: str, binary: Path, room: Path) -> outcomes.Case:
     return outcomes.Case(name, outcomes.PASSED)
 
 
-def run_check(release: Path, check: str, arguments: list[str], environment: dict[str, str], log: TextIO) -> outcomes.Case:
-    name = f"{release.name}.{check}"
+def run_check(name: str, arguments: list[str], environment: dict[str, str], log: TextIO) -> outcomes.Case:
     try:
         done = subprocess.run(
-            [release / check, *arguments],
+            arguments,
             env=environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

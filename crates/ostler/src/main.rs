@@ -13,7 +13,11 @@ use clap::Parser;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+#[cfg(panic = "abort")]
+compile_error!("build with panic = \"unwind\": otherwise a panic in backups or HTTP would end the server");
+
 fn main() -> ExitCode {
+    ostler_server::abort_on_panic();
     // For a server's clients, and for as many of `ostler bench`.
     ostler_server::raise_descriptor_limit();
     let words = ostler_cli::shell::with_zkcli_options(std::env::args_os());

@@ -66,7 +66,7 @@ impl Archive {
     }
 
     /// Answers until the workers and the core are gone.
-    pub(crate) fn run(mut self, events: &Receiver<ArchiveEvent>) {
+    pub(crate) fn run(&mut self, events: &Receiver<ArchiveEvent>) {
         loop {
             let event = if self.open.is_empty() {
                 events.recv().map_err(|_| RecvTimeoutError::Disconnected)

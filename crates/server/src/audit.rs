@@ -130,13 +130,13 @@ impl AuditThread {
         let error = |source| AuditError { file: config.file.clone(), source };
         let files = Files::open(config).map_err(error)?;
         let lines = Lines::new(config.format, Environment::of_this_process().user_name);
-        let writer = Writer::new(files, lines, stats.clone());
-        let thread = std::thread::Builder::new().name("ostler-audit".to_owned());
+        let mut writer = Writer::new(files, lines, stats.clone());
         let run = move || {
+            // Dropped with this closure, when the thread ends.
+            let _alive = &alive;
             writer.run(&received);
-            drop(alive);
         };
-        thread.spawn(run).map_err(error)?;
+        crate::side_task::spawn("audit", run).map_err(error)?;
         Ok(AuditThread { log: Arc::new(AuditLog { messages, stats }), ended: Mutex::new(ended) })
     }
 
@@ -183,7 +183,7 @@ impl Writer {
         Writer { files, lines, stats, told: 0, logins_since_ms: 0, logins: 0 }
     }
 
-    fn run(mut self, messages: &Receiver<Message>) {
+    fn run(&mut self, messages: &Receiver<Message>) {
         loop {
             let first = match messages.recv_timeout(Duration::from_millis(MINUTE_MS.unsigned_abs())) {
                 Ok(first) => first,

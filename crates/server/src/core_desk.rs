@@ -94,7 +94,7 @@ impl CoreSender {
             let Some(mut place) = desk.core.try_lock() else { return left };
             let Some(core) = &mut *place else { return left };
             desk.has_new.swap(false, Ordering::SeqCst);
-            let turned = core.turn(By::Visitor(visitor));
+            let turned = crate::side_task::critical(|| core.turn(By::Visitor(visitor)));
             left.has_mail |= turned.has_mail;
             left.has_rounds |= turned.has_rounds;
             let deadline = core.next_turn();

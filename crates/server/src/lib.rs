@@ -42,6 +42,7 @@ mod roster;
 mod run;
 mod server;
 mod session_records;
+mod side_task;
 mod snapshots;
 mod super_user;
 mod take_over;
@@ -68,6 +69,7 @@ pub use quorum_logins::QuorumLoginsError;
 pub use recovery::RecoveryError;
 pub use run::{run, stop_when_input_ends};
 pub use server::{Server, StartError};
+pub use side_task::abort_on_panic;
 
 /// Exit code: the server was told to stop.
 const EXIT_SUCCESS: i32 = 0;

@@ -168,8 +168,8 @@ fn specs(members: &BTreeMap<ServerId, &Member>) -> BTreeMap<ServerId, ServerSpec
 
 impl MembershipWriter {
     /// Writes until every sender is gone.
-    pub(crate) fn run(self) {
-        for job in self.jobs {
+    pub(crate) fn run(&self) {
+        for job in &self.jobs {
             let (done, version) = match &job {
                 Job::Propose(members, version) => (self.files.propose(with_ids(members), *version), version),
                 Job::Commit(members, version) => (self.files.commit(with_ids(members), *version), version),

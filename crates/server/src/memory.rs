@@ -178,7 +178,7 @@ impl MemoryWatch {
     }
 
     /// Works until the other end of `stop` is gone.
-    pub(crate) fn run(mut self, stop: &Receiver<()>) {
+    pub(crate) fn run(&mut self, stop: &Receiver<()>) {
         while stop.recv_timeout(self.look()) == Err(RecvTimeoutError::Timeout) {}
     }
 }

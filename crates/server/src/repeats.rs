@@ -84,8 +84,7 @@ impl Repeats {
         let mut state = self.state();
         if !state.has_teller {
             // Without a thread the end of the log tells.
-            let teller = std::thread::Builder::new().name("ostler-repeats".to_owned());
-            state.has_teller = teller.spawn(|| self.tell_for_ever()).is_ok();
+            state.has_teller = crate::side_task::spawn("repeats", || self.tell_for_ever()).is_ok();
         }
         self.changed.notify_all();
         false

@@ -25,7 +25,7 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     /// Answers until every worker is gone.
-    pub(crate) fn run(self, questions: Receiver<Question>) {
+    pub(crate) fn run(&self, questions: &Receiver<Question>) {
         for question in questions {
             let text = self.answer(&question.bytes);
             let worker = &self.facts.workers[question.frontend.0 as usize];

@@ -61,6 +61,7 @@ use crate::pace::Pace;
 use crate::peers::{Peers, SecretError};
 use crate::quorum_logins::QuorumLoginsError;
 use crate::recovery::{Recovered, RecoveryError};
+use crate::side_task::{self, SideThread};
 use crate::super_user;
 use crate::tls::{Handshakes, NameLookup};
 use crate::turn_away::TurnAway;
@@ -122,7 +123,7 @@ pub struct Server {
     worker_threads: Vec<JoinHandle<()>>,
     /// Where TLS connections begin, and what ends the look-out for new keys when it is dropped.
     handshakes: Option<Arc<Handshakes>>,
-    handshake_threads: Vec<JoinHandle<()>>,
+    handshake_threads: Vec<SideThread>,
     key_watch: Option<Sender<()>>,
     /// Dropped, it ends the look-out for memory.
     memory_watch: Option<Sender<()>>,
@@ -131,8 +132,10 @@ pub struct Server {
     peers: Option<Arc<Peers>>,
     /// The core's thread, and threads that end after it.
     rest: Vec<JoinHandle<()>>,
+    /// Side tasks that a stop waits for.
+    side: Vec<SideThread>,
     /// Saves what is known of sessions, for the last time when the sender is dropped.
-    records: Option<(Sender<()>, JoinHandle<()>)>,
+    records: Option<(Sender<()>, SideThread)>,
     /// Hears once from the core, when sessions can be served, if that was not waited for at the start.
     serving: Mutex<Option<(Receiver<()>, Arc<Metrics>)>>,
     audit: Option<AuditThread>,
@@ -282,6 +285,7 @@ impl Server {
             core,
             peers: links,
             rest: Vec::new(),
+            side: Vec::new(),
             records: None,
             serving: Mutex::new(None),
             audit: None,
@@ -299,20 +303,20 @@ impl Server {
     fn launch(&mut self, parts: Parts) -> Result<(), StartError> {
         let Parts { disk, memory, consensus, workers, archive, reporting, secure, acceptor, identity } =
             parts;
-        let (archive, archive_events) = archive;
+        let (mut archive, archive_events) = archive;
         let Reporting { metrics, reporter } = reporting;
         // Before the data is served, so that a start that takes long can be watched.
         if let Some(web) = &mut self.web {
             web.inform(&reporter.facts)?;
         }
         self.launch_disk(disk)?;
-        if let Some(memory) = memory {
+        if let Some(mut memory) = memory {
             let (watch, stop) = channel();
             self.memory_watch = Some(watch);
-            self.rest.push(spawn("memory", move || memory.run(&stop))?);
+            self.side.push(side_task::spawn("memory", move || memory.run(&stop))?);
         }
         if let Some(writer) = consensus.membership_writer {
-            self.rest.push(spawn("membership", move || writer.run())?);
+            self.side.push(side_task::spawn("membership", move || writer.run())?);
         }
         let (core, serving) = (consensus.core, consensus.serving);
         let desk = self.core.clone();
@@ -330,16 +334,16 @@ impl Server {
         }
         self.backups = backup::start(&reporter.facts, identity)?;
         let questions = workers.questions;
-        self.rest.push(spawn("report", move || reporter.run(questions))?);
+        self.side.push(side_task::spawn("report", move || reporter.run(&questions))?);
         if let Some(logins) = workers.logins {
             for index in 0..SlowLogins::THREADS {
                 let logins = logins.clone();
                 // A server that stops does not wait for the network.
-                drop(spawn(&format!("login-{index}"), move || logins.run())?);
+                drop(side_task::spawn(&format!("login-{index}"), move || logins.run())?);
             }
         }
         // It only reads, slowly if it is told to: a server that stops does not wait for it.
-        drop(spawn("archive", move || archive.run(&archive_events))?);
+        drop(side_task::spawn("archive", move || archive.run(&archive_events))?);
         if let Some(secure) = secure {
             self.launch_secure(secure)?;
         }
@@ -361,28 +365,31 @@ impl Server {
         Ok(())
     }
 
-    fn launch_secure(&mut self, secure: Secure) -> std::io::Result<()> {
-        for (index, thread) in secure.threads.into_iter().enumerate() {
-            let dealer = Dealer::new(self.workers.clone());
-            self.handshake_threads.push(spawn(&format!("tls-{index}"), move || thread.run(dealer))?);
+    fn launch_secure(&mut self, mut secure: Secure) -> std::io::Result<()> {
+        for (index, mut thread) in secure.threads.into_iter().enumerate() {
+            let workers = self.workers.clone();
+            let run = move || thread.run(Dealer::new(workers.clone()));
+            self.handshake_threads.push(side_task::spawn(&format!("tls-{index}"), run)?);
         }
         if let Some(lookup) = secure.lookup {
             for index in 0..NameLookup::THREADS {
-                let (lookup, dealer) = (lookup.clone(), Dealer::new(self.workers.clone()));
+                let (lookup, workers) = (lookup.clone(), self.workers.clone());
+                let run = move || lookup.run(Dealer::new(workers.clone()));
                 // A server that stops does not wait for the name server.
-                drop(spawn(&format!("names-{index}"), move || lookup.run(dealer))?);
+                drop(side_task::spawn(&format!("names-{index}"), run)?);
             }
         }
         let (watch, stop) = channel();
         self.key_watch = Some(watch);
-        self.rest.push(spawn("keys", move || secure.watch.run(&stop))?);
+        self.side.push(side_task::spawn("keys", move || secure.watch.run(&stop))?);
         Ok(())
     }
 
     fn launch_disk(&mut self, disk: Disk) -> std::io::Result<()> {
         let Disk { log_writer, spares, room, snapshot_writer, snapshot_jobs, records, space, .. } = disk;
         let (saving, stop_saving) = channel();
-        self.records = Some((saving, spawn("records", move || records.run(&stop_saving, || space.look()))?));
+        let save = move || records.run(&stop_saving, || space.look());
+        self.records = Some((saving, side_task::spawn("records", save)?));
         self.rest.push(spawn("log", move || log_writer.run())?);
         self.rest.push(spawn("snapshot", move || snapshot_writer.run(snapshot_jobs))?);
         self.rest.push(spawn("segments", move || {
@@ -462,7 +469,7 @@ impl Server {
         if let Some(handshakes) = &self.handshakes {
             handshakes.stop();
         }
-        self.handshake_threads.into_iter().for_each(join);
+        self.handshake_threads.into_iter().for_each(SideThread::join);
         drop(self.key_watch);
         drop(self.memory_watch);
         for worker in &self.workers {
@@ -473,9 +480,10 @@ impl Server {
         let _ = self.core.send(CoreEvent::Stop);
         drop(self.core);
         self.rest.into_iter().for_each(join);
+        self.side.into_iter().for_each(SideThread::join);
         if let Some((saving, thread)) = self.records {
             drop(saving);
-            join(thread);
+            thread.join();
         }
         drop(self.web);
         // Last: the others have told it everything.
@@ -498,13 +506,14 @@ fn wait_until_applied(serving: &Receiver<()>, metrics: &Metrics, give_up: impl F
     }
 }
 
+/// Starts a critical thread: its panic aborts the process.
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name(format!("ostler-{name}")).spawn(work)
 }
 
 fn join(thread: JoinHandle<()>) {
     if thread.join().is_err() {
-        // It has said why. With panic=abort this is never reached.
+        // Reached only in a program that has not called `abort_on_panic`.
         tracing::error!("a thread of the server had panicked");
     }
 }

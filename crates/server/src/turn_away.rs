@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::descriptors;
+use crate::side_task::{self, SideThread};
 use crate::tls::{self, Encryption, Keys, Reading};
 use crate::words::{self, Environment, Memory, Whitelist, Word};
 
@@ -28,7 +29,7 @@ pub(crate) type WaitsFor = Arc<Mutex<String>>;
 pub(crate) struct TurnAway {
     waits_for: WaitsFor,
     stop: Arc<AtomicBool>,
-    thread: Option<std::thread::JoinHandle<()>>,
+    thread: Option<SideThread>,
 }
 
 /// A connection.
@@ -54,7 +55,7 @@ impl TurnAway {
         let (waits_for, stop) = (WaitsFor::default(), Arc::new(AtomicBool::new(false)));
         // Further ones are closed.
         let most = descriptors::for_visitors();
-        let thread = std::thread::Builder::new().name("ostler-turn-away".to_owned()).spawn({
+        let thread = side_task::spawn("turn-away", {
             let (waits_for, stop) = (waits_for.clone(), stop.clone());
             move || {
                 let (mut visitors, mut scratch) = (Vec::new(), vec![0; SCRATCH_BYTES]);
@@ -89,7 +90,7 @@ impl Drop for TurnAway {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             // It waits for nobody.
-            let _ = thread.join();
+            thread.join();
         }
     }
 }

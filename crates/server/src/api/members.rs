@@ -299,7 +299,8 @@ pub(super) fn set(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
         // The request that began the change may have ended.
         let _ = sender.send(error);
     };
-    let spawned = std::thread::Builder::new().name("ostler-reconfig".to_owned()).spawn(work);
+    let isolated = move || crate::side_task::catch(work);
+    let spawned = std::thread::Builder::new().name("ostler-reconfig".to_owned()).spawn(isolated);
     spawned
         .map_err(|error| ApiError::not_serving(format!("The server cannot begin the change: {error}.")))?;
     let ended = end.recv_timeout(AT_ONCE);

@@ -45,6 +45,7 @@ pub use store::{Entries, Store, StoreError};
 pub(crate) use stats::{BackupState, BackupStats};
 
 use crate::facts::Facts;
+use crate::side_task;
 use keeper::Keeper;
 use log_archiver::LogArchiver;
 use office::Office;
@@ -54,6 +55,8 @@ use office::Office;
 const NICE: i32 = 10;
 /// How often it is looked whether there is something to do.
 const TICK: Duration = Duration::from_secs(1);
+/// Each attempt may write a snapshot, so it must not follow at once.
+const RETRY_AFTER_PANIC: Duration = Duration::from_secs(60);
 
 /// Starts the threads, if the configuration has a store. They end soon after what is returned is dropped; nobody needs to wait for
 /// them.
@@ -64,25 +67,34 @@ pub(crate) fn start(facts: &Arc<Facts>, identity: Identity) -> std::io::Result<V
     let office = Arc::new(Office::new(facts.clone(), identity, config, stats));
     let (log_stop, log_stopped) = channel();
     let (stop, stopped) = channel();
-    let mut archiver = LogArchiver::new(office.clone());
-    spawn("backup-log", move || {
+    spawn("backup-log", office.clone(), BackupStats::log_failed, move |office| {
+        let mut archiver = LogArchiver::new(office);
         repeat(&log_stopped, |_| archiver.turn(Instant::now()));
     })?;
-    let mut keeper = Keeper::new(office);
-    spawn("backup", move || {
+    spawn("backup", office, BackupStats::snapshot_failed, move |office| {
+        let mut keeper = Keeper::new(office);
         repeat(&stopped, |stopped| keeper.turn(stopped, Instant::now()));
     })?;
     Ok(vec![log_stop, stop])
 }
 
-fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+/// Starts a side task. A panic is reported through `failed`, and `work` begins again with new state.
+fn spawn(
+    name: &str,
+    office: Arc<Office>,
+    failed: fn(&BackupStats, &str),
+    work: impl Fn(Arc<Office>) + Send + 'static,
+) -> std::io::Result<()> {
     let work = move || {
         // On Linux this is about the calling thread alone.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::nice(NICE);
-        work();
+        while let Err(panicked) = side_task::catch(|| work(office.clone())) {
+            failed(&office.stats, &panicked.to_string());
+            std::thread::sleep(RETRY_AFTER_PANIC);
+        }
     };
-    std::thread::Builder::new().name(format!("ostler-{name}")).spawn(work).map(drop)
+    side_task::spawn(name, work).map(drop)
 }
 
 /// Works every second until the other end of `stopped` is gone.

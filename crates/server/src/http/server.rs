@@ -13,6 +13,7 @@ use super::bodies::Bodies;
 use super::places::Places;
 use super::{Https, Routes, connection};
 use crate::repeats::{self, Line};
+use crate::side_task;
 
 /// After a failed accept: there are no file descriptors left.
 const BACK_OFF: Duration = Duration::from_millis(100);
@@ -58,10 +59,12 @@ impl HttpServer {
             .enable_io()
             .enable_time()
             .thread_name("ostler-ask")
+            .on_thread_start(side_task::isolate_thread)
             .build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = std::thread::Builder::new().name("ostler-http".to_owned()).spawn(move || {
+            side_task::isolate_thread();
             // An error is how the end of the sender is told.
             let _ = runtime.block_on(stopped);
             // Questions that wait for other threads are given up.
@@ -88,7 +91,13 @@ impl HttpServer {
         let (replies, requests) = (self.replies.clone(), self.requests.clone());
         let port = Arc::new(Port { routes, limits, https, places, replies, requests });
         for listener in listeners {
-            self.runtime.spawn(accept(listener, port.clone()));
+            let (listener, port) = (Arc::new(listener), port.clone());
+            self.runtime.spawn(async move {
+                // The task ends only by a panic.
+                while tokio::spawn(accept(listener.clone(), port.clone())).await.is_err() {
+                    tokio::time::sleep(side_task::RESTART_DELAY).await;
+                }
+            });
         }
         Ok(())
     }
@@ -98,13 +107,12 @@ impl Drop for HttpServer {
     fn drop(&mut self) {
         drop(self.stop.take());
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            // It has said why. With panic=abort this is never reached.
             tracing::error!("the thread for HTTP had panicked");
         }
     }
 }
 
-async fn accept(listener: TcpListener, port: Arc<Port>) {
+async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
     loop {
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,

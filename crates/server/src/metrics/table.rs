@@ -428,6 +428,11 @@ impl Metrics {
                 u64::from(gate.has_room()),
             ),
             Metric::counter(
+                "ostler_side_task_panics_total",
+                "Panics in backups, HTTP and other side tasks, which the server has survived",
+                crate::side_task::panics(),
+            ),
+            Metric::counter(
                 "ostler_audit_lines_lost_total",
                 "Lines of the audit log lost because its disk was too slow or took none",
                 audit.lost(),

@@ -49,7 +49,7 @@ impl Web {
             let (sender, stop) = channel();
             let facts = facts.clone();
             let remember = move || facts.api.pulse.run(&facts.metrics, &stop);
-            std::thread::Builder::new().name("ostler-pulse".to_owned()).spawn(remember)?;
+            crate::side_task::spawn("pulse", remember)?;
             self.pulse = Some(sender);
         }
         let process = facts.config.metrics.prometheus.as_ref().is_some_and(|endpoint| endpoint.process);

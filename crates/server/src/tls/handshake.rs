@@ -186,7 +186,7 @@ enum Step {
 
 impl HandshakeThread {
     /// Runs until told to stop, and gives the workers their connections.
-    pub(crate) fn run(mut self, mut dealer: Dealer) {
+    pub(crate) fn run(&mut self, mut dealer: Dealer) {
         // On Linux this is about the calling thread alone. Without it handshakes compete with requests.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::nice(NICE);

@@ -55,7 +55,7 @@ impl Keys {
 
 impl KeyWatch {
     /// Looks until `stop` is dropped.
-    pub(crate) fn run(mut self, stop: &Receiver<()>) {
+    pub(crate) fn run(&mut self, stop: &Receiver<()>) {
         while stop.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout) {
             self.look();
             self.ends.warn(SystemTime::now());

@@ -9,6 +9,7 @@ use ostler_types::{CreateMode, open_acl};
 use serde_json::Value;
 
 use crate::member_servers::Ensemble;
+use crate::proxy::Proxy;
 use crate::s3::{Mood, S3};
 use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
 
@@ -157,10 +158,15 @@ fn a_server_that_was_started_from_an_old_copy_of_its_data_does_not_mix_two_histo
 
 /// A server whose store is in a bucket.
 fn serve(dir: &Path, s3: &S3, settings: &str) -> Server {
+    serve_with(dir, s3, settings, &[])
+}
+
+/// As [`serve`], with variables that override those of the store.
+fn serve_with(dir: &Path, s3: &S3, settings: &str, variables: &[(&str, &str)]) -> Server {
     let settings =
         format!("ostler.backup.to=s3://bucket/some/prefix\nostler.backup.logSeconds=1\n{settings}");
     let config = write_config(dir, &settings);
-    Server::spawn(command().arg("serve").arg(config).envs(s3.environment()))
+    Server::spawn(command().arg("serve").arg(config).envs(s3.environment()).envs(variables.iter().copied()))
 }
 
 #[test]
@@ -231,4 +237,77 @@ fn a_large_snapshot_goes_to_a_bucket_in_parts_and_old_ones_are_removed() {
     ]);
     assert!(restored.status.success(), "{}", text(&restored.stderr));
     wait_for("a purge", || contents(&store).is_some_and(|contents| contents.snapshots.len() == 3));
+}
+
+#[test]
+fn an_invalid_variable_stops_backups_and_not_the_server() {
+    let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
+    let server = serve_with(dir.path(), &s3, "", &[("AWS_ENDPOINT_URL", &s3.address.to_string())]);
+    server.wait_for_log("backups will fail: AWS_ENDPOINT_URL is not a valid URL");
+    server.wait_for_log("the log cannot be archived");
+    block_on(async { write(&server.client().await, 0..1).await });
+    assert!(!server.stop().contains("panicked"));
+}
+
+#[test]
+fn backups_work_with_final_line_breaks_and_on_stores_that_answer_ranges_with_200() {
+    let started = [Mood::RangeAsOk, Mood::NoRanges].map(|mood| {
+        let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
+        s3.set_mood(mood);
+        let variables = [("AWS_ACCESS_KEY_ID", "test-key\n"), ("AWS_REGION", "test\r\n")];
+        (serve_with(dir.path(), &s3, "", &variables), dir)
+    });
+    started.iter().for_each(|(server, _)| server.wait_for_log("backup made and checked"));
+}
+
+#[test]
+fn backups_are_reported_to_work_again_only_when_the_failed_step_succeeds() {
+    let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
+    s3.set_mood(Mood::NoDeletes);
+    let server = serve(dir.path(), &s3, "ostler.backup.interval=1s\nostler.backup.keep=1s");
+    block_on(async {
+        let client = server.client().await;
+        for number in 0.. {
+            write(&client, number..number + 1).await;
+            if server.log().contains("backups fail") {
+                break;
+            }
+            assert!(number < 1_000_000, "no removal was attempted");
+        }
+    });
+    assert!(!server.log().contains("backups work again"));
+    s3.set_mood(Mood::Well);
+    server.wait_for_log("backups work again");
+    assert!(server.log().contains("removed old backups"));
+}
+
+#[test]
+fn requests_to_a_bucket_follow_the_proxy_variables() {
+    let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
+    let proxy = Proxy::start(s3.address);
+    let url = format!("http://user:password@{}", proxy.address);
+    let variables = [("http_proxy", ""), ("HTTP_PROXY", &url), ("no_proxy", "other")];
+    let server = serve_with(dir.path(), &s3, "", &variables);
+    server.wait_for_log("backup made and checked");
+    server.stop();
+    let credentials = "Basic dXNlcjpwYXNzd29yZA==";
+    let is_proxied =
+        |head: &String| head.contains(&format!(" http://{}/", s3.address)) && head.contains(credentials);
+    assert!(proxy.heads().iter().any(|head| head.starts_with("PUT")) && proxy.heads().iter().all(is_proxied));
+
+    let proxy = Proxy::start(s3.address);
+    let url = format!("http://user:password@{}", proxy.address);
+    let list = |variables: &[(&str, &str)]| {
+        let mut list = command();
+        list.args(["snapshot", "list", "s3://bucket/some/prefix"]).envs(s3.environment());
+        list.envs([("http_proxy", &url), ("https_proxy", &url)])
+            .envs(variables.iter().copied())
+            .output()
+            .unwrap()
+    };
+    assert!(list(&[]).status.success() && proxy.heads().is_empty(), "no_proxy names the store");
+    let refused = list(&[("AWS_ENDPOINT_URL", &format!("https://{}", s3.address)), ("no_proxy", "other")]);
+    let (head, error) = (&proxy.heads()[0], text(&refused.stderr));
+    assert!(head.starts_with(&format!("CONNECT {} ", s3.address)) && head.contains(credentials), "{head}");
+    assert!(error.contains("proxy authorization required") && !error.contains("password"), "{error}");
 }

@@ -24,6 +24,7 @@ mod membership;
 mod memory;
 mod migration;
 mod prompt;
+mod proxy;
 mod put_back;
 mod quorum_secret;
 mod quorum_tls;

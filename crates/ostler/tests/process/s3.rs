@@ -23,6 +23,12 @@ pub enum Mood {
     Flaky,
     /// It does not let anybody in.
     Closed,
+    /// It answers a range request with status 200, as `rclone serve s3` does.
+    RangeAsOk,
+    /// It answers a range request with the whole object.
+    NoRanges,
+    /// It refuses to remove objects.
+    NoDeletes,
 }
 
 #[derive(Default)]
@@ -70,13 +76,14 @@ impl S3 {
     }
 
     /// What its users have in their environment. Nothing else in the world is asked who they are.
-    pub fn environment(&self) -> [(&'static str, String); 5] {
+    pub fn environment(&self) -> [(&'static str, String); 6] {
         [
             ("AWS_ENDPOINT_URL", format!("http://{}", self.address)),
             ("AWS_ACCESS_KEY_ID", KEY.to_owned()),
             ("AWS_SECRET_ACCESS_KEY", "test-secret".to_owned()),
             ("AWS_REGION", "test".to_owned()),
             ("AWS_EC2_METADATA_DISABLED", "true".to_owned()),
+            ("no_proxy", "127.0.0.1".to_owned()),
         ]
     }
 
@@ -108,8 +115,10 @@ impl S3 {
         let (status, headers, body) = match mood {
             Mood::Busy => (503, vec![], b"<Error><Code>SlowDown</Code></Error>".to_vec()),
             Mood::Closed => (403, vec![], b"<Error><Code>AccessDenied</Code></Error>".to_vec()),
-            Mood::Well | Mood::Flaky => self.answer(&request),
+            Mood::NoDeletes if request.method == "DELETE" => (403, vec![], vec![]),
+            _ => self.answer(&request),
         };
+        let status = if mood == Mood::RangeAsOk && status == 206 { 200 } else { status };
         let mut answer =
             format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n", body.len());
         headers.iter().for_each(|(name, value)| write!(answer, "{name}: {value}\r\n").unwrap());
@@ -136,7 +145,9 @@ impl S3 {
         match (&**method, upload) {
             ("GET", _) if key.is_empty() => (200, vec![], state.list(query).into_bytes()),
             ("GET", _) => match state.objects.get(key) {
-                Some(object) => part_of(object, headers.get("range")),
+                Some(object) => {
+                    part_of(object, headers.get("range").filter(|_| state.mood != Mood::NoRanges))
+                }
                 None => (404, vec![], b"<Error><Code>NoSuchKey</Code></Error>".to_vec()),
             },
             ("POST", None) => {

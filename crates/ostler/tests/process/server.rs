@@ -112,6 +112,10 @@ impl Server {
         log
     }
 
+    pub fn log(&self) -> String {
+        self.log.lock().unwrap().clone()
+    }
+
     /// Waits until the log has a line with `text`.
     pub fn wait_for_log(&self, text: &str) {
         wait_for(&format!("{text:?} in the log"), || self.log.lock().unwrap().contains(text));

@@ -5,6 +5,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use super::proxy::{self, Proxies};
+use super::s3_variables;
+
 const S3: &str = "s3://";
 /// What begins so is about Amazon's services, and about stores that speak as they do.
 const VARIABLES: &str = "AWS_";
@@ -51,23 +54,35 @@ impl fmt::Display for StoreAddress {
     }
 }
 
-/// Credentials, region and endpoint of S3, under the names of Amazon's variables. A directory needs none.
+/// Credentials, region and endpoint of S3, under the names of Amazon's variables, and proxies. A directory needs none.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StoreSettings(BTreeMap<String, String>);
 
 impl StoreSettings {
-    /// The variables of the environment that begin with `AWS_`.
+    /// The variables of the environment that begin with `AWS_`, and the proxy variables.
     pub fn from_env() -> StoreSettings {
-        let variables = std::env::vars_os();
-        StoreSettings::new(
-            variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))),
-        )
+        // A value that is not UTF-8 is kept, so that `check` reports it.
+        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        StoreSettings::new(std::env::vars_os().map(|(name, value)| (text(name), text(value))))
     }
 
-    /// These and no others.
+    /// These and no others. Line breaks around a value are removed: a secret that was made from a file often ends with one.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> StoreSettings {
-        let is_about_it = |(name, value): &(String, String)| name.starts_with(VARIABLES) && !value.is_empty();
-        StoreSettings(variables.into_iter().filter(is_about_it).collect())
+        let is_about_it = |(name, value): &(String, String)| {
+            (name.starts_with(VARIABLES) || proxy::is_variable(name)) && !value.is_empty()
+        };
+        let trim = |(name, value): (String, String)| (name, value.trim_matches(['\r', '\n']).to_owned());
+        StoreSettings(variables.into_iter().map(trim).filter(is_about_it).collect())
+    }
+
+    /// Validates the variables. The error names the variable and the remedy, and never the value.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        s3_variables::check(self)?;
+        Proxies::new(self).map(drop)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {

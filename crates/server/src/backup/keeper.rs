@@ -45,6 +45,10 @@ pub(super) struct Keeper {
     was_writer: bool,
     /// Snapshots that were in vain since the last good one.
     failed: u32,
+    /// Since when a snapshot has been due and none was made, in Unix milliseconds.
+    due_since_ms: Option<u64>,
+    /// Whether expired files remain to be removed after the last snapshot.
+    must_clear: bool,
     /// No snapshot is made before.
     not_before: Option<Instant>,
     pace: Pace,
@@ -85,6 +89,8 @@ impl Keeper {
             look_at: None,
             was_writer: false,
             failed: 0,
+            due_since_ms: None,
+            must_clear: false,
             not_before: None,
             pace,
         }
@@ -104,8 +110,8 @@ impl Keeper {
         self.was_writer = is_writer;
         self.look_at = Some(now + LOOK.min(self.office.config.interval));
         match self.keep(stopped, is_writer) {
-            Ok(()) => self.office.stats.snapshot_is_well(),
-            Err(BackupError::Stopped) => {}
+            Ok(true) => self.office.stats.snapshot_is_well(),
+            Ok(false) | Err(BackupError::Stopped) => {}
             Err(error) => {
                 self.not_before = self.not_before.max(Some(Instant::now() + REST));
                 self.office.stats.snapshot_failed(&error.to_string());
@@ -113,7 +119,8 @@ impl Keeper {
         }
     }
 
-    fn keep(&mut self, stopped: &Receiver<()>, is_writer: bool) -> Result<(), BackupError> {
+    /// Returns whether backups are known to work. A successful listing alone does not show that.
+    fn keep(&mut self, stopped: &Receiver<()>, is_writer: bool) -> Result<bool, BackupError> {
         if self.office.has_other_history.load(Ordering::Relaxed) {
             return Err(StoreError::OtherHistory.into());
         }
@@ -129,8 +136,14 @@ impl Keeper {
             self.office.stats.seen(newest);
         }
         if !self.is_due(is_writer, newest) {
-            return Ok(());
+            if self.must_clear {
+                self.clear(&store)?;
+                self.must_clear = false;
+            }
+            // Another server may have made the snapshot that failed here.
+            return Ok(newest.is_some_and(|newest| Some(newest.created_ms) >= self.due_since_ms));
         }
+        self.due_since_ms.get_or_insert(now_ms);
         // A store that is full may have old ones. If they cannot be removed, there may be room all the same.
         let _ = self.clear(&store);
         self.office.leave_room(newest.map_or(0, |newest| newest.bytes))?;
@@ -147,8 +160,10 @@ impl Keeper {
         };
         self.not_before = Some(Instant::now() + pause.min(self.office.config.interval));
         saved?;
-        self.failed = 0;
-        self.clear(&store)
+        (self.failed, self.due_since_ms, self.must_clear) = (0, None, true);
+        self.clear(&store)?;
+        self.must_clear = false;
+        Ok(true)
     }
 
     fn is_due(&self, is_writer: bool, newest: Option<&SavedSnapshot>) -> bool {

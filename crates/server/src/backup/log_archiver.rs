@@ -111,7 +111,8 @@ impl LogArchiver {
         let result = self.archive(duty == Duty::Mine, now);
         self.has_failed = result.is_err();
         match result {
-            Ok(()) => self.office.stats.log_is_well(),
+            Ok(true) => self.office.stats.log_is_well(),
+            Ok(false) => {}
             Err(error) => {
                 // What was read and is not in the store is read again.
                 (self.reader, self.newest) = (None, None);
@@ -120,7 +121,8 @@ impl LogArchiver {
         }
     }
 
-    fn archive(&mut self, is_mine: bool, now: Instant) -> Result<(), ArchiveError> {
+    /// Returns whether the store has caught up with the mark.
+    fn archive(&mut self, is_mine: bool, now: Instant) -> Result<bool, ArchiveError> {
         let (read_ms, applied) = (clock::wall_ms(), self.office.applied());
         let store = match &self.store {
             Some(store) => store.clone(),
@@ -148,14 +150,15 @@ impl LogArchiver {
             end = self.write_on(&store, end, applied, read_ms)?;
         }
         self.office.is_writer.store(is_writer && self.stuck.is_none(), Ordering::Relaxed);
-        if end >= self.mark.applied {
+        let has_caught_up = end >= self.mark.applied;
+        if has_caught_up {
             self.office.stats.archived(self.mark.wall_ms, end);
             self.mark = Mark { at: now, wall_ms: read_ms, applied };
         }
         if end >= applied {
             self.office.stats.archived(read_ms, end);
         }
-        Ok(())
+        Ok(has_caught_up)
     }
 
     /// Looks for files that others have written, and returns the last entry in the store.

@@ -23,9 +23,12 @@ mod log_archiver;
 mod names;
 mod office;
 mod place;
+mod proxy;
 mod retention;
 mod s3;
 mod s3_http;
+mod s3_range;
+mod s3_variables;
 mod stats;
 mod store;
 

@@ -13,7 +13,10 @@ use tokio::runtime::Runtime;
 
 use super::address::StoreSettings;
 use super::place::{Listed, Place, PlaceError, Result};
+use super::proxy::Proxies;
 use super::s3_http::Connector;
+use super::s3_variables;
+use crate::side_task;
 
 /// Bytes of a file that are sent at once. S3 takes 10,000 such parts for a file, none but the last below 5 MiB.
 const PART_BYTES: usize = 8 << 20;
@@ -32,22 +35,27 @@ pub(super) struct S3 {
 
 impl S3 {
     pub(super) fn open(shown: String, bucket: &str, prefix: &str, settings: &StoreSettings) -> Result<S3> {
+        settings.check().map_err(|problem| PlaceError::failed(&shown, problem))?;
         if let Some(missing) = missing_credentials(settings) {
             return Err(PlaceError::failed(&shown, missing));
         }
+        S3::build(shown, bucket, prefix, settings)
+    }
+
+    fn build(shown: String, bucket: &str, prefix: &str, settings: &StoreSettings) -> Result<S3> {
+        let proxies = Proxies::new(settings).map_err(|problem| PlaceError::failed(&shown, problem))?;
         let retry =
             RetryConfig { max_retries: RETRIES, retry_timeout: PATIENCE / 2, ..RetryConfig::default() };
-        let mut builder = AmazonS3Builder::new().with_retry(retry).with_http_connector(Connector::new());
-        for (name, value) in settings.iter() {
-            // There are variables about other things.
-            if let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() {
-                builder = builder.with_config(key, value);
-            }
+        let mut builder =
+            AmazonS3Builder::new().with_retry(retry).with_http_connector(Connector::new(proxies));
+        for (_, key, value) in s3_variables::known(settings) {
+            builder = builder.with_config(key, value);
         }
         // Not everything that speaks S3's protocol can remove several files at once.
         builder = builder.with_config(AmazonS3ConfigKey::DisableBulkDelete, "true").with_bucket_name(bucket);
         let store = builder.build().map_err(|error| PlaceError::failed(&shown, error))?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().on_thread_start(side_task::isolate_thread).build();
         let runtime = runtime.map_err(|error| PlaceError::failed(&shown, error))?;
         Ok(S3 { prefix: prefix.to_owned(), store, runtime, shown })
     }
@@ -60,7 +68,9 @@ impl S3 {
     fn wait<T>(&self, name: &str, work: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         let place = || format!("{}/{name}", self.shown);
         let work = async { tokio::time::timeout(PATIENCE, work).await };
-        match self.runtime.block_on(work) {
+        // `object_store` also panics on input that cannot be validated beforehand, such as fetched credentials.
+        let done = side_task::catch(|| self.runtime.block_on(work));
+        match done.map_err(|panicked| PlaceError::failed(&place(), panicked))? {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(Error::NotFound { .. })) => Err(PlaceError::Missing(place())),
             Ok(Err(error)) => Err(PlaceError::failed(&place(), without_xml(&error.to_string()))),
@@ -129,6 +139,8 @@ impl Place for S3 {
             let name = file.location.filename().unwrap_or_default().to_owned();
             files.push(Listed { name, bytes: file.size });
         }
+        // `rclone serve s3` ignores the offset.
+        files.retain(|file| *file.name > *after);
         files.sort_unstable();
         Ok(files)
     }
@@ -207,5 +219,16 @@ mod tests {
         assert_eq!(missing(&[disabled, ("AWS_ROLE_ARN", "r"), ("AWS_WEB_IDENTITY_TOKEN_FILE", "f")]), None);
         assert_eq!(missing(&[disabled, ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "s")]), None);
         assert_eq!(missing(&[]), None, "then the machine may know");
+    }
+
+    #[test]
+    fn a_panic_of_the_library_is_an_error_of_the_store() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let variables =
+            [("AWS_ENDPOINT_URL", &*endpoint), ("AWS_ACCESS_KEY_ID", "a\nb"), ("AWS_SECRET_ACCESS_KEY", "s")];
+        let settings = StoreSettings::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let unchecked = S3::build("s3://b".to_owned(), "b", "", &settings).unwrap();
+        assert!(unchecked.folders().unwrap_err().to_string().contains("internal error"));
     }
 }

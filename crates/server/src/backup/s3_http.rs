@@ -7,17 +7,25 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::BodyExt as _;
+use hyper::Response;
+use hyper::body::Incoming;
+use hyper::header::{HOST, PROXY_AUTHORIZATION};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{self, HttpConnector};
 use hyper_util::client::legacy::{self, Client};
-use hyper_util::rt::TokioExecutor;
+use hyper_util::client::proxy::matcher::Intercept;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector as Connect, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpResponseBody, HttpService,
+    HttpClient, HttpConnector as Connect, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
 };
 use ostler_tls::rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+
+use super::proxy::Proxies;
+use super::s3_range;
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
 /// From a request to the end of its answer: some megabytes go one way or the other.
@@ -28,7 +36,7 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
 pub(super) struct Connector(Requests);
 
 impl Connector {
-    pub(super) fn new() -> Connector {
+    pub(super) fn new(proxies: Proxies) -> Connector {
         let mut roots = RootCertStore::empty();
         // Without any, which is right for a store without TLS, a connection with TLS says what is missing.
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -40,14 +48,7 @@ impl Connector {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_connect_timeout(Some(CONNECT_PATIENCE));
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls)
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(tcp);
-        // Nobody looks after connections between two calls, so that one may be dead when it is used again.
-        let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
-        Connector(Requests(client))
+        Connector(Requests { tcp, tls, proxies: Arc::new(proxies) })
     }
 }
 
@@ -58,7 +59,68 @@ impl Connect for Connector {
 }
 
 #[derive(Clone)]
-struct Requests(Client<HttpsConnector<HttpConnector>, HttpRequestBody>);
+struct Requests {
+    tcp: HttpConnector,
+    tls: ClientConfig,
+    proxies: Arc<Proxies>,
+}
+
+impl Requests {
+    async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, HttpError> {
+        let Some(proxy) = self.proxies.for_request(request.uri()) else {
+            return send(self.with_tls(self.tcp.clone()), request).await.map_err(|error| failed(&error));
+        };
+        let through = |error: &(dyn Error + 'static)| {
+            let text = format!("proxy {}: {}", proxy.uri(), with_causes(error));
+            HttpError::new(HttpErrorKind::Connect, io::Error::other(text))
+        };
+        if proxy.uri().scheme_str() != Some("http") {
+            let remedy = "only http:// proxies are supported: use one, or add the store to NO_PROXY";
+            return Err(through(&io::Error::other(remedy)));
+        }
+        if request.uri().scheme_str() == Some("http") {
+            return forward(&proxy, request).await.map_err(|error| through(&*error));
+        }
+        let mut tunnel = Tunnel::new(proxy.uri().clone(), self.tcp.clone());
+        if let Some(credentials) = proxy.basic_auth() {
+            tunnel = tunnel.with_auth(credentials.clone());
+        }
+        send(self.with_tls(tunnel), request).await.map_err(|error| through(&error))
+    }
+
+    fn with_tls<C>(&self, connector: C) -> HttpsConnector<C> {
+        let builder = HttpsConnectorBuilder::new().with_tls_config(self.tls.clone());
+        builder.https_or_http().enable_http1().wrap_connector(connector)
+    }
+}
+
+/// Sends a request on a new connection. The runtime does not run between calls, so a pooled connection could be dead.
+async fn send(
+    connector: impl connect::Connect + Clone + Send + Sync + 'static,
+    request: HttpRequest,
+) -> Result<Response<Incoming>, legacy::Error> {
+    Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector).request(request).await
+}
+
+/// Sends a plain HTTP request to a proxy, with its absolute URL. Proxies usually allow CONNECT only to port 443.
+async fn forward(
+    proxy: &Intercept,
+    mut request: HttpRequest,
+) -> Result<Response<Incoming>, Box<dyn Error + Send + Sync>> {
+    if let Some(authority) = request.uri().authority() {
+        let host = authority.as_str().parse()?;
+        request.headers_mut().entry(HOST).or_insert(host);
+    }
+    if let Some(credentials) = proxy.basic_auth() {
+        request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
+    }
+    let address =
+        format!("{}:{}", proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16().unwrap_or(80));
+    let stream = tokio::time::timeout(CONNECT_PATIENCE, TcpStream::connect(address)).await??;
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await?)
+}
 
 impl fmt::Debug for Requests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -78,10 +140,11 @@ impl HttpService for Requests {
     {
         Box::pin(async move {
             let answer = async {
-                let (head, body) = self.0.request(request).await.map_err(failed)?.into_parts();
+                let range = s3_range::requested(request.headers());
+                let response = self.send(request).await?;
                 // An answer that ends in the middle is asked for again, like one that does not come. None is long.
-                let body = body.collect().await.map_err(|error| interrupted(&error))?;
-                Ok(HttpResponse::from_parts(head, HttpResponseBody::from(body.to_bytes())))
+                let response = s3_range::read(response, range).await.map_err(|error| interrupted(&error))?;
+                Ok(response.map(HttpResponseBody::from))
             };
             let answer = tokio::time::timeout(ANSWER_PATIENCE, answer).await;
             answer.map_err(|error| HttpError::new(HttpErrorKind::Timeout, error))?
@@ -89,10 +152,10 @@ impl HttpService for Requests {
     }
 }
 
-fn failed(error: legacy::Error) -> HttpError {
+fn failed(error: &legacy::Error) -> HttpError {
     match error.is_connect() {
-        true => HttpError::new(HttpErrorKind::Connect, with_causes(&error)),
-        false => interrupted(&error),
+        true => HttpError::new(HttpErrorKind::Connect, with_causes(error)),
+        false => interrupted(error),
     }
 }
 

@@ -57,7 +57,14 @@ pub(super) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<Ba
             }
             StoreSettings::default()
         }
-        StoreAddress::S3 { .. } => StoreSettings::from_env(),
+        StoreAddress::S3 { .. } => {
+            let settings = StoreSettings::from_env();
+            // Not an error: all servers share the variables, and none would start.
+            if let Err(problem) = settings.check() {
+                reader.note(to_name, format!("backups will fail: {problem}"));
+            }
+            settings
+        }
     };
     Some(BackupConfig { to, settings, interval, keep, log_interval })
 }

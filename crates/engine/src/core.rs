@@ -11,6 +11,7 @@
 mod agreement;
 mod clock;
 mod contact;
+mod disk_space;
 mod durability;
 mod failover;
 mod install;
@@ -38,6 +39,7 @@ use crate::{FrontendId, Lease, Millis};
 use agreement::Agreement;
 use clock::LogClock;
 use contact::Contact;
+use disk_space::DiskSpace;
 use durability::Rounds;
 use install::Install;
 use memory::Shortage;
@@ -289,6 +291,7 @@ pub struct Core {
     contact: Contact,
     clock: LogClock,
     shortage: Shortage,
+    disk_space: DiskSpace,
     agreement: Agreement,
     rounds: Rounds,
     install: Option<Install>,
@@ -342,6 +345,7 @@ impl Core {
             strangers: BTreeMap::new(),
             clock,
             shortage: Shortage::default(),
+            disk_space: DiskSpace::default(),
             contact,
             agreement: Agreement::default(),
             rounds: Rounds::default(),
@@ -516,6 +520,7 @@ impl Core {
             PeerFrame::NotMember { index } => self.told_not_member(index),
             PeerFrame::Time { wall_ms } => self.time_told(node, wall_ms, now),
             PeerFrame::Memory { is_short } => self.shortage.told(node, is_short, now),
+            PeerFrame::Disk { is_full } => self.disk_space.shortage.told(node, is_full, now),
         }
         Ok(())
     }

@@ -25,6 +25,7 @@ pub struct Lease {
     is_any_id_known: AtomicBool,
     /// Whether the applied entries count this server among the voters or learners.
     is_node: AtomicBool,
+    is_draining: AtomicBool,
 }
 
 /// Contact of a server that is alone.
@@ -40,7 +41,14 @@ impl Lease {
     pub fn new(election_ms: Millis) -> Lease {
         let (contact, slowness) = (AtomicU64::new(0), AtomicU64::new(1));
         let (is_any_id_known, is_node) = (AtomicBool::new(true), AtomicBool::new(true));
-        Lease { contact, election_ms, slowness, is_any_id_known, is_node }
+        Lease {
+            contact,
+            election_ms,
+            slowness,
+            is_any_id_known,
+            is_node,
+            is_draining: AtomicBool::new(false),
+        }
     }
 
     /// The lease of a server that is an ensemble of one: it never ends.
@@ -71,12 +79,27 @@ impl Lease {
     /// Whether a session of this timeout may be served now.
     pub fn holds(&self, timeout_ms: u32, now: Millis) -> bool {
         let contact = self.contact();
-        contact == ALONE
-            || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(self.length(timeout_ms)))
+        let ends = contact.saturating_add(self.length(timeout_ms));
+        !self.is_draining() && (contact == ALONE || (contact > ENDED && now + MARGIN_MS < ends))
     }
 
     /// Whether every session may be served now, whatever its timeout.
     pub fn holds_for_all(&self, now: Millis) -> bool {
+        !self.is_draining() && self.is_in_touch(now)
+    }
+
+    /// Whether the lease is suspended so that clients move to servers that can take their writes.
+    pub fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether this is a change.
+    pub(crate) fn set_draining(&self, is_draining: bool) -> bool {
+        self.is_draining.swap(is_draining, Ordering::Relaxed) != is_draining
+    }
+
+    /// Whether the last contact is recent enough for every session.
+    pub fn is_in_touch(&self, now: Millis) -> bool {
         let contact = self.contact();
         contact == ALONE || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(self.election_ms))
     }

@@ -8,7 +8,7 @@ use crate::Millis;
 use crate::command::{CommandBuffer, CommandError};
 
 /// The newest version of the protocol between servers that is spoken here; the oldest is 1.
-pub const VERSION: u16 = 4;
+pub const VERSION: u16 = 5;
 /// Since this version reports carry their sender's clock.
 pub(crate) const CLOCK_IN_REPORTS: u16 = 2;
 /// Since this version a server that is no member any more is told so.
@@ -20,6 +20,8 @@ pub const TELLS_TIME: u16 = 4;
 
 /// Since this version servers tell each other that they are short of memory.
 pub(crate) const TELLS_MEMORY: u16 = 4;
+/// Since this version servers report that their log cannot grow.
+pub(crate) const REPORTS_DISK: u16 = 5;
 
 /// Since this version servers can apply what the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES) allows.
 pub(crate) const KNOWS_CERTIFICATES: u16 = 4;
@@ -42,6 +44,7 @@ mod kind {
     pub(super) const NOT_MEMBER: u8 = 8;
     pub(super) const TIME: u8 = 9;
     pub(super) const MEMORY: u8 = 10;
+    pub(super) const DISK: u8 = 11;
 }
 
 /// One frame between two cores.
@@ -95,6 +98,8 @@ pub enum PeerFrame {
         /// That.
         is_short: bool,
     },
+    /// Whether the sender's log cannot grow. Since version 5.
+    Disk { is_full: bool },
 }
 
 /// The sessions that a server has heard, and how far it is. Times are ages at the time of sending: no two servers share a
@@ -196,6 +201,10 @@ impl PeerFrame {
                 out.put_u8(kind::MEMORY);
                 out.put_u8((*is_short).into());
             }
+            PeerFrame::Disk { is_full } => {
+                out.put_u8(kind::DISK);
+                out.put_u8((*is_full).into());
+            }
         }
         out.freeze()
     }
@@ -261,6 +270,7 @@ impl PeerFrame {
             kind::NOT_MEMBER => PeerFrame::NotMember { index: LogIndex(bytes.try_get_u64().map_err(cut)?) },
             kind::TIME => PeerFrame::Time { wall_ms: bytes.try_get_i64().map_err(cut)? },
             kind::MEMORY => PeerFrame::Memory { is_short: bytes.try_get_u8().map_err(cut)? != 0 },
+            kind::DISK => PeerFrame::Disk { is_full: bytes.try_get_u8().map_err(cut)? != 0 },
             _ => return Err(FrameError::Malformed("unknown kind")),
         };
         if bytes.has_remaining() {
@@ -299,6 +309,7 @@ mod tests {
             PeerFrame::NotMember { index: LogIndex(5) },
             PeerFrame::Time { wall_ms: -7 },
             PeerFrame::Memory { is_short: true },
+            PeerFrame::Disk { is_full: true },
         ]
     }
 

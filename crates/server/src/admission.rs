@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ostler_engine::{Admission, Millis};
 use ostler_storage::{Obstacle, Space};
+use ostler_types::ServerId;
 
 use crate::config::{ConnectionThrottle, ListenConfig};
 use crate::memory::Memory;
@@ -29,6 +30,8 @@ pub(crate) struct Gate {
     log_space: AtomicU8,
     /// What stands in the way of more.
     log_obstacle: Mutex<Option<Obstacle>>,
+    /// Another server whose log cannot grow, while there is no quorum without it. The flag is read for every write.
+    log_full_elsewhere: (AtomicBool, parking_lot::Mutex<Option<ServerId>>),
     memory: Memory,
     /// Connections and handshakes turned away, for the metrics.
     rejected: AtomicU64,
@@ -117,6 +120,7 @@ impl Gate {
             words: Whitelist::NONE,
             log_space: AtomicU8::new(Space::Ok as u8),
             log_obstacle: Mutex::new(None),
+            log_full_elsewhere: Default::default(),
             memory: Memory::default(),
             rejected: AtomicU64::new(0),
             throttled: AtomicU64::new(0),
@@ -181,6 +185,16 @@ impl Gate {
         *self.log_obstacle.lock().expect("no panic while looking")
     }
 
+    /// The server whose full log makes this one refuse writes.
+    pub(crate) fn log_full_elsewhere(&self) -> Option<ServerId> {
+        *self.log_full_elsewhere.1.lock()
+    }
+
+    pub(crate) fn set_log_full_elsewhere(&self, server: Option<ServerId>) {
+        *self.log_full_elsewhere.1.lock() = server;
+        self.log_full_elsewhere.0.store(server.is_some(), Ordering::Relaxed);
+    }
+
     /// What is known of the memory for a larger tree.
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
@@ -219,7 +233,7 @@ impl Admission for Gate {
     }
 
     fn writes_allowed(&self) -> bool {
-        self.has_room()
+        self.has_room() && !self.log_full_elsewhere.0.load(Ordering::Relaxed)
     }
 
     fn deletes_allowed(&self) -> bool {

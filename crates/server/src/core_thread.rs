@@ -236,6 +236,12 @@ impl CoreThread {
         let is_tick = self.turns.tick(&mut self.core, is_visitor, now);
         if is_tick {
             self.judge_memory(now);
+            self.judge_disk(now);
+        }
+        // A snapshot in the middle of the replay would free only a part of the log.
+        let is_replayed = self.core.is_serving() || !self.core.has_backlog();
+        if is_replayed && self.log.budget().is_snapshot_due(self.core.applied().0, now) {
+            self.core.ask_for_snapshot();
         }
         if !is_visitor {
             std::mem::take(&mut self.later).into_iter().for_each(|effect| self.perform(effect));
@@ -297,6 +303,8 @@ impl CoreThread {
                     // It ends with the server.
                     let _ = self.archive.send(ArchiveEvent::Written(askers, index));
                 }
+                self.log.budget().snapshot_ended(offer.as_ref().map(|offer| offer.index.0), now);
+                self.log.wake();
                 match offer {
                     Some(offer) => self.core.snapshot_written(offer),
                     None => self.core.snapshot_failed(),
@@ -413,6 +421,19 @@ impl CoreThread {
         memory.set_elsewhere(self.core.short_of_memory());
     }
 
+    /// Exchanges the state of the log's disk with the other servers.
+    fn judge_disk(&mut self, now: Millis) {
+        match self.core.judge_disk(!self.gate.has_room(), now) {
+            Some(true) => tracing::warn!(
+                "the log cannot grow here, and a quorum of other servers has space: clients are disconnected so that they \
+                 move there"
+            ),
+            Some(false) => tracing::info!("clients are accepted again"),
+            None => {}
+        }
+        self.gate.set_log_full_elsewhere(self.core.full_voter_in_quorum());
+    }
+
     fn watch_membership(&mut self) {
         let Some((_, roster)) = &self.peers else { return };
         let state = self.state.read();
@@ -507,6 +528,7 @@ impl CoreThread {
             CoreEffect::WriteSnapshot { term, index, membership } => {
                 // From here on apply keeps old records until the walk has reached them.
                 let request = SnapshotRequest::begin(&mut self.state.write(), (index, term), membership);
+                self.log.budget().snapshot_began(clock::now());
                 self.snapshot_written_for.append(&mut self.snapshot_askers);
                 // The snapshot thread ends after this one.
                 let _ = self.snapshots.send(SnapshotJob::Write(request));
@@ -548,6 +570,10 @@ impl CoreThread {
             && matches!(news, News::Nodes(_) | News::Installed { .. })
         {
             roster.look_again();
+        }
+        if let News::Installed { index } = &news {
+            self.log.budget().snapshot_installed(index.0);
+            self.log.wake();
         }
         // During replay this is old news, which an earlier run has logged.
         if let News::SessionEnded(end) = &news {

@@ -191,7 +191,8 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         ConnectionEnd::AuthFailed => "authentication failed, or the client has to log in first",
         ConnectionEnd::NotReading => "client does not read what it is sent",
         ConnectionEnd::LeaseOver => {
-            "out of touch with a majority of servers for too long; the client may find one that is not"
+            "out of touch with a majority of servers for too long, or out of disk space; the client may find a server that \
+             is not"
         }
         ConnectionEnd::ReadOnlyOver => {
             "read-only, and there is a majority again: the client can have a real session"

@@ -16,6 +16,7 @@ pub mod config;
 mod core_desk;
 mod core_thread;
 mod descriptors;
+mod disk_budget;
 mod ensemble;
 mod events;
 mod facts;

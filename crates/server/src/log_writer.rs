@@ -11,13 +11,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ostler_engine::Persist;
 use ostler_node::Rounds;
-use ostler_storage::{AppendError, Log, Shortage, Space};
+use ostler_storage::{AppendError, Log, Obstacle, Shortage, Space};
 use ostler_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::admission::Gate;
 use crate::core_desk::CoreSender;
 use crate::core_thread::CoreEvent;
+use crate::disk_budget::DiskBudget;
 use crate::metrics::Series;
 use crate::peers::{Delivery, Peers};
 
@@ -35,6 +36,7 @@ struct Desk {
     /// Handed over by the core, and not taken by a writer yet.
     handed: Mutex<Vec<Persist>>,
     writer: Mutex<Writer>,
+    budget: Arc<DiskBudget>,
     /// Snapshots cover the log up to this index. 0 if it is purged.
     purge_up_to: AtomicU64,
     /// How long the last write took, microseconds.
@@ -108,6 +110,11 @@ impl LogWriterHandle {
         self.0.gives_up.store(true, Ordering::Relaxed);
     }
 
+    /// After reporting a snapshot to it, [`wake`](Self::wake) the log's thread.
+    pub(crate) fn budget(&self) -> &DiskBudget {
+        &self.0.budget
+    }
+
     pub(crate) fn sharer(&self) -> LogSharer {
         LogSharer(self.0.clone())
     }
@@ -149,8 +156,10 @@ impl Turn<'_> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let is_all_written = self.writer.take().is_some_and(|writer| writer.rounds.are_written());
-        if !is_all_written || self.desk.has_work() {
+        let is_done = |writer: MutexGuard<'_, Writer>| {
+            writer.rounds.are_written() && !self.desk.budget.is_review_due(&writer.log)
+        };
+        if !self.writer.take().is_some_and(is_done) || self.desk.has_work() {
             self.desk.wake();
         }
     }
@@ -192,6 +201,7 @@ impl LogStats {
 impl LogWriter {
     pub(crate) fn new(
         log: Log,
+        budget: Arc<DiskBudget>,
         core: CoreSender,
         peers: Option<Arc<Peers>>,
         gate: Arc<Gate>,
@@ -203,6 +213,7 @@ impl LogWriter {
         let desk = Arc::new(Desk {
             handed: Mutex::default(),
             writer: Mutex::new(writer),
+            budget,
             purge_up_to: AtomicU64::new(0),
             // Not known yet.
             took_us: AtomicU64::new(u64::MAX),
@@ -219,6 +230,7 @@ impl LogWriter {
         // There is one such thread.
         let _ = desk.thread.set(std::thread::current());
         let core = desk.writer.lock().core.clone();
+        let mut review_at = Instant::now();
         loop {
             // The core hands nothing over after that.
             let is_over = desk.is_deserted.load(Ordering::Acquire);
@@ -227,7 +239,11 @@ impl LogWriter {
             let up_to = desk.purge_up_to.swap(0, Ordering::Relaxed);
             if up_to > 0 {
                 writer.purge(up_to);
-                writer.watch_space();
+            }
+            // Other programs change the free space too, so there are also reviews at intervals.
+            if up_to > 0 || desk.budget.is_review_due(&writer.log) || Instant::now() >= review_at {
+                writer.review(&desk.budget);
+                review_at = Instant::now() + RETRY;
             }
             let written = writer.write(desk);
             drop(writer);
@@ -247,14 +263,7 @@ impl LogWriter {
                 // Whoever finds the writer's place taken leaves his rounds to us: they may have come just now.
                 Written::Nothing if desk.has_work() => {}
                 Written::Nothing if is_over => break,
-                Written::Nothing => {
-                    let since = Instant::now();
-                    std::thread::park_timeout(RETRY);
-                    // Each write looks too.
-                    if since.elapsed() >= RETRY {
-                        desk.writer.lock().watch_space();
-                    }
-                }
+                Written::Nothing => std::thread::park_timeout(RETRY),
             }
         }
         if let Err(error) = desk.writer.lock().log.sync() {
@@ -339,6 +348,19 @@ impl Writer {
         }
     }
 
+    fn review(&mut self, budget: &DiskBudget) {
+        let is_full = self.gate.log_obstacle().is_some_and(Obstacle::is_space);
+        budget.review(&mut self.log, is_full);
+        // A round that found no space keeps the gate closed until it is written.
+        if !self.has_told {
+            if self.log.space() != Space::Ok {
+                // The review may have freed the space. A failure shows in `watch_space`.
+                let _ = self.log.prepare_spare();
+            }
+            self.watch_space();
+        }
+    }
+
     /// Turns writes away while only the reserve is left, and lets them in again when there is space.
     fn watch_space(&mut self) {
         let space = self.log.space();
@@ -355,10 +377,6 @@ impl Writer {
                     obstacle.remedy()
                 ),
             }
-        }
-        if space != Space::Ok {
-            // The thread that prepares segments is at it too; this clears what a failed append left.
-            let _ = self.log.prepare_spare();
         }
     }
 
@@ -406,12 +424,20 @@ mod tests {
     fn desk_with(peers: Option<Arc<Peers>>) -> Desk {
         let disk = SimDisk::new(1);
         let data_dir = DataDir::open(Arc::new(disk.clone()), Path::new("/d"), Path::new("/d")).unwrap();
-        let log = data_dir.recover(ExpectIdentity::OrCreate(ME), options()).unwrap().log;
+        let data = data_dir.recover(ExpectIdentity::OrCreate(ME), options()).unwrap();
+        let (budget, log) = (crate::disk_budget::tests::budget(&data.log, data.snapshots), data.log);
         let config = crate::config::standalone_default(&crate::config::Overrides::default()).unwrap().config;
         let (gate, stats) = (Arc::new(Gate::new(&config.listen, None, 0)), Arc::new(LogStats::default()));
         let (sender, core) = CoreSender::new();
-        let (writer, handle) =
-            LogWriter::new(log, sender, peers, gate.clone(), stats.clone(), config.data.fsync_warning);
+        let (writer, handle) = LogWriter::new(
+            log,
+            budget,
+            sender,
+            peers,
+            gate.clone(),
+            stats.clone(),
+            config.data.fsync_warning,
+        );
         Desk { disk, gate, stats, writer, handle, core }
     }
 

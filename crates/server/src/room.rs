@@ -6,9 +6,9 @@ use ostler_storage::{DiskError, Obstacle, SnapshotStore};
 
 use crate::config::DataConfig;
 
-/// The newest snapshots, which always stay: the smallest number that `autopurge.snapRetainCount` may be. A start needs
-/// one, and a second in case that one is damaged.
-pub(crate) const ALWAYS_KEPT: usize = 3;
+/// The newest snapshots, which stay unless the log would have to refuse writes: the smallest number that
+/// `autopurge.snapRetainCount` may be. A start needs one, and a second in case that one is damaged.
+pub(crate) const USUALLY_KEPT: usize = 3;
 
 /// Removes old snapshots when the disk needs their room.
 #[derive(Clone)]
@@ -66,8 +66,18 @@ impl RoomMaker {
         Ok(snapshot_bytes.saturating_add(self.log_bytes))
     }
 
+    /// Removes the oldest snapshots until so many bytes are free, but none of the newest `keep`.
+    pub(crate) fn until_free(&self, bytes: u64, keep: usize) {
+        RoomMaker::report(self.store.make_room(bytes, keep));
+    }
+
     fn make(&self, needed: impl Fn(&RoomMaker) -> Result<u64, DiskError>) -> bool {
-        match needed(self).and_then(|bytes| self.store.make_room(bytes, ALWAYS_KEPT)) {
+        RoomMaker::report(needed(self).and_then(|bytes| self.store.make_room(bytes, USUALLY_KEPT)))
+    }
+
+    /// Logs a removal, and returns whether anything was removed.
+    fn report(removed: Result<Vec<PathBuf>, DiskError>) -> bool {
+        match removed {
             Ok(removed) if removed.is_empty() => false,
             Ok(removed) => {
                 let name = |path: Option<&PathBuf>| path.map(|path| path.display().to_string());
@@ -75,8 +85,8 @@ impl RoomMaker {
                     removed = removed.len(),
                     oldest = name(removed.first()),
                     newest = name(removed.last()),
-                    "the disk of dataDir runs out of space: the oldest snapshots were removed; the newest {ALWAYS_KEPT} always \
-                     stay. Set autopurge.purgeInterval to have old ones removed in time"
+                    "the disk of dataDir runs out of space: the oldest snapshots were removed. Set \
+                     autopurge.purgeInterval to have old ones removed in time, or enlarge the disk"
                 );
                 true
             }

@@ -189,6 +189,7 @@ impl Server {
         let started = clock::now();
         // A start has whole segments in memory.
         config.data.segment_bytes = Sizes::new(&config).segment(config.data.segment_bytes);
+        config.data.segment_bytes = crate::disk_budget::segment_bytes(&config.data);
         let (core, events) = CoreSender::new();
         let in_ensemble = config.ensemble.as_ref().is_some_and(|ensemble| ensemble.servers.len() > 1);
         let early_keys = secure.as_ref().and_then(Secure::early_keys);
@@ -237,7 +238,8 @@ impl Server {
         let (archive_sender, archive_events) = channel();
         let handshakes = secure.as_ref().map(|secure| secure.handshakes.clone());
         let unified = secure.as_ref().filter(|secure| secure.is_unified).and(handshakes.clone());
-        let (disk, log, snapshots) = Disk::new(&config, &shared, log, &store, identity, links.clone());
+        let (disk, log, snapshots) =
+            Disk::new(&config, &shared, log, (&store, snapshot.as_ref()), identity, links.clone());
         let reached = (&archive_sender, &log.sharer());
         let workers = Workers::new(&config, &shared, worker_count, reached, unified)?;
         let pace = Pace::new(config.snapshot_bytes_per_second);

@@ -176,6 +176,10 @@ impl Disk for RealDisk {
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         let found = rustix::fs::statvfs(dir)?;
+        // Some FUSE file systems report zeros for everything.
+        if found.f_blocks == 0 {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         // Space that is reserved for root does not count.
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
     }

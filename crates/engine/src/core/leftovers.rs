@@ -25,6 +25,7 @@ impl Core {
             contact,
             clock: _,
             shortage: _,
+            disk_space: _,
             agreement: _,
             rounds,
             install,

@@ -17,7 +17,7 @@ const TELL_MS: Millis = 1_000;
 /// How long that counts. A server that is gone may not say when it is over.
 const FRESH_MS: Millis = 3_000;
 
-/// Who is short of memory.
+/// The servers that are short of one resource: memory, or disk space.
 #[derive(Debug, Default)]
 pub(super) struct Shortage {
     /// When this server is to say again that it is, while it is.
@@ -37,7 +37,7 @@ impl Shortage {
     }
 
     /// Whether the others are to be told now what this server has noticed.
-    fn is_news(&mut self, is_short: bool, now: Millis) -> bool {
+    pub(super) fn is_news(&mut self, is_short: bool, now: Millis) -> bool {
         let is_news = match self.tell_at {
             Some(at) => !is_short || now >= at,
             None => is_short,
@@ -46,6 +46,11 @@ impl Shortage {
             self.tell_at = is_short.then_some(now + TELL_MS);
         }
         is_news
+    }
+
+    /// Whether another server has recently reported a shortage.
+    pub(super) fn is_reported_by(&self, node: NodeId, now: Millis) -> bool {
+        self.others.get(&node).is_some_and(|&at| now.saturating_sub(at) <= FRESH_MS)
     }
 }
 

@@ -5,6 +5,7 @@ mod agreement;
 mod clients;
 mod clock;
 mod contact;
+mod disk_space;
 mod failover;
 mod forwarding;
 mod mass_expiry;

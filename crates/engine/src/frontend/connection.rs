@@ -528,7 +528,7 @@ pub enum ConnectionEnd {
     NotReading,
     /// A four-letter word was answered.
     TextAnswered,
-    /// This server has been out of touch with a majority for too long. The client may find another one.
+    /// This server has been out of touch with a majority for too long, or is draining. The client may find another one.
     LeaseOver,
     /// It was read-only, and there is a majority again. The client can get a normal session.
     ReadOnlyOver,

@@ -7,15 +7,20 @@ use ostler_client::connection::{Client, ConnectOptions, Error};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
 use ostler_wire::Request;
 
-use crate::server::{Server, block_on, run, text, write_config};
+use crate::server::{PATIENCE, Server, block_on, run, text, write_config};
 
 /// A server whose data directory is a file system of a few MiB, in a mount namespace of its own; nothing if this
 /// user may not make one.
 fn start_on_small_disk(dir: &Path, mount: &Path, settings: &str) -> Option<Server> {
+    start_on_disk(dir, mount, settings, 4 << 20, "true")
+}
+
+/// As [`start_on_small_disk`], with the size in bytes and a shell command that prepares the file system.
+fn start_on_disk(dir: &Path, mount: &Path, settings: &str, bytes: u64, prepare: &str) -> Option<Server> {
     let namespace = mount_namespace(mount)?;
     let config = write_config(dir, settings);
     let script = format!(
-        "mount -t tmpfs -o size=4m none {} && exec {} serve {}",
+        "mount -t tmpfs -o size={bytes} none {} && {prepare} && exec {} serve {}",
         mount.display(),
         env!("CARGO_BIN_EXE_ostler"),
         config.display()
@@ -185,7 +190,9 @@ fn a_write_that_was_let_in_waits_for_space_and_holds_up_neither_reads_nor_the_en
 
         while reader.set_data("/a", b"", -1).await.is_err() {}
         fill(&ballast);
-        let waiting = writer.start(&large).await;
+        // Larger than the segments that the server can free.
+        let larger = Request::SetData { path: "/a".into(), data: Some(&[b'x'; 1_000_000]), version: -1 };
+        let waiting = writer.start(&larger).await;
         writer.ping().await.unwrap();
         server.signal(rustix::process::Signal::TERM);
         let (status, log) = server.wait();
@@ -193,6 +200,47 @@ fn a_write_that_was_let_in_waits_for_space_and_holds_up_neither_reads_nor_the_en
         assert!(log.contains("none of them acknowledged, are given up"), "{log}");
         assert!(matches!(waiting.await, Err(Error::OutcomeUnknown(_))));
     });
+}
+
+/// Sets the data of `/a`, and retries while the write is refused for lack of space.
+async fn rewrite(client: &Client, data: &[u8]) {
+    let started = std::time::Instant::now();
+    while let Err(error) = client.set_data("/a", data, -1).await {
+        assert_eq!(error.code(), Some(ErrorCode::ThrottledOp), "{error}");
+        assert!(started.elapsed() < PATIENCE, "the disk stays full");
+    }
+}
+
+#[test]
+fn a_disk_that_the_log_has_filled_recovers_and_never_stays_full() {
+    let [large, dir] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let value = vec![b'x'; 100_000];
+    // On a large disk no snapshot is due. The log has eight segments of 1 MiB, and is in the reserve of the last.
+    let server = Server::start(large.path(), "");
+    block_on(async {
+        let client = server.client().await;
+        client.create("/a", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+        for _ in 0..74 {
+            rewrite(&client, &value).await;
+        }
+    });
+    assert!(!server.stop().contains("snapshot written"));
+
+    let mount = dir.path().join("data");
+    std::fs::create_dir(&mount).unwrap();
+    let copy = format!("cp -a {}/data/. {}", large.path().display(), mount.display());
+    let Some(server) = start_on_disk(dir.path(), &mount, "", (8 << 20) + (100 << 10), &copy) else {
+        eprintln!("skipped: {NOT_ALLOWED}");
+        return;
+    };
+    block_on(async {
+        let client = server.client().await;
+        for _ in 0..300 {
+            rewrite(&client, &value).await;
+        }
+        assert_eq!(client.exists("/a", false).await.unwrap().unwrap().version, 374);
+    });
+    server.stop();
 }
 
 /// Takes all the space there is.

@@ -1,12 +1,15 @@
 //! One server of three without space: the others go on, and nothing that was acknowledged is lost.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+
 use ostler_client::connection::{Client, Error};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
 
 use crate::disk_full::{NOT_ALLOWED, fill};
-use crate::ensemble::Ensemble;
+use crate::ensemble::{Ensemble, Member};
 use crate::ensemble_disks::compare;
-use crate::server::block_on;
+use crate::server::{block_on, wait_for};
 
 /// Small segments: a disk is found to be full when the next one is needed.
 const SETTINGS: [&str; 3] = ["preAllocSize=256", "snapCount=100000", "tickTime=500"];
@@ -92,5 +95,50 @@ fn a_follower_without_space_refuses_its_clients_writes_and_catches_up() {
         }
         assert!(client.exists("/never", false).await.unwrap().is_none());
         go_on_and_make_room(&ensemble, full, client).await;
+    });
+}
+
+/// The status line of a server's answer to `/readyz`.
+fn readiness(server: &Member) -> String {
+    let log = server.log();
+    let line = log.lines().find(|line| line.contains("serving HTTP for operators")).unwrap();
+    let mut stream = TcpStream::connect(line.rsplit_once("address=").unwrap().1).unwrap();
+    stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").unwrap();
+    BufReader::new(stream).lines().next().unwrap().unwrap()
+}
+
+#[test]
+fn a_full_server_sends_its_clients_elsewhere_unless_all_are_full() {
+    let Some(ensemble) = Ensemble::form_on_small_disks(&SETTINGS) else {
+        eprintln!("SKIPPED: {NOT_ALLOWED}");
+        return;
+    };
+    let leader = ensemble.wait_until_all_serve();
+    let full = &ensemble.servers[(leader + 1) % 3];
+    block_on(async {
+        let (client, own) = (ensemble.servers[leader].client().await, full.client().await);
+        client.create("/kept", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+        ensemble.servers.iter().for_each(|server| fill(&server.ballast()));
+        // Just over half of a segment: every server then needs the next one.
+        for _ in 0..14 {
+            let _ = client.set_data("/kept", &VALUE, -1).await;
+        }
+        ensemble.servers.iter().for_each(|server| server.wait_for_log("is full: writes are refused"));
+        // The snapshots fail at once, and again after 5 s, which is longer than the delay before draining.
+        wait_for("a second snapshot", || full.log().matches("snapshot failed").count() >= 2);
+        assert!(own.exists("/kept", false).await.unwrap().is_some());
+        assert!(ensemble.servers.iter().all(|server| readiness(server).contains("200")));
+
+        for server in ensemble.servers.iter().filter(|server| server.id != full.id) {
+            std::fs::remove_file(server.ballast()).unwrap();
+        }
+        full.wait_for_log("clients are disconnected");
+        assert!(readiness(full).contains("503"));
+        assert!(own.exists("/kept", false).await.is_err());
+        client.set_data("/kept", b"", -1).await.unwrap();
+
+        std::fs::remove_file(full.ballast()).unwrap();
+        wait_for("readiness", || readiness(full).contains("200"));
+        full.client().await.set_data("/kept", b"", -1).await.unwrap();
     });
 }

@@ -51,6 +51,8 @@ pub(super) struct LogArchiver {
     /// When the next turn is due.
     next_turn: Instant,
     has_failed: bool,
+    /// The count of local snapshots at the last call.
+    snapshots: u64,
 }
 
 /// A moment, and the last entry that was applied by then.
@@ -93,6 +95,7 @@ impl LogArchiver {
             mark: Mark { at: Instant::now(), wall_ms: clock::wall_ms(), applied: 0 },
             next_turn: Instant::now(),
             has_failed: false,
+            snapshots: 0,
         }
     }
 
@@ -100,7 +103,10 @@ impl LogArchiver {
     pub(super) fn turn(&mut self, now: Instant) {
         let is_writer = self.office.is_writer.load(Ordering::Relaxed) && !self.has_failed;
         let waiting = self.end.map_or(0, |end| self.office.applied().saturating_sub(end));
-        if now < self.next_turn && !(is_writer && waiting >= MANY) {
+        // On a small disk a few large entries lead to a snapshot, and the next one purges them.
+        let snapshots = self.office.facts.metrics.snapshots_written();
+        let is_purge_near = std::mem::replace(&mut self.snapshots, snapshots) != snapshots || waiting >= MANY;
+        if now < self.next_turn && !(is_writer && is_purge_near) {
             return;
         }
         let duty = self.office.duty();

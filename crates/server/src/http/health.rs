@@ -30,6 +30,8 @@ enum Check {
     Data,
     /// The server is in touch with a majority, and as far as that.
     Majority,
+    /// The server does not send its clients elsewhere for lack of disk space.
+    Disk,
     /// The log can grow.
     Log,
     /// There is memory for a larger tree, on all servers.
@@ -39,9 +41,9 @@ enum Check {
 }
 
 const ALIVE: &[Check] = &[Check::Threads];
-const READY: &[Check] = &[Check::Data, Check::Majority];
+const READY: &[Check] = &[Check::Data, Check::Majority, Check::Disk];
 const HEALTHY: &[Check] =
-    &[Check::Threads, Check::Data, Check::Majority, Check::Log, Check::Memory, Check::Snapshots];
+    &[Check::Threads, Check::Data, Check::Majority, Check::Disk, Check::Log, Check::Memory, Check::Snapshots];
 
 pub(super) fn add(routes: &mut Routes, late: &LateFacts) {
     let pulses = Arc::new(Pulses::default());
@@ -64,6 +66,7 @@ impl Check {
             Check::Threads => "threads",
             Check::Data => "data",
             Check::Majority => "majority",
+            Check::Disk => "disk",
             Check::Log => "log",
             Check::Memory => "memory",
             Check::Snapshots => "snapshots",
@@ -92,7 +95,10 @@ impl Check {
                 ),
                 None => Some("the server is out of touch with a majority, or behind it".to_owned()),
             },
-            Check::Log => trouble(|trouble| matches!(trouble, Trouble::Log(_))),
+            Check::Disk => facts.metrics.is_draining().then(|| {
+                "the log cannot grow on this server, so it sends its clients to the others".to_owned()
+            }),
+            Check::Log => trouble(|trouble| matches!(trouble, Trouble::Log(_) | Trouble::LogElsewhere(_))),
             Check::Memory => {
                 trouble(|trouble| matches!(trouble, Trouble::Memory(_) | Trouble::MemoryElsewhere(_)))
             }
@@ -233,7 +239,7 @@ mod tests {
             told(&Health::of(READY, &[], fault)).await,
             (
                 503,
-                "{\"status\":\"fail\",\"reason\":\"alone\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"alone\"}}\n"
+                "{\"status\":\"fail\",\"reason\":\"alone\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"alone\",\"disk\":\"ok\"}}\n"
                     .to_owned()
             )
         );
@@ -242,7 +248,7 @@ mod tests {
             told(&Health::of(READY, &excluded, fault)).await,
             (
                 200,
-                "{\"status\":\"ok\",\"reason\":\"\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"excluded\"},\
+                "{\"status\":\"ok\",\"reason\":\"\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"excluded\",\"disk\":\"ok\"},\
                  \"unknown_checks\":[\"mistyped\"]}\n"
                     .to_owned()
             )

@@ -29,11 +29,23 @@ impl Metrics {
         let memory = gate.memory();
         let own = memory.room().filter(|_| memory.is_short()).map(Trouble::Memory);
         let all = [
-            gate.log_obstacle().map(Trouble::Log),
+            gate.log_obstacle()
+                .map(Trouble::Log)
+                .or_else(|| gate.log_full_elsewhere().map(Trouble::LogElsewhere)),
             own.or_else(|| memory.elsewhere().map(Trouble::MemoryElsewhere)),
             snapshots.obstacle().map(Trouble::Snapshots),
         ];
         all.into_iter().flatten()
+    }
+
+    /// A counter that changes with each snapshot that this server writes.
+    pub(crate) fn snapshots_written(&self) -> u64 {
+        self.sources.snapshots.time.distribution().count
+    }
+
+    /// Whether this server sends its clients to other servers because its log cannot grow.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.sources.lease.is_draining()
     }
 
     /// The worst of the [troubles](Self::troubles).

@@ -137,7 +137,7 @@ impl Metrics {
         if self.sources.read_only_mode && status.applied.0 > 0 && lease.is_cut_off(self.started, now) {
             return Some(Mode::ReadOnly);
         }
-        if !status.serving || !lease.holds_for_all(now) {
+        if !status.serving || !lease.is_in_touch(now) {
             return None;
         }
         let is_voter = status.membership.voters.contains(&status.node);

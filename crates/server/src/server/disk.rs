@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
-use ostler_storage::{Identity, Log, SnapshotStore, SpareMaker};
+use ostler_storage::{Identity, Log, SnapshotInfo, SnapshotStore, SpareMaker};
 
 use super::shared::Shared;
 use crate::config::ServerConfig;
+use crate::disk_budget::{self, DiskBudget};
 use crate::log_writer::{LogStats, LogWriter, LogWriterHandle};
 use crate::metrics::DiskSpace;
 use crate::peers::Peers;
@@ -33,15 +34,19 @@ impl Disk {
         config: &ServerConfig,
         shared: &Shared,
         log: Log,
-        store: &SnapshotStore,
+        (store, newest): (&SnapshotStore, Option<&SnapshotInfo>),
         identity: Identity,
         peers: Option<Arc<Peers>>,
     ) -> (Disk, LogWriterHandle, Sender<SnapshotJob>) {
         let records = Arc::new(SessionRecords::open(shared.recorder.clone(), &config.data));
         let log_stats = Arc::new(LogStats::default());
         let spares = log.spare_maker();
+        let newest = newest.map_or(0, |info| info.meta.index);
+        let is_shared = disk_budget::is_disk_shared(&config.data);
+        let budget = DiskBudget::new(&log, store.clone(), newest, &config.data, is_shared);
         let (log_writer, log_handle) = LogWriter::new(
             log,
+            budget,
             shared.core.clone(),
             peers,
             shared.gate.clone(),

@@ -74,6 +74,8 @@ pub struct ServerReport {
 pub enum Trouble {
     /// Writes are refused: the log cannot grow.
     Log(Obstacle),
+    /// Writes are refused: the log of another server cannot grow, and there is no quorum without that server.
+    LogElsewhere(ServerId),
     /// The tree must not grow: this server has no memory for that.
     Memory(Room),
     /// Another server has none.
@@ -88,6 +90,11 @@ impl fmt::Display for Trouble {
             Trouble::Log(obstacle) => {
                 write!(f, "{WRITES_REFUSED}: {}; {}", obstacle.at("dataLogDir"), obstacle.remedy())
             }
+            Trouble::LogElsewhere(server) => write!(
+                f,
+                "{WRITES_REFUSED}: the log of server {} cannot grow, and the quorum needs it; free some space there",
+                server.get()
+            ),
             Trouble::Memory(room) => write!(
                 f,
                 "{GROWTH_REFUSED}: {room} of memory are in use; delete znodes, or raise {}",

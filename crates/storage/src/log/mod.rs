@@ -3,6 +3,7 @@
 //! [`Log::append`] writes any number of batches with one `pwrite` and at most one `fdatasync`. The bytes are
 //! described in `docs/log-and-snapshot.md`.
 
+mod growth;
 mod reader;
 mod record;
 mod replay;
@@ -15,6 +16,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use growth::Growth;
 pub use reader::{LogReadError, LogReader};
 pub use record::MAX_ENTRY_BYTES;
 use record::{Encoder, Stamp};
@@ -35,8 +37,9 @@ pub struct Log {
     identity: Identity,
     options: LogOptions,
     spares: SpareMaker,
-    /// Full segments, oldest first: number and largest index.
-    closed: VecDeque<(u64, u64)>,
+    /// Full segments, oldest first: number, largest index and file size.
+    closed: VecDeque<(u64, u64, u64)>,
+    growth: Growth,
     current: Current,
     first_index: u64,
     last_index: u64,
@@ -108,7 +111,8 @@ impl Log {
             term_before: scan.term_before,
             cut: scan.cut.clone(),
         };
-        let log = Log::resume(disk, dir, options, scan)?;
+        let mut log = Log::resume(disk, dir, options, scan)?;
+        recovered.entries.iter().for_each(|entry| log.count(entry));
         Ok((log, recovered))
     }
 
@@ -167,7 +171,8 @@ impl Log {
         }
         disk.sync_dir(dir).on("sync", dir)?;
 
-        let closed = scan.segments[..scan.segments.len() - 1].iter().map(|s| (s.seq, s.max_index)).collect();
+        let closed = scan.segments[..scan.segments.len() - 1].iter();
+        let closed = closed.map(|s| (s.seq, s.max_index, s.end.max(s.header.segment_bytes))).collect();
         let log = Log {
             current: Current {
                 seq: last.seq,
@@ -183,6 +188,7 @@ impl Log {
             options,
             spares,
             closed,
+            growth: Growth::new(options.segment_bytes / 16),
             first_index: scan.base + 1,
             last_index: scan.last_index,
             last_term: scan.last_term,
@@ -255,9 +261,10 @@ impl Log {
     /// # Errors
     /// The log stays usable. The remaining segments are purged by a later call or at the next start.
     pub fn purge(&mut self, up_to_index: u64) -> Result<usize, DiskError> {
+        self.growth.purge(up_to_index);
         let mut freed = None;
         let mut purged = 0;
-        while let Some(&(seq, max_index)) = self.closed.front() {
+        while let Some(&(seq, max_index, _)) = self.closed.front() {
             if max_index > up_to_index {
                 break;
             }
@@ -353,6 +360,25 @@ impl Log {
     /// Number of the log's segments, the current one included and spares not.
     pub fn segments(&self) -> usize {
         self.closed.len() + 1
+    }
+
+    /// Size of the log's segments, the current one included and spares not.
+    pub fn file_bytes(&self) -> u64 {
+        self.closed.iter().map(|&(.., bytes)| bytes).sum::<u64>() + self.current.end.max(self.current.limit)
+    }
+
+    /// Bytes of the entries after a snapshot's index, up to a sixteenth of a segment too high. The snapshot must not be
+    /// older than the one that the log was opened with.
+    pub fn bytes_after(&self, index: u64) -> u64 {
+        self.growth.after(index)
+    }
+
+    /// Free bytes on the log's disk.
+    ///
+    /// # Errors
+    /// The system does not report it.
+    pub fn free_bytes(&self) -> Result<u64, DiskError> {
+        self.disk.free_bytes(&self.dir).on("examine", &self.dir)
     }
 
     /// Checks that the batches continue the log. Returns the size of their records in bytes.
@@ -458,7 +484,7 @@ impl Log {
         let limit = self.options.segment_bytes;
         let next = Current { seq: spare.seq, file: spare.file, limit, end, synced: end, max_index: 0 };
         let full = std::mem::replace(&mut self.current, next);
-        self.closed.push_back((full.seq, full.max_index));
+        self.closed.push_back((full.seq, full.max_index, full.end.max(full.limit)));
         Ok(())
     }
 
@@ -471,6 +497,7 @@ impl Log {
             }
             for entry in &batch.entries {
                 self.current.max_index = self.current.max_index.max(entry.index);
+                self.count(entry);
             }
             if let Some(entry) = batch.entries.last() {
                 (self.last_index, self.last_term) = (entry.index, entry.term);
@@ -479,6 +506,10 @@ impl Log {
         }
         self.buffer.clear();
         self.buffer.shrink_to(KEEP_BUFFER);
+    }
+
+    fn count(&mut self, entry: &Entry) {
+        self.growth.append(entry.index, record::entry_size(entry.data.len()) as u64);
     }
 
     fn want_spare(&self) {

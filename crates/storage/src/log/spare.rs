@@ -4,8 +4,9 @@
 //! [`SpareMaker::prepare`] is one step without threads, for a simulator or a test;
 //! [`SpareMaker::run`] is the loop a background thread runs on a real disk.
 
+use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::segment;
@@ -28,6 +29,8 @@ struct Shared {
     segment_bytes: u64,
     state: Mutex<State>,
     changed: Condvar,
+    /// See [`SpareMaker::leave_free`].
+    may_leave: OnceLock<Box<dyn Fn(u64) -> bool + Send + Sync>>,
 }
 
 #[derive(Default)]
@@ -48,8 +51,15 @@ pub(crate) struct Spare {
 
 impl SpareMaker {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf, segment_bytes: u64) -> SpareMaker {
-        let shared = Shared { disk, dir, segment_bytes, state: Mutex::default(), changed: Condvar::new() };
+        let (state, changed, may_leave) = Default::default();
+        let shared = Shared { disk, dir, segment_bytes, state, changed, may_leave };
         SpareMaker { shared: Arc::new(shared) }
+    }
+
+    /// Makes a segment only if `may_leave` accepts the number of free bytes that would remain. Otherwise the disk counts
+    /// as full. Only the first call has an effect.
+    pub fn leave_free(&self, may_leave: impl Fn(u64) -> bool + Send + Sync + 'static) {
+        self.shared.may_leave.get_or_init(|| Box::new(may_leave));
     }
 
     /// Prepares the spare if one is wanted, and returns whether it did. This blocks on the disk, but never on the log's
@@ -81,7 +91,24 @@ impl SpareMaker {
     }
 
     fn make(&self, seq: u64, recycle: Option<PathBuf>) -> Result<Arc<dyn DiskFile>, DiskError> {
-        let Shared { disk, dir, segment_bytes, .. } = &*self.shared;
+        let Shared { disk, dir, segment_bytes, may_leave, .. } = &*self.shared;
+        if let Some(may_leave) = may_leave.get()
+            && let Ok(free) = disk.free_bytes(dir)
+        {
+            let left = if recycle.is_some() { Some(free) } else { free.checked_sub(*segment_bytes) };
+            let refusal = match left {
+                None => Some("no space left on device"),
+                Some(left) => {
+                    (!may_leave(left)).then_some("the remaining space is reserved for the next snapshot")
+                }
+            };
+            if let Some(refusal) = refusal {
+                // The snapshot needs this space too. A file that stays is removed at the next start.
+                let _ = recycle.map(|free| disk.remove(&free));
+                let error = io::Error::new(io::ErrorKind::StorageFull, refusal);
+                return Err(DiskError::new("create", &segment::path(dir, seq, "wal"), error));
+            }
+        }
         segment::make(&**disk, dir, seq, *segment_bytes, recycle, None)
     }
 

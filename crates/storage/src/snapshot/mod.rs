@@ -15,7 +15,7 @@ pub use reader::SnapshotReader;
 pub use writer::SnapshotWriter;
 
 use crate::Obstacle;
-use crate::disk::Disk;
+use crate::disk::{Disk, OpenMode};
 use crate::error::{Damage, DiskError, IoContext};
 
 /// Why a snapshot cannot be used or written.
@@ -251,6 +251,18 @@ impl SnapshotStore {
     /// The system does not report it.
     pub fn free_bytes(&self) -> Result<u64, DiskError> {
         self.disk.free_bytes(&self.dir).on("examine", &self.dir)
+    }
+
+    /// Total size of the finished snapshots, and of those that are being written or received.
+    ///
+    /// # Errors
+    /// The directory cannot be listed.
+    pub fn used_bytes(&self) -> Result<[u64; 2], DiskError> {
+        let names = self.disk.list(&self.dir).on("list", &self.dir)?;
+        // A file may be removed or renamed meanwhile.
+        let size =
+            |name| self.disk.open(&self.dir.join(name), OpenMode::Read).and_then(|file| file.len()).ok();
+        Ok([EXTENSION, TMP].map(|end| names.iter().filter(|name| name.ends_with(end)).filter_map(size).sum()))
     }
 
     /// The indexes of the newest `keep` readable snapshots, and the files that are older; newest first.

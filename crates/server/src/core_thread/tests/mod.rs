@@ -168,11 +168,13 @@ impl Server {
             ostler_node::write_founding(&dir, identity, &mut state, options, 1).unwrap();
         }
         let data = dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap();
-        let Recovered { log, log_tail, .. } = Recovered::read(dir, data, 7, &mut |_, _| ()).unwrap();
+        let Recovered { log, log_tail, snapshots, .. } =
+            Recovered::read(dir, data, 7, &mut |_, _| ()).unwrap();
         let gate = Arc::new(Gate::new(&config.listen, None, 0));
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
+        let budget = crate::disk_budget::tests::budget(&log, snapshots);
         let (log_writer, log) =
-            LogWriter::new(log, sender.clone(), links, gate.clone(), Arc::default(), FAILED);
+            LogWriter::new(log, budget, sender.clone(), links, gate.clone(), Arc::default(), FAILED);
 
         let (state, store): (SharedState, _) = (Arc::new(state.into()), store_on(&snapshot_disk));
         if let Some((peers, roster)) = &peers {

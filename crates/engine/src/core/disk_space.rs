@@ -1,0 +1,59 @@
+//! Servers report to each other when their log cannot grow.
+//!
+//! While a quorum has space, a full server drains: it disconnects its clients, which then move to another server. Otherwise
+//! no server could take their writes, so all keep their clients and serve reads. All of them then refuse writes, because a
+//! voter that has used up its log's reserve stops answering heartbeats, and the ensemble would lose its leader.
+
+use ostler_types::{NodeId, ServerId};
+
+use super::Core;
+use super::memory::Shortage;
+use crate::Millis;
+use crate::peer::{PeerFrame, REPORTS_DISK};
+
+/// Delay before draining. Disks of equal size fill at the same time, and a new link brings its first report within a second.
+const DRAIN_AFTER_MS: Millis = 2_000;
+
+#[derive(Debug, Default)]
+pub(super) struct DiskSpace {
+    pub(super) shortage: Shortage,
+    /// Since when this server has been full while a quorum had space.
+    full_alone_since: Option<Millis>,
+    full_voter_in_quorum: Option<NodeId>,
+}
+
+impl Core {
+    /// Takes whether this server's log cannot grow, and reports it to the others. Call it with each tick. Returns whether
+    /// the server is draining, if that has changed.
+    pub fn judge_disk(&mut self, is_full: bool, now: Millis) -> Option<bool> {
+        if self.disk_space.shortage.is_news(is_full, now) {
+            let up = self.links.iter().filter(|(_, link)| link.up && link.version >= REPORTS_DISK);
+            for node in up.map(|(&node, _)| node).collect::<Vec<_>>() {
+                self.send(node, &PeerFrame::Disk { is_full }, false);
+            }
+        }
+        let (own, voters) = (self.replicator.node_id(), &self.membership.voters);
+        let is_reported = |node: NodeId| self.disk_space.shortage.is_reported_by(node, now);
+        let has_quorum = |oldest_version: u16| {
+            let is_linked =
+                |node| self.links.get(&node).is_some_and(|link| link.up && link.version >= oldest_version);
+            let has_space = |node| if node == own { !is_full } else { is_linked(node) && !is_reported(node) };
+            voters.iter().filter(|&&node| has_space(node)).count() > voters.len() / 2
+        };
+        // Earlier releases do not report. They are no reason to drain, and none to refuse writes.
+        let is_full_alone = is_full && has_quorum(REPORTS_DISK);
+        let full_voter = voters.iter().copied().find(|&node| is_reported(node)).filter(|_| !has_quorum(0));
+
+        let space = &mut self.disk_space;
+        space.full_voter_in_quorum = full_voter;
+        space.full_alone_since = is_full_alone.then(|| space.full_alone_since.unwrap_or(now));
+        let is_draining = space.full_alone_since.is_some_and(|since| now >= since + DRAIN_AFTER_MS);
+        self.lease.set_draining(is_draining).then_some(is_draining)
+    }
+
+    /// Another voter whose log cannot grow, if the voters with space are no quorum. Writes must then be refused.
+    pub fn full_voter_in_quorum(&self) -> Option<ServerId> {
+        let slot = self.slot_of(self.disk_space.full_voter_in_quorum?)?;
+        Some(self.replica.state().read().membership().id_of(slot))
+    }
+}

@@ -1,0 +1,67 @@
+//! Servers whose logs cannot grow.
+
+use super::{TICK_MS, World};
+use crate::Millis;
+use crate::peer::{PeerFrame, REPORTS_DISK};
+
+impl World {
+    /// Lets time pass while these nodes are full.
+    fn pass_full(&mut self, ms: Millis, full: &[u64]) {
+        for _ in 0..ms / TICK_MS {
+            self.pass(TICK_MS);
+            let now = self.now;
+            for node in 1..=self.cores.len() as u64 {
+                self.core(node).judge_disk(full.contains(&node), now);
+            }
+            self.settle();
+        }
+    }
+
+    fn serving(&self) -> Vec<bool> {
+        self.cores.iter().map(|core| core.lease.holds(30_000, self.now)).collect()
+    }
+}
+
+#[test]
+fn a_full_server_drains_while_a_quorum_has_space() {
+    for full in 1..=3 {
+        let mut world = World::led_by_first(3);
+        world.pass_full(1_000, &[full]);
+        assert_eq!(world.serving(), [true; 3], "the others may be about to fill too");
+        world.pass_full(2_000, &[full]);
+        assert_eq!(world.serving(), [1, 2, 3].map(|node| node != full));
+        assert!(world.cores.iter().all(|core| core.full_voter_in_quorum().is_none()));
+        world.pass_full(100, &[]);
+        assert_eq!(world.serving(), [true; 3]);
+    }
+}
+
+#[test]
+fn without_a_quorum_that_has_space_all_serve_and_refuse_writes() {
+    let mut world = World::led_by_first(3);
+    world.pass_full(3_000, &[3]);
+    for full in [&[2, 3][..], &[1, 2, 3]] {
+        world.pass_full(5_000, full);
+        assert_eq!(world.serving(), [true; 3]);
+        assert_eq!(world.core(1).full_voter_in_quorum(), Some(2.into()));
+    }
+    world.pass_full(200, &[3]);
+    assert_eq!(world.core(1).full_voter_in_quorum(), None);
+}
+
+#[test]
+fn a_full_standalone_server_keeps_its_clients() {
+    let mut world = World::led_by_first(1);
+    world.pass_full(5_000, &[1]);
+    assert_eq!(world.serving(), [true]);
+}
+
+#[test]
+fn an_earlier_release_gets_no_report_and_is_not_assumed_to_have_space() {
+    let mut world = World::led_by_first(3);
+    world.link(2, 3, REPORTS_DISK - 1);
+    world.pass_full(5_000, &[3]);
+    assert_eq!(world.serving(), [true; 3]);
+    assert!(!world.sent.iter().any(|(_, to, frame)| *to == 2 && matches!(frame, PeerFrame::Disk { .. })));
+    assert_eq!(world.core(1).full_voter_in_quorum(), None);
+}

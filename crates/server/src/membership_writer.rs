@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use ostler_tree::{Member, Membership, PendingChange};
-use ostler_types::member::ServerSpec;
+use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{LogIndex, ServerId, Zxid};
 
 use crate::config::{MembershipFiles, ServerConfig};
@@ -35,6 +35,9 @@ pub(crate) struct MembershipWatch {
     seen: Option<(Zxid, Option<LogIndex>, usize)>,
     /// This server's own line.
     own: Option<OwnLine>,
+    /// The quorum addresses of its configured line, until a reconfig moves it. The files keep them: the membership may have
+    /// published ports instead, on which this server could not listen at its next start.
+    listens_at: Option<Vec<PeerAddress>>,
 }
 
 /// This server's line of the membership: at the start of this process, and now.
@@ -75,6 +78,7 @@ pub(crate) fn watch(
         proposed: None,
         seen: None,
         own: None,
+        listens_at: config.ensemble.as_ref().map(|ensemble| ensemble.this().addresses.clone()),
     };
     (watch, writer)
 }
@@ -122,6 +126,9 @@ impl MembershipWatch {
             return None;
         };
         let last = std::mem::replace(&mut own.last, spec.clone());
+        if last.addresses != spec.addresses {
+            self.listens_at = None;
+        }
         if last.client == spec.client {
             return None;
         }
@@ -150,7 +157,11 @@ impl MembershipWatch {
             self.proposed = None;
             self.written = membership.version;
             self.is_split = true;
-            self.send(Job::Commit(specs(&membership.by_id(members)), membership.version));
+            let mut lines = specs(&membership.by_id(members));
+            if let Some((own, addresses)) = lines.get_mut(&self.server_id).zip(self.listens_at.as_ref()) {
+                own.addresses.clone_from(addresses);
+            }
+            self.send(Job::Commit(lines, membership.version));
         }
     }
 
@@ -233,6 +244,7 @@ mod tests {
             proposed: None,
             seen: None,
             own: None,
+            listens_at: None,
         };
         (watch, jobs)
     }
@@ -263,6 +275,21 @@ mod tests {
         watch.look(&membership(5, &[1, 2], None), Zxid(10));
         let last = jobs.try_iter().last();
         assert_eq!(last, Some(Job::Commit(lines(&[1, 2]), Zxid(5))));
+    }
+
+    #[test]
+    fn the_files_keep_the_listen_address_until_a_reconfig_moves_the_server() {
+        let (mut watch, jobs) = watching(0);
+        watch.listens_at = Some(ServerSpec::parse("inner:7:8").unwrap().addresses);
+        let mut written = |membership| {
+            watch.look(&membership, Zxid(9));
+            let Ok(Job::Commit(lines, _)) = jobs.try_recv() else { panic!("nothing is committed") };
+            lines[&1.into()].to_string()
+        };
+        assert_eq!(written(membership(5, &[1, 2], None)), "inner:7:8:participant;0.0.0.0:3");
+        let mut moved = membership(6, &[1, 2], None);
+        moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("new:1:2;3").unwrap();
+        assert_eq!(written(moved), "new:1:2:participant;0.0.0.0:3");
     }
 
     #[test]

@@ -246,27 +246,31 @@ impl Nursery {
     /// A voter that is configured with others than this server, and the first difference.
     fn disagreement(&self) -> Option<(ServerId, String)> {
         let mut others = self.voters().filter_map(|(server, _)| Some((server, self.unborn.get(&server)?)));
-        others.find_map(|(server, caller)| Some((server, self.difference(&caller.says)?)))
+        others.find_map(|(server, caller)| Some((server, self.difference(caller)?)))
     }
 
-    /// The line of a server as the others have it: many write 0.0.0.0 for themselves.
+    /// The line of a server as the others have it. Its line for itself says only where it listens: that may be 0.0.0.0, or an
+    /// address behind published ports.
     fn reachable(&self, server: ServerId, spec: &ServerSpec) -> ServerSpec {
-        if !spec.has_wildcard() {
+        if server != self.server && !spec.has_wildcard() {
             return spec.clone();
         }
         let others = self.unborn.values().filter(|caller| caller.server != server);
         let mut lines = others.filter_map(|caller| parse_voters(&caller.says).remove(&server));
-        lines.find(|line| !line.has_wildcard()).unwrap_or_else(|| spec.clone())
+        let theirs = lines.find(|line| !line.has_wildcard());
+        theirs.filter(|line| spec.has_wildcard() || !same(spec, line)).unwrap_or_else(|| spec.clone())
     }
 
-    /// The first voter that is not the same in another server's configuration, with both lines.
-    fn difference(&self, theirs: &str) -> Option<String> {
-        let theirs = parse_voters(theirs);
+    /// The first voter that is not the same in another server's configuration, with both lines. The addresses of the two
+    /// servers themselves are not compared, because one line of each pair is a listen address.
+    fn difference(&self, caller: &Caller) -> Option<String> {
+        let theirs = parse_voters(&caller.says);
         let mine: BTreeMap<ServerId, &ServerSpec> = self.voters().collect();
         let servers: BTreeSet<ServerId> = mine.keys().chain(theirs.keys()).copied().collect();
         servers.into_iter().find_map(|server| {
             let (mine, their) = (mine.get(&server).copied(), theirs.get(&server));
-            if mine.zip(their).is_some_and(|(mine, their)| same(mine, their)) {
+            let is_own_line = server == self.server || server == caller.server;
+            if mine.zip(their).is_some_and(|(mine, their)| is_own_line || same(mine, their)) {
                 return None;
             }
             let line = |spec: Option<&ServerSpec>| {
@@ -358,7 +362,8 @@ impl Nursery {
                  there is no leader; then see `ostler recover --help`"
             ),
             _ => format!(
-                "{this}, and the cluster (seen at {servers}) does not know server {me}: add it with reconfig"
+                "{this}, and the cluster (seen at {servers}) does not know server {me}: add it with reconfig. A single server \
+                 also adds the servers of its server.N lines when it starts with reconfigEnabled=false"
             ),
         }
     }

@@ -384,10 +384,27 @@ fn founded_with(mine: [&str; 2], theirs: [&str; 2]) -> Option<BTreeMap<ServerId,
 }
 
 #[test]
-fn servers_that_differ_in_an_address_found_nothing() {
-    let mine = ["a:1:9", "b:1:9"];
-    for other in ["x:1:9", "b:2:9", "b:1:9|x:1:9"] {
-        assert_eq!(founded_with(mine, ["a:1:9", other]), None, "{other}");
+fn servers_that_differ_in_the_address_of_a_third_found_nothing() {
+    for third in ["x:1:9", "c:2:9", "c:1:9|x:1:9"] {
+        let mut nursery = unborn(1, &LINES[..3], &Past::New);
+        assert_eq!(hears(&mut nursery, caller(3, &LINES[..3], None, ""), None), None);
+        assert_eq!(
+            hears(&mut nursery, caller(2, &["a:1:9", "b:1:9", third], None, ""), None),
+            None,
+            "{third}"
+        );
+    }
+}
+
+#[test]
+fn a_server_behind_published_ports_is_a_member_as_the_others_know_it() {
+    let published = ["host:21:31", "host:22:32"];
+    for inner in ["0.0.0.0:1:9", "172.17.0.2:1:9", "host:1:9"] {
+        assert_eq!(
+            founded_with([inner, published[1]], [published[0], inner]),
+            Some(servers(&published)),
+            "{inner}"
+        );
     }
 }
 

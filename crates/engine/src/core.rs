@@ -74,7 +74,7 @@ pub struct CoreSettings {
     /// How sessions expire while this server leads.
     pub expiry: ExpirySettings,
     /// This server as a member, by its configuration; empty if the configuration does not name it. A standalone server
-    /// records this in its state, so that others can join it.
+    /// records this in its state, so that others can join it. Further members, without nodes, are added when they connect.
     pub own_members: BTreeMap<ServerId, Member>,
     /// Whether its configuration makes it a standalone server. If it is also the only member, the membership is
     /// removed.

@@ -129,6 +129,8 @@ impl Roster {
                     unique.push(address);
                 }
             }
+            // A server that has grown into an ensemble may be a member as 0.0.0.0, which leads to the dialing host.
+            unique.sort_by_key(|address| is_everywhere(&address.host));
             PeerTarget { server_id, addresses: unique }
         };
         now.into_iter().map(target).collect()

@@ -85,6 +85,7 @@ impl Core {
         );
         leader.expiry.shortest_lease = self.lease.length(0);
         let has_members = !state.membership().members.is_empty();
+        let grows = state.membership().members.len() == 1 && self.settings.own_members.len() > 1;
         let pending = state.membership().pending.as_ref().map(|pending| pending.begun);
         drop(state);
         self.leader = Some(leader);
@@ -100,7 +101,10 @@ impl Core {
                     });
                 }
                 self.own_command(&Command::ForgetMembers);
-            } else if !has_members && !self.settings.own_members.is_empty() {
+            } else if grows || !has_members && !self.settings.own_members.is_empty() {
+                if grows {
+                    self.own_command(&Command::ForgetMembers);
+                }
                 let members = self.settings.own_members.clone();
                 self.own_command(&Command::AdoptMembers { members });
             }

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use ostler_client::connection::Session;
 use ostler_types::{CreateMode, open_acl};
 
+use crate::member_servers::Ensemble;
 use crate::server::{Server, block_on};
 
 /// Comes with a session, which has an ephemeral znode; returns it and what `/zookeeper/config` says.
@@ -48,5 +49,57 @@ fn a_single_server_line_is_published_only_by_a_server_that_may_grow() {
         let server = Server::start(dir.path(), &alone);
         assert_eq!(block_on(visit(&server, Some(session.clone()))).1, "");
         server.stop();
+    }
+}
+
+#[test]
+fn an_ensemble_of_one_reports_a_leader() {
+    let mut ensemble = Ensemble::new(1);
+    ensemble.configure(1, &[(1, "participant")], "standaloneEnabled=false");
+    ensemble.start(1);
+    ensemble.wait_for_mode(1, &["leader"]);
+    let figures = ensemble.word(1, "mntr");
+    assert!(
+        figures.contains("zk_server_state\tleader\n") && figures.contains("zk_synced_followers\t0\n"),
+        "{figures}"
+    );
+}
+
+/// As when the replicas of a chart go from 1 to 3.
+#[test]
+fn without_reconfig_a_single_server_adds_the_servers_of_its_lines() {
+    let members = [1, 2, 3].map(|id| (id, "participant"));
+    for (numbers, has_line) in [([1, 2, 3], true), ([1, 2, 3], false), ([0, 1, 2], true)] {
+        let mut ensemble = Ensemble::numbered(numbers.into());
+        if has_line {
+            ensemble.configure(1, &members[..1], "reconfigEnabled=false");
+        } else {
+            ensemble.configure_standalone(1);
+        }
+        ensemble.start(1);
+        ensemble.wait_for_mode(1, &["standalone"]);
+        let create = |ensemble: &Ensemble, id, path| {
+            block_on(async {
+                ensemble
+                    .client(id)
+                    .await
+                    .create(path, b"", &open_acl(), CreateMode::Persistent)
+                    .await
+                    .unwrap();
+            });
+        };
+        create(&ensemble, 1, "/kept");
+        ensemble.stop(1);
+        for id in [2, 3, 1] {
+            ensemble.configure(id, &members, "reconfigEnabled=false");
+            ensemble.start(id);
+        }
+        for id in [2, 3] {
+            ensemble.wait_for_mode(id, &["leader", "follower"]);
+        }
+        create(&ensemble, 1, "/kept/first");
+        ensemble.stop(1);
+        ensemble.leader(&[2, 3]);
+        create(&ensemble, 3, "/kept/first/second");
     }
 }

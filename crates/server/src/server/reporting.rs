@@ -62,7 +62,10 @@ impl Reporting {
             recorder: shared.recorder.clone(),
             slow_fsync: config.data.fsync_warning,
             read_only_mode: config.read_only_mode,
-            in_ensemble: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.servers.len() > 1),
+            in_ensemble: config
+                .ensemble
+                .as_ref()
+                .is_some_and(|ensemble| ensemble.servers.len() > 1 || !config.standalone_enabled),
         };
         let metrics = Arc::new(Metrics::new(sources, started));
         let port = |address: Option<SocketAddr>| address.map(|address| address.port());

@@ -1,5 +1,7 @@
 //! What the configuration means for the parts of `engine`.
 
+use std::collections::BTreeMap;
+
 use ostler_engine::{
     AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
     FrontendSettings, RecorderSettings, ReplicaSettings,
@@ -97,9 +99,6 @@ pub(super) fn replica_settings(config: &ServerConfig, shared: &Shared) -> Replic
 
 pub(super) fn core_settings(config: &ServerConfig, node_id: NodeId) -> CoreSettings {
     let tree = &config.tree;
-    let own_member = |ensemble: &config::EnsembleConfig| {
-        (ensemble.server_id, Member { node: Some(node_id), spec: ensemble.this().clone() })
-    };
     CoreSettings {
         replicated: Settings {
             skip_acl: tree.skip_acl,
@@ -123,10 +122,22 @@ pub(super) fn core_settings(config: &ServerConfig, node_id: NodeId) -> CoreSetti
             jitter_percent: config.sessions.expiry.jitter_percent,
             alarm_percent: config.sessions.expiry.alarm_percent,
         },
-        own_members: config.ensemble.iter().map(own_member).collect(),
+        own_members: own_members(config, node_id),
         is_standalone: config.ensemble.is_none(),
         queue_bytes: Sizes::new(config).queue,
     }
+}
+
+/// The members that this server records if it is the only node. Without `reconfig`, its lines are the only way to add others.
+fn own_members(config: &ServerConfig, node_id: NodeId) -> BTreeMap<ServerId, Member> {
+    let Some(ensemble) = &config.ensemble else { return BTreeMap::new() };
+    let adds_others = !config.reconfig_enabled && ensemble.this().votes();
+    let lines = ensemble.servers.iter().filter(|&(&id, _)| adds_others || id == ensemble.server_id);
+    lines
+        .map(|(&id, spec)| {
+            (id, Member { node: (id == ensemble.server_id).then_some(node_id), spec: spec.clone() })
+        })
+        .collect()
 }
 
 /// This server's number: what others and clients know it by.

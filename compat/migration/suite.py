@@ -27,7 +27,7 @@ ENOUGH = 3
 def run(kit):
     directory = kit.work()
     cases = []
-    for case in (there_and_back, every_snapshot) if kit.quick else (there_and_back, every_snapshot, ensembles):
+    for case in (there_and_back, fence, every_snapshot) if kit.quick else (there_and_back, fence, every_snapshot, ensembles):
         shutil.rmtree(directory / case.__name__, ignore_errors=True)
         try:
             case(kit, directory / case.__name__)
@@ -83,6 +83,41 @@ def there_and_back(kit, directory):
         assert "digest" not in "".join(line for line in log.splitlines() if "mismatch" in line or "not match" in line), "ZooKeeper finds another digest"
     finally:
         after.stop()
+
+
+def fence(kit, directory):
+    """ZooKeeper does not start on files that Ostler has taken over, even with a new log directory, until the fence is removed."""
+    real = Real(directory / "before")
+    try:
+        real.start()
+        trees.create(real.peer, real.peer.control, "/old", b"o")
+        before = trees.znodes(real.peer)
+    finally:
+        real.stop()
+    ostler = servers.Server("ostler", directory / "ostler", more={"takeOverZooKeeper": "true"})
+    (ostler.directory / "data").rmdir()
+    (ostler.directory / "data").symlink_to(real.directory / "data")
+    try:
+        ostler.start()
+    finally:
+        ostler.stop()
+
+    configuration = real.config_file.read_text()
+    for more, cause in (("", "invalid magic number"), (f"dataLogDir={directory}/new-log\n", "Snapshot directory has log files")):
+        real.config_file.write_text(configuration + more)
+        try:
+            done = subprocess.run(real.command, capture_output=True, text=True, timeout=60, check=False)
+        except subprocess.TimeoutExpired:
+            raise AssertionError("ZooKeeper runs in spite of the fence") from None
+        assert done.returncode != 0 and cause in done.stdout + done.stderr, done.stderr[-2000:]
+
+    real.config_file.write_text(configuration)
+    (real.files / "log.7fffffffffffffff").unlink()
+    try:
+        real.start()
+        same(before, trees.znodes(real.peer), "without the fence")
+    finally:
+        real.stop()
 
 
 def every_snapshot(kit, directory):

@@ -138,6 +138,9 @@ pub(crate) struct ServeOptions {
     /// Keep the data here, whatever the file says.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+    /// Keep the log here, whatever the file says.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_log_dir: Option<PathBuf>,
     /// Serve clients here, whatever the file says: HOST:PORT.
     ///
     /// *:PORT is every interface. Port 0 takes any free one.
@@ -150,9 +153,12 @@ pub(crate) struct ServeOptions {
     pub(crate) id: Option<ServerId>,
     /// Take over the data of Apache ZooKeeper, if there is none of Ostler.
     ///
-    /// It is in the same data directory. Its files stay as they are.
+    /// It is in the same data directory. Its files stay, and a fence keeps ZooKeeper from starting on them.
     #[arg(long)]
     pub(crate) take_over_zookeeper: bool,
+    /// ZooKeeper's dataLogDir, if this server keeps its own log in another directory.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) take_over_log_dir: Option<PathBuf>,
     /// Stop, as at SIGTERM, when standard input ends.
     ///
     /// If it is a pipe, this is when the program that started this one is gone.

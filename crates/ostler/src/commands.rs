@@ -119,6 +119,8 @@ fn begin_again(variable: &str, value: &str) {
 fn load(settings: &[String], options: &ServeOptions) -> Result<Loaded, ConfigError> {
     let overrides = Overrides {
         data_dir: options.data_dir.clone(),
+        data_log_dir: options.data_log_dir.clone(),
+        take_over_log_dir: options.take_over_log_dir.clone(),
         listen: options.listen.clone(),
         server_id: options.id,
         take_over_zookeeper: options.take_over_zookeeper,

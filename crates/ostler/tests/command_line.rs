@@ -104,15 +104,14 @@ fn a_server_of_an_ensemble_is_told_which_one_it_is() {
 #[test]
 fn a_bad_file_is_a_usage_error_that_names_every_mistake() {
     let dir = tempfile::tempdir().unwrap();
-    let path = file(dir.path(), "clientPort=2181\ndatadir=/d\nforceSync=no\n");
+    let path = file(dir.path(), "clientPort=2181\ndatadir=/d\nelectionAlg=0\n");
     let output = ostler(&["serve", &path]);
     assert_eq!((output.status.code(), text(&output.stdout)), (Some(2), ""));
     assert_eq!(
         text(&output.stderr),
         format!(
             "ostler: {path}: 2 problems\n  {path}:2: datadir: unknown setting; did you mean dataDir, which is missing?\n  \
-             {path}:3: forceSync=no is refused: acknowledged writes would be lost when the machine loses power; \
-             remove it; use a throw-away dataDir on a memory file system where durability does not matter\n"
+             {path}:3: electionAlg=0 is refused: ZooKeeper itself no longer has another election algorithm; remove it\n"
         )
     );
     assert_eq!(ostler(&["serve", "/nonexistent/zoo.cfg"]).status.code(), Some(2));

@@ -1,5 +1,6 @@
 //! A server's way into its ensemble: its port for the others, and data that belongs to a cluster.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -9,13 +10,13 @@ use ostler_replication::Nodes;
 use ostler_storage::Identity;
 
 use crate::birth;
-use crate::clock;
 use crate::config::{EnsembleConfig, ServerConfig};
 use crate::core_desk::CoreSender;
 use crate::core_thread::CoreEvent;
 use crate::listen::{self, PortUse};
 use crate::member::Member;
 use crate::memory::Sizes;
+use crate::new_tree;
 use crate::peers::{self, Myself, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
 use crate::quorum_logins;
 use crate::recovery::{self, Recovered, RecoveryError};
@@ -58,7 +59,12 @@ pub(crate) fn open(
         };
     }
     let data_dir = take_over::open_alone(&config.data, waits_for)?;
-    let unborn = home.unborn_node(&data_dir).map_err(RecoveryError::from)?;
+    let mut unborn = home.unborn_node(&data_dir).map_err(RecoveryError::from)?;
+    let is_empty = unborn.is_some() || data_dir.is_fresh().map_err(RecoveryError::from)?;
+    if is_empty && !config.data.root_owners.is_empty() {
+        let state = Box::new(new_tree::state(BTreeMap::new(), &config.data));
+        recovery::found_alone(&data_dir, unborn.take(), state, &config.data)?;
+    }
     if config.is_standalone() {
         if unborn.is_some() {
             home.end_birth(&directory).map_err(RecoveryError::from)?;
@@ -114,7 +120,7 @@ fn be_born(
                     volume.found(members, |state| member.begin_life(unborn, identity, Some(state)))?
                 }
                 None => {
-                    let state = ostler_node::founded(members, recovery::random_id(), clock::wall_ms());
+                    let state = new_tree::state(members, &config.data);
                     member.begin_life(unborn, identity, Some(Box::new(state)))?
                 }
             };
@@ -134,7 +140,7 @@ fn be_born(
             ),
         ),
     };
-    take_over::note(&config.data).map_err(RecoveryError::from)?;
+    take_over::note(&config.data)?;
     peers.set_myself(introduction.of_data(&recovered.data));
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
     Ok(Opened { recovered, peers: Some((Arc::new(peers), roster)), membership })

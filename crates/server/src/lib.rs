@@ -30,6 +30,7 @@ mod member;
 mod membership_writer;
 mod memory;
 pub mod metrics;
+mod new_tree;
 mod offline;
 mod pace;
 pub mod peers;

@@ -42,6 +42,12 @@ pub enum RecoveryError {
     /// The files of ZooKeeper cannot be taken over.
     #[error("cannot take over the data of ZooKeeper: {0}")]
     TakeOver(Box<MigrationError>),
+    /// The fence cannot be written.
+    #[error(
+        "cannot keep ZooKeeper from starting on its outdated files: {0}. Remedy: let this server's user write to `version-2`, \
+         or move that directory away"
+    )]
+    NoFence(DiskError),
     /// Both have gone on since.
     #[error(
         "ZooKeeper has written {} after this server had taken its data over, so each has writes that the other lacks. Remedy: \
@@ -145,6 +151,20 @@ pub(crate) fn write_founding(
 ) -> Result<(), RecoveryError> {
     let now = clock::wall_ms() as u64;
     Ok(ostler_node::write_founding(data_dir, identity, state, log_options(config), now)?)
+}
+
+/// Makes the data of a server without others, beginning with `state`. `unborn` is the node of an interrupted earlier attempt.
+pub(crate) fn found_alone(
+    data_dir: &DataDir,
+    unborn: Option<u64>,
+    mut state: Box<State>,
+    config: &DataConfig,
+) -> Result<(), RecoveryError> {
+    let (home, node_id) = (home(config), unborn.unwrap_or_else(random_id));
+    // Until the data is complete, the next start removes it and begins again.
+    home.begin_birth(data_dir, node_id)?;
+    write_founding(data_dir, Identity { cluster_id: random_id(), node_id }, &mut state, config)?;
+    Ok(home.end_birth(data_dir.snapshot_dir())?)
 }
 
 fn log_options(config: &DataConfig) -> LogOptions {

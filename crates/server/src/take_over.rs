@@ -1,5 +1,6 @@
 //! Takes over the volume of a server of Apache ZooKeeper: its `version-2` becomes data of Ostler at a start, if
-//! `takeOverZooKeeper` says so and there is none yet. The old files stay as they are.
+//! `takeOverZooKeeper` says so and there is none yet. The old files stay as they are, and a fence keeps ZooKeeper from
+//! starting on them.
 //!
 //! A note beside them has their names. Data of ZooKeeper counts once: without the note, a server that loses its data later
 //! would go back to that day. And files that are not in the note show that ZooKeeper has gone on since.
@@ -11,15 +12,15 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ostler_node::Age;
-use ostler_storage::{DataDir, DiskError, Identity};
+use ostler_storage::{DataDir, DiskError};
 use ostler_tree::{Member, State};
 use ostler_types::ServerId;
 
 use crate::config::DataConfig;
 use crate::offline::MigrationError;
 use crate::offline::new_data::{refused, sync};
-use crate::offline::zookeeper::{Gathered, VERSION_2, read_in_place};
-use crate::recovery::{self, PROGRESS_MS, RecoveryError, random_id};
+use crate::offline::zookeeper::{FENCE, Gathered, VERSION_2, read_in_place, write_fence};
+use crate::recovery::{self, PROGRESS_MS, RecoveryError};
 use crate::turn_away::WaitsFor;
 
 /// The note, in dataDir.
@@ -30,7 +31,7 @@ pub(crate) enum Zookeepers {
     None,
     Volume(Box<Volume>),
     Unreadable(Box<MigrationError>),
-    /// This note says that it has been taken over.
+    /// This file, the note or a fence, shows that it has been taken over.
     TakenBefore(PathBuf),
 }
 
@@ -58,14 +59,7 @@ pub(crate) fn open_alone(config: &DataConfig, waits_for: &WaitsFor) -> Result<Da
         Zookeepers::Unreadable(error) => return Err(RecoveryError::TakeOver(error)),
         Zookeepers::TakenBefore(note) => return Err(RecoveryError::TakenOverAndLost(note)),
     };
-    // Until it is complete, the next start removes it and begins again.
-    let node_id = unborn.unwrap_or_else(random_id);
-    home.begin_birth(&data_dir, node_id)?;
-    let identity = Identity { cluster_id: random_id(), node_id };
-    volume.found(BTreeMap::new(), |mut state| {
-        recovery::write_founding(&data_dir, identity, &mut state, config)
-    })?;
-    home.end_birth(data_dir.snapshot_dir())?;
+    volume.found(BTreeMap::new(), |state| recovery::found_alone(&data_dir, unborn, state, config))?;
     note(config)?;
     Ok(data_dir)
 }
@@ -79,8 +73,13 @@ pub(crate) fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepe
     if note.try_exists().map_err(refused("look at", &note))? {
         return Ok(Zookeepers::TakenBefore(note));
     }
+    // The note is lost with dataDir. The log alone may still be a complete, outdated history.
+    let fence = log_dir(config).join(VERSION_2).join(FENCE);
+    if fence.exists() && !config.data_dir.join(VERSION_2).exists() {
+        return Ok(Zookeepers::TakenBefore(fence));
+    }
     let mut told = Instant::now();
-    let read = read_in_place(&config.data_dir, &config.data_log_dir, &mut |progress| {
+    let read = read_in_place(&config.data_dir, log_dir(config), &mut |progress| {
         if told.elapsed() >= Duration::from_millis(PROGRESS_MS) {
             told = Instant::now();
             tracing::info!("taking over the data of ZooKeeper: {progress}");
@@ -126,14 +125,64 @@ impl Volume {
     }
 }
 
-/// Remembers which files of ZooKeeper are history now, if there are any.
-pub(crate) fn note(config: &DataConfig) -> Result<(), DiskError> {
-    let files = files(config)?;
-    if files.is_empty() || !config.take_over_zookeeper {
+/// Fences ZooKeeper's files, if there are any, and records their names. Must be done before the first write is acknowledged.
+pub(crate) fn note(config: &DataConfig) -> Result<(), RecoveryError> {
+    if !config.take_over_zookeeper {
         return Ok(());
     }
+    let files = files(config)?;
+    if files.is_empty() {
+        return Ok(());
+    }
+    fence(config)?;
+    Ok(write_note(config, files)?)
+}
+
+/// Makes sure that ZooKeeper has not gone on beside data of Ostler, and that it cannot.
+pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
+    if !config.take_over_zookeeper {
+        return Ok(());
+    }
+    let path = config.data_dir.join(NOTE);
+    let known = match fs::read_to_string(&path) {
+        Ok(known) => known,
+        // The start before was interrupted.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return note(config),
+        Err(error) => return Err(refused("read", &path)(error).into()),
+    };
+    let known: BTreeSet<String> = known.lines().map(str::to_owned).collect();
+    let files = files(config)?;
+    if let Some(name) = files.difference(&known).next() {
+        return Err(RecoveryError::ZooKeeperWentOn(Path::new(VERSION_2).join(name)));
+    }
+    if files.is_empty() {
+        return Ok(());
+    }
+    // 0.2.0 wrote no fence, and an operator may have removed it. A server that has served before starts even if this fails.
+    let noted = if known.contains(FENCE) { Ok(()) } else { write_note(config, known) };
+    if let Err(error) = noted.map_err(RecoveryError::NoFence).and_then(|()| fence(config)) {
+        tracing::warn!("{error}");
+    }
+    Ok(())
+}
+
+/// Fences both directories, because either may be on a volume that a rollback does not bring back. One is enough to start.
+fn fence(config: &DataConfig) -> Result<(), RecoveryError> {
+    let results = directories(config).into_iter().filter(|dir| dir.is_dir()).map(|dir| write_fence(&dir));
+    let (written, failed): (Vec<_>, Vec<_>) = results.partition(Result::is_ok);
+    match failed.into_iter().find_map(Result::err).map(RecoveryError::NoFence) {
+        Some(error) if written.is_empty() => return Err(error),
+        Some(error) => tracing::warn!("{error}"),
+        None => {}
+    }
+    Ok(())
+}
+
+fn write_note(config: &DataConfig, mut names: BTreeSet<String>) -> Result<(), DiskError> {
+    // Otherwise 0.2.0 would take the fence for a log that ZooKeeper has written since.
+    names.insert(FENCE.to_owned());
     let (path, temporary) = (config.data_dir.join(NOTE), config.data_dir.join("ostler.took-over.tmp"));
-    let text: String = files.iter().map(|name| format!("{name}\n")).collect();
+    let text: String = names.iter().map(|name| format!("{name}\n")).collect();
     let write = || {
         fs::write(&temporary, text)?;
         File::open(&temporary)?.sync_all()?;
@@ -143,41 +192,31 @@ pub(crate) fn note(config: &DataConfig) -> Result<(), DiskError> {
     sync(&config.data_dir)
 }
 
-/// Makes sure that ZooKeeper has not gone on beside data of Ostler.
-pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
-    if !config.take_over_zookeeper {
-        return Ok(());
-    }
-    let path = config.data_dir.join(NOTE);
-    let known = match fs::read_to_string(&path) {
-        Ok(known) => known,
-        // The start before was interrupted.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(note(config)?),
-        Err(error) => return Err(refused("read", &path)(error).into()),
-    };
-    let known: BTreeSet<&str> = known.lines().collect();
-    match files(config)?.into_iter().find(|name| !known.contains(name.as_str())) {
-        Some(name) => Err(RecoveryError::ZooKeeperWentOn(Path::new(VERSION_2).join(name))),
-        None => Ok(()),
-    }
-}
-
 /// The names of ZooKeeper's snapshots and logs. A server that starts begins a log of a new name.
 fn files(config: &DataConfig) -> Result<BTreeSet<String>, DiskError> {
     let mut names = BTreeSet::new();
-    for dir in [&config.data_dir, &config.data_log_dir].map(|dir| dir.join(VERSION_2)) {
+    for dir in directories(config) {
         let entries = match fs::read_dir(&dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             entries => entries.map_err(refused("list", &dir))?,
         };
         for entry in entries {
             let name = entry.map_err(refused("list", &dir))?.file_name().to_string_lossy().into_owned();
-            if name.starts_with("snapshot.") || name.starts_with("log.") {
+            if (name.starts_with("snapshot.") || name.starts_with("log.")) && name != FENCE {
                 names.insert(name);
             }
         }
     }
     Ok(names)
+}
+
+fn log_dir(config: &DataConfig) -> &Path {
+    config.take_over_log_dir.as_ref().unwrap_or(&config.data_log_dir)
+}
+
+/// ZooKeeper's directories for snapshots and for logs, which may be the same.
+fn directories(config: &DataConfig) -> [PathBuf; 2] {
+    [&config.data_dir, log_dir(config)].map(|dir| dir.join(VERSION_2))
 }
 
 /// The last epoch in which the old server has followed or led; 0 if it was alone.
@@ -189,7 +228,7 @@ fn current_epoch(data_dir: &Path) -> i64 {
 #[cfg(test)]
 pub(crate) mod tests {
     use ostler_node::DataError;
-    use ostler_storage::SUBDIRECTORY;
+    use ostler_storage::{Identity, SUBDIRECTORY};
     use ostler_types::Zxid;
 
     use super::*;
@@ -257,6 +296,93 @@ pub(crate) mod tests {
         assert!(refused.contains("log.ffff") && refused.contains("Remedy"), "{refused}");
         fs::remove_dir_all(root.path().join(VERSION_2)).unwrap();
         start(&config).unwrap();
+    }
+
+    /// Moves the files whose names begin with `prefix` to `other/version-2`, and returns `other`.
+    fn split(root: &tempfile::TempDir, prefix: &str) -> PathBuf {
+        let other = root.path().join("other");
+        fs::create_dir_all(other.join(VERSION_2)).unwrap();
+        for file in fs::read_dir(root.path().join(VERSION_2)).unwrap().map(Result::unwrap) {
+            if file.file_name().to_string_lossy().starts_with(prefix) {
+                fs::rename(file.path(), other.join(VERSION_2).join(file.file_name())).unwrap();
+            }
+        }
+        other
+    }
+
+    #[test]
+    fn the_first_snapshot_without_its_log_is_refused() {
+        let (root, config) = volume("stopped");
+        fs::remove_file(root.path().join("version-2/snapshot.25")).unwrap();
+        let logs = split(&root, "log.");
+        let empty = root.path().join("empty");
+        for data_log_dir in [config.data_dir.clone(), empty.clone()] {
+            let refused = start(&DataConfig { data_log_dir, ..config.clone() }).unwrap_err().to_string();
+            assert!(refused.contains("no transaction log") && refused.contains("/datalog"), "{refused}");
+        }
+        let config = DataConfig { take_over_log_dir: Some(logs.clone()), ..config };
+        assert_eq!(start(&config).unwrap(), start(&volume("stopped").1).unwrap());
+        assert!(!logs.join(SUBDIRECTORY).exists(), "the new log is in dataLogDir");
+    }
+
+    #[test]
+    fn a_zookeeper_that_has_logged_nothing_into_its_own_log_directory_is_taken_over() {
+        let (root, config) = volume("stopped");
+        for name in ["snapshot.25", "log.1", "log.26"] {
+            fs::remove_file(root.path().join(VERSION_2).join(name)).unwrap();
+        }
+        let config = DataConfig { data_log_dir: split(&root, "log."), ..config };
+        assert_eq!(start(&config).unwrap(), Zxid::ZERO);
+    }
+
+    #[test]
+    fn files_in_the_wrong_directory_are_refused() {
+        // Swapped; all in dataLogDir; all in dataDir; one log left behind.
+        for moved in ["snapshot.", "", "nothing", "log.1"] {
+            let (root, config) = volume("stopped");
+            let config = DataConfig { data_log_dir: split(&root, moved), ..config };
+            let refused = start(&config).unwrap_err().to_string();
+            assert!(refused.contains("is in the wrong directory"), "{moved}: {refused}");
+        }
+    }
+
+    #[test]
+    fn both_directories_are_fenced_at_every_start() {
+        let (root, config) = volume("stopped");
+        let config = DataConfig { data_log_dir: split(&root, "log."), ..config };
+        let zxid = start(&config).unwrap();
+        let fences = directories(&config).map(|dir| dir.join(FENCE));
+        let note = root.path().join(NOTE);
+        let noted = fs::read_to_string(&note).unwrap();
+        assert!(noted.contains(FENCE), "0.2.0 refuses a log that the note lacks");
+        // As 0.2.0 has left it.
+        fences.iter().for_each(|fence| fs::remove_file(fence).unwrap());
+        fs::write(&note, noted.replace(&format!("{FENCE}\n"), "")).unwrap();
+        assert_eq!(start(&config).unwrap(), zxid);
+        assert!(fences.iter().all(|fence| fs::read_to_string(fence).unwrap().contains("export-zookeeper")));
+        assert_eq!(fs::read_to_string(&note).unwrap(), noted);
+    }
+
+    #[test]
+    fn a_fenced_log_is_not_taken_over_again_when_the_data_directory_is_lost() {
+        let (root, config) = volume("stopped");
+        let config = DataConfig { take_over_log_dir: Some(split(&root, "log.")), ..config };
+        start(&config).unwrap();
+        let new = root.path().join("new");
+        let lost = start(&DataConfig { data_dir: new.clone(), data_log_dir: new, ..config }).unwrap_err();
+        assert!(matches!(&lost, RecoveryError::TakenOverAndLost(file) if file.ends_with(FENCE)), "{lost}");
+    }
+
+    #[test]
+    fn no_start_serves_until_the_fence_is_written() {
+        let (root, config) = volume("stopped");
+        let obstacle = root.path().join("version-2/ostler-fence.tmp");
+        fs::create_dir(&obstacle).unwrap();
+        for _ in 0..2 {
+            assert!(matches!(start(&config), Err(RecoveryError::NoFence(_))));
+        }
+        fs::remove_dir(obstacle).unwrap();
+        assert!(start(&config).unwrap() > Zxid::ZERO);
     }
 
     #[test]

@@ -65,6 +65,30 @@ fn empty_servers_whose_lists_differ_say_in_which_line() {
 }
 
 #[test]
+fn the_root_of_a_new_tree_belongs_to_the_configured_users() {
+    for count in [1, 3] {
+        let mut ensemble = Ensemble::new(count);
+        let members: Vec<_> = (1..=count).map(|id| (id, "participant")).collect();
+        for id in 1..=count {
+            ensemble.configure(id, &members, "ostler.rootOwners=app, admin");
+            ensemble.start(id);
+        }
+        ensemble.wait_for_mode(count, &["standalone", "leader", "follower"]);
+        let address = ensemble.address(count).to_string();
+        for path in ["/x", "/zookeeper/x", "/zookeeper/quota/x"] {
+            assert!(!run(&["shell", &address, "create", path]).status.success(), "{path}");
+        }
+        let auth = ensemble.auth_file();
+        let acl =
+            text(&run(&["shell", "--auth-file", auth.to_str().unwrap(), &address, "getAcl", "/"]).stdout);
+        assert!(
+            acl.contains("'sasl,'app") && acl.contains("'sasl,'admin") && !acl.contains("world"),
+            "{acl}"
+        );
+    }
+}
+
+#[test]
 fn a_new_ensemble_says_whom_it_waits_for_and_begins_without_it_when_told() {
     let mut ensemble = Ensemble::new(3);
     let members = [1, 2, 3].map(|id| (id, "participant"));

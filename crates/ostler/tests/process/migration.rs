@@ -11,6 +11,8 @@ use serde_json::Value;
 use crate::member_servers::Ensemble;
 use crate::server::{Server, block_on, run, text};
 
+const FENCE: &str = "log.7fffffffffffffff";
+
 /// Recorded by `compat/migration/record.py`: `/members/a` belongs to a session that was there at the end.
 fn stopped_zookeeper() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden/stopped")
@@ -105,6 +107,7 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
         let read = |path: PathBuf| (path.clone(), std::fs::read(path).unwrap());
         let mut files: Vec<_> =
             std::fs::read_dir(dir).unwrap().map(|entry| read(entry.unwrap().path())).collect();
+        files.retain(|(path, _)| !path.ends_with(FENCE));
         files.sort();
         files
     };
@@ -130,6 +133,9 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
     };
     check(&ensemble);
     assert_eq!([1, 2, 3].map(|id| files(&ensemble, id)), before, "the old files are as they were");
+    for id in [1, 2, 3] {
+        assert!(ensemble.server_dir(id).join("data/version-2").join(FENCE).exists(), "server {id}");
+    }
 
     // Now there is data, which counts, and a lost disk does not bring the old one back.
     for id in [1, 2, 3] {

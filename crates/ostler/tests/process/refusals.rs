@@ -150,7 +150,7 @@ fn contradictions_in_the_configuration_are_usage_errors() {
     for (settings, named) in [
         ("minSessionTimeout=5000\nmaxSessionTimeout=4000", "minSessionTimeout"),
         ("secureClientPort=2281", "secureClientPort"),
-        ("forceSync=no", "forceSync"),
+        ("electionAlg=0", "electionAlg"),
         ("tickTime=0", "tickTime"),
         ("clientPort=99999", "clientPort"),
     ] {

@@ -1,6 +1,6 @@
 //! The ensemble a server belongs to: its `server.N` lines, which of them is this server, and what must agree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 pub(crate) use ostler_types::member::is_everywhere;
@@ -99,9 +99,11 @@ pub(super) fn resolve(
         if peer_type == Some(Role::Observer) {
             reader.note("peerType", "peerType=observer: there are no server lines, so there is nobody to observe; the server runs alone".to_owned());
         }
+        accept_plain_majority(reader, &BTreeMap::new());
         return Ok(None);
     }
     let servers = servers(reader, &lines)?;
+    accept_plain_majority(reader, &servers);
     check_members(reader, &servers, several_addresses)?;
     let only = servers.keys().next().filter(|_| alone_if_single && servers.len() == 1);
     let server_id = match only {
@@ -124,6 +126,27 @@ pub(super) fn resolve(
         dynamic_file,
         version,
     }))
+}
+
+/// Accepts `group.N` and `weight.N` if they give the same quorums as a majority of the participants.
+fn accept_plain_majority(reader: &mut Reader, servers: &BTreeMap<ServerId, ServerSpec>) {
+    let voters: BTreeSet<ServerId> =
+        servers.iter().filter(|(_, spec)| spec.votes()).map(|(&id, _)| id).collect();
+    let (groups, weights) = (reader.given_for("group.*"), reader.given_for("weight.*"));
+    let has_all = |ids: &str| {
+        let ids: BTreeSet<ServerId> = ids.split(':').filter_map(|id| id.trim().parse().ok()).collect();
+        ids.is_superset(&voters)
+    };
+    let weight = |id: &ServerId| match weights.iter().find(|(name, _)| *name == format!("weight.{id}")) {
+        Some((_, weight)) => weight.parse::<u64>().ok().filter(|&weight| weight > 0),
+        None => Some(1),
+    };
+    let distinct: BTreeSet<Option<u64>> = voters.iter().map(weight).collect();
+    let is_one_group = groups.len() <= 1 && groups.iter().all(|(_, ids)| has_all(ids));
+    if servers.len() <= 1 || is_one_group && distinct.len() == 1 && !distinct.contains(&None) {
+        reader.accept("group.*");
+        reader.accept("weight.*");
+    }
 }
 
 fn peer_type(reader: &mut Reader) -> Option<Role> {

@@ -255,11 +255,29 @@ fn lines_that_make_no_ensemble_are_errors() {
             "{complaint}"
         );
     }
-    for line in ["group.1=1", "weight.1=2", "oraclePath=/x", "electionAlg=0"] {
+    for line in ["oraclePath=/x", "electionAlg=0"] {
         assert!(case(&with(line)).complaint().contains(" is refused: "), "{line}");
     }
     let several = with("server.1=a:1:2|b:1:2\nmultiAddress.enabled=true");
     assert_eq!(case(&several).ensemble().this().addresses.len(), 2);
+}
+
+#[test]
+fn groups_and_weights_are_accepted_only_if_they_are_a_plain_majority() {
+    case("dataDir=/d\nclientPort=1\nserver.1=a:1:2\ngroup.1=1\nweight.1=10").loaded();
+    let three = "dataDir=/d\nclientPort=1\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
+    for lines in ["group.1=1:2:3", "group.7=3:2:1\nweight.1=5\nweight.2=5\nweight.3=5"] {
+        case(&format!("{three}{lines}")).myid("1").loaded();
+    }
+    for lines in [
+        "group.1=1",
+        "weight.1=2",
+        "group.1=1:2\ngroup.2=3",
+        "group.1=1:2:3\nweight.1=10\nweight.2=1\nweight.3=1",
+        "group.1=1:2:3\nweight.1=0\nweight.2=0\nweight.3=0",
+    ] {
+        assert!(case(&format!("{three}{lines}")).myid("1").complaint().contains(" refused: "), "{lines}");
+    }
 }
 
 #[test]
@@ -329,7 +347,8 @@ fn a_dynamic_file_has_the_server_lines() {
              {name}:4: a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u\n  \
              {name}:5: server.2=b: expected {}\n  \
              {name}:6: group.1=1 is refused: hierarchical and oracle quorums change how many failures are survived, and \
-             are not implemented; remove it; a majority of servers decides",
+             are not implemented; remove it; only one group of all participants with equal weights is accepted, which is a \
+             plain majority",
             ServerSpec::EXPECTED
         )
     );

@@ -97,6 +97,10 @@ impl Loaded {
 pub struct Overrides {
     /// Instead of `dataDir`. `dataLogDir` is left alone.
     pub data_dir: Option<PathBuf>,
+    /// Instead of `dataLogDir`.
+    pub data_log_dir: Option<PathBuf>,
+    /// Instead of `ostler.takeOverLogDir`.
+    pub take_over_log_dir: Option<PathBuf>,
     /// Instead of `clientPortAddress` and `clientPort`.
     pub listen: Option<ListenAddress>,
     /// Instead of the file `myid`, with which it must agree if both are there.
@@ -213,9 +217,14 @@ fn load(
     overrides: &Overrides,
     read: ReadFile<'_>,
 ) -> Result<Loaded, ConfigError> {
-    if let Some(dir) = &overrides.data_dir {
+    for (name, dir) in [
+        ("dataDir", &overrides.data_dir),
+        ("dataLogDir", &overrides.data_log_dir),
+        ("ostler.takeOverLogDir", &overrides.take_over_log_dir),
+    ] {
+        let Some(dir) = dir else { continue };
         match dir.to_str() {
-            Some(dir) => given.push(Given::new(Origin::CommandLine, "dataDir", dir)),
+            Some(dir) => given.push(Given::new(Origin::CommandLine, name, dir)),
             None => {
                 return Err(one_problem("command line", "the data directory's name is not UTF-8".to_owned()));
             }

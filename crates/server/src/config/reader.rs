@@ -69,6 +69,8 @@ pub(super) struct Reader<'a> {
     problems: Vec<Problem>,
     notes: Vec<Note>,
     asked: BTreeSet<&'static str>,
+    /// Rows that are refused in general, and change nothing in this configuration.
+    harmless: BTreeSet<&'static str>,
 }
 
 impl<'a> Reader<'a> {
@@ -82,6 +84,7 @@ impl<'a> Reader<'a> {
             problems,
             notes: Vec::new(),
             asked: BTreeSet::new(),
+            harmless: BTreeSet::new(),
         };
         for given in all {
             reader.add(given);
@@ -176,6 +179,7 @@ impl<'a> Reader<'a> {
                 continue;
             };
             match setting.class {
+                Class::Refused { .. } if self.harmless.contains(setting.name) => {}
                 Class::Refused { why, instead, .. } => {
                     refused.add(given.origin, assignment(name, &given.value), format!("{why}; {instead}"));
                 }
@@ -282,6 +286,11 @@ impl<'a> Reader<'a> {
         let is_meant = |name: &str| table::find(name).is_some_and(|setting| setting.name == row);
         let all = self.given.iter().filter(|(name, _)| is_meant(name));
         all.map(|(name, given)| (name.clone(), given.value.clone())).collect()
+    }
+
+    /// Accepts the settings of a refused row, because they change nothing in this configuration.
+    pub(super) fn accept(&mut self, row: &'static str) {
+        self.harmless.insert(row);
     }
 
     /// The value given for `name`, if any.

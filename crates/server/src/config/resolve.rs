@@ -260,6 +260,10 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
     let data_log_dir = data_log_dir.or_else(|| data_dir.clone());
     let create_missing = reader.system_switch("datadir.autocreate");
     let take_over_zookeeper = reader.switch("takeOverZooKeeper");
+    let take_over_log_dir = directory(reader, "ostler.takeOverLogDir");
+    let owners = reader.text("ostler.rootOwners").unwrap_or_default();
+    let root_owners =
+        owners.split(',').map(str::trim).filter(|user| !user.is_empty()).map(str::to_owned).collect();
     let segment_bytes = segment_bytes(reader);
     let snap_count = reader.system_number("snapCount", INT);
     let snap_count = reader.at_least("snapCount", snap_count, 2);
@@ -273,6 +277,8 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
         data_log_dir: data_log_dir?,
         create_missing,
         take_over_zookeeper,
+        take_over_log_dir,
+        root_owners,
         segment_bytes,
         snapshot_after_transactions: positive(snap_count),
         snapshot_after_log_bytes: u64::try_from(snap_kib).ok().and_then(|kib| NonZeroU64::new(kib << 10)),

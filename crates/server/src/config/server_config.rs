@@ -152,6 +152,10 @@ pub struct DataConfig {
     pub create_missing: bool,
     /// `takeOverZooKeeper`: whether data of ZooKeeper there becomes this server's, if it has none.
     pub take_over_zookeeper: bool,
+    /// `ostler.takeOverLogDir`: ZooKeeper's dataLogDir, if it is not `data_log_dir`.
+    pub take_over_log_dir: Option<PathBuf>,
+    /// `ostler.rootOwners`: SASL users that own the built-in znodes of a new tree. Without any these are open.
+    pub root_owners: Vec<String>,
     /// `preAllocSize`: bytes of one log segment. At least 64 KiB.
     pub segment_bytes: NonZeroU64,
     /// `snapCount`: transactions between snapshots, at least 2; one is taken after half to all of it.

@@ -176,7 +176,7 @@ fn all_mistakes_of_a_file_are_reported_together() {
              tickTime=2s\n\
              clientPort = 70000\n\
              datadir=/d\n\
-             forceSync=no\n\
+             electionAlg=0\n\
              jute.maxbuffer=0\n\
              standaloneEnabled=on\n\
              sslQuorum=true\n\
@@ -190,8 +190,7 @@ fn all_mistakes_of_a_file_are_reported_together() {
          zoo.cfg:2: tickTime=2s: expected a whole number from 1 to 2147483647 (ms)\n  \
          zoo.cfg:3: clientPort=70000: expected a whole number from 0 to 65535 (port)\n  \
          zoo.cfg:4: datadir: unknown setting; did you mean dataDir, which is missing?\n  \
-         zoo.cfg:5: forceSync=no is refused: acknowledged writes would be lost when the machine loses power; remove \
-         it; use a throw-away dataDir on a memory file system where durability does not matter\n  \
+         zoo.cfg:5: electionAlg=0 is refused: ZooKeeper itself no longer has another election algorithm; remove it\n  \
          zoo.cfg:6: jute.maxbuffer=0: expected a whole number from 1 to 2147483647 (bytes)\n  \
          zoo.cfg:7: standaloneEnabled=on: expected true or false\n  \
          zoo.cfg:8: sslQuorum needs ssl.quorum.keyStore.location, the file with the server's key and certificates\n  \
@@ -247,7 +246,6 @@ fn what_would_weaken_safety_is_refused_and_its_harmless_value_is_not() {
         "ssl.whatever=1",
         "enforce.auth.whatever=true",
         "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-        "zookeeper.forceSync=no",
         "db.autocreate=false",
         "emulate353TTLNodes=true",
     ] {
@@ -270,6 +268,13 @@ fn what_would_weaken_safety_is_refused_and_its_harmless_value_is_not() {
         assert_eq!(settings(loaded.clone()), settings(with("")), "{line}");
         assert_eq!(notes(&loaded), [""; 0], "{line}");
     }
+}
+
+#[test]
+fn switching_fsync_off_has_no_effect() {
+    let loaded = with("zookeeper.forceSync=no");
+    assert_eq!(settings(loaded.clone()), settings(with("")));
+    assert!(notes(&loaded)[0].contains("forceSync has no effect: every write is synced"));
 }
 
 #[test]

@@ -14,6 +14,10 @@ const QUORUM_RULES: Refusal = Refusal {
     why: "hierarchical and oracle quorums change how many failures are survived, and are not implemented",
     instead: "remove it; a majority of servers decides",
 };
+const GROUPS: Refusal = Refusal {
+    why: QUORUM_RULES.why,
+    instead: "remove it; only one group of all participants with equal weights is accepted, which is a plain majority",
+};
 const ONE_ELECTION: Refusal =
     Refusal { why: "ZooKeeper itself no longer has another election algorithm", instead: "remove it" };
 
@@ -24,8 +28,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "host:quorumPort:electionPort[:role][;[clientHost:]clientPort]",
         "one line for each server, this one included. The file `myid` in dataDir, or --id, says which one this is. See [run an ensemble](operations.md#run-an-ensemble)",
     ),
-    refused("group.*", "(none)", "ids", "groups of a hierarchical quorum", &[], QUORUM_RULES),
-    refused("weight.*", "1", "votes", "weight of a server's vote", &["1"], QUORUM_RULES),
+    refused("group.*", "(none)", "ids", "groups of a hierarchical quorum", &[], GROUPS),
+    refused("weight.*", "1", "votes", "weight of a server's vote", &["1"], GROUPS),
     no_effect(
         "version",
         "0",

@@ -7,7 +7,19 @@ pub(super) const SETTINGS: &[Setting] = &[
         "takeOverZooKeeper",
         "false",
         "true/false",
-        "a server without data takes over what Apache ZooKeeper has in dataDir and dataLogDir, whose files stay as they are. See [taking over a volume](migration.md#take-over-a-volume)",
+        "a server without data takes over what Apache ZooKeeper has in dataDir and dataLogDir, and keeps ZooKeeper from starting there again. See [taking over a volume](migration.md#take-over-a-volume)",
+    ),
+    honoured(
+        "ostler.takeOverLogDir",
+        "(dataLogDir)",
+        "path",
+        "ZooKeeper's dataLogDir, if this server keeps its own log in another directory",
+    ),
+    honoured(
+        "ostler.rootOwners",
+        "(none)",
+        "names",
+        "SASL users, separated by commas. In a new, empty tree only they have permissions on `/`, `/zookeeper` and `/zookeeper/quota`. Existing data keeps its ACLs",
     ),
     honoured(
         "linearizableClientPort",

@@ -12,10 +12,6 @@ const ONE_WATCH_TABLE: &str = "there is a single kind of watch table, for all wa
 const NO_PATH_STATS: &str =
     "paths are always sampled; the word `path` and `ostler top` show them, and nothing is logged";
 
-const NO_FSYNC: Refusal = Refusal {
-    why: "acknowledged writes would be lost when the machine loses power",
-    instead: "remove it; use a throw-away dataDir on a memory file system where durability does not matter",
-};
 const OLD_TTL: Refusal = Refusal {
     why: "Ostler stores what kind a znode is and its TTL explicitly, and shows an ephemeral owner as ZooKeeper \
           does since 3.5.4; nothing here reads or writes 3.5.3's encoding",
@@ -91,14 +87,14 @@ pub(super) const SETTINGS: &[Setting] = &[
         "how much log may be sent to a follower instead of a snapshot",
         CATCH_UP,
     ),
-    refused(
+    no_effect(
         "forceSync",
         "yes",
         "yes/no",
         "fsync before a write is acknowledged; every value but `no` means yes",
-        &["yes"],
-        NO_FSYNC,
-    ),
+        "every write is synced before it is acknowledged; where durability does not matter, a dataDir on a memory file system is faster",
+    )
+    .met(&["yes"]),
     honoured("fsync.warningthresholdms", "1000", "ms", "an fsync that takes longer is logged as a warning"),
     no_effect("flushDelay", "0", "ms", "wait for more writes before an fsync", GROUP_COMMIT),
     no_effect(

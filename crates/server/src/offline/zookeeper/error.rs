@@ -45,6 +45,19 @@ pub enum MigrationError {
          snapshot alone", .0.display()
     )]
     NoLog(PathBuf),
+    /// As [`NoLog`](Self::NoLog), at a take-over, which has other remedies.
+    #[error(
+        "{} holds no transaction log, so every write after the snapshot would be missing. Remedy: mount the directory \
+         with ZooKeeper's log (/datalog in its official image), and name it in dataLogDir or ostler.takeOverLogDir. If \
+         ZooKeeper never had a client, move `version-2` away", .0.display()
+    )]
+    NoLogToTakeOver(PathBuf),
+    /// A snapshot is in the log directory, or a log in the snapshot directory.
+    #[error(
+        "{} is in the wrong directory: snapshots are read from {} and logs from {}. Remedy: correct dataDir and \
+         dataLogDir, which may be swapped, or move the file", file.display(), snapshot_dir.display(), log_dir.display()
+    )]
+    Misplaced { file: PathBuf, snapshot_dir: PathBuf, log_dir: PathBuf },
     /// A log is damaged.
     #[error(
         "{}: {source}\nThe old server itself would not start from it, or would start without what follows. Import from the \

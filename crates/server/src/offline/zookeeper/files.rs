@@ -1,13 +1,14 @@
 //! Which files ZooKeeper would start from.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use ostler_types::Zxid;
 use ostler_zkfiles::{SnapshotName, log_zxid};
 
-use super::VERSION_2;
 use super::error::MigrationError;
+use super::{FENCE, VERSION_2};
 use crate::offline::new_data::refused;
 
 /// The files of one server.
@@ -26,11 +27,41 @@ impl Files {
         let (snapshot_dir, log_dir) = (version_2(data_dir)?, version_2(log_dir)?);
         let mut snapshots = named(&snapshot_dir, SnapshotName::parse)?;
         snapshots.sort_by_key(|(name, _)| std::cmp::Reverse(name.zxid));
-        let mut logs = named(&log_dir, log_zxid)?;
+        let mut logs = named(&log_dir, log_name)?;
         logs.sort_unstable();
         let is_there = !snapshots.is_empty() || !logs.is_empty();
         Ok(is_there.then_some(Files { snapshot_dir, log_dir, snapshots, logs }))
     }
+
+    /// Whether ZooKeeper has created a separate directory for its log here. If that is empty, it has logged nothing; without
+    /// one, the log may be in a directory that was not given.
+    pub(super) fn has_own_log_dir(&self) -> bool {
+        self.log_dir.ends_with(VERSION_2) && !is_same(&self.log_dir, &self.snapshot_dir)
+    }
+}
+
+/// Refuses a log in the snapshot directory and a snapshot in the log directory, as ZooKeeper does if the two differ. Such a
+/// file would not be read.
+pub(super) fn refuse_misplaced(data_dir: &Path, log_dir: &Path) -> Result<(), MigrationError> {
+    let (snapshot_dir, log_dir) = (version_2(data_dir)?, version_2(log_dir)?);
+    if is_same(&snapshot_dir, &log_dir) {
+        return Ok(());
+    }
+    let logs = named(&snapshot_dir, log_name)?.into_iter().map(|(_, path)| path);
+    let snapshots = named(&log_dir, SnapshotName::parse)?.into_iter().map(|(_, path)| path);
+    match logs.chain(snapshots).min() {
+        Some(file) => Err(MigrationError::Misplaced { file, snapshot_dir, log_dir }),
+        None => Ok(()),
+    }
+}
+
+fn log_name(name: &str) -> Option<Zxid> {
+    log_zxid(name).filter(|_| name != FENCE)
+}
+
+fn is_same(one: &Path, other: &Path) -> bool {
+    let inode = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+    inode(one) == inode(other)
 }
 
 fn version_2(dir: &Path) -> Result<PathBuf, MigrationError> {

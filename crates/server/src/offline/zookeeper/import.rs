@@ -11,7 +11,7 @@ use ostler_tree::{Imported, State};
 use serde::Serialize;
 
 use super::error::MigrationError;
-use super::files::Files;
+use super::files::{Files, refuse_misplaced};
 use super::keeper::{self, KeeperFiles};
 use super::replay::{self, Replayed};
 use super::seen::{self, SeenZnode};
@@ -196,9 +196,13 @@ pub(crate) fn read_in_place(
     log_dir: &Path,
     tell: Tell<'_>,
 ) -> Result<Option<Gathered>, MigrationError> {
+    refuse_misplaced(data_dir, log_dir)?;
     let Some(files) = Files::find(data_dir, log_dir)? else { return Ok(None) };
     let (source, began) = (Source::ZooKeeper(files), SystemTime::now());
-    let replayed = source.replay(false, tell)?;
+    let replayed = source.replay(false, tell).map_err(|error| match error {
+        MigrationError::NoLog(dir) => MigrationError::NoLogToTakeOver(dir),
+        error => error,
+    })?;
     if source.was_written_since(began) {
         return Err(MigrationError::Running(source.dirs()[1].to_owned()));
     }

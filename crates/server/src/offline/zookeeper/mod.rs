@@ -3,6 +3,7 @@
 
 mod error;
 mod export;
+mod fence;
 mod files;
 mod import;
 mod keeper;
@@ -15,6 +16,7 @@ use std::fmt;
 
 pub use error::MigrationError;
 pub use export::{ExportReport, export_zookeeper};
+pub(crate) use fence::{FENCE, write_fence};
 pub(crate) use import::{Gathered, read_in_place};
 pub use import::{ImportOptions, ImportReport, Origin, import_seen, import_zookeeper};
 pub use keeper::KeeperError;

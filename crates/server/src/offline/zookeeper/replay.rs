@@ -55,7 +55,10 @@ pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result
         },
     };
     match files.logs.first() {
-        None if zxid > Zxid::ZERO => replay.gap(MigrationError::NoLog(files.log_dir.clone()))?,
+        // `snapshot.0` is the only snapshot until the first restart or `snapCount` transactions.
+        None if zxid > Zxid::ZERO || !files.has_own_log_dir() => {
+            replay.gap(MigrationError::NoLog(files.log_dir.clone()))?;
+        }
         Some(&(first, _)) if replay.replayed.snapshot.is_none() && !FIRST.contains(&first) => {
             replay.gap(MigrationError::NoBeginning { first })?;
             replay.from = Zxid(first.0 - 1);

@@ -44,7 +44,7 @@ def write(output: Path, layers: list[Files], settings: dict[str, Any], architect
     platform = {"architecture": architecture, "os": "linux"}
 
     def named(tag: str) -> dict[str, Any]:
-        names = {"io.containerd.image.name": f"docker.io/library/{tag}", "org.opencontainers.image.ref.name": tag.rpartition(":")[2]}
+        names = {"io.containerd.image.name": full_name(tag), "org.opencontainers.image.ref.name": with_version(tag).rpartition(":")[2]}
         return {**described_manifest, "platform": platform, "annotations": names}
 
     index = {"schemaVersion": 2, "mediaType": f"{OCI}.index.v1+json", "manifests": [named(tag) for tag in tags]}
@@ -53,7 +53,8 @@ def write(output: Path, layers: list[Files], settings: dict[str, Any], architect
     def path(description: dict[str, Any]) -> str:
         return paths[description["digest"].partition(":")[2]]
 
-    docker = [{"Config": path(described_config), "RepoTags": tags, "Layers": [path(layer) for layer in described]}]
+    repository_tags = [with_version(tag) for tag in tags]
+    docker = [{"Config": path(described_config), "RepoTags": repository_tags, "Layers": [path(layer) for layer in described]}]
     members = {"oci-layout": _json({"imageLayoutVersion": "1.0.0"}), "index.json": _json(index), "manifest.json": _json(docker)}
     members.update({paths[digest]: content for digest, content in blobs.items()})
     buffer = io.BytesIO()
@@ -64,6 +65,21 @@ def write(output: Path, layers: list[Files], settings: dict[str, Any], architect
             tar.addfile(info, io.BytesIO(content))
     output.write_bytes(buffer.getvalue())
     return len(buffer.getvalue())
+
+
+def with_version(tag: str) -> str:
+    """The tag with `:latest` if it has no version. A colon before the last slash belongs to a registry's port."""
+    return tag if ":" in tag.rpartition("/")[2] else f"{tag}:latest"
+
+
+def full_name(tag: str) -> str:
+    """The name under which containerd looks an image up, by Docker's rules for short names."""
+    first, slash, rest = with_version(tag).partition("/")
+    if slash and (first == "localhost" or "." in first or ":" in first):
+        registry, path = first, rest
+    else:
+        registry, path = "docker.io", first + slash + rest
+    return f"{registry}/library/{path}" if registry == "docker.io" and "/" not in path else f"{registry}/{path}"
 
 
 def _json(value: object) -> bytes:

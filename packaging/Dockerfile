@@ -19,10 +19,10 @@ ENV PATH=/usr/local/bin:/usr/bin:/apache-zookeeper-3.9.5-bin/bin \
     ZOO_DATA_LOG_DIR=/datalog \
     ZOO_LOG_DIR=/logs
 WORKDIR /apache-zookeeper-3.9.5-bin
-# Not /datalog: a volume that nobody has named is gone with the container, and a server without its log does not start.
-VOLUME ["/data"]
+# Compose hands ZooKeeper's unnamed /datalog on only to an image that declares it too. Ostler's own log never goes to an unnamed one.
+VOLUME ["/data", "/datalog"]
 EXPOSE 2181 2888 3888 8080
-HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["zkServer.sh", "status"]
-# It starts as root, gives itself the volumes, and goes on as the user zookeeper (1000). Any other user will do, too.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["zkServer.sh", "alive"]
+# It starts as root, gives itself the volumes, and goes on as an ordinary user. Any other user will do, too.
 ENTRYPOINT ["/docker-entrypoint.sh"]
 CMD ["zkServer.sh", "start-foreground"]

@@ -27,6 +27,8 @@ NEEDS_SERVER = False
 
 # The goal for what a machine downloads.
 MOST_BYTES = 25_000_000
+GOLDEN = toolchain.REPOSITORY / "crates" / "zkfiles" / "tests" / "golden" / "stopped" / "version-2"
+FENCE = "log.7fffffffffffffff"
 
 
 def prepare(kit: Kit) -> None:
@@ -89,6 +91,16 @@ class Test:
         os.chown(place, owner, owner)
         return place
 
+    def old_volume(self, name: str, *patterns: str, owner: int = 1000) -> Path:
+        """A volume with those files of a stopped ZooKeeper that match."""
+        place = self.volume(name)
+        (place / "version-2").mkdir()
+        for pattern in patterns:
+            for file in GOLDEN.glob(pattern):
+                shutil.copy(file, place / "version-2")
+        toolchain.run(["chown", "-R", f"{owner}:0", place])
+        return place
+
     def end(self) -> None:
         """Stops what still runs."""
         for container in self.containers:
@@ -100,6 +112,28 @@ def answers(container: Container, *command: str, expected: str = "") -> None:
     done = container.execute(*command)
     told = f"{' '.join(command)}: {done.returncode}, {done.stdout!r}, {done.stderr!r}"
     assert done.returncode == 0 and expected in done.stdout, told
+
+
+def is_alive(container: Container, image: Image) -> bool:
+    """Runs the image's HEALTHCHECK."""
+    return container.execute(*image.config["config"]["Healthcheck"]["Test"][1:]).returncode == 0
+
+
+def is_refused(container: Container, *parts: str) -> None:
+    """The container ends without a server, and its output has all the parts."""
+    assert container.ended() == 2 and all(part in container.output() for part in parts), container.output()
+
+
+def keeps_a_write(test: Test, first: dict[str, Path], second: dict[str, Path]) -> Container:
+    """A write to a container with the first volumes is there in a new one with the second, which is returned."""
+    server = test.start(volumes=first)
+    server.serves()
+    answers(server, "zkCli.sh", "create", "/new", "kept")
+    server.stop()
+    again = test.start(volumes=second)
+    again.serves()
+    answers(again, "zkCli.sh", "get", "/new", expected="kept")
+    return again
 
 
 def archive_is_small_and_readable(test: Test) -> None:
@@ -125,6 +159,10 @@ def one_server(test: Test) -> None:
     answers(server, "bash", "-c", 'exec 3<>/dev/tcp/127.0.0.1/2181; printf ruok >&3; [[ "$(tee <&3)" == imok ]]')
     answers(server, "bash", "-c", "echo mntr | nc localhost 2181 | awk '/zk_server_state/ {print $2}'", expected="standalone")
     answers(server, "wget", "-q", "-O", "-", "http://localhost:8080/commands/ruok")
+    answers(server, "sh", "-c", "curl -s -m 2 http://localhost:8080/commands/ruok | grep error | grep null")
+    answers(server, "curl", "-fsSo", "/dev/null", "-w", "%{http_code}", "localhost:8080/readyz", expected="200")
+    assert server.execute("curl", "-sf", "http://localhost:8080/none").returncode == 22
+    assert server.execute("curl", "http://localhost:1/").returncode == 7
     answers(server, "zkCli.sh", "-server", "localhost:2181", "create", "/kept", "here")
     answers(server, "bash", "-c", "./bin/zkCli.sh ls /", expected="kept")
     answers(server, "sh", "-c", "$(echo /apache-zookeeper-*)/bin/zkCli.sh get /kept", expected="here")
@@ -140,7 +178,11 @@ def one_server(test: Test) -> None:
 def three_servers(test: Test) -> None:
     """The compose file in the documentation of the official image."""
     servers = " ".join(f"server.{n}=zoo{n}:2888:3888;2181" for n in (1, 2, 3))
-    ensemble = [test.start(f"zoo{n}", variables={"ZOO_MY_ID": str(n), "ZOO_SERVERS": servers}) for n in (1, 2, 3)]
+    ensemble = []
+    for n in (1, 2, 3):
+        ensemble.append(test.start(f"zoo{n}", variables={"ZOO_MY_ID": str(n), "ZOO_SERVERS": servers}))
+        # Swarm lets the others find a server only when it is healthy.
+        ensemble[-1].until("its health check passes", lambda: is_alive(ensemble[-1], test.image))
     for server in ensemble:
         server.serves()
     answers(ensemble[0], "zkCli.sh", "-server", "zoo2:2181", "create", "/shared", "x")
@@ -205,6 +247,18 @@ def bitnamis_logins(test: Test) -> None:
     answers(server, "zkCli.sh", "ls", "/", expected="zookeeper")
     anonymous = server.execute("env", "OSTLER_CLIENT_CONFIGURATION=", "zkCli.sh", "ls", "/")
     assert anonymous.returncode != 0, anonymous.stdout
+    secret = test.volume("secret") / "passwords"
+    secret.write_text("a,b")
+    os.chown(secret, 1001, 0)
+    secret.chmod(0o400)
+    del users["ZOO_SERVER_PASSWORDS"]
+    variables = {"ZOO_ENABLE_AUTH": "yes", "ALLOW_ANONYMOUS_LOGIN": "yes", "ZOO_SERVER_PASSWORDS_FILE": "/run/secrets/passwords", **users}
+    mixed = test.start("zoo2", variables=variables, volumes={"/run/secrets": secret.parent})
+    mixed.serves()
+    anonymous = mixed.execute("env", "OSTLER_CLIENT_CONFIGURATION=", "zkCli.sh", "create", "/x")
+    assert anonymous.returncode != 0, anonymous.stdout
+    answers(mixed, "zkCli.sh", "create", "/x")
+    answers(mixed, "sh", "-c", "echo mntr | nc localhost 2181", expected="zk_server_state")
 
 
 def bitnamis_certificates(test: Test) -> None:
@@ -248,6 +302,17 @@ def bitnamis_certificates(test: Test) -> None:
     alone.serves()
     answers(alone, *as_a_client, "zoo1:2281", expected="standalone")
     answers(alone, "zkServer.sh", "status", expected="Mode: standalone")
+    assert is_alive(alone, test.image)
+    alone.stop()
+    # The stores are known only from the flags, which a probe does not have.
+    flags = " ".join(f"-Dzookeeper.{setting}" for setting in [*keys.split(), "ssl.clientAuth=none"])
+    script = f"""
+        printf 'dataDir=/data\\nclientPort=2182\\nsecureClientPort=3181\\n4lw.commands.whitelist=ruok\\n' >/conf/zoo.cfg
+        SERVER_JVMFLAGS='{flags}' exec zkServer.sh start-foreground"""
+    flagged = test.start(entrypoint=["sh", "-ec", script], user="1001:1001", volumes={there: stores})
+    flagged.serves()
+    assert is_alive(flagged, test.image)
+    answers(flagged, "bash", "-c", "echo ruok | timeout 20 openssl s_client -quiet -crlf -connect localhost:3181 | grep imok")
 
 
 def a_command_that_writes_its_own_zoo_cfg(test: Test) -> None:
@@ -291,22 +356,63 @@ def a_log_on_a_volume_of_its_own(test: Test) -> None:
 def a_volume_of_zookeeper(test: Test) -> None:
     """The first start after the change of the image finds what ZooKeeper has left, and leaves it there."""
     data = test.volume("data")
-    golden = toolchain.REPOSITORY / "crates" / "zkfiles" / "tests" / "golden" / "stopped" / "version-2"
-    shutil.copytree(golden, data / "version-2")
+    shutil.copytree(GOLDEN, data / "version-2")
     server = test.start(volumes={"/data": data})
     server.serves()
     answers(server, "zkCli.sh", "ls", "/", expected="members")
-    assert sorted(file.name for file in (data / "version-2").iterdir()) == sorted(file.name for file in golden.iterdir())
+    assert sorted(file.name for file in (data / "version-2").iterdir()) == sorted([FENCE, *(file.name for file in GOLDEN.iterdir())])
+
+
+def zookeepers_log_in_an_unnamed_volume(test: Test) -> None:
+    """Compose hands /datalog on to the new image, and removes it with the next `down`."""
+    assert "/datalog" in test.image.config["config"]["Volumes"]
+    data, log = test.old_volume("data", "snapshot.0"), test.old_volume("log", "log.*")
+    is_refused(test.start(volumes={"/data": data}), "/datalog")
+    again = keeps_a_write(test, {"/data": data, "/datalog": log}, {"/data": data})
+    answers(again, "zkCli.sh", "ls", "/", expected="members")
+    assert (data / "version-2" / FENCE).exists() and (log / "version-2" / FENCE).exists()
+
+
+def a_volume_at_bitnamis_data_directory(test: Test) -> None:
+    """It has the data, old and new, and keeps its owner."""
+    old = {"/bitnami/zookeeper/data": test.old_volume("old", "*", owner=1001)}
+    server = keeps_a_write(test, old, old)
+    answers(server, "zkCli.sh", "ls", "/", expected="members")
+    assert {file.stat().st_uid for file in old["/bitnami/zookeeper/data"].rglob("*")} == {1001}
+    server.stop()
+    empty = {"/bitnami/zookeeper/data": test.volume("empty")}
+    keeps_a_write(test, empty, empty)
+
+
+def volumes_of_other_images(test: Test) -> None:
+    """They are named, with or without data, and the remedy in the message works."""
+    data, log = "/var/lib/zookeeper/data", "/var/lib/zookeeper/log"
+    volumes = {data: test.old_volume("data", "snapshot.*"), log: test.old_volume("log", "log.*")}
+    is_refused(test.start(volumes=volumes), f"ZOO_DATA_DIR={data}", f"ZOO_DATA_LOG_DIR={log}")
+    is_refused(test.start(volumes={data: test.volume("empty")}), f"{data} would stay empty")
+    closed = test.old_volume("closed", "*", owner=1234)
+    closed.chmod(0o700)
+    is_refused(test.start(volumes={"/srv/zk": closed}), "/srv/zk may have data")
+    server = test.start(volumes=volumes, variables={"ZOO_DATA_DIR": data, "ZOO_DATA_LOG_DIR": log})
+    server.serves()
+    answers(server, "zkCli.sh", "ls", "/", expected="members")
+
+
+def a_zoo_cfg_with_a_log_that_no_volume_keeps(test: Test) -> None:
+    """As files for the official image have it, with a volume for /data alone."""
+    file = test.volume("conf") / "zoo.cfg"
+    file.write_text("dataDir=/data\ndataLogDir=/datalog\nclientPort=2181\n")
+    volumes = {"/data": test.volume("data"), "/conf/zoo.cfg": file}
+    keeps_a_write(test, volumes, volumes)
 
 
 def three_volumes_of_zookeeper(test: Test) -> None:
     """The same for an ensemble whose servers all have the new image."""
-    golden = toolchain.REPOSITORY / "crates" / "zkfiles" / "tests" / "golden" / "stopped" / "version-2"
     servers = " ".join(f"server.{n}=zoo{n}:2888:3888;2181" for n in (1, 2, 3))
     ensemble = []
     for n in (1, 2, 3):
         data = test.volume(f"data{n}", 1000)
-        shutil.copytree(golden, data / "version-2")
+        shutil.copytree(GOLDEN, data / "version-2")
         (data / "myid").write_text(f"{n}\n")
         ensemble.append(test.start(f"zoo{n}", volumes={"/data": data}, variables={"ZOO_MY_ID": str(n), "ZOO_SERVERS": servers}))
     for server in ensemble:
@@ -329,13 +435,15 @@ def starts_that_are_refused(test: Test) -> None:
     assert wrong.ended() == 2 and "ZOO_TICK_TIME" in wrong.output() and "ZOO_SERVERS" in wrong.output(), wrong.output()
     foreign = test.start("zoo2", user="1000:1000", volumes={"/data": test.volume("data")})
     assert foreign.ended() == 2 and "ZOO_DATA_DIR: user 1000 cannot write to /data" in foreign.output(), foreign.output()
+    confluent = {"ZOOKEEPER_SERVER_ID": "2", "ZOOKEEPER_SERVERS": "zoo1:2888:3888;zoo2:2888:3888", "KAFKA_OPTS": "-Dzookeeper.snapCount=9"}
+    is_refused(test.start("zoo3", variables=confluent), *confluent)
 
 
 def ostlers_own_commands(test: Test) -> None:
     """As containers of the first release were started."""
     server = test.start(command=["serve", "--data-dir", "/data", "--listen", "*:2181"])
     server.until("it serves", lambda: server.execute("ostler", "status").returncode == 0)
-    # The image's health check.
+    assert is_alive(server, test.image)
     answers(server, "zkServer.sh", "status", expected="Mode: standalone")
     version = test.start("other", command=["--version"])
     assert version.ended() == 0 and "ostler" in version.output(), version.output()
@@ -356,6 +464,10 @@ CASES: list[Callable[[Test], None]] = [
     a_log_on_a_volume_of_its_own,
     a_volume_of_zookeeper,
     three_volumes_of_zookeeper,
+    zookeepers_log_in_an_unnamed_volume,
+    a_volume_at_bitnamis_data_directory,
+    volumes_of_other_images,
+    a_zoo_cfg_with_a_log_that_no_volume_keeps,
     variables_without_the_entrypoint,
     starts_that_are_refused,
     ostlers_own_commands,

@@ -27,7 +27,10 @@ PACKAGES = {
     "libcap-ng0": ["usr/lib/*/libcap-ng.so.*"],
     "libgcc-s1": ["usr/lib/*/libgcc_s.so.1"],
     "libmd0": ["usr/lib/*/libmd.so.*"],
+    "libssl3": ["usr/lib/*/libssl.so.3", "usr/lib/*/libcrypto.so.3"],
     "netcat-openbsd": ["usr/bin/nc.openbsd"],
+    # For probes of the TLS port.
+    "openssl": ["usr/bin/openssl"],
     "util-linux": ["usr/bin/setpriv"],
 }
 # Commands of busybox that scripts in charts and people in a container call.
@@ -41,6 +44,9 @@ timeout top touch tr true tty umount uname uniq uptime vi watch wc wget which wh
 MERGED = ("bin", "sbin", "lib", "lib64")
 PASSWD = "root:x:0:0:root:/root:/bin/bash\nzookeeper:x:1000:1000::/data:/bin/bash\nnobody:x:65534:65534:nobody:/nonexistent:/bin/false\n"
 GROUP = "root:x:0:\nzookeeper:x:1000:\nnogroup:x:65534:\n"
+
+# See bin/mounts.sh.
+UNNAMED_VOLUME = "Copied from the image, as into an unnamed volume. Remove this file if the directory outlives the container.\n"
 
 HOME = "apache-zookeeper-3.9.5-bin"
 # Bitnami's names for what the official image has elsewhere. Relative, so that volumes land in the right place.
@@ -80,6 +86,10 @@ def base(packages: list[Package]) -> Files:
         files.link(f"usr/bin/{name}", "busybox")
     for name, target in {"bash": "bash-static", "nc": "nc.openbsd", "netcat": "nc.openbsd"}.items():
         files.link(f"usr/bin/{name}", target)
+    # bin/openssl stands in front of it.
+    files.directory("usr/libexec")
+    files.entries["usr/libexec/openssl"] = files.entries.pop("usr/bin/openssl")
+    files.file("usr/lib/ssl/openssl.cnf", b"")
     files.link("etc/os-release", "../usr/lib/os-release")
     files.file("etc/passwd", PASSWD.encode())
     files.file("etc/group", GROUP.encode())
@@ -103,5 +113,7 @@ def own(program: bytes, repository: Path) -> Files:
     # Any user may write here, until the server owns it.
     for name in ("conf", "data", "datalog", "logs", "tmp"):
         files.directory(name, 0o1777)
+    for name in ("data", "datalog"):
+        files.file(f"{name}/.unnamed-volume", UNNAMED_VOLUME.encode())
     files.directory("bitnami")
     return files

@@ -18,10 +18,13 @@ HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parent.parent
 sys.path.insert(0, str(HERE))
 
+import archive  # noqa: E402
 import configuration  # noqa: E402
 import table  # noqa: E402
 
 SCRIPTS = HERE / "bin"
+START = ("sh", "-c", "zkServer.sh start-foreground")
+UNNAMED = f"/var/lib/docker/volumes/{64 * 'a'}/_data"
 
 
 def program():
@@ -43,7 +46,19 @@ class Container(unittest.TestCase):
         for name in ("bin", "conf", "data", "logs"):
             (self.directory / name).mkdir()
         (self.directory / "bin" / "ostler").symlink_to(program())
+        # As root, the entrypoint would give directories of this machine to another user.
+        (self.directory / "bin" / "setpriv").symlink_to(shutil.which("false"))
         self.addCleanup(shutil.rmtree, self.directory, ignore_errors=True)
+        self.mounts = ["1 0 0:1 / / rw - overlay overlay rw"]
+        self.mount("data")
+
+    def mount(self, name, source="/var/lib/docker/volumes/named/_data", kind="ext4"):
+        """Makes a directory a mount in the table that the scripts read."""
+        (self.directory / name).mkdir(parents=True, exist_ok=True)
+        place = str(self.directory / name).replace(" ", "\\040")
+        self.mounts.append(f"2 1 8:1 {source} {place} rw shared:1 - {kind} /dev/sda1 rw")
+        (self.directory / "mountinfo").write_text("\n".join(self.mounts) + "\n")
+        return self.directory / name
 
     def run_entrypoint(self, *command, **variables):
         environment = {
@@ -53,6 +68,7 @@ class Container(unittest.TestCase):
             "ZOO_DATA_DIR": str(self.directory / "data"),
             "ZOO_DATA_LOG_DIR": "/datalog",
             "ZOO_LOG_DIR": str(self.directory / "logs"),
+            "OSTLER_TEST_MOUNTINFO": str(self.directory / "mountinfo"),
             **variables,
         }
         line = ["sh", SCRIPTS / "docker-entrypoint.sh", *(command or ["true"])]
@@ -84,7 +100,8 @@ class Container(unittest.TestCase):
 class OfficialVariables(Container):
     def test_without_variables_it_is_one_server(self):
         lines = self.settings()
-        self.assertEqual(lines, [f"dataDir={self.directory}/data", "tickTime=2000", "server.1=localhost:2888:3888", "clientPort=2181"])
+        defaults = ["4lw.commands.whitelist=srvr, ruok", "tickTime=2000", "server.1=localhost:2888:3888", "clientPort=2181"]
+        self.assertEqual(lines, [f"dataDir={self.directory}/data", *defaults])
         self.assertEqual(self.myid(), "1")
 
     def test_an_ensemble_as_in_the_documentation_of_the_image(self):
@@ -137,7 +154,12 @@ class OfficialVariables(Container):
         self.assertEqual([line for line in lines if "Port" in line or "tick" in line], ["clientPort=2182", "tickTime=500"])
 
     def test_a_log_elsewhere(self):
-        self.assertIn(f"dataLogDir={self.directory}/log", self.settings(ZOO_DATA_LOG_DIR=f"{self.directory}/log"))
+        log = self.mount("log")
+        self.assertIn(f"dataLogDir={log}", self.settings(ZOO_DATA_LOG_DIR=str(log)))
+
+    def test_the_default_words_give_way_to_a_list_among_the_flags(self):
+        self.assertIn("4lw.commands.whitelist=srvr, ruok, mntr", self.settings(ALLOW_ANONYMOUS_LOGIN="yes"))
+        self.assertNotIn("4lw", " ".join(self.settings(JVMFLAGS="-Dzookeeper.4lw.commands.whitelist=*")))
 
     def test_the_level_of_the_log(self):
         for name, value, level in (
@@ -185,6 +207,7 @@ class BitnamisVariables(Container):
             ZOO_CLIENT_PASSWORD='one"\\',
         )
         self.assertIn("sessionRequireClientSASLAuth=true", lines)
+        self.assertIn("ostler.rootOwners=ann,bob", lines)
         jaas = (self.directory / "conf" / "made-jaas.conf").read_text()
         self.assertIn('user_ann="one\\"\\\\"\n    user_bob="two";', jaas)
         self.assertIn('username="ann"', (self.directory / "conf" / "made-client-jaas.conf").read_text())
@@ -290,18 +313,129 @@ class LaterStarts(Container):
         self.assertIn("tickTime=1500", self.written())
 
 
-class WhatIsServed(Container):
-    """What zkServer.sh gives to `ostler`: a program in its place shows the file."""
+class Starts(Container):
+    """What zkServer.sh gives to `ostler`: a program in its place shows the file and the options."""
 
-    def served(self, *command, **variables):
+    def setUp(self):
+        super().setUp()
         (self.directory / "bin" / "ostler").unlink()
         real = f'case $* in *--print-config) exec {program()} "$@" ;; esac'
-        (self.directory / "bin" / "ostler").write_text(f'#!/bin/sh\n{real}\ncat "$2"\necho "options: $3"\n')
+        (self.directory / "bin" / "ostler").write_text(f'#!/bin/sh\n{real}\ncat "$2"\nshift 2\necho "options: $*"\n')
         (self.directory / "bin" / "ostler").chmod(0o755)
-        done = self.run_entrypoint(*command, **variables)
+
+    def served(self, *command, **variables):
+        done = self.run_entrypoint(*(command or START), **variables)
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout.splitlines(), done.stderr
 
+    def not_served(self, *parts, **variables):
+        done = self.run_entrypoint(*START, **variables)
+        self.assertEqual((done.returncode, done.stdout), (2, ""), done.stderr)
+        for part in parts:
+            self.assertIn(part, done.stderr)
+
+    def files(self, *names):
+        for name in names:
+            (self.directory / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.directory / name).write_text("1\n")
+
+
+class Volumes(Starts):
+    def test_data_in_any_other_volume_is_named(self):
+        self.mount("some where")
+        for file in ("version-2/snapshot.0", "a/b/c/version-2/snapshot.1f.gz", "old/ostler/identity"):
+            self.files(f"some where/{file}")
+            place = (self.directory / "some where" / file).parent.parent
+            self.not_served(f"ZOO_DATA_DIR={place} ")
+            self.served(ZOO_IGNORE=f"/other, {place}")
+            (self.directory / "some where" / file).unlink()
+
+    def test_data_below_the_data_directory_is_named(self):
+        self.files("data/zookeeper/version-2/snapshot.0")
+        self.not_served(f"ZOO_DATA_DIR={self.directory}/data/zookeeper ")
+
+    def test_a_snapshot_needs_its_log(self):
+        self.files("data/version-2/snapshot.0", "data/version-2/log.7fffffffffffffff")
+        self.not_served("/datalog")
+        log = self.mount("log", UNNAMED)
+        self.files("log/version-2/log.1")
+        self.not_served(f"ZOO_DATA_LOG_DIR={log} ")
+        lines, _ = self.served(ZOO_DATA_LOG_DIR=str(log))
+        self.assertIn(f"options: --take-over-zookeeper --take-over-log-dir {log}", lines)
+        self.assertNotIn(f"dataLogDir={log}", lines)
+
+    def test_a_copy_beside_complete_data_is_only_mentioned(self):
+        copy = self.mount("copy")
+        self.files(*(f"{place}/version-2/{name}" for place in ("data", "copy") for name in ("snapshot.0", "log.1")))
+        self.assertIn(f"{copy} has other data", self.served()[1])
+        self.files("copy/version-2/log.9")
+        self.not_served(f"{copy} has data that would not be read")
+
+    def test_servers_may_share_a_volume(self):
+        self.files("data/1/myid", "data/1/version-2/snapshot.0", "data/1-log/version-2/log.1")
+        self.served(ZOO_MY_ID="2", ZOO_DATA_DIR=f"{self.directory}/data/2")
+
+    def test_an_empty_volume_beside_data_that_does_not_last_is_named(self):
+        volume = self.mount("var/lib/zookeeper")
+        self.assertEqual(self.served()[1], "")
+        for source, kind in ((UNNAMED, "ext4"), ("/", "tmpfs"), ("/pods/1/volumes/kubernetes.io~empty-dir/data", "xfs")):
+            self.mount("data", source, kind)
+            self.not_served(f"the volume {volume} would stay empty")
+        self.mount("data", "/of/an/unknown/runtime")
+        self.served()
+        self.files("data/.unnamed-volume")
+        self.not_served(f"the volume {volume} would stay empty")
+        self.files("data/ostler/identity")
+        self.assertIn("no named volume keeps", self.served()[1])
+
+    def test_the_log_of_a_mounted_configuration_lasts_as_long_as_the_data(self):
+        data, log = self.directory / "data", self.directory / "log"
+        (self.directory / "conf" / "zoo.cfg").write_text(f"dataDir={data}\ndataLogDir={log}\nclientPort=2181\n")
+        self.assertIn(f"options: --data-log-dir {data}", self.served()[0])
+        self.mount("log")
+        self.assertIn("options: ", self.served()[0])
+        self.files("data/ostler/1.wal")
+        self.assertIn(f"options: --data-log-dir {data}", self.served()[0])
+
+    def test_a_configuration_at_the_path_of_another_image_is_named(self):
+        self.mount("etc/kafka")
+        self.files("etc/kafka/zookeeper.properties")
+        self.not_served("etc/kafka/zookeeper.properties would not be read")
+
+
+class OtherImages(Starts):
+    def test_their_variables_are_refused_by_name(self):
+        variables = {
+            "ZOOKEEPER_SERVER_ID": "2",
+            "ZOOKEEPER_CLIENT_PORT": "2182",
+            "ZOOKEEPER_SERVERS": "zoo1:2888:3888;zoo2:2888:3888",
+            "ZOOKEEPER_SECURE_CLIENT_PORT": "2281",
+            "ZOOKEEPER_SSL_KEYSTORE_PASSWORD": "secret",
+            "ZK_REPLICAS": "3",
+            "KAFKA_OPTS": "-Xmx1g -Dzookeeper.4lw.commands.whitelist=*",
+            "EXTRA_ARGS": "-Djava.security.auth.login.config=/jaas.conf",
+        }
+        self.not_served(*(f"{name} configures another image" for name in variables), **variables)
+        self.served(ZOO_IGNORE=",".join(variables), **variables)
+
+    def test_those_that_ask_for_what_is_the_case_are_accepted(self):
+        self.served(ZOOKEEPER_CLIENT_PORT="2181", ZOOKEEPER_TICK_TIME="2000", ZOOKEEPER_SERVER_ID="1", KAFKA_HEAP_OPTS="-Xmx1g")
+
+    def test_those_of_kubernetes_are_accepted(self):
+        links = {
+            "ZOOKEEPER_PORT": "tcp://10.0.0.1:2181",
+            "ZOOKEEPER_CLIENT_PORT": "tcp://10.0.0.2:2181",
+            "ZOOKEEPER_PORT_2181_TCP_PORT": "2181",
+            "ZOOKEEPER_SERVICE_HOST": "10.0.0.1",
+            "ZK_CS_SERVICE_PORT_CLIENT": "2181",
+        }
+        self.assertEqual(self.served(**links)[1], "")
+
+    def test_options_that_every_jvm_reads_are_settings(self):
+        self.assertIn("zookeeper.snapCount=9", self.served(JAVA_TOOL_OPTIONS="-Dzookeeper.snapCount=9")[0])
+
+
+class WhatIsServed(Starts):
     def test_properties_are_settings(self):
         flags = "-Xmx512m -Dzookeeper.extendedTypesEnabled=true -Djute.maxbuffer=0x3fffff -Dlog4j.foo=1"
         lines, said = self.served("sh", "-c", "zkServer.sh start-foreground", SERVER_JVMFLAGS="-Dzookeeper.snapCount=77", JVMFLAGS=flags)
@@ -331,6 +465,19 @@ class WhatIsServed(Container):
         lines, _ = self.served("sh", "-c", line)
         self.assertIn("zookeeper.snapCount=5", lines)
         self.assertIn("clientPort=2181", lines)
+
+
+class Names(unittest.TestCase):
+    def test_only_short_names_get_a_registry(self):
+        for tag, name in (
+            ("ostler:1", "docker.io/library/ostler:1"),
+            ("team/ostler:1", "docker.io/team/ostler:1"),
+            ("docker.io/ostler:1", "docker.io/library/ostler:1"),
+            ("registry.example/ostler:1", "registry.example/ostler:1"),
+            ("localhost/ostler:1", "localhost/ostler:1"),
+            ("host:5000/team/ostler", "host:5000/team/ostler:latest"),
+        ):
+            self.assertEqual(archive.full_name(tag), name)
 
 
 class Documentation(unittest.TestCase):

@@ -14,17 +14,19 @@ esac
 
 mkdir -p "$ZOO_DATA_DIR" "$ZOO_DATA_LOG_DIR" "$ZOO_LOG_DIR" 2>/dev/null || true
 
-# As root, a server gives itself its volumes, and goes on as the user zookeeper.
+# As root, a server gives its volumes to an ordinary user, and goes on as that user.
 case ${1##*/} in
 zkServer.sh | run.sh)
     if [ "$(id -u)" = 0 ]; then
-        as_zookeeper='setpriv --reuid zookeeper --regid zookeeper --init-groups'
-        if $as_zookeeper true 2>/dev/null; then
+        . user.sh
+        choose_user
+        as_user="setpriv --reuid ${user%:*} --regid ${user#*:} --clear-groups"
+        if $as_user true 2>/dev/null; then
             for directory in "$ZOO_DATA_DIR" "$ZOO_DATA_LOG_DIR" "$ZOO_LOG_DIR"; do
-                [ ! -d "$directory" ] || find "$directory" ! -user zookeeper -exec chown -h zookeeper:zookeeper {} + ||
-                    say "$directory cannot be given to the user zookeeper"
+                [ ! -d "$directory" ] || find "$directory" ! -user "${user%:*}" -exec chown -h "$user" {} + ||
+                    say "$directory cannot be given to the user $user"
             done
-            exec $as_zookeeper "$0" "$@"
+            exec $as_user "$0" "$@"
         fi
         say 'the server goes on as root, because this container may not change its user'
     fi

@@ -33,6 +33,7 @@ rm -f "$jaas" "$directory/made-client.cfg" "$directory/made-client-jaas.conf"
 if switch ZOO_ENABLE_AUTH; then
     users ZOO_SERVER_USERS ZOO_SERVER_PASSWORDS
     section Server "$jaas"
+    put ZOO_SERVER_USERS ostler.rootOwners "$(printf '%s' "$names" | tr '\n' ,)"
     switch ALLOW_ANONYMOUS_LOGIN || put ZOO_ENABLE_AUTH sessionRequireClientSASLAuth true
     if [ -n "${ZOO_CLIENT_USER:-}${ZOO_CLIENT_PASSWORD:-}" ]; then
         login ZOO_CLIENT_USER ZOO_CLIENT_PASSWORD

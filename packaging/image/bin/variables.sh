@@ -18,11 +18,11 @@ ZOO_AUTOPURGE_PURGEINTERVAL value autopurge.purgeInterval -
 ZOO_AUTOPURGE_SNAPRETAINCOUNT value autopurge.snapRetainCount -
 ZOO_STANDALONE_ENABLED yes standaloneEnabled -
 ZOO_ADMINSERVER_ENABLED yes admin.enableServer -
-ZOO_4LW_COMMANDS_WHITELIST value 4lw.commands.whitelist -
+ZOO_4LW_COMMANDS_WHITELIST value 4lw.commands.whitelist - `srvr, ruok` if unset; with Bitnami's variables or volume also `mntr`
 ZOO_CFG_EXTRA own - - more lines of `zoo.cfg`, separated by white space
 ZOO_CONF_DIR own - - directory of `zoo.cfg`
 ZOO_DATA_DIR own dataDir -
-ZOO_DATA_LOG_DIR own dataLogDir - directory of the log. The default, `/datalog`, counts only if a volume is there: the log is in `dataDir` otherwise
+ZOO_DATA_LOG_DIR own dataLogDir - directory of the log, [if a volume keeps it](#volumes)
 ZOO_LOG_DIR own - - output of a server that `zkServer.sh start` has put into the background
 ZOO_LOG4J_PROP own - - its first word is the level of the log, as in `ZOO_LOG_LEVEL`
 ZK_SERVER_HEAP none - - there is no JVM: the server takes the memory that its znodes need
@@ -49,7 +49,7 @@ ZOO_HC_TIMEOUT own - - seconds that `healthcheck.sh` waits for an answer
 ZOO_HEAP_SIZE none - - there is no JVM: the server takes the memory that its znodes need
 ALLOW_ANONYMOUS_LOGIN own - - `no`: `ZOO_ENABLE_AUTH=yes` must say how clients log in. `yes`: they need not
 ZOO_ENABLE_AUTH own sessionRequireClientSASLAuth - `yes`: clients log in by SASL; only these are served, unless `ALLOW_ANONYMOUS_LOGIN=yes`
-ZOO_SERVER_USERS own ostler.jaasFile ZOO_ENABLE_AUTH their names, separated by commas
+ZOO_SERVER_USERS own ostler.jaasFile ZOO_ENABLE_AUTH their names, separated by commas. In a new tree they own the root (`ostler.rootOwners`)
 ZOO_SERVER_PASSWORDS own ostler.jaasFile ZOO_ENABLE_AUTH their passwords, in the same order
 ZOO_CLIENT_USER own - ZOO_ENABLE_AUTH the user as whom `zkCli.sh` logs in
 ZOO_CLIENT_PASSWORD own - ZOO_ENABLE_AUTH that user's password
@@ -75,5 +75,7 @@ ZOO_TLS_QUORUM_TRUSTSTORE_FILE value ssl.quorum.trustStore.location ZOO_TLS_QUOR
 ZOO_TLS_QUORUM_TRUSTSTORE_TYPE value ssl.quorum.trustStore.type ZOO_TLS_QUORUM_ENABLE
 ZOO_TLS_QUORUM_TRUSTSTORE_PASSWORD value ssl.quorum.trustStore.password ZOO_TLS_QUORUM_ENABLE
 ZOO_TLS_QUORUM_CLIENT_AUTH value ssl.quorum.clientAuth ZOO_TLS_QUORUM_ENABLE
+# Only in this image
+ZOO_IGNORE own - - paths and variables, separated by commas, for which the server would otherwise refuse to start
 END
 }

@@ -7,13 +7,49 @@ fail() {
     exit 2
 }
 
-is_volume() { awk -v path="$1" '$5 == path {found = 1} END {exit !found}' /proc/self/mountinfo; }
+# Reports a problem, and goes on to find the others.
+mistakes=
+wrong() {
+    say "$*"
+    mistakes=1
+}
+
+value_of() { eval "printf '%s\n' \"\${$1:-}\""; }
+
+is_set() { eval "[ -n \"\${$1:-}\" ]"; }
+
+# Whether ZOO_IGNORE has this variable or path.
+is_ignored() { case ",$(printf '%s' "${ZOO_IGNORE:-}" | sed 's/ *, */,/g')," in *",$1,"*) return 0 ;; *) return 1 ;; esac; }
+
+# Kubernetes describes each service to each container, and Docker each link. One named zoo or zookeeper gives such variables.
+is_link_of_a_service() {
+    case $1 in
+    *_SERVICE_HOST | *_SERVICE_PORT | *_SERVICE_PORT_* | *_PORT_[0-9]*_TCP* | *_PORT_[0-9]*_UDP* | *_PORT_[0-9]*_SCTP* | *_ENV_*) return 0 ;;
+    *_PORT) case $(value_of "$1") in *://*) return 0 ;; esac ;;
+    *_NAME) case $(value_of "$1") in /*/*) return 0 ;; esac ;;
+    esac
+    return 1
+}
+
+# The options that a JVM would get. Later ones win.
+jvm_flags() { printf '%s\n' "${JAVA_TOOL_OPTIONS:-} ${JDK_JAVA_OPTIONS:-} ${SERVER_JVMFLAGS:-} ${JVMFLAGS:-} ${_JAVA_OPTIONS:-}"; }
+
+# Tests without a container give a table of their own.
+mountinfo=${OSTLER_TEST_MOUNTINFO:-/proc/self/mountinfo}
+
+is_volume() { awk -v path="$1" '$5 == path {found = 1} END {exit !found}' "$mountinfo"; }
+
+is_for_bitnami() {
+    [ "${ZOO_DATA_DIR#/bitnami/}" != "$ZOO_DATA_DIR" ] || [ -n "${ALLOW_ANONYMOUS_LOGIN:-}${ZOO_ENABLE_AUTH:-}${ZOO_SERVER_ID:-}" ]
+}
 
 : "${ZOO_CONF_DIR:=/conf}" "${ZOO_DATA_DIR:=/data}" "${ZOO_DATA_LOG_DIR:=/datalog}" "${ZOO_LOG_DIR:=/logs}" "${ZOOCFGDIR:=/conf}"
 if [ "$ZOOCFGDIR" = /conf ]; then ZOOCFGDIR=$ZOO_CONF_DIR; fi
-# Where Bitnami's image has its volume, and its data in it.
-if [ "$ZOO_DATA_DIR" = /data ] && { is_volume /bitnami/zookeeper || is_volume /bitnami; }; then
-    ZOO_DATA_DIR=/bitnami/zookeeper/data
+# Where Bitnami's image has its volume, and its data in it. Data in /data stays in use: 0.2.0 did not know every such mount.
+if [ "$ZOO_DATA_DIR" = /data ] && { is_volume /bitnami || is_volume /bitnami/zookeeper || is_volume /bitnami/zookeeper/data; }; then
+    if [ -e /bitnami/zookeeper/data/ostler ] || { [ ! -e /data/ostler ] && [ ! -e /data/version-2 ]; }; then
+        ZOO_DATA_DIR=/bitnami/zookeeper/data
+    fi
 fi
 export ZOO_CONF_DIR ZOO_DATA_DIR ZOO_DATA_LOG_DIR ZOO_LOG_DIR ZOOCFGDIR
 

@@ -1,7 +1,7 @@
 #!/bin/sh
 # ZooKeeper's name for the commands that run a server: this one is Ostler.
 #
-#   zkServer.sh [--config DIRECTORY] start-foreground|start|stop|restart|status|version [FILE]
+#   zkServer.sh [--config DIRECTORY] start-foreground|start|stop|restart|status|alive|version [FILE]
 set -eu
 . zkEnv.sh
 
@@ -15,10 +15,10 @@ read_environment_files() {
 }
 
 # The properties among the options of the JVM, as lines of a configuration. Those about Java itself mean nothing here.
-settings_of_jvm_flags() {
+settings_of_flags() {
     without_effect=
     set -f
-    for flag in ${SERVER_JVMFLAGS:-} ${JVMFLAGS:-}; do
+    for flag in $1; do
         case $flag in
         -Djava.security.auth.login.config=*) ;;
         -Djava.* | -Djavax.* | -Djdk.* | -Dsun.* | -Dcom.* | -Dfile.* | -Duser.* | -Dlog4j* | -Dlogback* | -Dnetworkaddress.* | \
@@ -35,7 +35,7 @@ settings_of_jvm_flags() {
 
 # Prints the file to serve: the configuration itself, or a copy with the properties before it. What the file says wins, as in ZooKeeper.
 with_jvm_flags() {
-    settings=$(settings_of_jvm_flags)
+    settings=$(settings_of_flags "$(jvm_flags)")
     if [ -z "$settings" ]; then
         echo "$config"
         return
@@ -52,7 +52,7 @@ with_jvm_flags() {
 }
 
 # setting NAME: from what `ostler serve --print-config` has shown; empty if it is not set.
-setting() { printf '%s\n' "$shown" | sed -n "s/^ *\"$1\": \"\{0,1\}\([^\",]*\).*/\1/p" | sed 's/^null$//'; }
+setting() { printf '%s\n' "$shown" | sed -n "s/^ *\"$1\": //p" | sed 's/,$//; s/^null$//; s/^"\(.*\)"$/\1/'; }
 
 # Whether the configuration is made of the container's variables, or will be.
 is_made() {
@@ -69,10 +69,31 @@ start() {
     [ -f "$config" ] || fail "there is no $config"
     read_environment_files
     file=$(with_jvm_flags)
-    # Who has changed nothing but the image goes on with the data of ZooKeeper, unless the configuration says otherwise.
-    shown=$(ostler serve "$file" --print-config 2>/dev/null || true)
+    # The server itself reports a configuration that cannot be used.
+    shown=$(ostler serve "$file" --print-config 2>/dev/null) || exec ostler serve "$file"
+    . mounts.sh
+    . volumes.sh
+    . other-images.sh
+    data=$(setting dataDir)
+    configured_log=$(setting dataLogDir)
+    log=$(log_directory "$data" "$configured_log")
+    old_log=$(setting ostler.takeOverLogDir)
+    # ZooKeeper's image has used this directory, even if Ostler's log does not go there.
+    if is_made && [ "$old_log" = "$data" ] && [ -d "$ZOO_DATA_LOG_DIR/version-2" ]; then old_log=$ZOO_DATA_LOG_DIR; fi
+    check_other_images
+    check_volumes
+    [ -z "$mistakes" ] || fail 'nothing was started'
+
     set --
-    if [ -d "$(setting dataDir)/version-2" ] && ! grep -q '^[^#]*takeOverZooKeeper' "$file"; then set -- --take-over-zookeeper; fi
+    # After a change of only the image, the server goes on with ZooKeeper's data, unless the configuration says otherwise.
+    if [ -d "$data/version-2" ] || [ -d "$old_log/version-2" ]; then
+        grep -q '^[^#]*takeOverZooKeeper' "$file" || set -- --take-over-zookeeper
+        [ "$old_log" = "$log" ] || set -- "$@" --take-over-log-dir "$old_log"
+    fi
+    if [ "$log" != "$configured_log" ]; then
+        say "the log is in $data and not in $configured_log, so that it lasts as long as the data"
+        set -- "$@" --data-log-dir "$log"
+    fi
     exec ostler serve "$file" "$@"
 }
 
@@ -95,20 +116,44 @@ stop() {
     while [ -d "/proc/$pid" ] && ! grep -q '^State:[[:space:]]*Z' "/proc/$pid/status" 2>/dev/null; do sleep 0.1; done
 }
 
-status() {
-    if [ -f "$config" ]; then
-        shown=$(ostler serve "$config" --print-config)
-        host=$(setting clientPortAddress)
-        port=$(setting clientPort)
-    else
-        # The container was started with arguments for `ostler`, as in `docker run ostler serve --data-dir /data --listen '*:2181'`.
-        host=
-        port=2181
+# Sets `shown`, `host` and `port` from the arguments of the running server. These include the properties of its JVMFLAGS, which
+# a probe may not have, and those of a container that was started as `ostler serve ...`.
+find_server() {
+    pid=$(server | head -n 1)
+    if [ -z "$pid" ]; then
+        for other in $(pidof ostler || true); do
+            if [ "$(tr '\0' '\n' <"/proc/$other/cmdline" | sed -n 2p)" = serve ]; then pid=$other; fi
+        done
     fi
-    case $host in
-    '' | 0.0.0.0 | ::) host=127.0.0.1 ;;
-    *:*) host="[$host]" ;;
-    esac
+    if [ -n "$pid" ] && shown=$(xargs -0 sh -c 'exec ostler "$@" --print-config' <"/proc/$pid/cmdline" 2>/dev/null); then
+        :
+    elif [ -f "$config" ]; then
+        read_environment_files
+        shown=$({ settings_of_flags "$(jvm_flags)" 2>/dev/null && cat "$config"; } | ostler serve /dev/stdin --print-config)
+    else
+        shown='"clientPort": 2181'
+    fi
+    port=$(setting clientPort)
+    if [ -n "$port" ]; then host=$(setting clientPortAddress); else host=$(setting secureClientPortAddress); fi
+    case $host in '' | 0.0.0.0 | ::) host=127.0.0.1 ;; esac
+}
+
+# Whether the server answers, as it also does while it waits for the others. Swarm publishes its name only after this check.
+alive() {
+    find_server
+    seconds=${ZOO_HC_TIMEOUT:-5}
+    if [ -n "$port" ]; then
+        # No list of words disables srvr.
+        echo srvr | timeout "$seconds" nc -w "$seconds" "$host" "$port" | grep -q . || fail "no answer at $host, port $port"
+    else
+        port=$(setting secureClientPort)
+        nc -z -w "$seconds" "$host" "$port" || fail "no connection to $host, port $port"
+    fi
+}
+
+status() {
+    find_server
+    case $host in *:*) host="[$host]" ;; esac
     if [ -n "$port" ]; then
         if ! answer=$(ostler status --json "$host:$port"); then
             ostler status "$host:$port" >&2 || true
@@ -146,6 +191,7 @@ restart)
     exec "$0" start "$config"
     ;;
 status) status ;;
+alive) alive ;;
 version) exec ostler --version ;;
 *)
     sed -n '4s/^# *//p' "$0" >&2

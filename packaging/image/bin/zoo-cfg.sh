@@ -1,20 +1,11 @@
 # Sourced by docker-entrypoint.sh: makes zoo.cfg of the container's variables. All mistakes are told at once, by variable.
 . variables.sh
+. mounts.sh
 
 known=" $(variables | sed -n 's/^\([A-Z][A-Z_0-9]*\) .*/\1/p' | tr '\n' ' ')"
 given=$(env | sed -nE 's/^(ZOO_[A-Za-z0-9_]*|ALLOW_ANONYMOUS_LOGIN)=..*/\1/p' | sort)
-mistakes=
-
-wrong() {
-    say "$*"
-    mistakes=1
-}
 
 is_known() { case $known in *" $1 "*) return 0 ;; *) return 1 ;; esac; }
-
-value_of() { eval "printf '%s\n' \"\${$1:-}\""; }
-
-is_set() { eval "[ -n \"\${$1:-}\" ]"; }
 
 # switch VARIABLE: whether it says yes.
 switch() {
@@ -37,22 +28,13 @@ is_as_made() {
 
 existing=$ZOOCFGDIR/zoo.cfg
 if [ -f "$existing" ] && ! is_as_made "$existing"; then
-    for_others='^ZOO_(MY_ID|SERVER_ID|(CONF|DATA|DATA_LOG|LOG)_DIR|LOG_LEVEL|LOG4J_PROP|HC_TIMEOUT)$'
+    for_others='^ZOO_(MY_ID|SERVER_ID|(CONF|DATA|DATA_LOG|LOG)_DIR|LOG_LEVEL|LOG4J_PROP|HC_TIMEOUT|IGNORE)$'
     without_effect=$(printf '%s\n' "$given" | grep -vE "$for_others" || true)
     [ -z "$without_effect" ] || say "$existing decides. Without effect:" $without_effect
     return
 fi
 
 # ---- Variables that come as files, and those that mean nothing
-
-# Kubernetes describes each service to each container. One named zoo gives variables like these.
-is_link_of_a_service() {
-    case $1 in
-    *_SERVICE_HOST | *_SERVICE_PORT | *_SERVICE_PORT_* | *_PORT_[0-9]*_TCP* | *_PORT_[0-9]*_UDP*) return 0 ;;
-    *_PORT) case $(value_of "$1") in *://*) return 0 ;; esac ;;
-    esac
-    return 1
-}
 
 for name in $given; do
     target=${name%_FILE}
@@ -142,20 +124,15 @@ set +f
 
 has() { grep -q "^$1=" "$new"; }
 
-same_directory() { [ "$(stat -c %d:%i "$1")" = "$(stat -c %d:%i "$2")" ]; }
-
 has dataDir || put ZOO_DATA_DIR dataDir "$ZOO_DATA_DIR"
-# Only what a volume keeps may hold the log: a server that finds its snapshots and no log does not start.
-if has dataLogDir; then
-    :
-elif [ "$ZOO_DATA_LOG_DIR" != /datalog ]; then
+data=$(sed -n 's/^dataDir=//p' "$new" | tail -n 1)
+if ! has dataLogDir && [ "$(log_directory "$data" "$ZOO_DATA_LOG_DIR")" != "$data" ]; then
     put ZOO_DATA_LOG_DIR dataLogDir "$ZOO_DATA_LOG_DIR"
-elif is_volume /datalog && ! same_directory /datalog "$ZOO_DATA_DIR"; then
-    if ls "$ZOO_DATA_DIR"/ostler/*.wal >/dev/null 2>&1; then
-        say "the log stays in $ZOO_DATA_DIR, where it is, and does not go to /datalog"
-    else
-        put ZOO_DATA_LOG_DIR dataLogDir /datalog
-    fi
+fi
+# Files for ZooKeeper 3.4, which had no list, probe with ruok. A list among the options of the JVM must not be overridden.
+if ! has '\(zookeeper\.\)\{0,1\}4lw.commands.whitelist' &&
+    ! { jvm_flags; cat "$ZOOCFGDIR/java.env" "$ZOOCFGDIR/zookeeper-env.sh" 2>/dev/null; } | grep -q 4lw.commands.whitelist; then
+    put 'the default of this image' 4lw.commands.whitelist "srvr, ruok$(! is_for_bitnami || echo ', mntr')"
 fi
 has tickTime || put ZOO_TICK_TIME tickTime 2000
 if switch ZOO_TLS_CLIENT_ENABLE && ! has secureClientPort; then put ZOO_TLS_CLIENT_ENABLE secureClientPort 3181; fi
@@ -191,7 +168,7 @@ set +f
 servers=$(grep -c '^server\.' "$new" || true)
 if [ "$servers" -gt 1 ] && [ -z "$number_given" ]; then say "ZOO_MY_ID is not set: this is server 1 of $servers"; fi
 # The name of a new pod may come late, and the server then waits for it.
-case "$servers ${SERVER_JVMFLAGS:-} ${JVMFLAGS:-}" in
+case "$servers $(jvm_flags)" in
 [01]\ * | *electionPortBindRetry*) ;;
 *) has electionPortBindRetry || put 'the default of this image' electionPortBindRetry 0 ;;
 esac

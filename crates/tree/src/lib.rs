@@ -39,6 +39,7 @@
 pub mod acl;
 mod command;
 mod digest;
+pub mod footprint;
 mod import;
 mod in_doubt;
 mod keeper;

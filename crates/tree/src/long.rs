@@ -12,7 +12,7 @@ use crate::command::{Command, Operation};
 use crate::keeper::{KeeperOperation, KeeperResult, MOST_REMOVED};
 use crate::outcome::{Change, MultiResult, OpResult, Outcome, Verdict};
 use crate::quota::QUOTA_ROOT;
-use crate::state::{Evidence, State};
+use crate::state::{Evidence, State, TOLD_EPHEMERALS};
 use crate::transaction::{Requester, failed_multi};
 use crate::znodes::ZnodeId;
 
@@ -21,6 +21,8 @@ use crate::znodes::ZnodeId;
 pub const STEP: usize = 64;
 /// Undo records that are dropped in one step. This only frees memory.
 const FORGOTTEN: usize = 16 * STEP;
+/// Ephemerals that are merged in one step of a sort.
+const MERGED: usize = 64 * STEP;
 
 /// The write lock of the state, held by the thread that applies commands.
 pub trait Hold {
@@ -31,6 +33,8 @@ pub trait Hold {
     fn released<T>(&mut self, work: impl FnOnce() -> T) -> T;
     /// Whether there are watches, so that changes must be noted.
     fn is_watched(&self) -> bool;
+    /// May move `changes` into a more compact store. Called only when the command cannot fail any more.
+    fn pack(&mut self, _changes: &mut Vec<Change>) {}
 }
 
 /// Progress of a command that is applied in steps.
@@ -96,16 +100,15 @@ impl State {
             Operation::Keeper(KeeperOperation::RemoveRecursive { path, .. }) => path,
             _ => return 1,
         };
-        let znodes = &self.tree.znodes;
-        let Some(top) = znodes.lookup(path) else { return 1 };
-        std::iter::successors(Some(top), |&id| znodes.next_below(top, id)).take(STEP + 1).count()
+        self.subtree_size(path, STEP + 1).max(1)
     }
 }
 
 /// Applies a command as [`State::apply`] does. A large command is applied in steps, and nothing else may be applied
 /// between them.
 pub fn apply(hold: &mut impl Hold, command: &Command<'_>, changes: &mut Vec<Change>) -> Outcome {
-    if hold.state().work_of(command) > STEP {
+    // The paths of even a few ephemerals can be far larger than the command.
+    if matches!(command, Command::EndSession { .. }) || hold.state().work_of(command) > STEP {
         match command {
             Command::Write { id, auth, operation: Operation::Multi(operations) } => {
                 let auth = acl::known(auth, hold.state().settings.feature_level);
@@ -152,8 +155,13 @@ fn multi(
     let who = Requester { session: id.session, auth };
     // A recursive delete makes steps of its own.
     let parts = operations.chunk_by(|a, b| !is_removal(a) && !is_removal(b));
+    let mut undo = None;
     for part in parts.flat_map(|part| part.chunks(STEP)) {
         let done = if let [Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit })] = part {
+            // It fails before its first change or not at all, so as the last operation it needs no undo records.
+            if results.len() + 1 == operations.len() {
+                undo = Some(hold.state().tree.take_undo());
+            }
             let removed = remove_subtree(hold, who, (path, *limit), &mut removable, changes);
             removed.map(|result| results.push(MultiResult::Done(result)))
         } else {
@@ -177,7 +185,7 @@ fn multi(
     if let Some(error) = failed {
         results = failed_multi(operations.len(), results.len(), error);
     }
-    let mut undo = hold.state().tree.take_undo();
+    let mut undo = undo.unwrap_or_else(|| hold.state().tree.take_undo());
     if failed.is_some() && !hold.state().plants().has(Planted::MultiPartly) {
         changes.truncate(noted);
         hold.state().underway = Underway::Undoing;
@@ -246,6 +254,9 @@ fn remove_subtree(
         if !transaction.remove_some(&mut removal, STEP) {
             return removed;
         }
+        if !hold.state().tree.is_undoable() {
+            hold.pack(changes);
+        }
         hold.pause();
     }
 }
@@ -256,29 +267,54 @@ fn end_session(
     evidence: Evidence,
     changes: &mut Vec<Change>,
 ) -> Outcome {
-    let ids: Vec<ZnodeId> = hold.state().tree.ephemerals(session).collect();
-    let mut owned = Vec::with_capacity(ids.len());
-    for part in ids.chunks(STEP) {
-        let znodes = &hold.state().tree.znodes;
-        owned.extend(part.iter().map(|&id| (znodes.path(id), id)));
-        hold.pause();
-    }
-    hold.released(|| owned.sort_unstable());
+    let mut owned = sorted_ephemerals(hold, session);
     if hold.state().plants().has(Planted::EphemeralLeft) {
         owned.pop();
     }
     hold.state().underway = Underway::Changing;
-    for part in owned.chunks(STEP) {
-        let is_watched = hold.is_watched();
-        let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
-        for (path, id) in part {
-            transaction.delete_node(path, *id);
+    let mut told = Vec::new();
+    for (done, &id) in owned.iter().enumerate() {
+        if done > 0 && done.is_multiple_of(STEP) {
+            hold.pause();
         }
-        hold.pause();
+        let is_watched = hold.is_watched();
+        let path = hold.state().tree.znodes.path(id);
+        hold.state().transaction(is_watched.then_some(&mut *changes)).delete_node(&path, id);
+        hold.pack(changes);
+        if done < TOLD_EPHEMERALS {
+            told.push(path);
+        }
     }
     let state = hold.state();
     state.underway = Underway::Nothing;
-    state.session_ended(session, evidence, owned)
+    state.session_ended(session, evidence, owned.len(), told)
+}
+
+/// The ephemerals of a session in the order of their paths. They may fill the memory, so only ids are sorted. Comparing ids needs
+/// the state, and the standard library's sort cannot pause for readers, hence a merge sort.
+fn sorted_ephemerals(hold: &mut impl Hold, session: SessionId) -> Vec<ZnodeId> {
+    let mut ids: Vec<ZnodeId> = hold.state().tree.ephemerals(session).collect();
+    let mut merged = Vec::with_capacity(ids.len());
+    let (mut width, mut budget) = (1, MERGED);
+    while width < ids.len() {
+        for pair in ids.chunks(2 * width) {
+            let (mut left, mut right) = pair.split_at(width.min(pair.len()));
+            while let (Some(&a), Some(&b)) = (left.first(), right.first()) {
+                let is_left = hold.state().tree.znodes.compare_paths(a, b).is_le();
+                merged.extend(if is_left { &mut left } else { &mut right }.split_off_first());
+                budget -= 1;
+                if budget == 0 {
+                    hold.pause();
+                    budget = MERGED;
+                }
+            }
+            merged.extend(left.iter().chain(right));
+        }
+        std::mem::swap(&mut ids, &mut merged);
+        merged.clear();
+        width *= 2;
+    }
+    ids
 }
 
 #[cfg(test)]
@@ -616,11 +652,14 @@ mod tests {
         let (reader, outcome) = compare(&names(), end);
         assert!(matches!(outcome, Outcome::SessionEnded(SessionEnded { ephemerals: 200, .. })));
         assert_eq!(reader.state.lookup("/e").unwrap().children().len(), 0);
-        assert_eq!(
-            reader.pauses,
-            2 * 200usize.div_ceil(STEP),
-            "they are found in steps, and deleted in steps"
-        );
+        assert_eq!(reader.pauses, 200 / STEP, "they are deleted in steps");
+    }
+
+    #[test]
+    fn many_ephemerals_are_sorted_in_steps_and_deleted_in_the_order_of_their_paths() {
+        let names: Vec<String> = (0..3_000).map(|number| format!("/e/{}", number * 7_919 % 3_000)).collect();
+        let (reader, _) = compare(&names, end);
+        assert!(reader.pauses > names.len() / STEP);
     }
 
     #[test]

@@ -76,7 +76,7 @@ pub(crate) const TREE_DIGEST_LIMIT: usize = 1024;
 pub(crate) const MAX_BOOTSTRAP_ZXID: Zxid = Zxid(0x7fff_0000_0000_0000);
 
 /// Most paths of ephemerals in [`SessionEnded`].
-const TOLD_EPHEMERALS: usize = 4;
+pub(crate) const TOLD_EPHEMERALS: usize = 4;
 
 /// Seed of the hash index if none is given.
 const DEFAULT_INDEX_SEED: u64 = 0x6f73_746c_6572;
@@ -374,7 +374,9 @@ impl State {
         for (path, id) in &owned {
             transaction.delete_node(path, *id);
         }
-        self.session_ended(session, evidence, owned)
+        let ephemerals = owned.len();
+        let paths = owned.into_iter().take(TOLD_EPHEMERALS).map(|(path, _)| path).collect();
+        self.session_ended(session, evidence, ephemerals, paths)
     }
 
     /// Checks the condition of an `EndSession`.
@@ -390,12 +392,13 @@ impl State {
         }
     }
 
-    /// Ends a session whose ephemerals, `owned`, are deleted.
+    /// Ends a session whose ephemerals are deleted. `paths` are the first of them.
     pub(crate) fn session_ended(
         &mut self,
         session: SessionId,
         evidence: Evidence,
-        mut owned: Vec<(String, ZnodeId)>,
+        ephemerals: usize,
+        paths: Vec<String>,
     ) -> Outcome {
         let row = self.sessions.get(session).expect("its end was judged");
         let (generation, timeout_ms) = (row.generation, row.timeout_ms);
@@ -403,8 +406,6 @@ impl State {
         self.sessions.remove(session);
         self.commit(zxid);
         let Evidence { cause, last_heard_ms, owner } = evidence;
-        let ephemerals = owned.len();
-        owned.truncate(TOLD_EPHEMERALS);
         Outcome::SessionEnded(SessionEnded {
             session,
             generation,
@@ -414,7 +415,7 @@ impl State {
             last_heard_ms,
             owner,
             ephemerals,
-            paths: owned.into_iter().map(|(path, _)| path).collect(),
+            paths,
         })
     }
 

@@ -180,7 +180,10 @@ impl Tree {
     pub(crate) fn set_meta(&mut self, id: ZnodeId, change: impl FnOnce(&mut Meta)) {
         let before = self.znodes.get(id).meta;
         self.alter(id, |znode| change(&mut znode.meta));
-        self.remember(Undo::Meta { id, meta: before });
+        // Of all the children that one transaction deletes, only the first changes their parent.
+        if self.znodes.get(id).meta != before {
+            self.remember(Undo::Meta { id, meta: before });
+        }
     }
 
     /// Changes a znode's ACL. The tree takes over one holder of it.
@@ -228,6 +231,11 @@ impl Tree {
     pub(crate) fn begin_undoable(&mut self) {
         debug_assert!(!self.undoable && self.undo.is_empty());
         self.undoable = true;
+    }
+
+    /// Whether changes are recorded so that they can be undone.
+    pub(crate) fn is_undoable(&self) -> bool {
+        self.undoable
     }
 
     /// Keeps what was done since [`Tree::begin_undoable`].

@@ -5,6 +5,7 @@
 //! for the index and the allocator's overhead for the data. Slab and index grow in small steps, so that no
 //! single create pays for a reallocation of everything.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use compact_str::CompactString;
@@ -296,6 +297,25 @@ impl ZnodeStore {
             path.push_str(name);
         }
         path
+    }
+
+    /// Compares two znodes as their paths compare, without building the paths.
+    pub(crate) fn compare_paths(&self, a: ZnodeId, b: ZnodeId) -> Ordering {
+        let (first, second) = (self.get(a), self.get(b));
+        if first.parent() == second.parent() {
+            return first.name.cmp(&second.name);
+        }
+        let upwards = |id| std::iter::successors(Some(id), |&id| self.get(id).parent());
+        let (depth_a, depth_b) = (upwards(a).count(), upwards(b).count());
+        let depth = depth_a.min(depth_b);
+        let (fork_a, fork_b) = upwards(a)
+            .skip(depth_a - depth)
+            .zip(upwards(b).skip(depth_b - depth))
+            .find(|&(a, b)| self.get(a).parent() == self.get(b).parent())
+            .expect("both are below the root");
+        // The slash takes part in the order: "/a-b" comes before "/a/b".
+        let component = |fork, end| self.get(fork).name.bytes().chain((fork != end).then_some(b'/'));
+        component(fork_a, a).cmp(component(fork_b, b))
     }
 
     /// Adds a znode as the last child of `parent`, which has none of that name.
@@ -692,5 +712,22 @@ mod tests {
         let last = znodes.insert(Some(root), znode("last"));
         znodes.remove(last);
         assert!(room_in_index(&znodes) <= LEAST_SHRUNK, "{}", room_in_index(&znodes));
+    }
+
+    #[test]
+    fn znodes_compare_as_their_paths_do() {
+        let mut znodes = ZnodeStore::new(1);
+        let mut all = vec![znodes.insert(None, znode(""))];
+        for parent in 0..21 {
+            for name in ["a", "a-b", "a0", "é"] {
+                all.push(znodes.insert(Some(all[parent]), znode(name)));
+            }
+        }
+        for &a in &all {
+            for &b in &all {
+                let paths = [a, b].map(|id| znodes.path(id));
+                assert_eq!(znodes.compare_paths(a, b), paths[0].cmp(&paths[1]), "{paths:?}");
+            }
+        }
     }
 }

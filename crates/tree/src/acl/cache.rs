@@ -4,7 +4,7 @@ use hashbrown::HashTable;
 use ostler_types::{Acl, open_acl};
 
 use super::AclList;
-use crate::digest;
+use crate::{digest, footprint};
 
 /// A list in the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,6 +28,8 @@ pub(crate) struct AclCache {
     entries: Vec<Entry>,
     index: HashTable<u32>,
     free: Vec<u32>,
+    /// Memory of the lists.
+    bytes: u64,
     /// While a snapshot walk is under way ids are not given to other lists: the walk names lists by id.
     pinned: bool,
     unused_while_pinned: Vec<u32>,
@@ -39,6 +41,7 @@ impl AclCache {
             entries: Vec::new(),
             index: HashTable::new(),
             free: Vec::new(),
+            bytes: 0,
             pinned: false,
             unused_while_pinned: Vec::new(),
         };
@@ -59,12 +62,11 @@ impl AclCache {
     /// Stores a list, or finds it, for one more holder.
     pub(crate) fn intern(&mut self, list: Vec<Acl>) -> AclId {
         let hash = digest::of_acl(&list);
-        let entries = &self.entries;
-        let found = self.index.find(hash, |&id| entries[id as usize].list[..] == list[..]);
-        if let Some(&id) = found {
+        if let Some(id) = self.find(hash, &list) {
             self.entries[id as usize].count += 1;
             return AclId(id);
         }
+        self.bytes += footprint::of_acl(&list);
         let entry = Entry { list: list.into(), hash, count: 1 };
         let id = match self.free.pop() {
             Some(id) => {
@@ -81,6 +83,19 @@ impl AclCache {
         let entries = &self.entries;
         self.index.insert_unique(hash, id, |&id| entries[id as usize].hash);
         AclId(id)
+    }
+
+    fn find(&self, hash: u64, list: &[Acl]) -> Option<u32> {
+        self.index.find(hash, |&id| self.entries[id as usize].list[..] == *list).copied()
+    }
+
+    pub(crate) fn contains(&self, list: &[Acl]) -> bool {
+        self.find(digest::of_acl(list), list).is_some()
+    }
+
+    /// Estimated memory of all lists.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// One holder more.
@@ -124,6 +139,7 @@ impl AclCache {
         let hash = self.entries[id as usize].hash;
         if let Ok(found) = self.index.find_entry(hash, |&other| other == id) {
             found.remove();
+            self.bytes -= footprint::of_acl(&self.entries[id as usize].list);
             self.entries[id as usize].list = AclList::from(Vec::new());
             self.free.push(id);
         }
@@ -165,12 +181,14 @@ mod tests {
     fn equal_lists_share_an_id_until_the_last_holder_goes() {
         let mut cache = AclCache::new();
         assert_eq!(cache.intern(open_acl()), AclId::OPEN);
+        let empty = cache.bytes();
         let a = cache.intern(list("a:x"));
         assert_eq!(cache.intern(list("a:x")), a);
+        assert_eq!(cache.bytes(), empty + footprint::of_acl(&list("a:x")));
         cache.release(a);
         assert_eq!(cache.len(), 2);
         cache.release(a);
-        assert_eq!(cache.len(), 1);
+        assert_eq!((cache.len(), cache.bytes()), (1, empty));
         assert!(cache.lists_from(1).all(|list| list.is_empty()), "nobody finds its user any more");
         // The open list stays without holders.
         (0..3).for_each(|_| cache.release(AclId::OPEN));

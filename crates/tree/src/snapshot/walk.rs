@@ -17,6 +17,9 @@ const SLICE_BYTES: usize = 1 << 20;
 /// The number of no walk: a handle that has written its footer writes nothing more.
 const FINISHED: u64 = 0;
 
+/// Memory of an entry in the stash beside its record, bytes.
+const KEPT_BYTES: u64 = 64;
+
 /// A snapshot under way; belongs to the thread that writes it.
 pub struct SnapshotWalk {
     number: u64,
@@ -31,9 +34,15 @@ pub struct SnapshotWalk {
     /// Lists written so far: each goes before the first znode that has it.
     acls: BTreeSet<AclId>,
     footer: Footer,
+    has_overflowed: bool,
 }
 
 impl SnapshotWalk {
+    /// Whether the walk has [ended](Progress::Ended) because its stash passed the [limit](State::limit_stash).
+    pub fn has_overflowed(&self) -> bool {
+        self.has_overflowed
+    }
+
     /// Znodes in the snapshot.
     pub fn znodes(&self) -> u64 {
         self.footer.znodes
@@ -68,7 +77,14 @@ impl State {
         self.end_snapshot_walk();
         self.walks += 1;
         let end = self.tree.znodes.slots();
-        self.tree.znodes.stash = Some(Stash { end, reached: AtomicU32::new(0), kept: Changed::default() });
+        self.tree.znodes.stash = Some(Stash {
+            end,
+            reached: AtomicU32::new(0),
+            kept: Changed::default(),
+            bytes: 0,
+            limit: u64::MAX,
+            has_overflowed: false,
+        });
         self.sessions.stash =
             Some(SessionStash { reached: AtomicI64::new(i64::MIN), kept: Changed::default() });
         self.tree.acls.pin();
@@ -98,7 +114,21 @@ impl State {
             end,
             acls: BTreeSet::new(),
             footer,
+            has_overflowed: false,
         }
+    }
+
+    /// Limits the memory for old znodes that the current walk keeps. Past the limit they are dropped and the walk ends: a committed
+    /// command must be applied, while a snapshot can be repeated.
+    pub fn limit_stash(&mut self, bytes: u64) {
+        if let Some(stash) = &mut self.tree.znodes.stash {
+            stash.limit = bytes;
+        }
+    }
+
+    /// Memory for old znodes that the current walk keeps.
+    pub fn stash_bytes(&self) -> u64 {
+        self.tree.znodes.stash.as_ref().map_or(0, |stash| stash.bytes)
     }
 
     /// Appends the next part of the stream to `out`: up to `slots` sessions and as many slots of the slab, fewer if
@@ -108,6 +138,10 @@ impl State {
         let Some((stash, sessions)) = stashes.filter(|_| walk.number == self.walks) else {
             return Progress::Ended;
         };
+        if stash.has_overflowed {
+            walk.has_overflowed = true;
+            return Progress::Ended;
+        }
         let enough = out.len() + SLICE_BYTES;
         if !walk.preamble.is_empty() {
             out.append(&mut std::mem::take(&mut walk.preamble));
@@ -200,15 +234,21 @@ impl<K, R> Default for Changed<K, R> {
 }
 
 impl<K: Ord + Copy, R> Changed<K, R> {
-    /// Called before a change. The walk has written everything before `reached`.
-    fn keep(&mut self, id: K, reached: K, record: impl FnOnce() -> Option<R>) {
+    /// Called before a change. The walk has written everything before `reached`. Entries that are no longer needed go to `release`.
+    fn keep(
+        &mut self,
+        id: K,
+        reached: K,
+        record: impl FnOnce() -> Option<R>,
+        mut release: impl FnMut(Option<R>),
+    ) {
         if id < reached || self.0.contains_key(&id) {
             return;
         }
         // Two written ones go for each one that comes: memory returns, and no single change pays for it.
         for _ in 0..2 {
-            if self.0.first_key_value().is_some_and(|(&first, _)| first < reached) {
-                self.0.pop_first();
+            if let Some(first) = self.0.first_entry().filter(|first| *first.key() < reached) {
+                release(first.remove());
             }
         }
         self.0.insert(id, record());
@@ -222,6 +262,10 @@ pub(crate) struct Stash {
     /// Slots below have been written.
     reached: AtomicU32,
     kept: Changed<ZnodeId, Kept>,
+    /// Memory of `kept`.
+    bytes: u64,
+    limit: u64,
+    has_overflowed: bool,
 }
 
 /// A znode's record, and the list that must precede it.
@@ -233,15 +277,26 @@ struct Kept {
 impl Stash {
     /// Called before a slot changes.
     pub(crate) fn keep(&mut self, id: ZnodeId, znode: Option<&Znode>) {
-        if id.0 >= self.end {
+        if id.0 >= self.end || self.has_overflowed {
             return;
         }
-        self.kept.keep(id, ZnodeId(*self.reached.get_mut()), || {
-            let znode = znode?;
-            let mut record = Vec::with_capacity(128 + znode.data_len());
-            records::put_znode(&mut record, id, znode);
-            Some(Kept { acl: znode.meta.acl, record: record.into() })
-        });
+        let bytes =
+            |kept: &Option<Kept>| KEPT_BYTES + kept.as_ref().map_or(0, |kept| kept.record.len() as u64);
+        let (mut added, mut released) = (0, 0);
+        let copy = || {
+            let kept = znode.map(|znode| {
+                let mut record = Vec::with_capacity(128 + znode.data_len());
+                records::put_znode(&mut record, id, znode);
+                Kept { acl: znode.meta.acl, record: record.into() }
+            });
+            added = bytes(&kept);
+            kept
+        };
+        self.kept.keep(id, ZnodeId(*self.reached.get_mut()), copy, |kept| released += bytes(&kept));
+        self.bytes = self.bytes + added - released;
+        if self.bytes > self.limit {
+            (self.kept, self.bytes, self.has_overflowed) = (Changed::default(), 0, true);
+        }
     }
 }
 
@@ -255,12 +310,17 @@ pub(crate) struct SessionStash {
 impl SessionStash {
     /// Called before a session changes.
     pub(crate) fn keep(&mut self, id: SessionId, row: Option<&Session>) {
-        self.kept.keep(id, SessionId(*self.reached.get_mut()), || {
-            let row = row?;
-            let mut record = Vec::with_capacity(128);
-            records::put_session(&mut record, id, row);
-            Some(record.into())
-        });
+        self.kept.keep(
+            id,
+            SessionId(*self.reached.get_mut()),
+            || {
+                let row = row?;
+                let mut record = Vec::with_capacity(128);
+                records::put_session(&mut record, id, row);
+                Some(record.into())
+            },
+            drop,
+        );
     }
 }
 
@@ -287,6 +347,27 @@ mod tests {
             let stash = writer.state.tree.znodes.stash.as_mut().unwrap();
             stash.keep(ZnodeId(walk.end), None);
             assert_eq!(stash.kept.0.len(), copies, "{changed:?}");
+        }
+    }
+
+    #[test]
+    fn a_walk_whose_stash_passes_its_limit_ends_and_releases_the_copies() {
+        let mut writer = Writer::new();
+        let paths = ["/a", "/b", "/c"];
+        for path in paths {
+            writer.create(path);
+            writer.write(Operation::SetData { path, data: Some(&[0; 1_000]), version: -1 });
+        }
+        for (changed, progress) in [(2, Progress::Done), (3, Progress::Ended)] {
+            let mut walk = writer.state.begin_snapshot_walk();
+            writer.state.limit_stash(3_000);
+            for path in &paths[..changed] {
+                writer.write(Operation::SetData { path, data: Some(&[1; 1_000]), version: -1 });
+            }
+            let has_overflowed = progress == Progress::Ended;
+            assert_eq!(writer.state.stash_bytes() > 2_000, !has_overflowed);
+            assert_eq!(writer.state.walk_slice(&mut walk, u32::MAX, &mut Vec::new()), progress);
+            assert_eq!(walk.has_overflowed(), has_overflowed);
         }
     }
 }

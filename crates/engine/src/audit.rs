@@ -25,6 +25,11 @@ const CONFIG_ZNODE: &str = "/zookeeper/config";
 pub trait Audit: fmt::Debug + Send + Sync {
     /// Takes an entry. This neither waits nor fails, because the callers serve clients meanwhile.
     fn record(&self, entry: AuditEntry);
+
+    /// Takes entries that may not fit into memory together. The iterator itself holds `_bytes`.
+    fn record_many(&self, entries: Box<dyn Iterator<Item = AuditEntry> + Send>, _bytes: usize) {
+        entries.for_each(|entry| self.record(entry));
+    }
 }
 
 /// What one request, or one event in the server, adds to the audit log: a line for each act.

@@ -2,9 +2,11 @@
 
 mod acl_entries;
 mod audited;
+mod budget;
 mod connection;
 mod growth;
 mod handshake;
+mod input;
 mod keeper;
 mod leftovers;
 mod list;
@@ -41,9 +43,11 @@ use crate::replica::{FrontendRequests, Handshake};
 use crate::watches::{Modes, WatchTable};
 use crate::{ConnId, ConnToken, FrontendId, Lease, Millis, SharedState};
 
+use budget::Budget;
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
 use connection::{Connection, Deferred, Pause, Phase, Spares};
 pub use handshake::hash_secret;
+use input::InputBudget;
 pub use list::CHILDREN_AT_ONCE;
 pub use login::{LoginAnswer, LoginStep};
 pub use samples::PathFacts;
@@ -66,6 +70,11 @@ const OUTPUT_LIMIT: usize = 64 << 20;
 const HELD_TIMES_LARGE: usize = 4;
 /// See [`HELD_TIMES_LARGE`].
 const LARGE_REQUEST: usize = 4 << 10;
+/// Requests may hold one part in so many of the [headroom](Admission::headroom). A request is copied several times on its way to the
+/// disk and to other servers, and there are several frontends.
+const HELD_SHARE: u64 = 64;
+/// They may hold so many bytes even without headroom.
+const LEAST_HELD: usize = 64 << 10;
 /// Entries that a queue may hold for closed connections, beyond one for each open connection.
 const QUEUE_SLACK: usize = 1024;
 /// A client may send this many bytes ahead of its session; the rest stays in its socket until it has one.
@@ -131,6 +140,14 @@ pub trait Admission: Send + Sync {
     fn memory_left(&self) -> u64 {
         u64::MAX
     }
+    /// Bytes that watches, sessions and buffers may take in addition. Cheap to call, and possibly some milliseconds old.
+    fn headroom(&self) -> u64 {
+        u64::MAX
+    }
+    /// Whether there is memory to apply a write that leaves up to `_kept` bytes in the tree, and needs `_transient` more meanwhile.
+    fn can_apply(&self, _kept: u64, _transient: u64) -> bool {
+        true
+    }
     /// Whether one more client may connect now. `renew` says that it has a session already.
     fn connect_allowed(&self, renew: bool, now: Millis) -> bool;
     /// Whether the four-letter word `stmk` is answered. If so, the frontend waits for its argument.
@@ -193,6 +210,9 @@ pub struct Frontend {
     sessionless: VecDeque<(Millis, ConnToken)>,
     outstanding: usize,
     held_bytes: usize,
+    input: InputBudget,
+    session_budget: Budget,
+    watch_budget: Budget,
     effects: Vec<Effect>,
     notified: Vec<ConnId>,
     /// Connections that wait for a barrier, by its number: until everything that was committed anywhere is applied
@@ -251,6 +271,9 @@ impl Frontend {
             sessionless: VecDeque::new(),
             outstanding: 0,
             held_bytes: 0,
+            input: InputBudget::default(),
+            session_budget: Budget::default(),
+            watch_budget: Budget::default(),
             departed: Vec::new(),
             effects: Vec::new(),
             notified: Vec::new(),
@@ -329,6 +352,7 @@ impl Frontend {
     pub fn tick(&mut self, now: Millis) {
         self.judge_lease(now);
         self.judge_read_only(now);
+        self.evict_stalled_input(now);
         if !self.watches.is_swept() {
             self.watches.sweep();
             self.watching_changed();
@@ -482,6 +506,7 @@ impl Frontend {
     pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: Millis) -> Option<ClosedConnection> {
         self.connections.get(id.0 as usize)?;
         self.unpause(id);
+        self.release_input(id);
         self.samples.gone(id);
         let mut connection = self.connections.remove(id.0 as usize);
         let end = connection.end.take().unwrap_or(end);
@@ -507,7 +532,7 @@ impl Frontend {
         self.stats.connections.set(self.connections.len() as u64);
         self.stats.outstanding.set(self.outstanding as u64);
         let connections = &self.connections;
-        for queue in [&mut self.room_queue, &mut self.output_queue] {
+        for queue in [&mut self.room_queue, &mut self.output_queue, &mut self.input.queue] {
             if queue.len() > 2 * connections.len() + QUEUE_SLACK {
                 queue.retain(|token| {
                     connections.get(token.id.0 as usize).is_some_and(|c| c.serial == token.serial)
@@ -588,6 +613,7 @@ impl Frontend {
         for id in self.connection_ids() {
             self.pause(id, Pause::Stopping);
             self.connections[id.0 as usize].input = Vec::new();
+            self.release_input(id);
             self.close_if_stopped(id);
         }
     }
@@ -627,6 +653,7 @@ impl Frontend {
             if end == ConnectionEnd::NotReading {
                 connection.output.discard();
             }
+            self.release_input(id);
             self.flush(id);
         }
     }
@@ -728,13 +755,16 @@ impl Frontend {
             if kept.is_empty() {
                 connection.input = bytes[at..].to_vec();
             } else {
-                kept.drain(..at);
+                if at > 0 {
+                    kept = kept[at..].to_vec();
+                }
                 connection.input = kept;
             }
         }
         if self.is_early(id) {
             self.pause(id, Pause::Session);
         }
+        self.count_input(id, now);
     }
 
     /// Whether the client has sent more than [`EARLY_BYTES`] before it has a session.
@@ -789,12 +819,18 @@ impl Frontend {
     fn has_room(&self) -> bool {
         // Long lists do not count: they wait for each other only.
         let outstanding = self.outstanding.saturating_sub(self.lists.len());
-        outstanding < self.settings.outstanding_limit && self.held_bytes < self.settings.held_limit
+        outstanding < self.settings.outstanding_limit && self.held_bytes < self.held_limit()
+    }
+
+    /// [`FrontendSettings::held_limit`], or less while memory is scarce.
+    fn held_limit(&self) -> usize {
+        let share = usize::try_from(self.settings.admission.headroom() / HELD_SHARE).unwrap_or(usize::MAX);
+        self.settings.held_limit.min(share.max(LEAST_HELD))
     }
 
     /// Whether large requests wait even on connections without other requests.
     fn holds_much(&self) -> bool {
-        self.held_bytes >= self.settings.held_limit.saturating_mul(HELD_TIMES_LARGE)
+        self.held_bytes >= self.held_limit().saturating_mul(HELD_TIMES_LARGE)
     }
 
     /// The reason why a connection cannot take one more request now.
@@ -840,7 +876,9 @@ impl Frontend {
     /// Whether a waiting connection can go on.
     fn can_go_on(&self) -> bool {
         !self.has_much_unsent()
-            && (!self.output_queue.is_empty() || (!self.room_queue.is_empty() && self.has_room()))
+            && (!self.output_queue.is_empty()
+                || (!self.room_queue.is_empty() && self.has_room())
+                || self.can_grant_input())
     }
 
     fn unpause(&mut self, id: ConnId) {
@@ -919,6 +957,9 @@ impl Frontend {
                 }
                 continue;
             }
+            if self.grant_input(state, now) {
+                continue;
+            }
             let Some(&token) = self.room_queue.front() else { break };
             let waits = self.is_current(token)
                 && self.connections[token.id.0 as usize].paused == Some(Pause::Room)
@@ -949,6 +990,7 @@ impl Frontend {
                 return self.pause(id, why);
             }
             self.unpause(id);
+            self.connections[id.0 as usize].share.resumed(now);
         }
         self.feed(id, &[], state, now);
         self.feed_translated(id, state, now);

@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
-use ostler_tree::State;
 use ostler_tree::long::{Hold, STEP};
+use ostler_tree::{Change, State};
 use ostler_wire::Request;
 use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::command::{DecodedCommand, LoggedRequest};
 use crate::inbox::Inbox;
 use crate::operation::to_keeper_operation;
+use crate::packed::PackedChanges;
+
+/// Changes are packed when there are more than so many, or when a path is longer than so many bytes.
+const PACK_FROM: usize = 1_024;
 
 /// See the module's documentation.
 pub(crate) struct Held<'l> {
@@ -21,13 +25,22 @@ pub(crate) struct Held<'l> {
     has_paused: bool,
     /// How often readers had their turn.
     pub(crate) pauses: usize,
+    /// The first changes of the current command, if it has many.
+    pub(crate) packed: PackedChanges,
 }
 
 impl<'l> Held<'l> {
     pub(crate) fn new(state: &'l RwLock<State>, inboxes: &'l [Arc<Inbox>]) -> Held<'l> {
         let state = state.write();
-        let mut held =
-            Held { state, inboxes, is_watched: false, is_audited: false, has_paused: false, pauses: 0 };
+        let mut held = Held {
+            state,
+            inboxes,
+            is_watched: false,
+            is_audited: false,
+            has_paused: false,
+            pauses: 0,
+            packed: PackedChanges::default(),
+        };
         held.look_who_watches();
         held
     }
@@ -79,6 +92,12 @@ impl Hold for Held<'_> {
 
     fn is_watched(&self) -> bool {
         self.is_watched || self.is_audited
+    }
+
+    fn pack(&mut self, changes: &mut Vec<Change>) {
+        if changes.len() > PACK_FROM || changes.last().is_some_and(|last| last.path.len() > PACK_FROM) {
+            changes.drain(..).for_each(|change| self.packed.push(change));
+        }
     }
 }
 

@@ -9,12 +9,15 @@ use ostler_types::{Generation, SessionId, WriteId, Zxid};
 use parking_lot::Mutex;
 
 use crate::ConnToken;
+use crate::packed::PackedChanges;
 
 /// One event. The changes that a command makes come before the reply to it.
 #[derive(Debug)]
 pub enum Published {
     /// A znode has changed. The frontend knows which of its connections watch it.
     Changed(Arc<Change>),
+    /// One command has changed many znodes.
+    ChangedMany(Arc<PackedChanges>),
     /// Apply has judged a write of one of the frontend's sessions.
     Replied {
         id: WriteId,

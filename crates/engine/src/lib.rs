@@ -27,6 +27,7 @@ mod inbox;
 mod leader;
 mod lease;
 mod operation;
+mod packed;
 mod peer;
 mod pending;
 mod recorder;

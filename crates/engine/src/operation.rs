@@ -113,7 +113,9 @@ pub(crate) fn to_put_back<'r>(Step { path, act }: &'r Step<'_>) -> Operation<'r>
     })
 }
 
-fn to_acl<'r>(acl: Option<&'r [ostler_wire::AclEntry<'_>]>) -> Option<Vec<ostler_tree::AclEntry<'r>>> {
+pub(crate) fn to_acl<'r>(
+    acl: Option<&'r [ostler_wire::AclEntry<'_>]>,
+) -> Option<Vec<ostler_tree::AclEntry<'r>>> {
     let to_entry = |entry: &'r ostler_wire::AclEntry<'_>| ostler_tree::AclEntry {
         perms: entry.perms,
         scheme: entry.scheme.as_deref(),

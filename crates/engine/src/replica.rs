@@ -27,6 +27,7 @@ use crate::command::{AuthCache, CommandBuffer, DecodedCommand, Introduction, Log
 use crate::held::Held;
 use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
+use crate::packed::PackedChanges;
 use crate::pending::{Key, Pending, Waiter};
 use crate::recorder::{Ended, Recorder};
 use crate::reply;
@@ -196,6 +197,11 @@ pub struct Replica {
     replayed_bytes: u64,
     /// What there will be for that.
     replay_limit: u64,
+    is_snapshot_running: bool,
+    /// Memory for old znodes that the running snapshot keeps, as of the last entry.
+    stash_bytes: u64,
+    /// Writes of clients that wait for the running snapshot, oldest first.
+    held_back: VecDeque<Bytes>,
     snapshot_threshold: u64,
 }
 
@@ -236,6 +242,9 @@ impl Replica {
             bytes_since_snapshot: 0,
             replayed_bytes: 0,
             replay_limit: u64::MAX,
+            is_snapshot_running: false,
+            stash_bytes: 0,
+            held_back: VecDeque::new(),
             snapshot_threshold: 0,
         };
         let shared = replica.state.clone();
@@ -294,7 +303,11 @@ impl Replica {
             return;
         }
         if !commands.is_empty() {
-            self.pending.push(commands.take_bytes(), None);
+            if self.is_snapshot_behind() {
+                self.held_back.push_back(commands.take_bytes());
+            } else {
+                self.pending.push(commands.take_bytes(), None);
+            }
         }
         for handshake in handshakes {
             self.early.push_back((frontend, handshake));
@@ -371,7 +384,7 @@ impl Replica {
 
     /// Whether no command of this server's clients is pending.
     pub fn is_settled(&self) -> bool {
-        self.pending.len() == 0
+        self.pending.len() == 0 && self.held_back.is_empty()
     }
 
     /// Publishes what was not caused by a log entry: refused handshakes and passed barriers.
@@ -475,6 +488,7 @@ impl Replica {
     }
 
     fn end_entry(&mut self, state: &State, index: LogIndex, woken: &mut Vec<FrontendId>) {
+        self.stash_bytes = state.stash_bytes();
         if index.0.is_multiple_of(CHECKPOINT_ENTRIES) {
             if self.checkpoints.len() == CHECKPOINTS {
                 self.checkpoints.pop_front();
@@ -506,7 +520,9 @@ impl Replica {
         let zxid_before = held.state.last_zxid();
         let audited = self.begin_audit(held, command);
         let outcome = self.change_state(held, command)?;
-        self.audit(audited, &outcome);
+        held.pack(&mut self.changes);
+        let packed = (!held.packed.is_empty()).then(|| Arc::new(std::mem::take(&mut held.packed)));
+        self.audit(audited, &outcome, packed.as_ref());
         if held.take_has_paused() {
             self.published.iter_mut().for_each(|items| items.push(Published::Settled));
         }
@@ -518,7 +534,7 @@ impl Replica {
         ) {
             self.find_slot(state);
         }
-        self.publish_changes();
+        self.publish_changes(packed.as_ref());
         let key = Key::of(command);
         // After a gap the command is still pending: the missing ones come, and then it comes again.
         let is_gap = matches!(
@@ -753,7 +769,12 @@ impl Replica {
         self.published[frontend.0 as usize].push(what(connection));
     }
 
-    fn publish_changes(&mut self) {
+    fn publish_changes(&mut self, packed: Option<&Arc<PackedChanges>>) {
+        if let Some(packed) = packed {
+            let watching =
+                self.inboxes.iter().zip(&mut self.published).filter(|(inbox, _)| inbox.is_watching());
+            watching.for_each(|(_, items)| items.push(Published::ChangedMany(packed.clone())));
+        }
         for change in self.changes.drain(..) {
             let change = Arc::new(change);
             for (inbox, items) in self.inboxes.iter().zip(&mut self.published) {
@@ -781,6 +802,7 @@ impl Replica {
     pub(crate) fn begin_install(&mut self, woken: &mut Vec<FrontendId>) {
         self.installs += 1;
         self.pending.give_up();
+        self.held_back.clear();
         self.early.clear();
         self.attached.clear();
         self.lane = Lane::Closed;
@@ -848,6 +870,21 @@ impl Replica {
             || self.replayed_bytes >= self.replay_limit
             || (self.since_snapshot >= self.settings.snap_count && self.replayed_bytes >= REPLAYED_BYTES)
             || self.settings.snap_bytes.is_some_and(|bytes| self.bytes_since_snapshot >= bytes)
+    }
+
+    /// Whether writes must wait for the running snapshot. If they outran it, its stash and the log that a restart replays would grow
+    /// without a bound.
+    fn is_snapshot_behind(&self) -> bool {
+        !self.held_back.is_empty()
+            || self.is_snapshot_running && self.replayed_bytes + self.stash_bytes >= self.replay_limit
+    }
+
+    /// A snapshot begins, or has been written or given up.
+    pub(crate) fn set_snapshot_running(&mut self, is_running: bool) {
+        (self.is_snapshot_running, self.stash_bytes) = (is_running, 0);
+        for commands in self.held_back.drain(..) {
+            self.pending.push(commands, None);
+        }
     }
 
     /// A snapshot has been started at the current index.

@@ -20,6 +20,8 @@ use paths::{PathId, Paths};
 /// Watches of closed connections that are removed in one step. This takes a fraction of a millisecond, even if a client
 /// has watched millions of znodes.
 const SWEEP: usize = 2_048;
+/// Memory of a watch beside its path: its places in the connection's list and among the path's holders.
+const WATCH_BYTES: usize = 24;
 
 /// A set of watch modes one connection holds on one path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -297,6 +299,16 @@ impl WatchTable {
     /// Watches as ZooKeeper's `zk_watch_count` counts them: entries of both tables.
     pub fn count(&self) -> usize {
         self.data_entries + self.child_entries
+    }
+
+    /// Estimated memory of all watches.
+    pub(crate) fn bytes(&self) -> usize {
+        self.paths.bytes() + self.count() * WATCH_BYTES
+    }
+
+    /// The number of paths that a connection watches.
+    pub(crate) fn paths_of(&self, connection: ConnId) -> usize {
+        self.by_connection.get(&connection).map_or(0, |&watcher| self.watchers[watcher as usize].paths.len())
     }
 
     /// What every connection watches, and how.

@@ -68,7 +68,7 @@ pub enum Written {
     More,
     /// It is durable, and can be offered to others.
     Whole(SnapshotOffer),
-    /// Another state has taken the place of the one that was written.
+    /// Another state has taken the place of the one that was written, or the stash has overflowed.
     GivenUp,
 }
 
@@ -86,6 +86,11 @@ impl SnapshotInProgress {
             conf_state: Vec::new(),
         };
         SnapshotInProgress { meta, membership, walk, writer: None, slice: Vec::new() }
+    }
+
+    /// Whether it was [given up](Written::GivenUp) for lack of memory, and should be repeated.
+    pub fn has_overflowed(&self) -> bool {
+        self.walk.has_overflowed()
     }
 
     /// Writes the next slice, of so many slots of the tree at most. After the last one, and after an error, the state is free.

@@ -249,6 +249,14 @@ impl Admission for Gate {
         self.memory.for_second_tree()
     }
 
+    fn headroom(&self) -> u64 {
+        self.memory.headroom()
+    }
+
+    fn can_apply(&self, kept: u64, transient: u64) -> bool {
+        self.memory.can_apply(kept, transient)
+    }
+
     fn connect_allowed(&self, renew: bool, now: Millis) -> bool {
         // The last room is for the sessions there are: their returns and their ends.
         if !renew && !self.deletes_allowed() {

@@ -22,8 +22,6 @@ use crate::config::{AuditConfig, DataConfig};
 use crate::repeats::{self, Line};
 use crate::words::Environment;
 
-/// Memory that entries may take while they wait to be written, bytes.
-const MOST_WAITING: usize = 32 << 20;
 /// Memory of an act besides its texts, bytes.
 const ACT_BYTES: usize = size_of::<AuditedAct>() + 32;
 /// Failed logins that are written in a minute; the others are counted. Anybody can cause them, and they must not push everything else
@@ -64,19 +62,19 @@ impl AuditStats {
 pub(crate) struct AuditLog {
     messages: Sender<Message>,
     stats: Arc<AuditStats>,
+    /// Memory that entries may take while they wait to be written, bytes.
+    most_waiting: usize,
 }
 
-#[derive(Debug)]
 enum Message {
     Entry(Queued),
     End,
 }
 
-#[derive(Debug)]
 struct Queued {
     /// Unix time.
     at_ms: i64,
-    entry: AuditEntry,
+    entries: Box<dyn Iterator<Item = AuditEntry> + Send>,
     bytes: usize,
 }
 
@@ -89,15 +87,19 @@ impl AuditLog {
 impl Audit for AuditLog {
     fn record(&self, entry: AuditEntry) {
         let bytes = bytes_of(&entry);
+        self.record_many(Box::new(std::iter::once(entry)), bytes);
+    }
+
+    fn record_many(&self, entries: Box<dyn Iterator<Item = AuditEntry> + Send>, bytes: usize) {
         let before = self.stats.waiting.fetch_add(bytes, Ordering::Relaxed);
         // One entry alone may be larger: the end of a session with very many ephemerals.
-        if before > 0 && before + bytes > MOST_WAITING {
+        if before > 0 && before + bytes > self.most_waiting {
             self.stats.waiting.fetch_sub(bytes, Ordering::Relaxed);
-            self.stats.lost.fetch_add(entry.acts.len() as u64, Ordering::Relaxed);
+            self.stats.lost.fetch_add(entries.map(|entry| entry.acts.len() as u64).sum(), Ordering::Relaxed);
             return;
         }
         // The thread ends after everybody who has something to tell.
-        let _ = self.messages.send(Message::Entry(Queued { at_ms: clock::wall_ms(), entry, bytes }));
+        let _ = self.messages.send(Message::Entry(Queued { at_ms: clock::wall_ms(), entries, bytes }));
     }
 }
 
@@ -107,7 +109,10 @@ fn bytes_of(entry: &AuditEntry) -> usize {
         act.znode.as_ref().map_or(0, |path| path.len()) + act.acl.as_ref().map_or(0, |acl| acl.len())
     };
     let reason = if let AuditResult::Failure(reason) = &entry.result { reason.len() } else { 0 };
-    size_of::<Queued>() + reason + entry.acts.iter().map(|act| ACT_BYTES + texts(act)).sum::<usize>()
+    size_of::<Queued>()
+        + size_of::<AuditEntry>()
+        + reason
+        + entry.acts.iter().map(|act| ACT_BYTES + texts(act)).sum::<usize>()
 }
 
 /// The running thread. When this is dropped, the last entries are written.
@@ -119,7 +124,11 @@ pub(crate) struct AuditThread {
 
 impl AuditThread {
     /// Opens the file and starts the thread. The file may be the first in `dataDir`.
-    pub(crate) fn start(config: &AuditConfig, data: &DataConfig) -> Result<AuditThread, AuditError> {
+    pub(crate) fn start(
+        config: &AuditConfig,
+        data: &DataConfig,
+        most_waiting: usize,
+    ) -> Result<AuditThread, AuditError> {
         if data.create_missing && config.file.parent() == Some(&data.data_dir) {
             // If it cannot be made, the file cannot either, and that says why.
             let _ = std::fs::create_dir_all(&data.data_dir);
@@ -137,7 +146,10 @@ impl AuditThread {
             writer.run(&received);
         };
         crate::side_task::spawn("audit", run).map_err(error)?;
-        Ok(AuditThread { log: Arc::new(AuditLog { messages, stats }), ended: Mutex::new(ended) })
+        Ok(AuditThread {
+            log: Arc::new(AuditLog { messages, stats, most_waiting }),
+            ended: Mutex::new(ended),
+        })
     }
 
     pub(crate) fn log(&self) -> Arc<AuditLog> {
@@ -197,19 +209,21 @@ impl Writer {
             self.tell_lost();
             let mut next = Some(first);
             while let Some(message) = next {
-                let Message::Entry(Queued { at_ms, entry, bytes }) = message else {
+                let Message::Entry(Queued { at_ms, entries, bytes }) = message else {
                     self.end_minute(i64::MAX);
                     return self.flush();
                 };
                 self.end_minute(at_ms);
-                let is_left_out = entry.is_login() && {
-                    self.logins += 1;
-                    self.logins > LOGINS_PER_MINUTE
-                };
-                for act in entry.acts.iter().filter(|_| !is_left_out) {
-                    let line = self.lines.line(at_ms, &entry, act);
-                    let written = self.files.push(line);
-                    self.judge(written);
+                for entry in entries {
+                    let is_left_out = entry.is_login() && {
+                        self.logins += 1;
+                        self.logins > LOGINS_PER_MINUTE
+                    };
+                    for act in entry.acts.iter().filter(|_| !is_left_out) {
+                        let line = self.lines.line(at_ms, &entry, act);
+                        let written = self.files.push(line);
+                        self.judge(written);
+                    }
                 }
                 self.stats.waiting.fetch_sub(bytes, Ordering::Relaxed);
                 next = messages.try_recv().ok();
@@ -270,6 +284,8 @@ mod tests {
     use std::num::NonZeroU64;
 
     use super::*;
+
+    const MOST_WAITING: usize = 32 << 20;
     use crate::config::AuditFormat;
 
     fn entry(path: &str) -> AuditEntry {
@@ -281,7 +297,7 @@ mod tests {
     fn a_disk_that_takes_nothing_costs_lines_and_nobody_waits() {
         let (messages, received) = channel();
         let stats = Arc::<AuditStats>::default();
-        let log = AuditLog { messages, stats: stats.clone() };
+        let log = AuditLog { messages, stats: stats.clone(), most_waiting: MOST_WAITING };
         let path = "x".repeat(1 << 20);
         // Nobody writes them.
         for _ in 0..100 {
@@ -298,7 +314,7 @@ mod tests {
         let text = format!("dataDir={}\nclientPort=1\naudit.enable=true", dir.path().display());
         let config = crate::config::parse("f", text.as_bytes(), &Default::default()).unwrap().config;
         let audit = config.audit.unwrap();
-        let thread = AuditThread::start(&audit, &config.data).unwrap();
+        let thread = AuditThread::start(&audit, &config.data, MOST_WAITING).unwrap();
         for _ in 0..5_000 {
             thread.log().record(AuditEntry::of_stranger([10, 0, 0, 8].into(), "nobody knows it"));
         }
@@ -324,7 +340,7 @@ mod tests {
             format: AuditFormat::Text,
         };
         let data = crate::config::standalone_default(&Default::default()).unwrap().config.data;
-        let error = AuditThread::start(&config, &data).err().unwrap().to_string();
+        let error = AuditThread::start(&config, &data, MOST_WAITING).err().unwrap().to_string();
         assert!(error.contains("ostler.audit.file") && error.contains("logs/audit.log"), "{error}");
 
         std::fs::create_dir(dir.path().join("logs")).unwrap();

@@ -527,7 +527,10 @@ impl CoreThread {
             CoreEffect::Wake(frontend) => self.workers[frontend.0 as usize].wake(),
             CoreEffect::WriteSnapshot { term, index, membership } => {
                 // From here on apply keeps old records until the walk has reached them.
-                let request = SnapshotRequest::begin(&mut self.state.write(), (index, term), membership);
+                let mut state = self.state.write();
+                let request = SnapshotRequest::begin(&mut state, (index, term), membership);
+                state.limit_stash(self.gate.memory().for_stash());
+                drop(state);
                 self.log.budget().snapshot_began(clock::now());
                 self.snapshot_written_for.append(&mut self.snapshot_askers);
                 // The snapshot thread ends after this one.

@@ -180,8 +180,9 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         ConnectionEnd::BadHandshake => "first bytes are no ConnectRequest",
         ConnectionEnd::BadFrame => "malformed frame",
         ConnectionEnd::Throttled => {
-            "not admitted: too many sessions opened at once (connection_throttle), or the log has no room and only \
-             sessions that return are taken"
+            "not admitted: too many sessions opened at once (connection_throttle), the log has no room and only \
+             sessions that return are taken, or there is no memory for a new session, more watches or a stalled request \
+             (raise the memory limit)"
         }
         ConnectionEnd::ClientAhead => "client has seen a newer zxid than this server",
         ConnectionEnd::SessionRefused => "session unknown or secret wrong, client told it expired",

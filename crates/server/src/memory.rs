@@ -12,7 +12,7 @@ mod bounds;
 mod judge;
 mod sizes;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -34,8 +34,8 @@ pub use sizes::allocator_environment;
 /// Bytes by which memory may grow in a millisecond. It is looked again before the room could be filled.
 const FASTEST: i64 = 200_000;
 const LOOK_MS: std::ops::RangeInclusive<i64> = 10..=1_000;
-/// While the tree cannot grow there is no hurry.
-const SHORT_LOOK_MS: i64 = 100;
+/// While the tree cannot grow there is less hurry.
+const SHORT_LOOK_MS: i64 = 25;
 
 /// What is known of this server's memory, and of the others'.
 #[derive(Debug, Default)]
@@ -45,6 +45,11 @@ pub(crate) struct Memory {
     /// Read for every write.
     is_short: AtomicBool,
     is_short_elsewhere: AtomicBool,
+    /// See [`Judge::is_overdrawn`].
+    is_overdrawn: AtomicBool,
+    /// As of the last measurement, and 0 before the first.
+    reserve: AtomicU64,
+    headroom: AtomicU64,
     seen: Mutex<Seen>,
 }
 
@@ -68,6 +73,38 @@ impl Memory {
         self.is_short.load(Ordering::Relaxed)
     }
 
+    /// Memory that watches, sessions and buffers may take in addition: the spare memory and a quarter of the reserve.
+    pub(crate) fn headroom(&self) -> u64 {
+        if self.reserve.load(Ordering::Relaxed) == 0 {
+            u64::MAX
+        } else {
+            self.headroom.load(Ordering::Relaxed)
+        }
+    }
+
+    /// Whether a write can be applied that leaves up to `kept` bytes in the tree and needs `transient` more meanwhile.
+    pub(crate) fn can_apply(&self, kept: u64, transient: u64) -> bool {
+        if kept > 0 && self.is_overdrawn.load(Ordering::Relaxed) {
+            return false;
+        }
+        let (peak, reserve) = (kept + transient, self.reserve.load(Ordering::Relaxed));
+        // The reserve is there for ordinary writes. Larger ones are rare enough for a fresh measurement.
+        if reserve == 0 || peak <= reserve / 4 {
+            return true;
+        }
+        !self.is_short_elsewhere.load(Ordering::Relaxed)
+            && self.measure().is_none_or(|room| peak + room.reserve() / 2 <= room.left())
+    }
+
+    fn measure(&self) -> Option<Room> {
+        self.bounds.get().and_then(Bounds::read)
+    }
+
+    /// Memory for the old znodes that a snapshot keeps. Writes of this server's clients wait from half of it on.
+    pub(crate) fn for_stash(&self) -> u64 {
+        self.for_replay().saturating_mul(2)
+    }
+
     /// Memory that a restart will have for the log after the newest snapshot. It takes a few seconds to give that back, in which
     /// the tree should be able to grow.
     pub(crate) fn for_replay(&self) -> u64 {
@@ -77,8 +114,7 @@ impl Memory {
 
     /// Memory that there is now for a second tree, beside the present one.
     pub(crate) fn for_second_tree(&self) -> u64 {
-        let room = self.bounds.get().and_then(Bounds::read);
-        room.map_or(u64::MAX, |room| u64::try_from(room.spare()).unwrap_or(0))
+        self.measure().map_or(u64::MAX, |room| u64::try_from(room.spare()).unwrap_or(0))
     }
 
     /// The limit that will be met first, and what is used of it. `None` without a limit.
@@ -119,6 +155,9 @@ impl Memory {
             std::mem::replace(&mut seen.supply, supply)
         };
         self.is_short.store(supply == Supply::Short, Ordering::Relaxed);
+        let headroom = |room: Room| room.left().saturating_sub(room.reserve() - room.reserve() / 4);
+        self.headroom.store(room.map_or(u64::MAX, headroom), Ordering::Relaxed);
+        self.reserve.store(room.map_or(0, |room| room.reserve()), Ordering::Relaxed);
         let Some(room) = room.filter(|_| supply != before) else { return };
         let limit = room.whose;
         match supply {
@@ -162,12 +201,11 @@ impl MemoryWatch {
 
     /// Returns when to look again.
     fn look(&mut self) -> Duration {
-        let room = self.gate.memory().bounds.get().and_then(Bounds::read);
-        let tree = || {
-            let state = self.state.read();
-            tree_bytes(state.node_count() as u64, state.approximate_data_size())
-        };
+        let room = self.gate.memory().measure();
+        let tree = || self.state.read().footprint();
         let supply = room.as_ref().map_or(Supply::Enough, |room| self.judge.judge(room, tree));
+        let is_overdrawn = supply == Supply::Short && self.judge.is_overdrawn();
+        self.gate.memory().is_overdrawn.store(is_overdrawn, Ordering::Relaxed);
         self.gate.memory().set(room, supply);
         let pause = match room {
             _ if supply == Supply::Short => SHORT_LOOK_MS,
@@ -180,5 +218,22 @@ impl MemoryWatch {
     /// Works until the other end of `stop` is gone.
     pub(crate) fn run(&mut self, stop: &Receiver<()>) {
         while stop.recv_timeout(self.look()) == Err(RecvTimeoutError::Timeout) {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ordinary_writes_use_the_reserve_and_large_ones_need_memory_on_every_server() {
+        const MIB: u64 = 1 << 20;
+        let memory = Memory::default();
+        memory.set(Some(Room { limit: 128 * MIB, used: 114 * MIB, whose: Whose::Container }), Supply::Short);
+        assert_eq!(memory.headroom(), 2 * MIB);
+        memory.set_elsewhere(Some(2.into()));
+        assert!(memory.can_apply(MIB, 3 * MIB) && !memory.can_apply(MIB, 4 * MIB));
+        memory.is_overdrawn.store(true, Ordering::Relaxed);
+        assert!(memory.can_apply(0, MIB) && !memory.can_apply(1, 0));
     }
 }

@@ -168,7 +168,11 @@ impl Server {
     pub fn start(config: ServerConfig) -> Result<Server, StartError> {
         // The ports first: of two servers started by mistake the second must not touch anything.
         let ports = Ports::open(&config)?;
-        let audit = config.audit.as_ref().map(|audit| AuditThread::start(audit, &config.data)).transpose()?;
+        let audit = config
+            .audit
+            .as_ref()
+            .map(|audit| AuditThread::start(audit, &config.data, Sizes::new(&config).audit))
+            .transpose()?;
         let result = Server::start_audited(config, ports, audit.as_ref().map(AuditThread::log));
         if let Some(audit) = &audit {
             audit.started(result.as_ref().err().map(ToString::to_string));
@@ -185,7 +189,7 @@ impl Server {
         let web = Web::start(&config, &mut ports, &certificates)?;
         let logins = config.auth.sasl.as_ref().map(logins::open).transpose()?;
         let access = Access { logins, audit, certificates };
-        let secure = Secure::new(&config, workers::count(), &access)?;
+        let secure = Secure::new(&config, workers::count(&config), &access)?;
         let started = clock::now();
         // A start has whole segments in memory.
         config.data.segment_bytes = Sizes::new(&config).segment(config.data.segment_bytes);
@@ -227,7 +231,7 @@ impl Server {
         let ostler_node::Recovered { data_dir, identity, state, log, log_tail, snapshots: store, snapshot } =
             data;
         let addresses = ports.addresses;
-        let worker_count = workers::count();
+        let worker_count = workers::count(&config);
         let shared = Shared::new(&config, state, core.clone(), worker_count, access);
         let memory = MemoryWatch::new(config.memory_limit, shared.state.clone(), shared.gate.clone());
         if let Some((peers, roster)) = &peers {

@@ -180,15 +180,12 @@ impl SnapshotWriter {
         // A restart will not read the log before the snapshot, which tells how sessions ended.
         self.records.save();
         self.room.for_snapshot();
+        self.try_again = None;
         let written = self.write(request);
         *self.stats.obstacle.lock() =
             written.as_ref().err().map(|e| e.obstacle().unwrap_or(Obstacle::Failing));
-        self.try_again = None;
         match written {
-            Ok(None) => {
-                tracing::info!(%index, "snapshot given up: the leader's has replaced the state");
-                CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None }
-            }
+            Ok(None) => CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None },
             Ok(offer) => CoreEvent::SnapshotDone { offer, log_may_go_up_to: self.log_may_go_up_to() },
             Err(error) => {
                 self.stats.failed.fetch_add(1, Ordering::Relaxed);
@@ -232,7 +229,7 @@ impl SnapshotWriter {
         }
     }
 
-    fn write(&self, request: SnapshotRequest) -> Result<Option<SnapshotOffer>, SnapshotError> {
+    fn write(&mut self, request: SnapshotRequest) -> Result<Option<SnapshotOffer>, SnapshotError> {
         let (index, zxid, znodes) = (request.index, request.zxid, request.walk.znodes());
         let started = Instant::now();
         let now = clock::wall_ms() as u64;
@@ -241,7 +238,15 @@ impl SnapshotWriter {
             match snapshot.write(&self.store, &self.state, SLICE_SLOTS)? {
                 Written::More => {}
                 Written::Whole(offer) => break offer,
-                Written::GivenUp => return Ok(None),
+                Written::GivenUp if snapshot.has_overflowed() => {
+                    tracing::warn!(%index, "snapshot given up for another: no memory for the znodes that changed meanwhile");
+                    self.try_again = Some(Instant::now());
+                    return Ok(None);
+                }
+                Written::GivenUp => {
+                    tracing::info!(%index, "snapshot given up: the leader's has replaced the state");
+                    return Ok(None);
+                }
             }
         };
         let took = started.elapsed();

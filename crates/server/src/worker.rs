@@ -492,6 +492,8 @@ impl Worker {
         if socket.encryption.is_some() {
             return self.read_encrypted(id, scratch, now);
         }
+        let most = self.frontend.read_limit(id).min(scratch.len());
+        let scratch = &mut scratch[..most];
         match socket.stream.read(scratch) {
             Ok(0) if self.frontend.input_ended(id) => socket.readable = false,
             Ok(0) => self.drop_connection(id, ConnectionEnd::PeerClosed, now),

@@ -160,12 +160,14 @@ impl Core {
     /// A snapshot is durable here and can be sent to others.
     pub fn snapshot_written(&mut self, offer: SnapshotOffer) {
         self.snapshot_running = false;
+        self.replica.set_snapshot_running(false);
         self.replicator.offer_snapshot(offer);
     }
 
     /// The snapshot begun last could not be written.
     pub fn snapshot_failed(&mut self) {
         self.snapshot_running = false;
+        self.replica.set_snapshot_running(false);
         self.has_snapshot_failed = true;
     }
 
@@ -198,6 +200,7 @@ impl Core {
     /// Begins a snapshot of the state at the last applied entry.
     fn start_snapshot(&mut self) {
         self.snapshot_running = true;
+        self.replica.set_snapshot_running(true);
         self.is_snapshot_asked = false;
         self.replica.snapshot_taken();
         let state = self.replica.state().read();

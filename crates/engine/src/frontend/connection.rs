@@ -10,6 +10,7 @@ use ostler_types::{AuthId, ErrorCode, Generation, Sequence, SessionId, WriteId, 
 use ostler_wire::keeper::{self, KeeperOp, Transport};
 use ostler_wire::{OpCode, ReplyWriter, in_doubt};
 
+use super::input::InputShare;
 use super::login::Login;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
@@ -94,6 +95,8 @@ pub(super) enum Pause {
     /// The frontend holds as many requests as it may. The connection goes on in the order of `Frontend::room_queue`, or
     /// when all of its own requests are answered.
     Room,
+    /// It has begun a large request, and waits until memory is reserved for the rest.
+    Input,
     /// It has much unsent output. It goes on when its client takes some.
     Output,
     /// All clients together have much unsent output. It goes on in the order of `Frontend::output_queue`.
@@ -312,6 +315,7 @@ pub(super) struct Connection {
     /// The form of its bytes, if it has asked for one in Keeper's handshake.
     pub(super) transport: Option<Box<Transport>>,
     pub(super) input: Vec<u8>,
+    pub(super) share: InputShare,
     discard: Option<Discard>,
     pub(super) arriving_watches: Option<Box<ArrivingWatches>>,
     pub(super) output: Output,
@@ -368,6 +372,7 @@ impl Connection {
             names_told: 0,
             transport: None,
             input: Vec::new(),
+            share: InputShare::default(),
             discard: None,
             arriving_watches: None,
             output: Output::default(),
@@ -511,7 +516,7 @@ pub enum ConnectionEnd {
     BadHandshake,
     /// A frame has a negative length or no header.
     BadFrame,
-    /// Too many sessions are being opened right now.
+    /// Too many sessions are being opened right now, or there is no memory for its session, watches or unfinished request.
     Throttled,
     /// The client has seen a later state than this server.
     ClientAhead,

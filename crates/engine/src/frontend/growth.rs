@@ -1,128 +1,276 @@
-//! Which writes make the tree larger. They are refused while memory is short.
+//! The memory that a write needs, judged before it enters the log: once committed, every server must apply it, again at each start.
+//!
+//! [`Judged::for_each`] reduces every request to [`Step`]s. Its matches have no wildcard, so a new operation does not compile until
+//! it is classified. Freed memory is credited only where the request fails as a whole unless it frees that memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ostler_tree::State;
-use ostler_types::CreateMode;
+use ostler_tree::{MOST_REMOVED, State, footprint};
+use ostler_types::{AuthId, CreateMode};
 use ostler_wire::keeper::{AnyWrite, Write, Writes};
 use ostler_wire::multi::WriteOp;
-use ostler_wire::{Create, Request};
+use ostler_wire::{AclEntry, Create, Request};
 
-/// What a znode takes beside its path and data, roughly.
-const ZNODE_BYTES: i64 = 180;
-/// Quotas keep a program from growing on.
+use crate::operation::to_acl;
+
+/// Quotas may be set while memory is short, because they stop an application from growing further.
 const QUOTAS: &str = "/zookeeper/quota/";
-/// They are no longer than this.
+/// Most bytes of data in such a znode.
 const QUOTA_BYTES: i64 = 256;
+/// Bytes that an operation takes while it is applied: its decoded forms, undo records, result and events.
+const OPERATION_BYTES: u64 = 800;
+/// The same for each znode of a recursive delete that may have to be undone.
+const REMOVAL_BYTES: u64 = 500;
+/// Copies of the data that a leader holds at once: the entry, the log's buffer, and a message for each of two followers.
+const COPIES: u64 = 4;
 
-/// Whether the tree is larger after a write than before.
-pub(super) fn grows(request: &Request<'_>, state: &State) -> bool {
-    let mut growth = Growth::new(state);
-    match request {
-        Request::Create(create) => growth.create(create),
-        Request::SetData { path, data, .. } => growth.change(path, *data),
-        Request::Multi(writes) => writes.iter().for_each(|write| growth.write(write)),
-        _ => {}
-    }
-    growth.bytes > 0
+/// A write in either protocol.
+#[derive(Clone, Copy)]
+pub(super) enum Judged<'r> {
+    ZooKeeper(&'r Request<'r>),
+    Keeper(&'r Writes<'r>),
 }
 
-/// The same of the writes that only Keeper has.
-pub(super) fn keeper_grows(writes: &Writes<'_>, state: &State) -> bool {
-    let mut growth = Growth::new(state);
-    match writes {
-        Writes::One(write) => growth.keeper_write(write),
-        Writes::Multi(writes) => writes.iter().for_each(|write| match write {
-            AnyWrite::ZooKeeper(write) => growth.write(write),
-            AnyWrite::Keeper(write) => growth.keeper_write(write),
+/// Upper bounds for the memory of a write, bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Cost {
+    /// Stays in the tree.
+    pub(super) kept: u64,
+    /// Is needed in addition while the write is applied.
+    pub(super) transient: u64,
+}
+
+/// The effect of one operation on memory.
+enum Step<'r> {
+    Create(&'r Create<'r>),
+    SetData {
+        path: &'r str,
+        data: Option<&'r [u8]>,
+    },
+    SetAcl {
+        path: &'r str,
+        acl: Option<&'r [AclEntry<'r>]>,
+    },
+    /// Fails unless it deletes the znode.
+    Delete {
+        path: &'r str,
+    },
+    /// May succeed without deleting anything.
+    TryDelete {
+        path: &'r str,
+    },
+    /// Likewise, for a subtree of at most `limit` znodes.
+    DeleteSubtree {
+        path: &'r str,
+        limit: u32,
+    },
+    Check,
+}
+
+impl<'r> Step<'r> {
+    fn of(write: &'r WriteOp<'r>) -> Step<'r> {
+        match write {
+            WriteOp::Create(create) => Step::Create(create),
+            WriteOp::Delete { path, .. } => Step::Delete { path },
+            WriteOp::SetData { path, data, .. } => Step::SetData { path, data: *data },
+            WriteOp::Check { .. } => Step::Check,
+        }
+    }
+
+    fn of_keeper(write: &'r Write<'r>) -> Step<'r> {
+        match write {
+            Write::CreateIfNotExists(create) => Step::Create(create),
+            Write::RemoveRecursive { path, limit } => Step::DeleteSubtree { path, limit: *limit },
+            Write::TryRemove { path, .. } => Step::TryDelete { path },
+            Write::CheckNotExists { .. } | Write::CheckStat { .. } => Step::Check,
+        }
+    }
+}
+
+impl<'r> Judged<'r> {
+    fn for_each(self, mut visit: impl FnMut(Step<'r>)) {
+        match self {
+            Judged::Keeper(Writes::One(write)) => visit(Step::of_keeper(write)),
+            Judged::Keeper(Writes::Multi(writes)) => writes.iter().for_each(|write| match write {
+                AnyWrite::ZooKeeper(write) => visit(Step::of(write)),
+                AnyWrite::Keeper(write) => visit(Step::of_keeper(write)),
+            }),
+            Judged::ZooKeeper(request) => match request {
+                Request::Create(create) => visit(Step::Create(create)),
+                Request::Delete { path, .. } => visit(Step::Delete { path }),
+                Request::SetData { path, data, .. } => visit(Step::SetData { path, data: *data }),
+                Request::SetAcl { path, acl, .. } => visit(Step::SetAcl { path, acl: acl.as_deref() }),
+                Request::Multi(writes) => writes.iter().map(Step::of).for_each(visit),
+                // It replaces one list of at most 254 members, and is needed to replace a server that is too small.
+                Request::Reconfig { .. } => {}
+                // It only deletes.
+                Request::CloseSession => {}
+                // These never enter the log as writes.
+                Request::Exists { .. }
+                | Request::GetData { .. }
+                | Request::GetAcl { .. }
+                | Request::GetChildren { .. }
+                | Request::GetChildren2 { .. }
+                | Request::GetEphemerals { .. }
+                | Request::GetAllChildrenNumber { .. }
+                | Request::MultiRead(_)
+                | Request::Sync { .. }
+                | Request::Ping
+                | Request::Check
+                | Request::CheckWatches { .. }
+                | Request::RemoveWatches { .. }
+                | Request::AddWatch { .. }
+                | Request::SetWatches(_)
+                | Request::SetWatches2 { .. }
+                | Request::Auth { .. }
+                | Request::Sasl { .. }
+                | Request::WhoAmI
+                | Request::DeleteContainer
+                | Request::CreateSession => {}
+            },
+        }
+    }
+
+    /// The cost for a client with the identities `auth`. Without the state, a recursive delete counts with its limit.
+    pub(super) fn cost(self, auth: &[AuthId], state: Option<&State>) -> Cost {
+        let mut cost = Cost::default();
+        let (mut removable, mut last_removal) = (MOST_REMOVED, None);
+        self.for_each(|step| {
+            // A recursive delete needs undo records only if another operation follows it.
+            if let Some((path, limit)) = last_removal.take() {
+                let most = removable.min(limit);
+                let znodes = state.map_or(most, |state| state.subtree_size(path, most as usize) as u32);
+                removable -= znodes;
+                cost.transient += u64::from(znodes) * REMOVAL_BYTES;
+            }
+            let (znode, data, acl) = match step {
+                Step::Create(Create { path, data, acl, .. }) => {
+                    (footprint::ZNODE + path.len() as u64, taken(*data) as u64, acl.as_deref())
+                }
+                Step::SetData { data, .. } => (0, taken(data) as u64, None),
+                Step::SetAcl { acl, .. } => (0, 0, acl),
+                Step::DeleteSubtree { path, limit } => {
+                    last_removal = Some((path, limit));
+                    (0, 0, None)
+                }
+                Step::Delete { .. } | Step::TryDelete { .. } | Step::Check => (0, 0, None),
+            };
+            let acl = acl.map_or(0, |entries| of_acl(entries, auth));
+            cost.kept += znode + data + acl;
+            cost.transient += OPERATION_BYTES + acl + COPIES * data;
+        });
+        cost
+    }
+
+    /// Whether the tree may be larger after the write than it is now. This expands ACLs, so the [cost](Self::cost) is to be checked first.
+    pub(super) fn grows(self, auth: &[AuthId], state: &State) -> bool {
+        let mut growth = Growth {
+            state,
+            auth,
+            changed: BTreeMap::new(),
+            cleared: BTreeSet::new(),
+            has_sequential: false,
+            bytes: 0,
+        };
+        self.for_each(|step| growth.take(step));
+        growth.bytes > 0
+    }
+}
+
+/// Each entry of the scheme `auth` becomes one entry for each identity of the client.
+fn of_acl(entries: &[AclEntry<'_>], auth: &[AuthId]) -> u64 {
+    let mut of_identities = None;
+    let of_entry = |entry: &AclEntry<'_>| match entry.scheme.as_deref().unwrap_or_default() {
+        "auth" => *of_identities.get_or_insert_with(|| {
+            auth.iter().map(|id| footprint::of_acl_entry(&id.scheme, &id.id)).sum::<u64>()
         }),
-    }
-    growth.bytes > 0
+        scheme => footprint::of_acl_entry(scheme, entry.id.as_deref().unwrap_or_default()),
+    };
+    entries.iter().map(of_entry).sum()
 }
 
-/// What the writes of one request add to the tree. A write that fails, or finds nothing to do, adds nothing: what is wrong is
-/// told by the log.
-struct Growth<'r> {
-    state: &'r State,
-    /// What the request has made of znodes so far: the memory that their data take, if they are there.
-    changed: BTreeMap<&'r str, Option<i64>>,
-    /// Znodes that it has deleted with all below them.
+/// A znode after the earlier operations of a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Absent,
+    Unknown,
+    /// With the memory of its data.
+    Present(i64),
+}
+
+/// The net growth of the tree by one request. An operation that will fail adds nothing, so that its client gets the usual error.
+struct Growth<'r, 's> {
+    state: &'s State,
+    auth: &'s [AuthId],
+    changed: BTreeMap<&'r str, Presence>,
+    /// Tops of recursive deletes.
     cleared: BTreeSet<&'r str>,
+    /// Whether the request has created a znode whose name is not known yet.
+    has_sequential: bool,
     bytes: i64,
 }
 
-impl<'r> Growth<'r> {
-    fn new(state: &'r State) -> Growth<'r> {
-        Growth { state, changed: BTreeMap::new(), cleared: BTreeSet::new(), bytes: 0 }
-    }
-
-    fn write(&mut self, write: &'r WriteOp<'_>) {
-        match write {
-            WriteOp::Create(create) => self.create(create),
-            WriteOp::Delete { path, .. } => self.delete(path),
-            WriteOp::SetData { path, data, .. } => self.change(path, *data),
-            WriteOp::Check { .. } => {}
-        }
-    }
-
-    fn keeper_write(&mut self, write: &'r Write<'_>) {
-        match write {
-            Write::CreateIfNotExists(create) => self.create(create),
-            Write::RemoveRecursive { path, .. } => {
-                self.delete(path);
+impl<'r> Growth<'r, '_> {
+    fn take(&mut self, step: Step<'r>) {
+        match step {
+            Step::Create(Create { path, data, acl, flags, .. }) => {
+                if CreateMode::from_flags(*flags).is_some_and(CreateMode::is_sequential) {
+                    self.has_sequential = true;
+                    self.bytes += of_znode(path, Presence::Present(taken(*data)));
+                } else if let Presence::Present(_) = self.presence(path) {
+                    return;
+                } else {
+                    self.put(path, Presence::Present(taken(*data)));
+                }
+                self.add_acl(acl.as_deref());
+            }
+            Step::SetData { path, data } if self.presence(path) != Presence::Absent => {
+                self.put(path, Presence::Present(taken(data)));
+            }
+            Step::SetAcl { path, acl } if self.presence(path) != Presence::Absent => self.add_acl(acl),
+            Step::Delete { path } => self.put(path, Presence::Absent),
+            Step::TryDelete { path } => {
+                self.changed.insert(path, Presence::Unknown);
+            }
+            Step::DeleteSubtree { path, .. } => {
+                self.changed.insert(path, Presence::Unknown);
                 self.cleared.insert(path);
             }
-            Write::TryRemove { path, .. } => self.delete(path),
-            Write::CheckNotExists { .. } | Write::CheckStat { .. } => {}
+            Step::SetData { .. } | Step::SetAcl { .. } | Step::Check => {}
         }
     }
 
-    fn create(&mut self, create: &'r Create<'_>) {
-        let Create { path, data, flags, .. } = create;
-        let data = taken(*data);
-        if CreateMode::from_flags(*flags).is_some_and(CreateMode::is_sequential) {
-            self.bytes += of_znode(path, Some(data));
-        } else if self.data_at(path).is_none() {
-            self.put(path, Some(data));
-        }
-        // Programs often create what is there already, and want to hear that.
+    fn add_acl(&mut self, acl: Option<&[AclEntry<'_>]>) {
+        self.bytes += self.state.footprint_of_new_acl(to_acl(acl).as_deref(), self.auth) as i64;
     }
 
-    fn delete(&mut self, path: &'r str) {
-        self.put(path, None);
+    fn put(&mut self, path: &'r str, presence: Presence) {
+        self.bytes += of_znode(path, presence) - of_znode(path, self.presence(path));
+        self.changed.insert(path, presence);
     }
 
-    fn change(&mut self, path: &'r str, data: Option<&[u8]>) {
-        if self.data_at(path).is_some() {
-            self.put(path, Some(taken(data)));
-        }
-    }
-
-    fn put(&mut self, path: &'r str, data: Option<i64>) {
-        self.bytes += of_znode(path, data) - of_znode(path, self.data_at(path));
-        self.changed.insert(path, data);
-    }
-
-    /// The memory that the data of a znode take, if there is one.
-    fn data_at(&self, path: &str) -> Option<i64> {
-        if let Some(&data) = self.changed.get(path) {
-            return data;
-        }
+    fn presence(&self, path: &str) -> Presence {
         let mut above = path.match_indices('/').map(|(end, _)| &path[..end]);
         if !self.cleared.is_empty() && above.any(|top| self.cleared.contains(top)) {
-            return None;
+            return Presence::Unknown;
         }
-        self.state.lookup(path).map(|znode| taken(znode.data()))
+        match (self.changed.get(path), self.state.lookup(path)) {
+            (Some(&presence), _) => presence,
+            (None, Some(znode)) => Presence::Present(taken(znode.data())),
+            (None, None) if self.has_sequential => Presence::Unknown,
+            (None, None) => Presence::Absent,
+        }
     }
 }
 
-/// The memory of a znode, if there is one.
-fn of_znode(path: &str, data: Option<i64>) -> i64 {
-    match data {
-        Some(data) if data > QUOTA_BYTES || !path.starts_with(QUOTAS) => {
-            ZNODE_BYTES + path.len() as i64 + data
+/// The memory of a znode that is known to exist. It stores its name, not its path.
+fn of_znode(path: &str, presence: Presence) -> i64 {
+    match presence {
+        Presence::Present(data) if data > QUOTA_BYTES || !path.starts_with(QUOTAS) => {
+            let name = path.rsplit_once('/').map_or(path, |(_, name)| name);
+            footprint::ZNODE as i64 + name.len() as i64 + data
         }
-        _ => 0,
+        Presence::Present(_) | Presence::Absent | Presence::Unknown => 0,
     }
 }
 

@@ -130,6 +130,9 @@ impl Frontend {
             if request.last_zxid_seen > state.last_zxid() {
                 return self.close(id, ConnectionEnd::ClientAhead);
             }
+            if !self.admits_session(state) {
+                return self.close(id, ConnectionEnd::Throttled);
+            }
             let secret = (self.settings.draw_secret)();
             self.connections[id.0 as usize].phase = Phase::Connecting(Box::new(connecting(secret)));
             self.handshakes.push(Handshake::Create {

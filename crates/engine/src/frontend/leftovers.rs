@@ -35,6 +35,9 @@ impl Frontend {
             sessionless,
             outstanding,
             held_bytes,
+            input,
+            session_budget: _,
+            watch_budget: _,
             effects,
             notified,
             barriers,
@@ -54,6 +57,7 @@ impl Frontend {
         let count = |wanted: fn(&super::Connection) -> bool| {
             connections.iter().filter(|(_, connection)| wanted(connection)).count()
         };
+        let buffered = connections.iter().map(|(_, connection)| connection.buffered()).sum();
         let all = [
             ("publications in the inbox", usize::from(inbox.is_waiting())),
             ("sessions without their connection", sessions.values().filter(|id| !is_there(id)).count()),
@@ -73,6 +77,9 @@ impl Frontend {
             ),
             ("requests", *outstanding),
             ("bytes of requests", *held_bytes),
+            ("bytes reserved for unfinished requests", input.reserved),
+            ("bytes of input that is gone", input.unreserved.saturating_sub(buffered)),
+            ("connections that wait to finish a request", input.queue.len()),
             ("effects", effects.len()),
             ("connections to be notified", notified.len()),
             ("barriers", barriers.len() + new_barriers),

@@ -28,6 +28,9 @@ impl Frontend {
     fn handle_published(&mut self, item: Published, zxid: Zxid, state: &State, now: Millis) {
         match item {
             Published::Changed(change) => self.notify(&change, state, now),
+            Published::ChangedMany(changes) => {
+                changes.unpack().for_each(|change| self.notify(&change, state, now))
+            }
             Published::Replied { id, verdict } => self.answer_write(id, verdict, now),
             Published::SessionReady { connection, session, generation, timeout_ms } => {
                 self.session_ready(connection, session, generation, timeout_ms, zxid, state, now);
@@ -134,13 +137,22 @@ impl Frontend {
             connection.stats.sent += 1;
             self.stats.sent.add(1);
             self.stats.framed(connection.output.len().saturating_sub(connection.unsent), now);
-            if connection.output.len() > OUTPUT_LIMIT {
+            if self.has_too_many_events(id) {
                 self.close(id, ConnectionEnd::NotReading);
             } else {
                 self.flush(id);
             }
         }
         self.notified = notified;
+    }
+
+    /// Events cannot wait, as responses can. So when all output together has outgrown the memory, a connection with more than its
+    /// share is closed. Its client sets its watches again when it reconnects.
+    fn has_too_many_events(&self, id: ConnId) -> bool {
+        let (own, limit) = (self.connections[id.0 as usize].output.len(), self.settings.unsent_limit);
+        own > OUTPUT_LIMIT
+            || self.unsent.saturating_sub(limit) as u64 > self.settings.admission.headroom() / 4
+                && own > limit / self.connections.len()
     }
 
     fn answer_write(&mut self, write: WriteId, verdict: Verdict, now: Millis) {

@@ -8,7 +8,7 @@ use ostler_wire::multi::ReadOp;
 use ostler_wire::{ReplyWriter, Request};
 
 use super::records::{is_record, record_read};
-use super::{Frontend, OUTPUT_LIMIT};
+use super::{ConnectionEnd, Frontend, NO_ROOM, OUTPUT_LIMIT};
 use crate::watches::Modes;
 use crate::{ConnId, Millis};
 
@@ -26,6 +26,10 @@ impl Frontend {
         state: &State,
         now: Millis,
     ) {
+        if self.refuses_watch(id, request) {
+            self.connections[id.0 as usize].reply_error(xid, state.last_zxid(), NO_ROOM);
+            return self.answered(id, request.op(), xid, state.last_zxid(), received, now);
+        }
         if self.begin_list(id, xid, request, received, state) {
             return;
         }
@@ -194,7 +198,11 @@ impl Frontend {
         }
     }
 
+    /// Sets a watch. Without memory for it the connection is closed, so that its client does not wait for an event in vain.
     pub(super) fn watch(&mut self, id: ConnId, path: &str, modes: Modes) {
+        if !self.admits_watch(id, path) {
+            return self.close(id, ConnectionEnd::Throttled);
+        }
         self.watches.add(id, path, modes);
         self.watching_changed();
     }

@@ -9,10 +9,11 @@ use ostler_wire::multi::WriteOp;
 use ostler_wire::{DecodeError, OpCode, ReplyWriter, Request, RequestHeader, frame};
 
 use super::connection::{Barrier, ConnectionEnd, Deferred, InFlight, Pause, Phase, Waiting};
+use super::growth::{Cost, Judged};
 use super::read_only::is_read_only_id;
 use super::records::RecordsWrite;
 use super::unsettled::is_settled;
-use super::{Frontend, OUTPUT_HIGH_WATER, acl_entries, growth};
+use super::{Frontend, OUTPUT_HIGH_WATER, acl_entries};
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;
 use crate::replica::put_back;
@@ -449,6 +450,8 @@ impl Frontend {
         }
         let to_records =
             decoded.as_ref().ok().and_then(|request| self.judge_records_write(id, request, state));
+        let write = decoded.as_ref().ok().map(Judged::ZooKeeper);
+        let cost = write.map_or(Cost::default(), |write| self.cost_of(id, write, Some(state)));
         let refusal = if let Err(error) = &decoded
             && null_path_error(op, error).is_none()
         {
@@ -456,8 +459,8 @@ impl Frontend {
         } else if let Some(Err(error)) = to_records {
             Some(error)
         } else {
-            let grows = || decoded.as_ref().is_ok_and(|request| growth::grows(request, state));
-            let refusal = self.refuse_for_room(id, decoded.as_ref().is_ok_and(only_deletes), grows);
+            let refusal =
+                self.refuse_for_room(id, decoded.as_ref().is_ok_and(only_deletes), write, cost, state);
             refusal.or_else(|| match &decoded {
                 Ok(Request::SetData { data: Some(begin), .. })
                     if to_records == Some(Ok(RecordsWrite::PutBack)) =>
@@ -489,7 +492,15 @@ impl Frontend {
                 self.commands.push_command(&Command::Refused { id: write, error });
             }
         }
-        self.end_numbered(id, xid, op, received, before);
+        self.end_numbered(id, xid, op, received, before, cost);
+    }
+
+    pub(super) fn cost_of(&self, id: ConnId, write: Judged<'_>, state: Option<&State>) -> Cost {
+        write.cost(&self.connections[id.0 as usize].auth, state)
+    }
+
+    fn can_apply(&self, Cost { kept, transient }: Cost) -> bool {
+        self.settings.admission.can_apply(kept, transient)
     }
 
     /// The error of a change for which there is no memory. It may need much at once, on every server, and again at each start.
@@ -510,11 +521,14 @@ impl Frontend {
         &mut self,
         id: ConnId,
         only_deletes: bool,
-        grows: impl FnOnce() -> bool,
+        write: Option<Judged<'_>>,
+        cost: Cost,
+        state: &State,
     ) -> Option<ErrorCode> {
         let admission = &self.settings.admission;
         let has_log = admission.writes_allowed() || only_deletes && admission.deletes_allowed();
-        if has_log && (only_deletes || admission.growth_allowed() || !grows()) {
+        let grows = || write.is_some_and(|write| write.grows(&self.connections[id.0 as usize].auth, state));
+        if has_log && self.can_apply(cost) && (cost.kept == 0 || admission.growth_allowed() || !grows()) {
             return None;
         }
         self.stats.refused_full.add(1);
@@ -548,9 +562,20 @@ impl Frontend {
     }
 
     /// Notes that the client waits for the answer to the write with the newest number.
-    pub(super) fn end_numbered(&mut self, id: ConnId, xid: Xid, op: OpCode, received: Millis, before: usize) {
+    pub(super) fn end_numbered(
+        &mut self,
+        id: ConnId,
+        xid: Xid,
+        op: OpCode,
+        received: Millis,
+        before: usize,
+        cost: Cost,
+    ) {
         // The size of the command in the log: the request's body and the connection's identities.
-        let bytes = self.commands.len() - before;
+        let logged = self.commands.len() - before;
+        // Writes in flight are not in the measured memory yet, so one that expands to much more counts with that.
+        let bytes =
+            if cost.kept > super::LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
         let connection = &mut self.connections[id.0 as usize];
         connection.in_flight.push_back(InFlight { xid, op, sequence: connection.sequence, received, bytes });
         self.outstanding += 1;
@@ -587,7 +612,9 @@ impl Frontend {
         self.stats.bytes_received.add(bytes.len() as u64);
         self.note_heard(id, now);
         let at = self.number_plain_writes(id, &input, now);
-        input.drain(..at);
+        if at > 0 {
+            input = input[at..].to_vec();
+        }
         self.connections[id.0 as usize].input = input;
         true
     }
@@ -609,12 +636,16 @@ impl Frontend {
             let Some(request) = decoded.ok().filter(|request| !super::records::touches(request)) else {
                 break;
             };
+            let cost = self.cost_of(id, Judged::ZooKeeper(&request), None);
+            if !self.can_apply(cost) {
+                break;
+            }
             self.stats.received.add(1);
             self.connections[id.0 as usize].stats.received += 1;
             self.samples.arrived(id, header.xid, op, body, now);
             let before = self.begin_numbered(id);
             self.push_write(id, header.xid, op, body, request);
-            self.end_numbered(id, header.xid, op, now, before);
+            self.end_numbered(id, header.xid, op, now, before, cost);
             at += end;
         }
         at

@@ -4,16 +4,31 @@
 use std::sync::Arc;
 
 use ostler_tree::long::Hold as _;
-use ostler_tree::{Command, Outcome, Verdict};
+use ostler_tree::{Change, Command, Outcome, Verdict};
 use ostler_types::{AuthId, EventType, SessionId, WriteId};
 
 use super::{Lane, Replica, SLICE, put_back};
 use crate::audit::{AuditEntry, AuditResult, AuditedAct};
 use crate::command::{DecodedCommand, LoggedRequest};
 use crate::held::Held;
+use crate::packed::PackedChanges;
 
 /// ZooKeeper's word.
 const EPHEMERAL_DELETED: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
+
+/// The entry for the ephemerals that were deleted with a session, if `changes` have any.
+fn entry_of_ephemerals(session: SessionId, changes: impl IntoIterator<Item = Change>) -> Option<AuditEntry> {
+    let deleted = changes.into_iter().filter(|change| change.event == EventType::NodeDeleted);
+    let acts: Vec<AuditedAct> = deleted
+        .map(|change| AuditedAct { znode: Some(change.path), ..AuditedAct::new(EPHEMERAL_DELETED) })
+        .collect();
+    (!acts.is_empty()).then(|| AuditEntry {
+        session: Some(session),
+        identities: Arc::default(),
+        acts,
+        result: AuditResult::Success,
+    })
+}
 
 /// A command that is about to be applied, as far as the audit log wants to know.
 pub(super) enum Audited {
@@ -61,7 +76,7 @@ impl Replica {
     }
 
     /// To be called when the command is applied, and before its changes are published.
-    pub(super) fn audit(&mut self, audited: Audited, outcome: &Outcome) {
+    pub(super) fn audit(&mut self, audited: Audited, outcome: &Outcome, packed: Option<&Arc<PackedChanges>>) {
         let Some(log) = &self.settings.audit else { return };
         let entry = match (audited, outcome) {
             (Audited::Write { id, identities, acts }, Outcome::Write(Verdict::Applied { result, .. })) => {
@@ -78,18 +93,12 @@ impl Replica {
                 })
             }
             (Audited::SessionEnd(session), Outcome::SessionEnded(_)) => {
-                let deleted = self.changes.iter().filter(|change| change.event == EventType::NodeDeleted);
-                let acts = deleted.map(|change| AuditedAct {
-                    znode: Some(change.path.clone()),
-                    ..AuditedAct::new(EPHEMERAL_DELETED)
-                });
-                let acts: Vec<AuditedAct> = acts.collect();
-                (!acts.is_empty()).then(|| AuditEntry {
-                    session: Some(session),
-                    identities: Arc::default(),
-                    acts,
-                    result: AuditResult::Success,
-                })
+                if let Some(packed) = packed {
+                    let entries =
+                        packed.clone().unpack().filter_map(move |one| entry_of_ephemerals(session, [one]));
+                    log.record_many(Box::new(entries), packed.bytes());
+                }
+                entry_of_ephemerals(session, self.changes.iter().cloned())
             }
             _ => None,
         };

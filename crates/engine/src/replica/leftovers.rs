@@ -29,12 +29,16 @@ impl Replica {
             bytes_since_snapshot: _,
             replayed_bytes: _,
             replay_limit: _,
+            is_snapshot_running: _,
+            stash_bytes: _,
+            held_back,
             snapshot_threshold: _,
         } = self;
         let state = state.read();
         let is_over = |session: &&ostler_types::SessionId| state.session(**session).is_none();
         vec![
             ("commands of clients", pending.len()),
+            ("commands that wait for a snapshot", held_back.len()),
             ("bytes of commands of clients", pending.bytes()),
             ("bytes that the leader was sent", pending.passed_on_bytes()),
             ("sessions that are over", attached.keys().filter(is_over).count()),

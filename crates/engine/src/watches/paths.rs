@@ -13,6 +13,9 @@ use hashbrown::HashTable;
 pub(super) type PathId = u32;
 type DirectoryId = u32;
 
+/// Memory of a path or a directory beside its text: its entry and its place in the index.
+const ENTRY_BYTES: usize = 56;
+
 /// Paths and what is known of each.
 #[derive(Debug, Default)]
 pub(super) struct Paths<T> {
@@ -20,6 +23,8 @@ pub(super) struct Paths<T> {
     index: HashTable<PathId>,
     entries: Vec<Entry<T>>,
     free: Vec<PathId>,
+    /// Memory of the paths without their directories.
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -30,6 +35,11 @@ pub(super) struct Entry<T> {
 }
 
 impl<T: Default> Paths<T> {
+    /// Estimated memory of all paths.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes + self.directories.bytes
+    }
+
     pub(super) fn find(&self, path: &str) -> Option<PathId> {
         let (directory, name) = split(path);
         let directory = self.directories.find(directory)?;
@@ -52,6 +62,7 @@ impl<T: Default> Paths<T> {
             self.directories.leave(directory);
             return id;
         }
+        self.bytes += ENTRY_BYTES + name.len();
         let entry = Entry { directory, name: name.into(), value: T::default() };
         let id = place(&mut self.entries, &mut self.free, entry);
         let entries = &self.entries;
@@ -90,6 +101,7 @@ impl<T: Default> Paths<T> {
             found.remove();
         }
         self.directories.leave(directory);
+        self.bytes -= ENTRY_BYTES + name.len();
         self.free.push(id);
         if self.index.is_empty() {
             // What a million watches took is given back.
@@ -128,6 +140,7 @@ struct Directories {
     index: HashTable<DirectoryId>,
     entries: Vec<Directory>,
     free: Vec<DirectoryId>,
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -148,6 +161,7 @@ impl Directories {
             self.entries[id as usize].uses += 1;
             return id;
         }
+        self.bytes += ENTRY_BYTES + text.len();
         let directory = Directory { text: text.into(), uses: 1 };
         let id = place(&mut self.entries, &mut self.free, directory);
         let entries = &self.entries;
@@ -161,6 +175,7 @@ impl Directories {
         directory.uses -= 1;
         if directory.uses == 0 {
             let text = std::mem::take(&mut directory.text);
+            self.bytes -= ENTRY_BYTES + text.len();
             if let Ok(found) = self.index.find_entry(hash(0, &text), |&other| other == id) {
                 found.remove();
             }

@@ -2,6 +2,7 @@
 
 mod answers;
 mod audited;
+mod budgets;
 mod counters;
 mod exactly_once;
 mod in_doubt;

@@ -1,9 +1,11 @@
 //! Memory is short: what makes the tree larger is refused, and everything else goes on.
 
-use ostler_types::ErrorCode;
-use ostler_wire::Request;
-use ostler_wire::keeper::{AnyWrite, Write, Writes};
+use std::sync::atomic::Ordering::Relaxed;
+
+use ostler_types::{ErrorCode, Perms, Xid};
+use ostler_wire::keeper::{AnyWrite, KeeperOp, Write, Writes};
 use ostler_wire::multi::WriteOp;
+use ostler_wire::{AclEntry, Create, CreateForm, OpCode, Request};
 
 use crate::keeper::{create_body, world_with_writes};
 use crate::world::{World, code, create, create_with, delete, get, set};
@@ -128,4 +130,164 @@ fn after_a_subtree_is_removed_what_was_in_it_is_new_and_the_rest_is_as_it_was() 
             .encode_body(&mut body);
         assert_eq!(world.call_raw(peer, 14, &body).err, code(ErrorCode::ThrottledOp));
     }
+}
+
+fn acl_of(scheme: &'static str, id: &'static str, entries: i32) -> Option<Vec<AclEntry<'static>>> {
+    let entry = |number| AclEntry {
+        perms: Perms(31 + 32 * number),
+        scheme: Some(scheme.into()),
+        id: Some(id.into()),
+    };
+    Some((0..entries).map(entry).collect())
+}
+
+fn body_of(request: &Request<'_>) -> Vec<u8> {
+    let mut frame = Vec::new();
+    request.encode(Xid(1), &mut frame);
+    frame.split_off(12)
+}
+
+fn keeper_multi<'a>(first: Write<'a>, rest: impl IntoIterator<Item = Request<'a>>) -> Vec<u8> {
+    let Request::Multi(rest) = multi(rest) else { panic!() };
+    let mut body = vec![];
+    let writes = [AnyWrite::Keeper(first)].into_iter().chain(rest.into_iter().map(AnyWrite::ZooKeeper));
+    Writes::Multi(writes.collect()).encode_body(&mut body);
+    body
+}
+
+/// Requests with this code that make the tree of the test below larger.
+fn growing(op: OpCode) -> Vec<Vec<u8>> {
+    let data = &[b'x'; 500];
+    let new = |form, flags| Create {
+        form,
+        path: "/new".into(),
+        data: Some(data),
+        acl: acl_of("world", "anyone", 50),
+        flags,
+    };
+    let requests = match op {
+        OpCode::Create => vec![Request::Create(new(CreateForm::Create, 0)), create("/a/lock-", 3)],
+        OpCode::Create2 => vec![Request::Create(new(CreateForm::Create2, 1))],
+        OpCode::CreateContainer => vec![Request::Create(new(CreateForm::Container, 4))],
+        OpCode::CreateTtl => vec![Request::Create(new(CreateForm::Ttl(60_000), 5))],
+        OpCode::SetData => vec![set("/a/child", data)],
+        OpCode::SetAcl => {
+            vec![Request::SetAcl { path: "/a".into(), acl: acl_of("world", "anyone", 50), version: -1 }]
+        }
+        OpCode::Multi => vec![
+            multi([delete("/large"), Request::Create(new(CreateForm::Create, 0))]),
+            multi([delete("/large"), create("/a/n-", 2), set("/a/n-0000000001", &[b'x'; 5_000])]),
+        ],
+        OpCode::Reconfig
+        | OpCode::Delete
+        | OpCode::DeleteContainer
+        | OpCode::CreateSession
+        | OpCode::CloseSession
+        | OpCode::Check
+        | OpCode::Exists
+        | OpCode::GetData
+        | OpCode::GetAcl
+        | OpCode::GetChildren
+        | OpCode::GetChildren2
+        | OpCode::GetEphemerals
+        | OpCode::GetAllChildrenNumber
+        | OpCode::MultiRead
+        | OpCode::Sync
+        | OpCode::Ping
+        | OpCode::CheckWatches
+        | OpCode::RemoveWatches
+        | OpCode::AddWatch
+        | OpCode::SetWatches
+        | OpCode::SetWatches2
+        | OpCode::Auth
+        | OpCode::Sasl
+        | OpCode::WhoAmI => vec![],
+    };
+    requests.iter().map(body_of).collect()
+}
+
+fn growing_of_keeper(op: KeeperOp) -> Vec<Vec<u8>> {
+    let try_remove = |path: &'static str, version| Write::TryRemove { path: path.into(), version };
+    match op {
+        KeeperOp::CreateIfNotExists => vec![create_body("/new", b"", 0)],
+        KeeperOp::Multi => vec![
+            // None of these deletes anything.
+            keeper_multi(try_remove("/large", 7), [create("/new", 0)]),
+            keeper_multi(try_remove("/a", -1), [create("/b", 0)]),
+            keeper_multi(try_remove("/a", -1), [set("/a", &[b'x'; 100])]),
+            keeper_multi(Write::RemoveRecursive { path: "/missing".into(), limit: 9 }, [create("/new", 0)]),
+        ],
+        KeeperOp::RemoveRecursive
+        | KeeperOp::TryRemove
+        | KeeperOp::CheckNotExists
+        | KeeperOp::CheckStat
+        | KeeperOp::MultiRead
+        | KeeperOp::FilteredList
+        | KeeperOp::FilteredListWithStatsAndData
+        | KeeperOp::ListRecursive => vec![],
+    }
+}
+
+#[test]
+fn no_operation_grows_the_tree_during_a_shortage_or_by_more_than_its_estimate() {
+    let of_zookeeper = OpCode::ALL.iter().map(|&op| (op.code(), growing(op)));
+    let of_keeper = KeeperOp::ALL.iter().map(|&op| (op.code(), growing_of_keeper(op)));
+    for (op, bodies) in of_zookeeper.chain(of_keeper) {
+        for (number, body) in bodies.iter().enumerate() {
+            let mut world = world_with_writes();
+            let peer = world.connect(0, 40_000).peer;
+            for request in [create("/a", 0), create("/a/child", 0), create_with("/large", &[b'x'; 1_000], 0)]
+            {
+                world.must(peer, &request);
+            }
+            let before = world.state.read().footprint();
+            world.set_memory(false);
+            assert_ne!(world.call_raw(peer, op, body).err, 0, "{op}, {number}");
+            assert_eq!(world.state.read().footprint(), before, "{op}, {number}");
+            world.set_memory(true);
+            assert_eq!(world.call_raw(peer, op, body).err, 0, "{op}, {number}");
+            let grown = world.state.read().footprint() - before;
+            assert!((1..=world.room.last_kept.load(Relaxed)).contains(&grown), "{op}, {number}: {grown}");
+        }
+    }
+}
+
+#[test]
+fn an_acl_that_is_stored_already_may_be_set_during_a_shortage() {
+    let mut world = World::new();
+    let peer = world.connect(0, 10_000).peer;
+    let set_acl = |path: &'static str| Request::SetAcl {
+        path: path.into(),
+        acl: acl_of("world", "anyone", 9),
+        version: -1,
+    };
+    for request in [create("/a", 0), create("/b", 0), set_acl("/a")] {
+        world.must(peer, &request);
+    }
+    world.set_memory(false);
+    world.must(peer, &set_acl("/b"));
+}
+
+#[test]
+fn a_small_request_that_would_take_much_memory_to_apply_stays_out_of_the_log() {
+    let mut world = world_with_writes();
+    let peer = world.connect(0, 40_000).peer;
+    let names: Vec<String> = (0..1_000).map(|number| format!("/a/{number}")).collect();
+    world.must(peer, &multi([create("/a", 0)].into_iter().chain(names.iter().map(|name| create(name, 0)))));
+    for user in 0..20 {
+        let auth = format!("user{user}:password");
+        world.must(peer, &Request::Auth { scheme: Some("digest".into()), auth: Some(auth.as_bytes()) });
+    }
+    world.room.largest_write.store(100_000, Relaxed);
+    let zxid = world.state.read().last_zxid();
+    let expanding = Request::SetAcl { path: "/a".into(), acl: acl_of("auth", "", 100), version: -1 };
+    for request in [expanding, multi(names.iter().map(|name| delete(name)))] {
+        assert_eq!(world.call(peer, 1, &request)[0].err, code(ErrorCode::ThrottledOp));
+    }
+    let remove = || Write::RemoveRecursive { path: "/a".into(), limit: 5_000 };
+    assert_ne!(world.call_raw(peer, 14, &keeper_multi(remove(), [set("/", b"")])).err, 0);
+    assert_eq!(world.state.read().last_zxid(), zxid);
+    // As the last operation it needs no undo records.
+    assert_eq!(world.call_raw(peer, 14, &keeper_multi(remove(), [])).err, 0);
+    assert!(!world.exists("/a"));
 }

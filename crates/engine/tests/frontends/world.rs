@@ -87,6 +87,11 @@ pub struct Room {
     deletes: AtomicBool,
     memory: AtomicBool,
     memory_left: AtomicU64,
+    pub headroom: AtomicU64,
+    /// The most memory that one write may need.
+    pub largest_write: AtomicU64,
+    /// The bound for the growth of the tree by the last write.
+    pub last_kept: AtomicU64,
 }
 
 impl Admission for Room {
@@ -104,6 +109,15 @@ impl Admission for Room {
 
     fn memory_left(&self) -> u64 {
         self.memory_left.load(Ordering::Relaxed)
+    }
+
+    fn headroom(&self) -> u64 {
+        self.headroom.load(Ordering::Relaxed)
+    }
+
+    fn can_apply(&self, kept: u64, transient: u64) -> bool {
+        self.last_kept.store(kept, Ordering::Relaxed);
+        kept + transient <= self.largest_write.load(Ordering::Relaxed)
     }
 
     fn connect_allowed(&self, _renew: bool, _now: Millis) -> bool {
@@ -193,7 +207,9 @@ impl World {
         let now = 1_000_000;
         let state: SharedState = Arc::new(parking_lot::RwLock::new(State::with_index_seed(7)));
         let [writes, deletes, memory] = [true; 3].map(AtomicBool::new);
-        let room = Arc::new(Room { writes, deletes, memory, memory_left: AtomicU64::new(u64::MAX) });
+        let [memory_left, headroom, largest_write, last_kept] = [u64::MAX; 4].map(AtomicU64::new);
+        let room =
+            Arc::new(Room { writes, deletes, memory, memory_left, headroom, largest_write, last_kept });
         let lease = Arc::new(Lease::new(800));
         let recorder = Arc::new(Recorder::default());
         let audited = Arc::<Audited>::default();

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ostler_client::connection::{Client, Error};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
@@ -147,6 +148,8 @@ struct Container(PathBuf);
 impl Container {
     /// Nothing if this user or this machine does not allow one.
     fn new(limit: u64) -> Option<Container> {
+        static MADE: AtomicUsize = AtomicUsize::new(0);
+        let name = format!("ostler-test-{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
         let own = fs::read_to_string("/proc/self/cgroup").ok()?;
         // `4:memory:/group` in version 1, `0::/group` in version 2.
         let parent = |prefix: &str, mount: &str| {
@@ -159,7 +162,7 @@ impl Container {
         ];
         for (parent, file) in versions {
             let Some(parent) = parent else { continue };
-            let container = Container(Path::new(&parent).join(format!("ostler-test-{}", std::process::id())));
+            let container = Container(Path::new(&parent).join(&name));
             let limit = limit.to_string();
             if fs::create_dir(&container.0).is_ok() && fs::write(container.0.join(file), limit).is_ok() {
                 return Some(container);
@@ -185,14 +188,23 @@ impl Drop for Container {
 
 /// Creates the znodes with these numbers, 100 bytes each, all or none.
 async fn create_small(client: &Client, numbers: std::ops::Range<usize>) -> Result<(), Error> {
+    create_all(client, numbers, 100, CreateMode::Persistent).await
+}
+
+async fn create_all(
+    client: &Client,
+    numbers: std::ops::Range<usize>,
+    bytes: usize,
+    mode: CreateMode,
+) -> Result<(), Error> {
     let acl = open_acl();
     let create = |number| {
         WriteOp::Create(Create {
             form: CreateForm::Create,
             path: format!("/all/znode-{number}").into(),
-            data: Some(&VALUE[..100]),
+            data: Some(&VALUE[..bytes]),
             acl: Some(acl.iter().map(AclEntry::from).collect()),
-            flags: 0,
+            flags: i32::from(mode.is_ephemeral()),
         })
     };
     client.multi(numbers.map(create).collect()).await.map(drop)
@@ -249,6 +261,79 @@ fn a_container_of_64_mib_serves_100_000_znodes_and_1_000_sessions() {
         assert!(client.get_all_children_number("/all").await.unwrap() >= ZNODES as i32);
         client.delete("/all/znode-0", -1).await.unwrap();
         client.close().await.unwrap();
+    });
+    server.stop();
+}
+
+/// Creates znodes from the number `first` on until that is refused; their number.
+async fn fill_with_small(client: &Client, first: usize, bytes: usize, mode: CreateMode) -> usize {
+    for count in (0..1_000_000).step_by(500) {
+        if let Err(error) = create_all(client, first + count..first + count + 500, bytes, mode).await {
+            assert_eq!(error.code(), Some(ErrorCode::ThrottledOp), "{error}");
+            return count;
+        }
+    }
+    panic!("a million znodes, and nothing is refused");
+}
+
+#[test]
+fn a_session_whose_ephemerals_fill_the_container_can_end_and_that_can_be_replayed() {
+    let Some(container) = Container::new(48 << 20) else {
+        eprintln!("skipped: this user may not make a control group for memory");
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let config = write_config(dir.path(), "tickTime=10000");
+    let server = container.start(&config);
+    block_on(async {
+        let (owner, _events) = server.connect(180_000, None).await;
+        let (watcher, mut events) = server.connect(180_000, None).await;
+        owner.create("/all", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+        assert!(fill_with_small(&owner, 0, 0, CreateMode::Ephemeral).await > 50_000);
+        watcher.get_data("/all/znode-7", true).await.unwrap();
+        owner.close().await.unwrap();
+        assert_eq!(watcher.get_all_children_number("/all").await.unwrap(), 0);
+        assert!(format!("{:?}", events.recv().await).contains("/all/znode-7"));
+    });
+    server.kill();
+    let server = container.start(&config);
+    block_on(async { assert_eq!(server.client().await.get_all_children_number("/all").await.unwrap(), 0) });
+    server.stop();
+}
+
+#[test]
+fn memory_that_deletes_free_after_a_restart_is_used_again() {
+    let Some(container) = Container::new(48 << 20) else {
+        eprintln!("skipped: this user may not make a control group for memory");
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let config = write_config(dir.path(), "tickTime=10000");
+    let server = container.start(&config);
+    let count = block_on(async {
+        let client = server.client().await;
+        client.create("/all", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
+        fill_with_small(&client, 0, 300, CreateMode::Persistent).await
+    });
+    server.kill();
+    let server = container.start(&config);
+    block_on(async {
+        let client = server.client().await;
+        for begin in (0..count).step_by(500) {
+            let delete =
+                |number| WriteOp::Delete { path: format!("/all/znode-{number}").into(), version: -1 };
+            client.multi((begin..begin + 500).step_by(2).map(delete).collect()).await.unwrap();
+        }
+        // A snapshot's buffers may cause a shortage for a moment.
+        let (mut created, started) = (0, std::time::Instant::now());
+        while created < count / 2 * 9 / 10 {
+            assert!(
+                started.elapsed() < crate::server::PATIENCE,
+                "{created} fit where {} were deleted",
+                count / 2
+            );
+            created += fill_with_small(&client, count + created, 300, CreateMode::Persistent).await;
+        }
     });
     server.stop();
 }

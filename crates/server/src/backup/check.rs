@@ -13,9 +13,6 @@ use super::names::SavedSnapshot;
 use super::place::Place;
 use crate::recovery;
 
-/// Bytes read at once.
-const READ_BYTES: u64 = 8 << 20;
-
 /// How thoroughly a snapshot was checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Checked {
@@ -25,15 +22,18 @@ pub(super) enum Checked {
     Read,
 }
 
-/// Reads a snapshot back from the store. `may_restore` says whether there is memory for its tree.
+/// Reads a snapshot back from the store, `read_bytes` at a time. `may_restore` says whether there is memory for its tree.
 pub(super) fn check(
     place: &Arc<dyn Place>,
     snapshot: &SavedSnapshot,
+    read_bytes: usize,
     may_restore: impl FnOnce(&SnapshotInfo) -> bool,
 ) -> Result<Checked, DataError> {
     let name = snapshot.name();
-    let reader =
-        SnapshotReader::open(&Stored { place: place.clone(), bytes: snapshot.bytes }, Path::new(&name))?;
+    let reader = SnapshotReader::open(
+        &Stored { place: place.clone(), bytes: snapshot.bytes, read_bytes: read_bytes as u64 },
+        Path::new(&name),
+    )?;
     let info = reader.info();
     if info.meta.index != snapshot.index || info.meta.identity.cluster_id != snapshot.cluster_id {
         return Err(DataError::Inconsistent(format!("{name} is another snapshot than its name says")));
@@ -50,12 +50,14 @@ pub(super) fn check(
 struct Stored {
     place: Arc<dyn Place>,
     bytes: u64,
+    read_bytes: u64,
 }
 
 struct StoredFile {
     place: Arc<dyn Place>,
     name: String,
     bytes: u64,
+    read_bytes: u64,
     /// What was read last, and from where.
     read: Mutex<(u64, Bytes)>,
 }
@@ -65,7 +67,7 @@ impl DiskFile for StoredFile {
         let mut read = self.read.lock();
         let (from, bytes) = &*read;
         if !(*from..from + bytes.len() as u64).contains(&offset) {
-            let range = offset.min(self.bytes)..self.bytes.min(offset.saturating_add(READ_BYTES));
+            let range = offset.min(self.bytes)..self.bytes.min(offset.saturating_add(self.read_bytes));
             *read = (offset, self.place.read(&self.name, range).map_err(io::Error::other)?);
         }
         let (from, bytes) = &*read;
@@ -99,7 +101,13 @@ impl Disk for Stored {
         }
         let name = path.to_string_lossy().into_owned();
         let read = Mutex::new((0, Bytes::new()));
-        Ok(Box::new(StoredFile { place: self.place.clone(), name, bytes: self.bytes, read }))
+        Ok(Box::new(StoredFile {
+            place: self.place.clone(),
+            name,
+            bytes: self.bytes,
+            read_bytes: self.read_bytes,
+            read,
+        }))
     }
 
     fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
@@ -170,7 +178,7 @@ mod tests {
         };
         let checked = |saved: &SavedSnapshot, bytes: &[u8], may_restore: bool| {
             place.write(&saved.name(), &mut &*bytes).unwrap();
-            check(&place, saved, |_| may_restore)
+            check(&place, saved, 100, |_| may_restore)
         };
         assert_eq!(checked(&saved, &bytes, true).unwrap(), Checked::Restored);
         assert_eq!(checked(&saved, &bytes, false).unwrap(), Checked::Read);

@@ -192,7 +192,9 @@ impl Keeper {
         };
         store.write(&saved.name(), &mut Source { file, at: 0, pace: &mut self.pace, stopped })?;
         let copied = started.elapsed();
-        let checked = match check::check(store.place(), &saved, |info| self.office.has_memory_for(info)) {
+        let checked = match check::check(store.place(), &saved, self.office.buffer_bytes, |info| {
+            self.office.has_memory_for(info)
+        }) {
             Ok(checked) => checked,
             Err(error) => {
                 // Nobody should trust it. If it cannot be removed it lacks the note that it is good.

@@ -15,8 +15,6 @@ use super::place::PlaceError;
 use super::store::{Store, StoreError};
 use crate::clock;
 
-/// Entries in one file, bytes before compression; one more entry may be as large as it likes.
-const FILE_BYTES: usize = 8 << 20;
 /// The newest file is replaced by a longer one until it has so many bytes, or is so old.
 const SHORT_BYTES: usize = 256 << 10;
 const SHORT_FOR: Duration = Duration::from_secs(600);
@@ -229,7 +227,7 @@ impl LogArchiver {
         while end < applied {
             let office = &self.office;
             let reader = self.reader.get_or_insert_with(|| office.log_from(end + 1));
-            let entries = match reader.read(applied, FILE_BYTES) {
+            let entries = match reader.read(applied, office.buffer_bytes) {
                 Err(LogReadError::Gone { .. }) => {
                     (self.reader, self.newest) = (None, None);
                     let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();

@@ -14,7 +14,7 @@ use super::stats::BackupStats;
 use super::store::{Store, StoreError};
 use crate::config::BackupConfig;
 use crate::facts::Facts;
-use crate::memory::tree_bytes;
+use crate::memory::{Sizes, tree_bytes};
 use crate::recovery;
 use crate::room::RoomMaker;
 
@@ -23,6 +23,8 @@ pub(super) struct Office {
     pub(super) identity: Identity,
     pub(super) config: BackupConfig,
     pub(super) stats: Arc<BackupStats>,
+    /// Bytes of entries in one file, before compression and without the last entry. Also the size of reads from the store.
+    pub(super) buffer_bytes: usize,
     log_dir: PathBuf,
     /// Whether this server archives the log: a snapshot that is begun then is continued without a hole.
     pub(super) is_writer: AtomicBool,
@@ -41,7 +43,18 @@ impl Office {
     ) -> Office {
         let (_, log_dir) = recovery::directories(&facts.config.data);
         let (is_writer, has_other_history, is_snapshot_wanted) = Default::default();
-        Office { facts, identity, config, stats, log_dir, is_writer, has_other_history, is_snapshot_wanted }
+        let buffer_bytes = Sizes::new(&facts.config).backup;
+        Office {
+            facts,
+            identity,
+            config,
+            stats,
+            buffer_bytes,
+            log_dir,
+            is_writer,
+            has_other_history,
+            is_snapshot_wanted,
+        }
     }
 
     /// Opens the store. That may fail now and succeed later, for instance because there are no credentials yet.
@@ -89,7 +102,9 @@ impl Office {
 
     /// Whether there is memory for the tree of this snapshot, besides the one that is served.
     pub(super) fn has_memory_for(&self, snapshot: &SnapshotInfo) -> bool {
-        let needed = tree_bytes(snapshot.records, snapshot.raw_bytes);
+        // ACLs take several times as much memory as their records.
+        let needed =
+            tree_bytes(snapshot.records, snapshot.raw_bytes).max(self.facts.state.read().footprint());
         // Clients must not notice: with less than this to spare the tree may not grow any more.
         let room = self.facts.gate.memory().room();
         room.is_none_or(|room| needed <= room.left().saturating_sub(room.reserve() * 2))

@@ -19,7 +19,8 @@ use super::s3_variables;
 use crate::side_task;
 
 /// Bytes of a file that are sent at once. S3 takes 10,000 such parts for a file, none but the last below 5 MiB.
-const PART_BYTES: usize = 8 << 20;
+/// A part is held in memory, so it is as small as that allows.
+const PART_BYTES: usize = 5 << 20;
 /// For one part, or one page of names, with all attempts.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Attempts after the first one, with growing pauses between them.

@@ -32,6 +32,9 @@ pub enum Whose {
 /// The smallest and the largest part of a limit that is kept free for what must go on: sessions, reads, deletes,
 /// snapshots.
 const RESERVE: (u64, u64) = (8 << 20, 512 << 20);
+/// The buffers of a snapshot and of one request of 1 MB do not shrink with the limit. They get this much if it is no more than a
+/// fifth of the limit.
+const FIXED_BUFFERS: u64 = 12 << 20;
 
 impl Room {
     pub(crate) fn left(&self) -> u64 {
@@ -40,7 +43,7 @@ impl Room {
 
     /// The tree must not grow into this.
     pub(crate) fn reserve(&self) -> u64 {
-        (self.limit / 8).clamp(RESERVE.0, RESERVE.1)
+        (self.limit / 8).max(FIXED_BUFFERS.min(self.limit / 5)).clamp(RESERVE.0, RESERVE.1)
     }
 
     /// What is left beyond the reserve; less than 0 if that has been touched.

@@ -1,9 +1,8 @@
 //! Decides whether the tree may grow.
 
-use super::bounds::Room;
+use ostler_tree::footprint;
 
-/// What a znode takes beside its path and data, roughly, bytes.
-const ZNODE_BYTES: u64 = 180;
+use super::bounds::Room;
 
 /// How much memory there is for a larger tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,49 +17,58 @@ pub(crate) enum Supply {
 
 /// Remembers what was decided, so that a decision at the limit does not change all the time.
 ///
-/// Deleted znodes give little back to the system: their places wait for the next znodes. So the size of the tree at the time
-/// when memory became short is remembered, and it may grow up to that again.
+/// Deletes return little memory to the system: the allocator keeps it for the next znodes. So the tree may grow back to its largest
+/// size although the process is inside the reserve.
 #[derive(Debug, Default)]
 pub(super) struct Judge {
     supply: Supply,
-    /// The size of the tree for which there was no more memory, while memory is not plentiful again.
-    full_at: Option<u64>,
+    /// The largest size of the tree since memory was last plentiful.
+    peak: u64,
+    /// The size of the tree when memory became short.
+    short_at: u64,
+    is_overdrawn: bool,
 }
 
 /// The memory of a tree with so many znodes and bytes of paths and data.
 pub(crate) fn tree_bytes(znodes: u64, data_bytes: u64) -> u64 {
-    znodes * ZNODE_BYTES + data_bytes
+    znodes * footprint::ZNODE + data_bytes
 }
 
 impl Judge {
-    /// `tree` tells how large the tree is now; it is asked only when memory is low.
+    /// `tree` returns the size of the tree; it is not called while memory is plentiful.
     pub(super) fn judge(&mut self, room: &Room, tree: impl FnOnce() -> u64) -> Supply {
         let (left, reserve) = (room.left(), room.reserve());
-        self.supply = if left < reserve * 3 / 2 {
-            if self.is_short(left, reserve, tree()) { Supply::Short } else { Supply::Low }
+        let enough = if self.supply > Supply::Enough { reserve * 5 / 2 } else { reserve * 2 };
+        if left >= reserve * 3 {
+            *self = Judge::default();
+            return self.supply;
+        }
+        let tree = tree();
+        self.peak = self.peak.max(tree);
+        let was_short = self.supply == Supply::Short;
+        // Leaving a shortage takes more than avoiding one.
+        let is_short = if was_short {
+            left < reserve * 5 / 8 || left < reserve * 3 / 2 && tree + reserve / 16 >= self.peak
         } else {
-            self.full_at = None;
-            let was_low = self.supply > Supply::Enough;
-            let enough = if was_low { reserve * 5 / 2 } else { reserve * 2 };
-            if left < enough { Supply::Low } else { Supply::Enough }
+            left < reserve / 2 || left < reserve && tree >= self.peak
+        };
+        if !was_short {
+            self.short_at = tree;
+        }
+        self.is_overdrawn = left < reserve / 2 && tree > self.short_at + reserve / 4;
+        self.supply = match left {
+            _ if is_short => Supply::Short,
+            left if left < enough => Supply::Low,
+            _ => Supply::Enough,
         };
         self.supply
     }
 
-    fn is_short(&mut self, left: u64, reserve: u64, tree: u64) -> bool {
-        let Some(full_at) = self.full_at else {
-            if left < reserve {
-                self.full_at = Some(tree);
-            }
-            return left < reserve;
-        };
-        if left < reserve / 2 {
-            // What was freed has been of no use, or something else has grown.
-            self.full_at = Some(full_at.min(tree));
-            return true;
-        }
-        let step = if self.supply == Supply::Short { reserve / 16 } else { 0 };
-        tree + step >= full_at
+    /// Whether the tree has gone on growing during a shortage until half of the reserve is gone. Writes are judged against the state
+    /// before the writes in flight, so a sequence of them can grow the tree although none seems to. From here on no write may store
+    /// anything.
+    pub(super) fn is_overdrawn(&self) -> bool {
+        self.is_overdrawn
     }
 }
 
@@ -109,9 +117,32 @@ mod tests {
         assert_eq!(judge(&mut all, 88, 60), Supply::Low);
         assert_eq!(judge(&mut all, 88, 61), Supply::Short);
         assert_eq!(judge(&mut all, 88, 50), Supply::Low);
-        // Other data: nothing of what was freed fits.
+        // Other data does not fit into the freed memory, or buffers are large for a moment.
         assert_eq!(judge(&mut all, 94, 55), Supply::Short);
-        assert_eq!(judge(&mut all, 90, 55), Supply::Short);
-        assert_eq!(judge(&mut all, 90, 54), Supply::Low);
+        assert_eq!(judge(&mut all, 93, 55), Supply::Short);
+        assert_eq!(judge(&mut all, 90, 55), Supply::Low);
+        assert_eq!(judge(&mut all, 90, 61), Supply::Short);
+    }
+
+    #[test]
+    fn deletes_count_although_memory_was_not_short_since_the_start() {
+        let mut all = Judge::default();
+        assert_eq!(judge(&mut all, 78, 61), Supply::Low);
+        assert_eq!(judge(&mut all, 89, 30), Supply::Low, "the buffers for the deletes are in use now");
+        assert_eq!(judge(&mut all, 89, 60), Supply::Low);
+        assert_eq!(judge(&mut all, 89, 61), Supply::Short);
+        // The memory goes back to the system, and something else takes it.
+        assert_eq!(judge(&mut all, 20, 5), Supply::Enough);
+        assert_eq!(judge(&mut all, 89, 5), Supply::Short);
+    }
+
+    #[test]
+    fn a_tree_that_grows_far_into_the_reserve_while_memory_is_short_is_overdrawn() {
+        let mut all = Judge::default();
+        let overdrawn = [(88, 61), (96, 61), (90, 63), (94, 66), (94, 61)].map(|(used, tree)| {
+            assert_eq!(judge(&mut all, used, tree), Supply::Short);
+            all.is_overdrawn()
+        });
+        assert_eq!(overdrawn, [false, false, false, true, false]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use super::bounds::Bounds;
+use super::bounds::{Bounds, Whose};
 use crate::config::ServerConfig;
 
 /// What memory is shared out to, bytes.
@@ -20,6 +20,12 @@ pub(crate) struct Sizes {
     pub(crate) message: usize,
     /// Applied log entries that are kept for followers. While one catches up by a snapshot there are 16 times as many.
     pub(crate) entries: usize,
+    /// Log entries in one file of a backup, and a part of a snapshot that is read back from the store.
+    pub(crate) backup: usize,
+    /// Entries that wait for the audit log.
+    pub(crate) audit: usize,
+    /// Most I/O threads, as a count. Each may hold a few requests of the largest size.
+    pub(crate) workers: usize,
     /// A segment of the log. A start has two of them in memory.
     segment: u64,
 }
@@ -30,17 +36,22 @@ const PAGE: u64 = 4 << 10;
 
 /// Where jemalloc looks for its settings when a program begins.
 const ALLOCATOR: &str = "_RJEM_MALLOC_CONF";
-/// It gives memory back after half a second instead of ten, and keeps it in fewer places: under load that is a sixth of what
-/// a container of 64 MiB has. Writes take a little more of the processor for it.
-const SPARING: &str = "narenas:2,dirty_decay_ms:500";
-/// With more memory it does not matter.
+/// Freed memory returns to the arena that it came from, and a thread allocates from one arena only. Any thread may apply the log, and a
+/// snapshot is restored by yet another, so with several arenas new znodes cannot use the memory of deleted ones.
+const ONE_ARENA: &str = "narenas:1";
+/// In addition it returns memory after half a second instead of ten: under load that is a sixth of what a container of 64 MiB has.
+/// Writes take a little more of the processor for it.
+const SPARING: &str = "narenas:1,dirty_decay_ms:500";
+/// With more memory the delay does not matter.
 const LITTLE: u64 = 1 << 30;
 
-/// The variable that the environment lacks for an allocator that is sparing, and its value. `None` if there is much memory, or if
-/// an operator has set the variable.
+/// The variable that the environment lacks for an allocator that is sparing, and its value. `None` if the server has a large machine to
+/// itself, or if an operator has set the variable.
 pub fn allocator_environment(config: &ServerConfig) -> Option<(&'static str, &'static str)> {
-    let is_little = limit(config).is_some_and(|limit| limit < LITTLE);
-    (is_little && std::env::var_os(ALLOCATOR).is_none()).then_some((ALLOCATOR, SPARING))
+    let room = Bounds::of(config.memory_limit)?.read()?;
+    let value =
+        if room.limit < LITTLE { Some(SPARING) } else { (room.whose != Whose::Machine).then_some(ONE_ARENA) };
+    value.filter(|_| std::env::var_os(ALLOCATOR).is_none()).map(|value| (ALLOCATOR, value))
 }
 
 fn limit(config: &ServerConfig) -> Option<u64> {
@@ -66,6 +77,9 @@ impl Sizes {
             queue: part(16, 4 * MIB, 64 * MIB),
             message: part(1_024, 64 * KIB, MIB),
             entries: part(128, 256 * KIB, 32 * MIB),
+            backup: part(256, 256 * KIB, 8 * MIB),
+            audit: part(32, MIB, 32 * MIB),
+            workers: part(64 * MIB as u64, 1, 512),
             segment: part(32, MIB, 1_024 * MIB) as u64 / PAGE * PAGE,
         }
     }
@@ -89,6 +103,9 @@ mod tests {
             queue: 4 * MIB,
             message: 64 * KIB,
             entries: 512 * KIB,
+            backup: 256 * KIB,
+            audit: 2 * MIB,
+            workers: 1,
             segment: 2 << 20,
         };
         assert_eq!(Sizes::within(Some(64 << 20)), small);
@@ -99,6 +116,9 @@ mod tests {
             queue: 64 * MIB,
             message: MIB,
             entries: 32 * MIB,
+            backup: 8 * MIB,
+            audit: 32 * MIB,
+            workers: 512,
             segment: 1 << 30,
         };
         assert_eq!([Some(32 << 30), None].map(Sizes::within), [large; 2]);

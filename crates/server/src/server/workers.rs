@@ -11,6 +11,7 @@ use crate::archive::ArchiveEvent;
 use crate::config::ServerConfig;
 use crate::log_writer::LogSharer;
 use crate::logins::SlowLogins;
+use crate::memory::Sizes;
 use crate::reports::Question;
 use crate::tls::Handshakes;
 use crate::worker::{Worker, WorkerHandle};
@@ -31,9 +32,12 @@ pub(super) struct Workers {
     pub(super) logins: Option<SlowLogins>,
 }
 
-/// How many there are on this machine.
-pub(super) fn count() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from).min(MAX_WORKERS)
+/// How many there are on this machine, and within the memory limit.
+pub(super) fn count(config: &ServerConfig) -> usize {
+    std::thread::available_parallelism()
+        .map_or(1, usize::from)
+        .min(MAX_WORKERS)
+        .min(Sizes::new(config).workers)
 }
 
 impl Workers {

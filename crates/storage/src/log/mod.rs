@@ -73,7 +73,7 @@ struct Garbage {
 }
 
 /// Buffers above this are given back after the append that needed them.
-const KEEP_BUFFER: usize = 4 << 20;
+const KEEP_BUFFER: usize = 1 << 20;
 /// Offsets are 32-bit; see [`segment::MAX_SEGMENT_FILE`].
 const MAX_APPEND: u64 = 1 << 30;
 

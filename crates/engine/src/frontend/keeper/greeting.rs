@@ -89,9 +89,10 @@ impl Frontend {
         {
             match transport.next_frames() {
                 Ok(Some(frames)) => self.feed(id, &frames, state, now),
-                Ok(None) => return,
+                Ok(None) => break,
                 Err(_) => return self.close(id, ConnectionEnd::BadFrame),
             }
         }
+        self.count_input(id, now);
     }
 }

@@ -9,7 +9,7 @@ use super::znodes::has_writes;
 use crate::frontend::Frontend;
 use crate::frontend::acl_entries::spoil_keeper;
 use crate::frontend::connection::Waiting;
-use crate::frontend::growth::keeper_grows;
+use crate::frontend::growth::{Cost, Judged};
 use crate::frontend::records::is_record;
 use crate::{ConnId, Millis};
 
@@ -26,8 +26,8 @@ impl Frontend {
         state: &State,
         now: Millis,
     ) {
-        let mut writes = match self.judge_keeper_write(id, op, body, state) {
-            Ok(writes) => writes,
+        let (mut writes, cost) = match self.judge_keeper_write(id, op, body, state) {
+            Ok(judged) => judged,
             Err(error) => {
                 if op.nearest() != OpCode::Check {
                     self.audit_refused(id, op.nearest(), None, error);
@@ -46,7 +46,7 @@ impl Frontend {
         } else {
             self.commands.push_keeper_write(&write, op, body);
         }
-        self.end_numbered(id, xid, op.nearest(), received, before);
+        self.end_numbered(id, xid, op.nearest(), received, before, cost);
     }
 
     fn judge_keeper_write<'a>(
@@ -55,7 +55,7 @@ impl Frontend {
         op: KeeperOp,
         body: &'a [u8],
         state: &State,
-    ) -> Result<Writes<'a>, ErrorCode> {
+    ) -> Result<(Writes<'a>, Cost), ErrorCode> {
         let writes =
             Writes::decode(op, body, self.settings.limits).map_err(|_| ErrorCode::MarshallingError)?;
         if !has_writes(state) {
@@ -65,7 +65,9 @@ impl Frontend {
             let is_super = self.connections[id.0 as usize].is_super();
             return Err(if is_super { ErrorCode::Unimplemented } else { ErrorCode::NoAuth });
         }
-        let refusal = self.refuse_for_room(id, writes.only_deletes(), || keeper_grows(&writes, state));
-        refusal.map_or(Ok(writes), Err)
+        let write = Judged::Keeper(&writes);
+        let cost = self.cost_of(id, write, Some(state));
+        let refusal = self.refuse_for_room(id, writes.only_deletes(), Some(write), cost, state);
+        refusal.map_or(Ok((writes, cost)), Err)
     }
 }

@@ -32,3 +32,31 @@ fn a_snapshot_is_due_when_the_log_has_reached_its_size_limit() {
         assert_eq!(writes_until_due(&mut world, &mut client, 0), Some(writes));
     }
 }
+
+#[test]
+fn writes_wait_for_a_snapshot_that_they_have_outrun_and_sessions_do_not() {
+    let (mut world, _) = World::with_client();
+    let session = world.newest_client().last;
+    let write = |world: &mut World, sequence| {
+        let mut commands = CommandBuffer::default();
+        let id = WriteId { sequence: Sequence(sequence), ..session };
+        commands.push_command(&Command::Refused { id, error: ostler_types::ErrorCode::NoNode });
+        world.replica.receive(FrontendId(0), commands, Vec::new(), 0, NOW);
+        world.settle();
+        world.told().concat()
+    };
+    world.replica.limit_replay(1);
+    assert_eq!(write(&mut world, 1), ["reply"], "no snapshot is running");
+    world.replica.snapshot_taken();
+    world.replica.set_snapshot_running(true);
+    assert_eq!(write(&mut world, 2), ["reply"]);
+    assert!(write(&mut world, 3).is_empty());
+    world.replica.limit_replay(u64::MAX);
+    assert!(write(&mut world, 4).is_empty(), "it must not overtake the one before");
+    world.ask_session();
+    world.settle();
+    assert_eq!((world.told().concat(), world.replica.is_settled()), (vec!["session"], false));
+    world.replica.set_snapshot_running(false);
+    world.settle();
+    assert_eq!(world.told().concat(), ["reply"; 2]);
+}

@@ -1,0 +1,83 @@
+//! Memory for watches and sessions. Clients can ask for any number of both, and neither makes the tree larger.
+
+use ostler_tree::State;
+use ostler_types::WatcherKind;
+use ostler_wire::Request;
+
+use super::Frontend;
+use crate::ConnId;
+
+/// Memory of a session on one server, bytes: its row, its deadline, its record and the copies made to save them.
+const SESSION_BYTES: u64 = 1 << 10;
+/// Least margin for sessions. Operators and restarted applications must be able to connect while memory is short.
+const SESSION_MARGIN: u64 = 1_000 * SESSION_BYTES;
+/// A connection may always watch so many paths of at most so many bytes, whatever other connections have taken.
+const GUARANTEED_WATCHES: (usize, usize) = (16, 256);
+
+/// Limits one use of memory. The use is unlimited while memory is plentiful, and may grow by a margin once it is not.
+#[derive(Debug, Default)]
+pub(super) struct Budget {
+    /// Set while memory is scarce.
+    ceiling: Option<u64>,
+}
+
+impl Budget {
+    /// Whether the use may grow from `used` by `more` bytes.
+    fn admits(&mut self, used: u64, more: u64, headroom: u64, least_margin: u64) -> bool {
+        // A table that grows is copied, which briefly takes about half as much again.
+        if headroom > used / 2 + more {
+            self.ceiling = None;
+            return true;
+        }
+        // The ceiling follows the use down, because the tree may take the memory that was freed.
+        let ceiling = self.ceiling.unwrap_or(u64::MAX).min(used + least_margin.max(used / 16));
+        self.ceiling = Some(ceiling);
+        used + more <= ceiling
+    }
+}
+
+impl Frontend {
+    /// Whether there is memory for another session. Sessions are replicated, so a shortage on any voter counts.
+    pub(super) fn admits_session(&mut self, state: &State) -> bool {
+        let admission = &self.settings.admission;
+        let headroom = if admission.growth_allowed() { admission.headroom() } else { 0 };
+        let used = state.sessions().len() as u64 * SESSION_BYTES;
+        self.session_budget.admits(used, SESSION_BYTES, headroom, SESSION_MARGIN)
+    }
+
+    /// Whether there is memory for this watch.
+    pub(super) fn admits_watch(&mut self, id: ConnId, path: &str) -> bool {
+        let (headroom, margin) = (self.settings.admission.headroom(), self.settings.held_limit as u64);
+        self.watch_budget.admits(self.watches.bytes() as u64, path.len() as u64, headroom, margin)
+            || self.watches.paths_of(id) < GUARANTEED_WATCHES.0 && path.len() <= GUARANTEED_WATCHES.1
+            || self.watches.holds(id, path, WatcherKind::Any)
+    }
+
+    /// Whether this is a request for one watch, for which there is no memory. Such a request can be answered with an error. Other
+    /// requests close the connection in [`watch`](Self::watch).
+    pub(super) fn refuses_watch(&mut self, id: ConnId, request: &Request<'_>) -> bool {
+        match request {
+            Request::Exists { path, watch: true }
+            | Request::GetData { path, watch: true }
+            | Request::GetChildren { path, watch: true }
+            | Request::GetChildren2 { path, watch: true }
+            | Request::AddWatch { path, .. } => !self.admits_watch(id, path),
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_budget_grants_one_margin_for_each_shortage() {
+        let mut budget = Budget::default();
+        let mut admits = |used, headroom| budget.admits(used, 10, headroom, 100);
+        assert!(admits(1_000, 600));
+        assert!(admits(1_000, 400) && admits(1_090, 0) && !admits(1_091, 0));
+        assert!(admits(500, 0) && !admits(600, 0), "freed memory does not stay reserved");
+        assert!(admits(600, 400) && admits(690, 0));
+    }
+}

@@ -166,7 +166,7 @@ async fn compare_and_change(args: &PutBackArgs, then: &OldSubtree, client: &Clie
     if client.exists(PATH, false).await.map_err(PutBackError::Request)?.is_none() {
         return Err(PutBackError::NotKnown);
     }
-    for attempt in 0..ATTEMPTS {
+    for _ in 0..ATTEMPTS {
         let now = look(client, &then.path).await?;
         let acls = present_acls(client, &then.znodes, &now).await?;
         let difference = between(&then.znodes, &now, &acls, args.delete_newer);
@@ -189,7 +189,7 @@ async fn compare_and_change(args: &PutBackArgs, then: &OldSubtree, client: &Clie
         if difference.steps.is_empty() {
             return report.print(args.json);
         }
-        match change::carry_out(client, &parts, attempt).await? {
+        match change::carry_out(client, &parts).await? {
             Some(zxid) => {
                 report.done(zxid, parts.len());
                 return report.print(args.json);

@@ -10,7 +10,7 @@ use crate::request::{AclEntry, write_acl};
 
 /// setData on this path carries the steps out. The data is the path of the pieces without their numbers.
 pub const PATH: &str = "/zookeeper/ostler/restore";
-/// The parent of the pieces, a container.
+/// The pieces are in a container whose path is this prefix and a random suffix.
 pub const PIECES: &str = "/zookeeper/restore";
 /// Most steps of one change. They take some tenth of a second, in which the server applies nothing else and sends no heartbeats to
 /// the others. All servers must judge a change alike, so another limit needs a new feature level.

@@ -2,17 +2,20 @@
 
 use ostler_client::connection::{Client, Error};
 use ostler_types::{Acl, CreateMode, ErrorCode, Perms, Zxid};
+use ostler_wire::multi::WriteOp;
 use ostler_wire::put_back::{self, MOST_BYTES, MOST_STEPS, PATH, PIECES, Step};
+use ostler_wire::{AclEntry, Create, CreateForm};
 use sha1::{Digest, Sha1};
 
 use super::{PutBackError, Result};
+use crate::random_text::random_text;
 
 /// Bytes of a piece: less than any server's `jute.maxbuffer`.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// No client has this address, so only the super user can read what is on its way.
+/// An ACL that grants nothing, so only the super user has access. An empty ACL is invalid.
 fn closed() -> [Acl; 1] {
-    [Acl::new(Perms::ALL, "ip", "0.0.0.0")]
+    [Acl::new(Perms(0), "world", "anyone")]
 }
 
 /// A short name of the steps. It differs whenever they do, or the znodes that they were made for.
@@ -40,19 +43,10 @@ fn parts_of<'s, 'a>(steps: &'s [Step<'a>], most_steps: usize, most_bytes: usize)
 }
 
 /// Returns the last transaction, or nothing if somebody has changed the znodes since they were looked at. Then all is as it was.
-pub(super) async fn carry_out(
-    client: &Client,
-    parts: &[&[Step<'_>]],
-    attempt: usize,
-) -> Result<Option<Zxid>> {
-    match client.create_container(PIECES, b"", &closed()).await {
-        Ok(_) | Err(Error::Server(ErrorCode::NodeExists)) => {}
-        Err(error) => return Err(PutBackError::Request(error)),
-    }
+pub(super) async fn carry_out(client: &Client, parts: &[&[Step<'_>]]) -> Result<Option<Zxid>> {
     let mut newest = None;
     for (done, part) in parts.iter().enumerate() {
-        let begin = format!("{PIECES}/{}-{attempt}-{done}-", client.session().id);
-        newest = carry_out_part(client, part, &begin).await?;
+        newest = carry_out_part(client, part).await?;
         if newest.is_none() && done > 0 {
             return Err(PutBackError::Partly { done, all: parts.len() });
         }
@@ -60,14 +54,35 @@ pub(super) async fn carry_out(
     Ok(newest)
 }
 
-async fn carry_out_part(client: &Client, steps: &[Step<'_>], begin: &str) -> Result<Option<Zxid>> {
-    let bytes = put_back::encode(steps);
-    let count = bytes.len().div_ceil(PIECE_BYTES);
-    for (number, piece) in bytes.chunks(PIECE_BYTES).enumerate() {
-        let path = put_back::piece(begin, number);
-        let created = client.create(&path, piece, &closed(), CreateMode::Ephemeral).await;
-        created.map_err(PutBackError::Request)?;
+/// Creates the pieces in a new container, and returns the container and the common prefix of their paths.
+///
+/// Any client may create and delete children of `/zookeeper`, and the owner of the pieces' parent could replace steps that then run
+/// as the super user. So the container has a random name, and is created together with the first piece: it cannot be deleted and
+/// replaced while it has a child.
+async fn stage(client: &Client, pieces: &[&[u8]]) -> Result<(String, String)> {
+    let container = format!("{PIECES}-{}", random_text().map_err(PutBackError::Runtime)?);
+    let (begin, acl) = (format!("{container}/"), closed());
+    let create = |form, path: String, data, mode: CreateMode| {
+        let acl = Some(acl.iter().map(AclEntry::from).collect());
+        WriteOp::Create(Create { form, path: path.into(), data, acl, flags: mode as i32 })
+    };
+    let mut writes = vec![create(CreateForm::Container, container.clone(), None, CreateMode::Container)];
+    for (number, &piece) in pieces.iter().enumerate() {
+        writes.push(create(
+            CreateForm::Create,
+            put_back::piece(&begin, number),
+            Some(piece),
+            CreateMode::Ephemeral,
+        ));
+        client.multi(std::mem::take(&mut writes)).await.map_err(PutBackError::Request)?;
     }
+    Ok((container, begin))
+}
+
+async fn carry_out_part(client: &Client, steps: &[Step<'_>]) -> Result<Option<Zxid>> {
+    let bytes = put_back::encode(steps);
+    let pieces: Vec<&[u8]> = bytes.chunks(PIECE_BYTES).collect();
+    let (container, begin) = stage(client, &pieces).await?;
     let done = match client.set_data(PATH, begin.as_bytes(), -1).await {
         Ok(stat) => Some(stat.mzxid),
         Err(Error::Server(
@@ -82,9 +97,9 @@ async fn carry_out_part(client: &Client, steps: &[Step<'_>], begin: &str) -> Res
         Err(error @ Error::OutcomeUnknown(_)) => return Err(PutBackError::Unknown(error)),
         Err(error) => return Err(PutBackError::Request(error)),
     };
-    for number in 0..count {
-        // What is left goes with the session.
-        let _ = client.delete(&put_back::piece(begin, number), -1).await;
+    for path in (0..pieces.len()).map(|number| put_back::piece(&begin, number)).chain([container]) {
+        // Leftover pieces are deleted with the session, and the servers then delete the container.
+        let _ = client.delete(&path, -1).await;
     }
     Ok(done)
 }

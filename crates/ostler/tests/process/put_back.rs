@@ -135,10 +135,15 @@ fn a_subtree_deleted_under_load_comes_back_as_it_was() {
         let other = put_back(&ensemble, 3, store.path(), &[&at[..], &["--expect", "another"]].concat());
         assert!(text(&other.stderr).contains("look again"), "{}", text(&other.stderr));
         let id = looked["id"].as_str().unwrap();
+        // Any client may create this znode, and could replace the steps if they were staged below it.
+        let foreign = ostler_wire::put_back::PIECES;
+        client.create(foreign, b"", &open_acl(), CreateMode::Persistent).await.unwrap();
         let done = json(&put_back(&ensemble, 3, store.path(), &[&at[..], &["--expect", id]].concat()));
         client.sync("/").await.unwrap();
         let top = client.exists("/app", false).await.unwrap().unwrap();
         assert_eq!(done["zxid"], top.czxid.to_string(), "one transaction");
+        assert_eq!(client.exists(foreign, false).await.unwrap().unwrap().cversion, 0, "it was not used");
+        assert_eq!(client.get_children("/zookeeper", false).await.unwrap().len(), 3, "nothing stays staged");
         compare(&client, &before).await;
         assert_eq!(load(&client).await, written, "other writes stay");
         // Again, it is nothing but the znode that was created since.

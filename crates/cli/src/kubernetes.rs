@@ -11,7 +11,6 @@ mod pods;
 mod servers;
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -81,7 +80,7 @@ fn tell(text: &str) {
 
 async fn servers(args: &ServersArgs) -> ExitCode {
     let lines = lines(args).await;
-    match std::io::stdout().write_all(lines.as_bytes()) {
+    match crate::terminal::print(&lines) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tell(&format!("cannot write the result: {error}"));

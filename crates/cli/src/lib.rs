@@ -3,6 +3,10 @@
 //!
 //! A command is a clap argument struct and a `run` that takes it; the `ostler` binary only dispatches.
 
+// First, so that its macros apply to all other modules.
+#[macro_use]
+pub mod terminal;
+
 pub mod access;
 mod auth_file;
 pub mod dev;

@@ -5,7 +5,6 @@ mod args;
 mod ensemble;
 mod progress;
 
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -181,7 +180,7 @@ fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
 
 fn print(ensemble: &Ensemble, json: bool) -> Result<()> {
     let text = if json { ensemble.to_json().to_string() + "\n" } else { ensemble.to_string() };
-    std::io::stdout().write_all(text.as_bytes()).map_err(MembershipError::Output)
+    crate::terminal::print(&text).map_err(MembershipError::Output)
 }
 
 fn exit(outcome: Result<()>) -> ExitCode {

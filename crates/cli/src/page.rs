@@ -1,6 +1,6 @@
 //! Width of the output: a terminal has a number of columns, a pipe or a file takes lines of any length.
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 
 use anstream::{AutoStream, ColorChoice};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
@@ -15,9 +15,8 @@ pub(crate) struct Page {
 
 impl Page {
     pub(crate) fn of_stdout() -> Page {
-        let stdout = io::stdout();
-        let colours = AutoStream::choice(&stdout) != ColorChoice::Never;
-        let size = io::IsTerminal::is_terminal(&stdout).then(crossterm::terminal::size);
+        let colours = AutoStream::choice(&io::stdout()) != ColorChoice::Never;
+        let size = io::stdout().is_terminal().then(crossterm::terminal::size);
         // A terminal that does not know its size says 0.
         let width = size.and_then(Result::ok).map(|(width, _)| width.into()).filter(|&width| width > 0);
         Page { colours, width }

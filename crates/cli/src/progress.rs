@@ -1,6 +1,6 @@
 //! Progress on standard error: one changing line on a terminal, otherwise a line now and then.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 /// Time between two lines: on a terminal, and in a log.
@@ -46,10 +46,9 @@ impl Progress {
 
     fn show(&mut self, text: &str) {
         if self.is_terminal {
-            eprint!("\r{text:width$}", width = self.width);
+            crate::terminal::rewind_error_line();
+            eprint!("{text:width$}", width = self.width);
             self.width = text.chars().count();
-            // A failure to print cannot be reported anywhere.
-            let _ = io::stderr().flush();
         } else {
             eprint!("{text}");
         }

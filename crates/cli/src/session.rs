@@ -5,7 +5,6 @@ mod args;
 mod servers;
 mod text;
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use ostler_diagnosis::{Life, List, Record, VERSION, diagnose, merge};
@@ -211,5 +210,5 @@ fn remark(silent: &[(String, NoAnswer)]) -> String {
 }
 
 fn print(text: &str) -> Result<()> {
-    std::io::stdout().write_all(text.as_bytes()).map_err(SessionError::Output)
+    crate::terminal::print(&text).map_err(SessionError::Output)
 }

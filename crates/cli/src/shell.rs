@@ -22,7 +22,7 @@ mod subtree;
 mod words;
 mod zkcli;
 
-use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::io::{self, ErrorKind, IsTerminal};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -233,7 +233,6 @@ async fn end_if_idle(events: Events) {
 }
 
 fn to_stdout(text: String) {
-    let mut stdout = io::stdout().lock();
     // The next command notices that the reader has gone.
-    let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
+    let _ = crate::terminal::print_styled(&text);
 }

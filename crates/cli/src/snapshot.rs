@@ -200,7 +200,7 @@ fn report(args: &SaveArgs, server: &str, description: &Description) -> Result<()
             args.file.display()
         )
     };
-    writeln!(std::io::stdout(), "{text}").map_err(SaveError::Output)
+    crate::terminal::print(&format!("{text}\n")).map_err(SaveError::Output)
 }
 
 /// The server that has the snapshot: only it can go on with the file.

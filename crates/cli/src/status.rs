@@ -11,7 +11,7 @@ mod top;
 mod upgrade;
 mod watches;
 
-use std::io::{self, IsTerminal as _, Write};
+use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -203,7 +203,7 @@ fn print(answers: &[Answer], scope: Scope, json: bool) -> Result<()> {
             false => health::notes(answers),
         };
     }
-    Ok(io::stdout().write_all(text.as_bytes())?)
+    Ok(crate::terminal::print_styled(&text)?)
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {

@@ -39,7 +39,7 @@ pub fn run(SuperUserArgs { file }: &SuperUserArgs) -> ExitCode {
         false => make(file).map_err(|error| format!("cannot make {}: {error}", file.display())),
     };
     let printed = digest.and_then(|digest| {
-        writeln!(io::stdout(), "{SUPER_DIGEST}={digest}")
+        crate::terminal::print(&format!("{SUPER_DIGEST}={digest}\n"))
             .map_err(|error| format!("cannot write the result: {error}"))
     });
     match printed {

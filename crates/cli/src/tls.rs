@@ -7,7 +7,7 @@ pub(crate) mod folder;
 mod instructions;
 mod names;
 
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
@@ -181,5 +181,5 @@ fn date(time: SystemTime) -> String {
 }
 
 fn print(text: &str) -> Result<()> {
-    io::stdout().write_all(text.as_bytes()).map_err(CertificateError::Output)
+    crate::terminal::print(text).map_err(CertificateError::Output)
 }

@@ -1,7 +1,6 @@
 //! What the arguments mean: one function per command.
 
 use std::fmt::Display;
-use std::io::Write;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::ExitCode;
@@ -137,9 +136,9 @@ pub(crate) fn print(text: &str) -> Exit {
     print_bytes(format!("{text}\n").as_bytes())
 }
 
-/// As they are.
+/// Adds no line break.
 pub(crate) fn print_bytes(bytes: &[u8]) -> Exit {
-    match std::io::stdout().write_all(bytes) {
+    match ostler_cli::terminal::print(&String::from_utf8_lossy(bytes)) {
         Ok(()) => Exit::Success,
         Err(error) => {
             eprintln!("ostler: cannot write the output: {error}");

@@ -1,5 +1,15 @@
 //! The `ostler` program: reads its arguments, and calls the server or the tools.
 
+/// Replaces the macro of the standard library in this program, to escape control characters.
+macro_rules! eprint {
+    ($($argument:tt)*) => { ostler_cli::terminal::print_error(format_args!($($argument)*)) };
+}
+
+/// Replaces the macro of the standard library in this program, to escape control characters.
+macro_rules! eprintln {
+    ($($argument:tt)*) => { eprint!("{}\n", format_args!($($argument)*)) };
+}
+
 mod arguments;
 mod commands;
 mod manual;

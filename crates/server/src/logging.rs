@@ -8,9 +8,12 @@ use std::io::{self, IsTerminal, Write};
 use std::str::FromStr;
 use std::sync::{Mutex, OnceLock};
 
+use ostler_types::text::{Escaper, escape_lines};
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{Layer, Registry, fmt as lines};
@@ -93,10 +96,15 @@ pub fn start(format: LogFormat, levels: &LogLevels) -> Result<(), AlreadyLogging
         .lossy(true)
         .buffered_lines_limit(WAITING_LINES)
         .thread_name("ostler-logging")
-        .finish(Output { to: io::stderr(), told: 0 });
+        .finish(Output { to: io::stderr(), format, told: 0 });
     let counter = writer.error_counter();
     let layer: Box<dyn Layer<Registry> + Send + Sync> = match format {
-        LogFormat::Text => Box::new(lines::layer().with_ansi(io::stderr().is_terminal()).with_writer(writer)),
+        LogFormat::Text => Box::new(
+            lines::layer()
+                .fmt_fields(EscapedFields)
+                .with_ansi(io::stderr().is_terminal())
+                .with_writer(writer),
+        ),
         LogFormat::Json => Box::new(lines::layer().json().flatten_event(true).with_writer(writer)),
     };
     tracing_subscriber::registry().with(layer.with_filter(levels.targets.clone())).try_init()?;
@@ -111,9 +119,20 @@ pub fn finish() {
     drop(WRITER.lock().expect("nothing panics with it").take());
 }
 
+/// Formats the message and the fields of an event with control characters escaped. Clients' text can then neither forge a line nor
+/// control a terminal.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
+        DefaultFields::new().format_fields(Writer::new(&mut Escaper::one_line(writer)), fields)
+    }
+}
+
 /// Standard error, and a line about dropped lines.
 struct Output<W> {
     to: W,
+    format: LogFormat,
     /// Dropped lines already reported.
     told: usize,
 }
@@ -129,7 +148,14 @@ impl<W: Write> Write for Output<W> {
             );
             self.told = dropped;
         }
-        self.to.write(bytes)
+        match self.format {
+            LogFormat::Text => self.to.write(bytes),
+            // The JSON encoder leaves DEL and the C1 controls as they are. Each write is one whole line.
+            LogFormat::Json => self
+                .to
+                .write_all(escape_lines(&String::from_utf8_lossy(bytes)).as_bytes())
+                .map(|()| bytes.len()),
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -150,6 +176,24 @@ mod tests {
         assert!(levels.targets.would_enable("ostler_engine", &Level::WARN));
         let off: LogLevels = "OFF".parse().unwrap();
         assert!(!off.targets.would_enable("ostler_engine", &Level::ERROR));
+    }
+
+    #[test]
+    fn control_characters_in_events_are_escaped() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let layer =
+            lines::layer().fmt_fields(EscapedFields).with_ansi(false).with_writer(file.reopen().unwrap());
+        let text = "a\r\nforged\u{1b}]0;\u{7}\u{9b}";
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
+            tracing::warn!(path = %text, "user {text}");
+        });
+        let line = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!(line.matches(r"a\r\nforged").count(), 2, "{line:?}");
+        assert!(!line.trim_end().contains(char::is_control), "{line:?}");
+
+        let mut json = Output { to: Vec::new(), format: LogFormat::Json, told: 0 };
+        json.write_all("{\"a\":\"\u{9b}\"}\n".as_bytes()).unwrap();
+        assert_eq!(json.to, b"{\"a\":\"\\u009b\"}\n");
     }
 
     #[test]

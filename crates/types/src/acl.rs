@@ -102,3 +102,51 @@ impl Acl {
 pub fn open_acl() -> Vec<Acl> {
     vec![Acl::new(Perms::ALL, "world", "anyone")]
 }
+
+/// Splits a comma-separated list of entries that begin with `scheme:`. The commas of an `x509` name belong to their entry.
+///
+/// ```
+/// let entries = ostler_types::split_acl_entries("x509:CN=app,O=Example:cdrwa,world:anyone:r");
+/// assert_eq!(entries, ["x509:CN=app,O=Example:cdrwa", "world:anyone:r"]);
+/// ```
+pub fn split_acl_entries(list: &str) -> Vec<&str> {
+    let (mut entries, mut start, mut is_quoted, mut is_escaped) = (Vec::new(), 0, false, false);
+    let is_name = |entry: &str| entry.trim_start().starts_with("x509:");
+    // The next part of a name begins with `TYPE=`, the next entry with `scheme:`.
+    let continues_name = |rest: &str| rest.chars().find(|c| ['=', ':', ','].contains(c)) == Some('=');
+    let mut in_name = is_name(list);
+    for (at, c) in list.char_indices() {
+        match c {
+            _ if is_escaped => is_escaped = false,
+            '\\' if in_name => is_escaped = true,
+            '"' if in_name => is_quoted = !is_quoted,
+            ',' if in_name && (is_quoted || continues_name(&list[at + 1..])) => {}
+            ',' => {
+                entries.push(&list[start..at]);
+                start = at + 1;
+                in_name = is_name(&list[start..]);
+            }
+            _ => {}
+        }
+    }
+    entries.push(&list[start..]);
+    entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commas_of_a_certificate_name_do_not_split_a_list() {
+        for entries in [
+            &["x509:CN=app,OU=a b,O=Example:cdrwa", "digest:u:aGk=:r", "x509:CN=b,2.5.4.5=#130131:r"][..],
+            &["ip:::1", r" x509:CN=app,O=Example\, Inc.:a\\", " sasl:bob"],
+            &[r#"x509:O="a,b:c",C=US"#, "world:anyone"],
+            &["x509:CN=spiffe://a,O=urn:b:r", "nonsense", ""],
+            &[r"sasl:a\", "O=b"],
+        ] {
+            assert_eq!(split_acl_entries(&entries.join(",")), entries);
+        }
+    }
+}

@@ -22,9 +22,10 @@ pub mod member;
 mod path;
 pub mod planted;
 mod stat;
+pub mod text;
 mod watch;
 
-pub use acl::{Acl, AuthId, Perms, open_acl};
+pub use acl::{Acl, AuthId, Perms, open_acl, split_acl_entries};
 pub use create::{CreateMode, NodeKind};
 pub use error::ErrorCode;
 pub use ids::{Generation, LogIndex, NodeId, Sequence, ServerId, SessionId, Slot, Term, WriteId, Xid, Zxid};

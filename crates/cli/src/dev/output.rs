@@ -1,6 +1,5 @@
 //! Output of `ostler dev`: text for people, or lines of JSON for programs.
 
-use std::io::Write;
 use std::path::Path;
 use std::process::ExitStatus;
 
@@ -117,10 +116,7 @@ pub(super) fn end_of_log(id: u8, log: &Path) {
 
 /// A line that a server has logged, on standard error.
 pub(super) fn server_line(id: u8, line: &[u8]) {
-    let mut out = format!("[{id}] ").into_bytes();
-    out.extend_from_slice(line);
-    // As below.
-    let _ = std::io::stderr().write_all(&out);
+    eprint!("[{id}] {}", String::from_utf8_lossy(line));
 }
 
 fn describe(plan: &Plan, member: &Member, pid: u32) -> Value {
@@ -145,6 +141,5 @@ fn print_json(value: &Value) {
 
 fn print(text: &str) {
     // The ensemble goes on without a reader.
-    let _ = std::io::stdout().write_all(text.as_bytes());
-    let _ = std::io::stdout().flush();
+    let _ = crate::terminal::print(text);
 }

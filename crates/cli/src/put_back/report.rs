@@ -1,7 +1,5 @@
 //! The difference, for people and for scripts.
 
-use std::io::Write;
-
 use ostler_types::Zxid;
 use serde_json::{Value, json};
 
@@ -44,7 +42,7 @@ impl<'a> Report<'a> {
 
     pub(super) fn print(&self, as_json: bool) -> Result<()> {
         let text = if as_json { self.json().to_string() + "\n" } else { self.text() };
-        std::io::stdout().write_all(text.as_bytes()).map_err(PutBackError::Output)
+        crate::terminal::print(&text).map_err(PutBackError::Output)
     }
 
     fn json(&self) -> Value {

@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 
 use ostler_client::{Acl, Perms};
+use ostler_types::split_acl_entries;
+use ostler_types::text::OneLine;
 use serde::Serialize;
 
 use super::output::{Report, Text};
@@ -15,11 +17,12 @@ impl std::str::FromStr for AclList {
     type Err = String;
 
     fn from_str(text: &str) -> Result<AclList, String> {
-        text.split(',').map(entry).collect::<Result<_, _>>().map(AclList)
+        split_acl_entries(text).into_iter().map(entry).collect::<Result<_, _>>().map(AclList)
     }
 }
 
-fn entry(text: &str) -> Result<Acl, String> {
+/// Parses one `scheme:id:permissions`.
+pub(super) fn entry(text: &str) -> Result<Acl, String> {
     // An id may have colons, as that of a digest does.
     let parts = text.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
     let Some((scheme, (id, letters))) = parts else {
@@ -53,7 +56,7 @@ impl Report for ShownAcl {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         self.entries.iter().try_for_each(|Acl { perms, id }| {
             // The line break is ZooKeeper's.
-            writeln!(out, "'{},'{}\n: {}", id.scheme, id.id, perms.letters())
+            writeln!(out, "'{},'{}\n: {}", OneLine(&id.scheme), OneLine(&id.id), perms.letters())
         })
     }
 }
@@ -73,5 +76,20 @@ mod tests {
         assert_eq!(error("nonsense"), "nonsense does not have the form scheme:id:perm");
         assert_eq!(error("world:anyone"), "world:anyone does not have the form scheme:id:perm");
         assert!(error("world:anyone:rx").contains("'x'"));
+    }
+
+    #[test]
+    fn a_certificate_name_may_have_commas() {
+        let AclList(list) = "x509:CN=app,O=Example:cdrwa,world:anyone:r".parse().unwrap();
+        assert_eq!(
+            list,
+            [Acl::new(Perms::ALL, "x509", "CN=app,O=Example"), Acl::new(Perms::READ, "world", "anyone")]
+        );
+    }
+
+    #[test]
+    fn control_characters_in_ids_are_escaped() {
+        let shown = ShownAcl::from(vec![Acl::new(Perms::READ, "digest", "\u{1b}[2J\n:x")]);
+        assert_eq!(super::super::output::Look::default().render(&shown), "'digest,'\\u{1b}[2J\\n:x\n: r\n");
     }
 }

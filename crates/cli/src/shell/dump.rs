@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Deserializer;
 use serde_json::de::IoRead;
 
-use super::acl::{self, AclList};
+use super::acl;
 use super::contents::Content;
 use super::data::{self, JsonData};
 use super::stat::ShownStat;
@@ -143,7 +143,8 @@ impl<R: Read> Reader<R> {
                 ZnodePath::parse(&path).map_err(|error| format!("{path:?}: {error}"))?;
                 let acl = match acl {
                     None => open_acl(),
-                    Some(acl) => acl.join(",").parse::<AclList>()?.0,
+                    Some(entries) if entries.is_empty() => return Err(format!("{path}: acl has no entries")),
+                    Some(entries) => entries.iter().map(|text| acl::entry(text)).collect::<Result<_, _>>()?,
                 };
                 self.znodes += 1;
                 Ok(Some(Content {

@@ -5,6 +5,7 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 
 use anstream::{AutoStream, ColorChoice};
 use clap::builder::styling::{AnsiColor, Style};
+use ostler_types::text::{OneLine, escape_lines};
 use serde::Serialize;
 
 pub(super) const FAINT: Style = Style::new().dimmed();
@@ -44,11 +45,12 @@ impl Look {
     }
 
     fn write(self, report: &impl Report, sink: &mut dyn Write) -> io::Result<()> {
+        let mut out = Text { sink, look: self };
         if self.json {
-            serde_json::to_writer(&mut *sink, report)?;
-            sink.write_all(b"\n")
+            serde_json::to_writer(&mut out, report)?;
+            writeln!(out)
         } else {
-            report.text(&mut Text { sink, look: self })
+            report.text(&mut out)
         }
     }
 
@@ -70,9 +72,9 @@ impl Output {
         self.look.write(report, &mut self.sink)
     }
 
-    /// For what is neither text nor a report.
-    pub(super) fn raw(&mut self) -> &mut impl Write {
-        &mut self.sink
+    /// For output that is not a report.
+    pub(super) fn text(&mut self) -> Text<'_> {
+        Text { sink: &mut self.sink, look: self.look }
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
@@ -80,28 +82,24 @@ impl Output {
     }
 }
 
-/// Where text goes.
+/// A writer that escapes control characters. Each write must consist of whole characters.
 pub(super) struct Text<'a> {
     sink: &'a mut dyn Write,
     look: Look,
 }
 
 impl Text<'_> {
-    /// `what` in `style`, where there are colours.
-    pub(super) fn paint(&self, style: Style, what: impl Display) -> String {
+    /// Writes `text` in `style`, where there are colours.
+    pub(super) fn paint(&mut self, style: Style, text: impl Display) -> io::Result<()> {
         let style = if self.look.colours { style } else { Style::new() };
-        format!("{style}{what}{style:#}")
+        write!(self.sink, "{style}{}{style:#}", OneLine(text))
     }
 
     /// A znode's data and the end of a line. Exactly the bytes, except on a terminal, to which they could be commands.
     pub(super) fn data(&mut self, data: &[u8]) -> io::Result<()> {
         if self.look.is_terminal {
-            let harmless = |c: char| {
-                let is_command = c.is_control() && c != '\n' && c != '\t';
-                if is_command { c.escape_default().to_string() } else { c.to_string() }
-            };
-            let shown: String = String::from_utf8_lossy(data).chars().map(harmless).collect();
-            return writeln!(self.sink, "{shown}");
+            self.write_all(data)?;
+            return writeln!(self);
         }
         self.sink.write_all(data)?;
         self.sink.write_all(b"\n")
@@ -110,7 +108,8 @@ impl Text<'_> {
 
 impl Write for Text<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.sink.write(bytes)
+        self.sink.write_all(escape_lines(&String::from_utf8_lossy(bytes)).as_bytes())?;
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -127,8 +126,8 @@ mod tests {
 
     impl Report for Found {
         fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
-            let name = out.paint(PATH, "name");
-            write!(out, "{name} ")?;
+            out.paint(PATH, "name")?;
+            write!(out, " ")?;
             out.data(self.0.as_bytes())
         }
     }
@@ -139,5 +138,13 @@ mod tests {
         assert_eq!(Look::default().render(&bell), "name a\u{7}\tb\u{1b}[2J\n");
         let terminal = Look { json: false, colours: true, is_terminal: true };
         assert_eq!(terminal.render(&bell), "\u{1b}[34mname\u{1b}[0m a\\u{7}\tb\\u{1b}[2J\n");
+    }
+
+    #[test]
+    fn json_keeps_its_meaning_without_control_characters() {
+        let text = "\u{1b}\u{7f}\u{9b}é";
+        let json = Look { json: true, ..Look::default() }.render(&Found(text));
+        assert!(!json.trim_end().contains(char::is_control), "{json:?}");
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
     }
 }

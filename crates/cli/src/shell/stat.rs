@@ -97,8 +97,8 @@ impl Report for ShownStat {
             ("dataLength", self.data_length.to_string()),
             ("numChildren", self.num_children.to_string()),
         ] {
-            let name = out.paint(FAINT, format_args!("{name} ="));
-            writeln!(out, "{name} {value}")?;
+            out.paint(FAINT, format_args!("{name} ="))?;
+            writeln!(out, " {value}")?;
         }
         Ok(())
     }

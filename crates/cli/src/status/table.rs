@@ -1,6 +1,7 @@
 //! Tables for people.
 
 use clap::builder::styling::{AnsiColor, Style};
+use ostler_types::text::OneLine;
 use serde::Serialize;
 
 use super::figures::{Mode, Zxid};
@@ -31,6 +32,14 @@ struct Row {
     text: Option<String>,
 }
 
+impl Row {
+    /// Escapes the texts before their widths are measured.
+    fn new(cells: &[String], text: Option<&String>) -> Row {
+        let escaped = |text: &String| OneLine(text).to_string();
+        Row { cells: cells.iter().map(escaped).collect(), text: text.map(escaped) }
+    }
+}
+
 impl Table {
     pub(crate) fn new(heading: &[&str], left: usize) -> Table {
         let heading = heading.iter().map(|&cell| cell.to_owned()).collect();
@@ -47,12 +56,12 @@ impl Table {
     }
 
     pub(crate) fn row(&mut self, cells: Vec<String>) {
-        self.rows.push(Row { cells, text: None });
+        self.rows.push(Row::new(&cells, None));
     }
 
     /// A row that has no more than its first cells, and says why.
     pub(crate) fn problem(&mut self, cells: Vec<String>, text: String) {
-        self.rows.push(Row { cells, text: Some(text) });
+        self.rows.push(Row::new(&cells, Some(&text)));
     }
 
     /// The table. What does not fit into the width of the page follows below, in tables with the same first column.
@@ -335,5 +344,12 @@ zookeeper-0.zookeeper.prod.svc:2181  leader    -    13      1        3        0 
 "
         );
         assert!(fit(70).lines().all(|line| columns(line) <= 70), "{}", fit(70));
+    }
+
+    #[test]
+    fn control_characters_in_cells_are_escaped() {
+        let mut table = Table::new(&["PATH", "N"], 1);
+        table.row(vec!["/\u{1b}[31m\n".to_owned(), "1".to_owned()]);
+        assert_eq!(table.lines(Page::default()), ["PATH           N", r"/\u{1b}[31m\n  1"]);
     }
 }

@@ -109,7 +109,7 @@ pub(super) async fn run(args: &TopArgs) -> Result<()> {
                 }
             }
             None => {
-                io::stdout().write_all(text.as_bytes())?;
+                crate::terminal::print_styled(&text)?;
                 if is_last {
                     return Ok(());
                 }
@@ -257,7 +257,7 @@ impl Screen {
         queue!(stdout, cursor::MoveTo(0, 0))?;
         for line in text.lines().take(usize::from(height).saturating_sub(1)) {
             queue!(stdout, Clear(ClearType::CurrentLine))?;
-            write!(stdout, "{line}\r\n")?;
+            write!(stdout, "{}\r\n", crate::terminal::escape_styled(line))?;
         }
         queue!(stdout, Clear(ClearType::FromCursorDown))?;
         Ok(stdout.flush()?)

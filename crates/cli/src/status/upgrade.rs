@@ -2,7 +2,7 @@
 
 mod verdict;
 
-use std::io::{self, Write};
+use std::io;
 use std::time::Duration;
 
 use ostler_client::ConnectString;
@@ -40,7 +40,7 @@ pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
         true => serde_json::to_string(&verdict).map_err(io::Error::from)? + "\n",
         false => verdict.text(Page::of_stdout()),
     };
-    io::stdout().write_all(text.as_bytes())?;
+    crate::terminal::print_styled(&text)?;
     Ok(verdict.is_safe())
 }
 

@@ -1,7 +1,7 @@
 //! `ostler watches`: who watches what.
 
 use std::collections::{BTreeMap, HashMap};
-use std::io::{self, Write};
+use std::io;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -82,7 +82,7 @@ pub(super) async fn run(args: &WatchesArgs) -> Result<bool> {
     } else {
         text = tables(&reports, args, Page::of_stdout());
     }
-    io::stdout().write_all(text.as_bytes())?;
+    crate::terminal::print_styled(&text)?;
     Ok(are_all && reports.iter().all(|report| report.problem.is_none()))
 }
 

@@ -347,13 +347,15 @@ fn records(reader: &mut Reader) -> RecordsConfig {
     let name = "ostler.admins";
     let text = reader.text(name).unwrap_or_default();
     let mut admins = Vec::new();
-    for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+    for entry in
+        ostler_types::split_acl_entries(&text).into_iter().map(str::trim).filter(|entry| !entry.is_empty())
+    {
         match acl::parse_entry(entry, Perms::ADMIN) {
             Some(admin) => admins.push(admin),
             None => reader.wrong(
                 name,
                 entry,
-                "digest:USER:HASH, sasl:USER, ip:ADDRESS, ip:ADDRESS/BITS or world:anyone",
+                "digest:USER:HASH, sasl:USER, x509:NAME, ip:ADDRESS, ip:ADDRESS/BITS or world:anyone",
             ),
         }
     }

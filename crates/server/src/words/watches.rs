@@ -3,6 +3,7 @@
 use std::fmt::{Display, Write};
 
 use ostler_types::SessionId;
+use ostler_types::text::OneLine;
 
 /// The facts of `wchs`. ZooKeeper counts data watches (those of `getData` and `exists`) and persistent ones, not
 /// child watches.
@@ -28,7 +29,7 @@ where
     S: IntoIterator<Item = (SessionId, M)>,
 {
     let of_session = |(session, modes)| format!("{session}\t{modes}");
-    groups(paths.into_iter().map(|(path, sessions)| (path, sessions.into_iter().map(of_session))))
+    groups(paths.into_iter().map(|(path, sessions)| (OneLine(path), sessions.into_iter().map(of_session))))
 }
 
 /// Text of `wchc`: watched paths by session, in the order given.
@@ -36,7 +37,7 @@ pub fn wchc<P>(sessions: impl IntoIterator<Item = (SessionId, P)>) -> String
 where
     P: IntoIterator<Item: Display>,
 {
-    groups(sessions)
+    groups(sessions.into_iter().map(|(session, paths)| (session, paths.into_iter().map(OneLine))))
 }
 
 /// Text of `wchp`: watching sessions by path, in the order given.
@@ -44,7 +45,7 @@ pub fn wchp<S>(paths: impl IntoIterator<Item = (impl Display, S)>) -> String
 where
     S: IntoIterator<Item = SessionId>,
 {
-    groups(paths)
+    groups(paths.into_iter().map(|(path, sessions)| (OneLine(path), sessions)))
 }
 
 fn groups<K: Display, V: Display>(
@@ -82,5 +83,14 @@ mod tests {
             wcha([("/a", [(session, "data,children")])]),
             "/a\n\t0x1000011441c0000\tdata,children\n\n"
         );
+    }
+
+    /// Paths of watches are not validated.
+    #[test]
+    fn a_path_cannot_forge_lines_or_control_a_terminal() {
+        let (session, path, escaped) = (SessionId(1), "/\n\t\u{1b}", r"/\n\t\u{1b}");
+        assert_eq!(wchc([(session, [path])]), format!("0x1\n\t{escaped}\n\n"));
+        assert_eq!(wchp([(path, [session])]), format!("{escaped}\n\t0x1\n\n"));
+        assert_eq!(wcha([(path, [(session, "data")])]), format!("{escaped}\n\t0x1\tdata\n\n"));
     }
 }

@@ -102,7 +102,7 @@ impl Report for Found<'_> {
             Difference::Data => (ODD, "data      "),
             Difference::Acl => (ODD, "acl       "),
         };
-        let difference = out.paint(style, difference);
-        writeln!(out, "{difference} {}", self.path)
+        out.paint(style, difference)?;
+        writeln!(out, " {}", self.path)
     }
 }

@@ -40,7 +40,7 @@ impl Export {
         let subtree = Subtree::read(&client, &self.path, usize::MAX).await?.without_zookeepers();
         let (znodes, ephemerals) = contents::lasting(&subtree);
         match &self.file {
-            None => self.write(&client, &znodes, session.out.raw()).await?,
+            None => self.write(&client, &znodes, &mut session.out.text()).await?,
             // A pipe or a device is written to, not replaced.
             Some(file) if file.exists() && !is_regular(file) => {
                 let failed = |source| Failure::File { path: file.clone(), source };

@@ -68,8 +68,12 @@ impl Ls {
 
 impl Report for Children<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
-        let names: Vec<_> = self.children.iter().map(|name| out.paint(PATH, name)).collect();
-        writeln!(out, "[{}]", names.join(", "))?;
+        write!(out, "[")?;
+        for (index, name) in self.children.iter().enumerate() {
+            write!(out, "{}", if index == 0 { "" } else { ", " })?;
+            out.paint(PATH, name)?;
+        }
+        writeln!(out, "]")?;
         self.stat.map_or(Ok(()), |stat| stat.text(out))
     }
 }

@@ -63,8 +63,8 @@ fn lines(above: &[bool]) -> String {
 
 impl Report for Branch<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
-        let lines = out.paint(FAINT, &self.lines);
-        let name = out.paint(if self.ephemeral { ODD } else { PATH }, self.name);
+        out.paint(FAINT, &self.lines)?;
+        out.paint(if self.ephemeral { ODD } else { PATH }, self.name)?;
         let mut notes = String::new();
         if self.data_length > 0 {
             notes += &format!("  {} B", self.data_length);
@@ -72,8 +72,10 @@ impl Report for Branch<'_> {
         if self.ephemeral {
             notes += "  ephemeral";
         }
-        let notes = if notes.is_empty() { notes } else { out.paint(FAINT, notes) };
-        writeln!(out, "{lines}{name}{notes}")
+        if !notes.is_empty() {
+            out.paint(FAINT, notes)?;
+        }
+        writeln!(out)
     }
 }
 

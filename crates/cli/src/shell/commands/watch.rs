@@ -90,8 +90,8 @@ impl Report for Event {
             "deleted" => BAD,
             _ => ODD,
         };
-        let event = out.paint(style, self.event);
-        writeln!(out, "{event} {}", self.path)?;
+        out.paint(style, self.event)?;
+        writeln!(out, " {}", self.path)?;
         self.data.as_ref().map_or(Ok(()), |data| out.data(data))
     }
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::Ticketer;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::certificate::{self, CertificateInfo};
 use crate::error::{TlsError, one_line};
+use crate::resumption;
 use crate::revoked::Revoked;
 use crate::secret::{Password, exposed};
 use crate::store::StoreFile;
 use crate::suites;
 use crate::trust::Trust;
-use crate::verify::{ClientVerifier, ServerVerifier};
+use crate::verify::{ClientTrust, ClientVerifier, ServerVerifier};
 
 /// Whether clients need a certificate: ZooKeeper's `clientAuth`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -112,9 +112,7 @@ impl TlsSettings {
         let (key, certificate, ends) = own_key(key_store, &mut warnings)?;
         // A resolver, since `with_single_cert` refuses certificates of version 1.
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        config.ticketer = Ticketer::new()?;
-        // A ticket holds the client's certificates, and clients need only the newest.
-        config.send_tls13_tickets = 1;
+        resumption::enable(&mut config, ends)?;
         Ok(Loaded { config: Arc::new(config), certificate: Some(certificate), ends: Some(ends), warnings })
     }
 
@@ -142,6 +140,14 @@ impl TlsSettings {
         let (key, certificate, ends) = own_key(key_store, &mut warnings)?;
         let config = builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
         Ok(Loaded { config: Arc::new(config), certificate: Some(certificate), ends: Some(ends), warnings })
+    }
+
+    /// Reads the trust store and the revocation lists, to check certificates that clients have shown on another port.
+    pub(crate) fn client_trust(&self) -> Result<Loaded<ClientTrust>, TlsError> {
+        let mut warnings = Vec::new();
+        let provider = suites::provider(&self.cipher_suites, &mut warnings)?;
+        let config = Arc::new(ClientTrust(self.trust(&provider, &mut warnings)?));
+        Ok(Loaded { config, certificate: None, ends: None, warnings })
     }
 
     fn trust(&self, provider: &CryptoProvider, warnings: &mut Vec<String>) -> Result<Arc<Trust>, TlsError> {

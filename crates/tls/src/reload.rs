@@ -10,6 +10,7 @@ use rustls::{ClientConfig, ServerConfig};
 use crate::config::{Loaded, TlsSettings};
 use crate::error::TlsError;
 use crate::store::read_file;
+use crate::verify::ClientTrust;
 
 /// Notices when the files of a configuration have changed.
 #[derive(Debug)]
@@ -33,6 +34,13 @@ impl Reloader<ClientConfig> {
     /// Makes a client's first configuration, and what watches its files.
     pub fn client(settings: TlsSettings) -> Result<(Loaded<ClientConfig>, Self), TlsError> {
         Self::start(settings, TlsSettings::client)
+    }
+}
+
+impl Reloader<ClientTrust> {
+    /// Loads the check that a server with these settings applies to client certificates, and watches its files.
+    pub fn client_trust(settings: TlsSettings) -> Result<(Loaded<ClientTrust>, Self), TlsError> {
+        Self::start(settings, TlsSettings::client_trust)
     }
 }
 

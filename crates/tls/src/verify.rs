@@ -18,6 +18,18 @@ pub(crate) struct ClientVerifier {
     pub(crate) required: bool,
 }
 
+/// The check that a server applies to the certificates of its clients, without a handshake.
+#[derive(Debug)]
+pub struct ClientTrust(pub(crate) Arc<Trust>);
+
+impl ClientTrust {
+    /// Whether the server would now accept this chain, which begins with the client's own certificate.
+    pub fn accepts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let Some((own, others)) = chain.split_first() else { return false };
+        self.0.check(own, others, Purpose::CLIENT, UnixTime::now()).is_ok()
+    }
+}
+
 /// Judges servers.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {

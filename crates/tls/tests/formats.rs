@@ -51,6 +51,7 @@ fn a_store_of_no_use_is_refused_with_cause_and_remedy() {
         (store("old-encryption.pem"), "openssl pkcs8 -topk8"),
         (store("zk1.jceks"), "JCEKS store, which only Java reads; convert it: keytool"),
         (store("zk1.bcfks"), "BCFKS store, which only Bouncy Castle reads; convert it"),
+        (store("rsa-5120.pem"), "use RSA with 2048, 3072 or 4096 bits"),
         (store("authority.pem"), "has no private key"),
         (store("certificate-only.p12"), "has no private key"),
         (store("trust-jks.jks"), "has no private key"),

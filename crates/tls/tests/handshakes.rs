@@ -106,6 +106,44 @@ fn a_session_is_resumed_with_the_clients_certificate_until_the_configuration_cha
 }
 
 #[test]
+fn a_session_is_not_resumed_after_a_certificate_has_expired() {
+    let (made, name) = (Made::new(), "zk1.example.com");
+    let (server, client, lifetime) = (made.server(), made.client(), std::time::Duration::from_secs(4));
+    let brief = |file, issued| common::settings(&made.keys(file, &issued), &made.trust());
+    let brief_server =
+        brief("brief-server.pem", made.authority.server(&[name.to_owned()], lifetime).unwrap());
+    let brief_client = brief("brief-client.pem", made.authority.client("app", lifetime).unwrap());
+    let mut sessions = Vec::new();
+    for (server, client, side) in
+        [(&server, &brief_client, Side::Server), (&brief_server, &client, Side::Client)]
+    {
+        for (protocol, has_tickets) in [("TLSv1.3", true), ("TLSv1.2", true), ("TLSv1.2", false)] {
+            let server = server.server().unwrap().config;
+            let client = TlsSettings { protocols: vec![protocol.to_owned()], ..client.clone() };
+            let mut client = (*client.client().unwrap().config).clone();
+            if !has_tickets {
+                let by_id = ostler_tls::rustls::client::Tls12Resumption::SessionIdOnly;
+                client.resumption = client.resumption.tls12_resumption(by_id);
+            }
+            let client = std::sync::Arc::new(client);
+            for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
+                assert_eq!(handshake(&server, &client, name).unwrap().server.handshake_kind(), Some(kind));
+            }
+            sessions.push((server, client, side));
+        }
+    }
+
+    // The client's certificate was issued last, so it expires last.
+    while connect(&server, &brief_client, name).is_ok() {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+
+    for (server, client, side) in sessions {
+        refused(handshake(&server, &client, name), side, "expired");
+    }
+}
+
+#[test]
 fn plain_text_on_the_tls_port_is_told_from_tls() {
     let server = Made::new().server().server().unwrap().config;
     // A four-letter word, and the beginning of a ZooKeeper client's connect request.

@@ -53,7 +53,8 @@ fn usable(
 fn unsupported_key() -> Problem {
     Problem::Unsupported {
         what: "its private key is damaged or of a kind that is not supported",
-        remedy: "use RSA with 2048 to 8192 bits, ECDSA with P-256 or P-384, or Ed25519",
+        // ring verifies RSA signatures of up to 8,192 bits, but signs only with these sizes (`rsa/keypair.rs`).
+        remedy: "use RSA with 2048, 3072 or 4096 bits and the exponent 65537, ECDSA with P-256 or P-384, or Ed25519",
     }
 }
 

@@ -12,7 +12,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub trait Disk: Send + Sync + 'static {
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Bytes that files in the directory may still grow by.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// Creates a directory and its missing parents, durably.
+    /// Creates a directory and its missing parents, durably. Only its owner and its group may use the directory, also if it existed.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Takes an exclusive lock on `path` (created if needed) and writes `note` into it for people to read. The
     /// lock ends with the returned value or with the process, whichever is first.
@@ -127,6 +127,17 @@ impl RealDisk {
 const LOCK_TRIES: u32 = 10;
 const LOCK_RETRY: Duration = Duration::from_millis(50);
 
+/// Permission bits of users other than the owner and the group.
+const OTHERS: u32 = 0o007;
+
+/// Options for a file with clients' data, which other users must not read whatever the umask is. The umask decides about the
+/// group, because containers that run under arbitrary user ids share their volumes through it.
+pub fn private_file() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.mode(0o666 & !OTHERS);
+    options
+}
+
 struct RealLock {
     _file: File,
 }
@@ -135,7 +146,7 @@ impl DiskLock for RealLock {}
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        let mut options = OpenOptions::new();
+        let mut options = private_file();
         options.read(true);
         match mode {
             OpenMode::Read => {}
@@ -195,11 +206,20 @@ impl Disk for RealDisk {
             let parent = next.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
             self.sync_dir(parent)?;
         }
-        if dir.is_dir() { Ok(()) } else { Err(io::ErrorKind::NotADirectory.into()) }
+        if !dir.is_dir() {
+            return Err(io::ErrorKind::NotADirectory.into());
+        }
+        // This also protects the world-readable files of earlier releases. It fails for a directory of another owner and on
+        // file systems without modes, where the server must still start.
+        let mode = dir.metadata()?.permissions().mode();
+        if mode & OTHERS != 0 {
+            let _ = fs::set_permissions(dir, fs::Permissions::from_mode(mode & !OTHERS));
+        }
+        Ok(())
     }
 
     fn lock(&self, path: &Path, note: &str) -> Result<Box<dyn DiskLock>, LockError> {
-        let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let mut file = private_file().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut tries = 0;
         loop {
             match file.try_lock() {

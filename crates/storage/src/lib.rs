@@ -53,7 +53,7 @@ mod snapshot;
 pub use archived_log::{ArchivedLog, ArchivedLogError};
 pub use check::{LogReport, Report, SegmentReport, SnapshotReport, check};
 pub use data_dir::{DataDir, DataDirError, RecoverError, RecoveredData, Remains, SUBDIRECTORY};
-pub use disk::{CACHED_PIECE, Disk, DiskFile, DiskLock, LockError, OpenMode, RealDisk};
+pub use disk::{CACHED_PIECE, Disk, DiskFile, DiskLock, LockError, OpenMode, RealDisk, private_file};
 pub use error::{AppendError, Damage, DiskError, OpenError, REMEDY};
 pub use identity::{ExpectIdentity, Identity};
 pub use log::{

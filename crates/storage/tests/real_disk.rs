@@ -84,3 +84,24 @@ fn the_parent_of_a_new_directory_is_opened_to_be_synced() {
     let mut reader = inotify::Reader::new(&events, &mut buffer);
     assert_eq!(reader.next().unwrap().file_name(), None, "the parent itself");
 }
+
+#[test]
+fn other_users_cannot_read_new_or_existing_data() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use ostler_storage::{DataDir, Disk as _, OpenMode};
+
+    let root = tempfile::tempdir().unwrap();
+    let (data, log) = (root.path().join("data"), root.path().join("log"));
+    let existing = log.join(ostler_storage::SUBDIRECTORY);
+    std::fs::create_dir_all(&existing).unwrap();
+    std::fs::set_permissions(&existing, std::fs::Permissions::from_mode(0o755)).unwrap();
+
+    let dirs = DataDir::open(std::sync::Arc::new(RealDisk), &data, &log).unwrap();
+    let file = dirs.log_dir().join("segment");
+    RealDisk.open(&file, OpenMode::CreateNew).unwrap();
+
+    let mode = |path: &std::path::Path| path.metadata().unwrap().permissions().mode() & 0o777;
+    assert_eq!(mode(&existing), 0o750);
+    assert_eq!([mode(dirs.snapshot_dir()) & 0o007, mode(&file) & 0o007], [0, 0]);
+}

@@ -1,6 +1,5 @@
 //! A store of backups, as everybody sees it who saves or restores.
 
-use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -142,7 +141,7 @@ impl Store {
     /// # Errors
     /// The store cannot be read, or the file not written.
     pub fn fetch_snapshot(&self, snapshot: &SavedSnapshot, into: &Path) -> Result<(), StoreError> {
-        let mut file = File::create_new(into)?;
+        let mut file = ostler_storage::private_file().write(true).create_new(true).open(into)?;
         let (name, mut at) = (snapshot.name(), 0);
         while at < snapshot.bytes {
             let part = self.place.read(&name, at..snapshot.bytes.min(at + READ_BYTES))?;

@@ -76,6 +76,16 @@ impl AuditEntry {
         AuditEntry { session: None, identities: Arc::default(), acts, result }
     }
 
+    /// The start of a snapshot download.
+    pub fn snapshot(session: Option<SessionId>, identities: Arc<[AuthId]>) -> AuditEntry {
+        AuditEntry {
+            session,
+            identities,
+            acts: vec![AuditedAct::new("snapshot")],
+            result: AuditResult::Invoked,
+        }
+    }
+
     /// A failed login of somebody who has no session yet.
     pub fn of_stranger(peer: IpAddr, reason: impl fmt::Display) -> AuditEntry {
         AuditEntry::login(None, [peer_id(peer)].into(), reason)

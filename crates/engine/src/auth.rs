@@ -123,6 +123,11 @@ pub fn peer_id(peer: IpAddr) -> AuthId {
     ostler_tree::acl::ip_auth_id(peer.to_canonical())
 }
 
+/// The `ip` identity of a peer, unless its address is unspecified. That address stands for an HTTP client behind a proxy.
+pub fn address_identity(peer: IpAddr) -> Option<AuthId> {
+    (!peer.is_unspecified()).then(|| peer_id(peer))
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;

@@ -38,7 +38,7 @@ mod sender_clock;
 mod watches;
 
 pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
-pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, peer_id};
+pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, peer_id};
 pub use batch::{ProposalSizes, Proposals};
 pub use cleaner::CleanerSettings;
 pub use command::{CommandError, membership_context, parse_membership_context};

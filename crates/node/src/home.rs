@@ -139,7 +139,7 @@ impl Home {
             return Ok(Start::Unborn(again(lost, Some(data_dir))));
         }
         host.may_go_on()?;
-        let fresh = Identity { cluster_id: host.random_id(), node_id: host.random_id() };
+        let fresh = Identity::founding(host.random_id(), host.random_id());
         match host.read(data_dir, fresh) {
             Ok(data) => {
                 self.withdraw_word()?;

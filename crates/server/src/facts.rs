@@ -9,14 +9,14 @@ use std::sync::mpsc::{Sender, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use ostler_engine::{ConnectionFacts, Millis, Recorder, SharedState, WatchFacts};
+use ostler_engine::{Audit, ConnectionFacts, Millis, Recorder, SharedState, WatchFacts};
 use ostler_storage::{SnapshotInfo, SnapshotStore};
 use ostler_types::SessionId;
 use ostler_wire::OpCode;
 use tokio::sync::Semaphore;
 
 use crate::admission::Gate;
-use crate::api::Api;
+use crate::api::{Api, Policy};
 use crate::archive::ArchiveEvent;
 use crate::clock;
 use crate::config::ServerConfig;
@@ -57,6 +57,8 @@ pub(crate) struct Facts {
     pub(crate) archive: Sender<ArchiveEvent>,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) authenticator: Authenticator,
+    pub(crate) policy: Policy,
+    pub(crate) audit: Option<Arc<dyn Audit>>,
     /// Shown and set for tools that ask; nothing depends on it.
     pub(crate) trace_mask: AtomicI64,
     pub(crate) asking: Arc<Semaphore>,

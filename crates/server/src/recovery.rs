@@ -139,7 +139,7 @@ fn may_open(config: &DataConfig) -> Result<(), RecoveryError> {
 
 /// A new disk's identity.
 pub(crate) fn new_identity() -> Identity {
-    Identity { cluster_id: random_id(), node_id: random_id() }
+    Identity::founding(random_id(), random_id())
 }
 
 /// Makes data that begins with `state`, whatever index that is at.
@@ -163,7 +163,7 @@ pub(crate) fn found_alone(
     let (home, node_id) = (home(config), unborn.unwrap_or_else(random_id));
     // Until the data is complete, the next start removes it and begins again.
     home.begin_birth(data_dir, node_id)?;
-    write_founding(data_dir, Identity { cluster_id: random_id(), node_id }, &mut state, config)?;
+    write_founding(data_dir, Identity::founding(random_id(), node_id), &mut state, config)?;
     Ok(home.end_birth(data_dir.snapshot_dir())?)
 }
 

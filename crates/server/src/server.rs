@@ -219,6 +219,12 @@ impl Server {
         }
     }
 
+    /// The facts behind the HTTP port, for tests that call its routes without a socket.
+    #[cfg(test)]
+    pub(crate) fn http_facts(&self) -> crate::http::LateFacts {
+        self.web.as_ref().expect("the server has an HTTP port").facts()
+    }
+
     /// Puts everything together around what was recovered.
     fn assemble(
         config: ServerConfig,
@@ -254,12 +260,13 @@ impl Server {
         let consensus = Consensus::new(&config, &shared, past, &workers, channels)?;
         let tls = handshakes.as_ref().map(|handshakes| handshakes.stats()).unwrap_or_default();
         let snapshots_sent = links.as_ref().map(|peers| peers.snapshots_sent()).unwrap_or_default();
+        let policy = api::Policy::new(&config, &ports.clients.ports()?, identity)?;
         let reporting = Reporting::new(
             config,
             &shared,
             (&workers, &disk, &consensus),
             (tls, snapshots_sent),
-            addresses,
+            (addresses, policy),
             backups,
             started,
         );

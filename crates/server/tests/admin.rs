@@ -143,8 +143,8 @@ fn secrets_are_in_no_reply() {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_a_backup_for_who_may_read_all() {
-    let (server, _dir) = start(SUPER);
+async fn a_snapshot_is_a_backup_for_the_super_user_and_is_audited() {
+    let (server, data) = start(&format!("{SUPER}audit.enable=true\n"));
     let client = client(&server).await;
     client.create("/a", b"kept", &open_acl(), CreateMode::Persistent).await.unwrap();
     let ask = |method: &str, path: &str, authorization: &str| {
@@ -171,12 +171,13 @@ async fn a_snapshot_is_a_backup_for_who_may_read_all() {
     assert_eq!((restore.status, &restore.json()["command"]), (503, &"restore".into()));
     assert!(restore.text().contains("ostler snapshot restore"), "{}", restore.text());
 
-    // A user who is named in the list may, too.
+    // Any client can name itself in the open ACL of the root.
     let all = Perms::READ | Perms::WRITE | Perms::CREATE | Perms::DELETE | Perms::ADMIN;
     let backup = Acl::new(all, "digest", "a:3OptnM09ILoVSfbZtd3mB0IViII=");
     let acl = [open_acl()[0].clone(), backup];
     client.set_acl("/", &acl, -1).await.unwrap();
-    let snapshot = ask("GET", "snapshot?streaming=true", "digest a:b");
+    assert_eq!(ask("GET", "snapshot", "digest a:b").status, 403);
+    let snapshot = ask("GET", "snapshot?streaming=true", "digest super:test");
     assert_eq!((snapshot.status, snapshot.header("content-type")), (200, "application/octet-stream"));
     assert!(snapshot.header("last_zxid").starts_with("0x1"), "{}", snapshot.head);
     assert_eq!(snapshot.header("snapshot_size"), snapshot.body.len().to_string());
@@ -185,6 +186,9 @@ async fn a_snapshot_is_a_backup_for_who_may_read_all() {
     assert!(early.header("retry-after").parse::<u64>().unwrap() <= 300);
     client.close().await.unwrap();
     server.stop();
+    let audit = std::fs::read_to_string(data.path().join("zookeeper_audit.log")).unwrap();
+    assert_eq!(audit.matches("super\tip=127.0.0.1\toperation=snapshot\t").count(), 1, "{audit}");
+    assert!(audit.contains("/commands/snapshot needs the super user"), "{audit}");
 
     let dir = tempfile::tempdir().unwrap();
     let (file, into) = (dir.path().join("backup.snap"), dir.path().join("data"));
@@ -285,4 +289,38 @@ fn https_takes_the_stores_of_the_ensemble() {
         assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
         server.stop();
     }
+}
+
+#[test]
+fn a_certificate_counts_over_https_only_if_the_client_port_accepts_it() {
+    let (dir, day) = (tempfile::tempdir().unwrap(), Duration::from_secs(86_400));
+    let write = |name: &str, text: &str| {
+        std::fs::write(dir.path().join(name), text).unwrap();
+        dir.path().join(name)
+    };
+    let [clients, servers] = ["Clients", "Servers"].map(|name| Authority::new(name, day).unwrap());
+    let keys = write("server.pem", servers.server(&["localhost".to_owned()], day).unwrap().pem().reveal());
+    let both = write("both.pem", &(clients.trust_pem() + &servers.trust_pem()));
+    let (server, _dir) = start(&format!(
+        "admin.forceHttps=true\nadmin.needClientAuth=true\nssl.quorum.keyStore.location={0}\nssl.quorum.trustStore.location={1}\n\
+         client.portUnification=true\nssl.keyStore.location={0}\nssl.trustStore.location={2}\n\
+         X509AuthenticationProvider.superUser=CN=operator\n",
+        keys.display(),
+        both.display(),
+        write("clients.pem", &clients.trust_pem()).display()
+    ));
+    for (authority, is_super) in [(&clients, true), (&servers, false)] {
+        let own = write("client.pem", authority.client("operator", day).unwrap().pem().reveal());
+        let (key_store, trust_store) = (Some(StoreFile::new(own)), Some(StoreFile::new(&both)));
+        let client =
+            TlsSettings { key_store, trust_store, ..TlsSettings::default() }.client().unwrap().config;
+        let connection = rustls::ClientConnection::new(client, "localhost".try_into().unwrap()).unwrap();
+        let socket = TcpStream::connect(server.admin_address().unwrap()).unwrap();
+        let mut stream = rustls::StreamOwned::new(connection, socket);
+        stream.write_all(b"GET /api/v1/whoami HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(answer.contains(&format!("\"is_super\":{is_super}")), "{answer}");
+    }
+    server.stop();
 }

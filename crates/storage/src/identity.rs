@@ -15,6 +15,36 @@ pub struct Identity {
     pub node_id: u64,
 }
 
+/// The low bits of the id of a cluster that [restricts HTTP](Identity::restricts_http). Every member learns the cluster id when
+/// it joins, and every release preserves it, so the mark needs no format of its own. One unmarked id in 16 million matches by
+/// chance.
+const MARK: u64 = 0x57_1e03;
+const MARK_BITS: u32 = 24;
+
+impl Identity {
+    /// The identity of the founder of a new cluster. `random` makes the cluster id unique.
+    pub fn founding(random: u64, node_id: u64) -> Identity {
+        Identity { cluster_id: random << MARK_BITS | MARK, node_id }
+    }
+
+    /// Whether the cluster by default refuses anonymous HTTP requests for znodes from other machines. Clusters that were founded
+    /// before release 0.3.0 do not.
+    pub fn restricts_http(self) -> bool {
+        is_marked(self.cluster_id)
+    }
+
+    /// Adapts a [founding](Self::founding) identity to a cluster that is restored or recovered from the data of cluster
+    /// `predecessor`, whose defaults it keeps.
+    pub fn succeeding(self, predecessor: u64) -> Identity {
+        let differs = is_marked(self.cluster_id) && !is_marked(predecessor);
+        Identity { cluster_id: self.cluster_id ^ u64::from(differs), ..self }
+    }
+}
+
+fn is_marked(cluster_id: u64) -> bool {
+    cluster_id % (1 << MARK_BITS) == MARK
+}
+
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "cluster {:016x} node {:016x}", self.cluster_id, self.node_id)
@@ -47,5 +77,20 @@ impl ExpectIdentity {
             ExpectIdentity::Exactly(identity) | ExpectIdentity::OrCreate(identity) => Some(identity),
             ExpectIdentity::Existing => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_clusters_restrict_http_and_successors_keep_the_default_of_their_data() {
+        let (new, old) =
+            (Identity::founding(0xabc, 1), Identity { cluster_id: 0x8f3a_61c2_77d0_4be9, node_id: 1 });
+        assert_eq!(new.cluster_id, 0xa_bc57_1e03, "the mark is durable");
+        assert!(new.restricts_http() && !old.restricts_http());
+        assert!(Identity::founding(2, 1).succeeding(new.cluster_id).restricts_http());
+        assert!(!Identity::founding(2, 1).succeeding(old.cluster_id).restricts_http());
     }
 }

@@ -35,6 +35,14 @@ impl Frontend {
         }
     }
 
+    /// The super user asks for a snapshot to download.
+    pub(super) fn audit_snapshot(&self, id: ConnId) {
+        if let Some(log) = &self.settings.audit {
+            let (session, identities) = self.audited(id);
+            log.record(AuditEntry::snapshot(session, identities));
+        }
+    }
+
     /// A client cannot prove who it is.
     pub(super) fn audit_login(&self, id: ConnId, reason: impl Display) {
         if let Some(log) = &self.settings.audit {

@@ -15,7 +15,7 @@ use super::login::Login;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
 use crate::Millis;
-use crate::auth::peer_id;
+use crate::auth::address_identity;
 use crate::command::{EncodedAuth, Introduction, NumberedWrite};
 use crate::recorder::Recorder;
 
@@ -347,7 +347,7 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) fn new(serial: u64, peer: SocketAddr, now: Millis) -> Self {
-        let auth: Arc<[AuthId]> = [peer_id(peer.ip())].into();
+        let auth: Arc<[AuthId]> = address_identity(peer.ip()).into_iter().collect();
         Connection {
             serial,
             peer,

@@ -61,6 +61,9 @@ impl SnapshotRead {
 impl Frontend {
     /// Asks the server for a part of a snapshot. The connection's later requests wait behind this one.
     pub(super) fn fetch_snapshot(&mut self, id: ConnId, xid: Xid, read: SnapshotRead, received: Millis) {
+        if read == SnapshotRead::New {
+            self.audit_snapshot(id);
+        }
         let connection = &mut self.connections[id.0 as usize];
         let token = ConnToken { id, serial: connection.serial };
         connection.deferred.push_front(Deferred { xid, received, what: Waiting::Snapshot(None) });

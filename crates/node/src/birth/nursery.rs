@@ -119,7 +119,7 @@ impl Nursery {
                 (server, Member { node: node.map(NodeId), spec: self.reachable(server, spec) })
             })
             .collect();
-        Some(Birth::Founded(Identity { cluster_id: random_id(), node_id: self.node }, members))
+        Some(Birth::Founded(Identity::founding(random_id(), self.node), members))
     }
 
     /// Whether servers are still coming, or one may come that has just been started too.

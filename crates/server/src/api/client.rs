@@ -42,12 +42,12 @@ impl Session {
         ours.set_write_timeout(Some(PATIENCE)).map_err(system)?;
         let place = facts
             .gate
-            .admit(Door::Http, who.address.ip())
+            .admit(Door::Http, who.address().ip())
             .map_err(|_| refused("it has too many connections"))?;
         let mut dealer = Dealer::new(facts.workers.clone());
         dealer.give(Arrival {
             stream: OwnedFd::from(theirs).into(),
-            peer: who.address,
+            peer: who.address(),
             place,
             is_linearizable: false,
             secured: None,

@@ -12,10 +12,10 @@ use crate::http::{Response, reply};
 pub(super) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ApiError {
-    pub(super) status: StatusCode,
+pub(crate) struct ApiError {
+    pub(crate) status: StatusCode,
     /// One of those in docs/http-api.md, "Errors".
-    pub(super) code: &'static str,
+    pub(crate) code: &'static str,
     message: String,
     remedy: String,
     /// What HTTP has a header for.
@@ -127,6 +127,11 @@ impl ApiError {
                 "Nothing was changed. The server's log may say more.",
             ),
         }
+    }
+
+    /// Cause and remedy as one text.
+    pub(crate) fn text(&self) -> String {
+        format!("{} {}", self.message, self.remedy)
     }
 
     pub(super) fn json(&self) -> Value {

@@ -31,9 +31,13 @@ pub(super) fn refuse_foreign_pages(headers: &HeaderMap) -> Result<()> {
     Err(ApiError::new(StatusCode::FORBIDDEN, "foreign_page", message, remedy))
 }
 
+pub(super) fn is_proxied(headers: &HeaderMap) -> bool {
+    PROXIES.iter().any(|name| headers.contains_key(*name))
+}
+
 /// Whether a request has come straight from the client that has the connection, and meant this server.
 pub(super) fn is_direct(headers: &HeaderMap, own_names: impl FnOnce() -> Vec<String>) -> bool {
-    if PROXIES.iter().any(|name| headers.contains_key(*name)) {
+    if is_proxied(headers) {
         return false;
     }
     let mut hosts = headers.get_all(HOST).iter();

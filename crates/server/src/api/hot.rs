@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::others::{NoAnswer, Question, Told, ask_all};
 use super::pulse::rounded;
 use super::sizes::Sizes;
-use super::who::Who;
 use super::{Answer, Call, Result};
 use crate::clock;
 use crate::facts::{Facts, last_operation};
@@ -185,11 +184,10 @@ struct Page<'a> {
     no_answer: &'a [NoAnswer],
 }
 
-pub(super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
     let mut query = call.query();
     let most = query.limit()?;
     query.finish()?;
-    who.must_be_admin(facts)?;
     let all = facts.api.hot.get(|| All::gather(facts));
     let sizes = facts.api.sizes.get(|| Sizes::measure(facts));
     Answer::json(&Page {

@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::error::{ApiError, Result};
 use super::others::{NoAnswer, Question, Told, ask_all};
-use super::who::Who;
 use super::{Answer, Call, sessions};
 use crate::clock;
 use crate::facts::Facts;
@@ -138,7 +137,7 @@ fn points(losses: &[Loss], every_ms: i64) -> Vec<Point> {
     points.into_iter().map(|(at_ms, causes)| Point { at_ms, causes }).collect()
 }
 
-pub(super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
     let mut query = call.query();
     let now_ms = clock::wall_ms();
     let until_ms = query.number("until_ms")?.unwrap_or(now_ms);
@@ -147,7 +146,6 @@ pub(super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
     if from_ms >= until_ms {
         return Err(ApiError::bad_request("from_ms must be before until_ms"));
     }
-    who.must_be_admin(facts)?;
     let all = facts.api.losses.get(|| All::gather(facts));
     let losses = all.between(from_ms, until_ms);
     let length = until_ms.saturating_sub(from_ms) / POINTS;

@@ -13,6 +13,7 @@ use ostler_wire::Request;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::access::Need;
 use super::client::Session;
 use super::error::{ApiError, Result};
 use super::overview::{Member, Overview};
@@ -86,8 +87,10 @@ pub(super) fn why_not(who: &Who, facts: &Facts) -> Option<String> {
     if !state.settings().reconfig_enabled {
         return Some("Set reconfigEnabled=true in the configuration of every server.".to_owned());
     }
-    let may_write =
-        state.lookup(CONFIG).is_some_and(|config| state.is_allowed(&config, Perms::WRITE, &who.identities));
+    let may_write = who.check(Need::Znodes, facts).is_ok()
+        && state
+            .lookup(CONFIG)
+            .is_some_and(|config| state.is_allowed(&config, Perms::WRITE, &who.identities));
     (!may_write)
         .then(|| format!("Only the super user and those who may write {CONFIG} may change the members."))
 }

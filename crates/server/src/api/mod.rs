@@ -1,7 +1,7 @@
 //! `/api/v1`: what the console and other programs see of an ensemble and change in it (docs/http-api.md).
 //!
 //! ```text
-//!  request --> guard (no pages of other sites) --> who (identities, rights) --> a resource --> JSON
+//!  request --> access (identities, rights) --> guard (no pages of other sites) --> a resource --> JSON
 //!                                                     reads: the state and the other threads
 //!                                                     changes: client, a session as any client has it
 //! ```
@@ -9,6 +9,7 @@
 //! Answers may wait for other threads, so they are made on those of `Facts::ask`. No resource holds the state's lock for
 //! longer than it takes to look at some thousand znodes or some hundred sessions. `fresh` keeps what many ask for.
 
+mod access;
 mod account;
 mod client;
 mod error;
@@ -27,6 +28,7 @@ mod sizes;
 mod tree;
 mod who;
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,14 +40,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 
-use self::error::{ApiError, Result};
+pub(crate) use self::access::{Need, Policy, admit};
+pub(crate) use self::error::ApiError;
+use self::error::Result;
 use self::fresh::Fresh;
 use self::logins::Logins;
 use self::pulse::Pulse;
 use self::query::Query;
-use self::who::Who;
+pub(crate) use self::who::Who;
 use crate::facts::{ASKED_AT_ONCE, Facts};
-use crate::http::{Client, Request, Response, Routes, reply};
+use crate::http::{Client, Request, Response, Routes, reply, starting};
 use crate::peers::Peers;
 
 const ROOT: &str = "/api/v1/";
@@ -53,19 +57,78 @@ const JSON: &str = "application/json";
 /// What a request needs besides the data of a znode.
 const SMALL_BODY: usize = 64 << 10;
 
+type Handler = fn(&Call, &Who, &Facts) -> Result<Answer>;
+
+/// Every resource below [`ROOT`], with the access that it requires. The rows of one resource are adjacent.
+static RESOURCES: &[(&str, Method, Need, Handler)] = &[
+    ("history", Method::GET, Need::Nothing, |call, _, facts| pulse::get(call, facts)),
+    ("hot", Method::GET, Need::Admin, |call, _, facts| hot::get(call, facts)),
+    ("login", Method::POST, Need::Nothing, who::login),
+    ("logout", Method::POST, Need::Nothing, who::logout),
+    ("losses", Method::GET, Need::Admin, |call, _, facts| losses::get(call, facts)),
+    // The pods of the chart read this from each other without credentials.
+    ("members", Method::GET, Need::Nothing, members::get),
+    ("members", Method::POST, Need::Znodes, members::set),
+    ("overview", Method::GET, Need::Nothing, |call, _, facts| overview::get(call, facts)),
+    ("search", Method::GET, Need::Znodes, tree::search::get),
+    ("sessions", Method::GET, Need::Admin, |call, _, facts| sessions::list(call, facts)),
+    ("sessions/*", Method::GET, Need::Admin, |call, who, facts| {
+        sessions::explain(call.id(), call, who, facts)
+    }),
+    ("sessions/*", Method::DELETE, Need::Super, |call, who, facts| sessions::end(call.id(), who, facts)),
+    ("whoami", Method::GET, Need::Nothing, who::whoami),
+    ("znode", Method::GET, Need::Znodes, tree::znode::get),
+    ("znode", Method::POST, Need::Znodes, tree::changes::create),
+    ("znode", Method::PUT, Need::Znodes, tree::changes::set),
+    ("znode", Method::DELETE, Need::Znodes, tree::changes::delete),
+    ("znode/acl", Method::PUT, Need::Znodes, tree::changes::set_acl),
+    ("znode/children", Method::GET, Need::Znodes, tree::children::get),
+    ("znode/data", Method::GET, Need::Znodes, tree::znode::download),
+    ("znode/subtree", Method::GET, Need::Znodes, tree::subtree::get),
+    ("znode/watchers", Method::GET, Need::Admin, |call, _, facts| tree::watchers::get(call, facts)),
+];
+
 /// Adds the API to what a port serves.
 pub(crate) fn add(routes: &mut Routes) {
-    routes.add_with_facts(None, "/api/v1/*", |facts, mut request: Request| async move {
-        // In base64 a znode's data are longer by a third, and escaped text may be several times as long.
-        let most = facts.config.requests.max_frame_bytes.get() as usize * 2 + SMALL_BODY;
-        let body = request.body(most).await.map_err(|refusal| no_body(&refusal, most));
-        let turn = facts.api.turns.clone().acquire_owned().await.expect("it is never closed");
-        let work = move |facts: &Facts| {
-            let _turn = turn;
-            respond(request, body, facts)
-        };
-        facts.ask(work).await
+    for rows in RESOURCES.chunk_by(|one, other| one.0 == other.0) {
+        let path = format!("{ROOT}{}", rows[0].0);
+        for &(_, ref method, need, handler) in rows {
+            let refuse =
+                |_: &Request, error: Option<ApiError>| error.map_or_else(starting, |error| error.response());
+            let handler = move |facts, who, request| serve(handler, facts, who, request);
+            routes.add_guarded(method.clone(), &path, need, refuse, handler);
+        }
+        let methods = rows.iter().map(|row| row.1.as_str()).collect::<Vec<_>>().join(", ");
+        routes.add(None, &path, move |request| {
+            ready(ApiError::bad_method(resource(request.path()), &methods).response())
+        });
+    }
+    routes.add(None, &format!("{ROOT}*"), |request| {
+        let message = format!("There is no {}.", request.path());
+        let remedy = "docs/http-api.md lists what there is.";
+        ready(ApiError::new(StatusCode::NOT_FOUND, "not_found", message, remedy).response())
     });
+}
+
+fn resource(path: &str) -> &str {
+    path.strip_prefix(ROOT).unwrap_or_default()
+}
+
+async fn serve(handler: Handler, facts: Arc<Facts>, who: Who, mut request: Request) -> Response {
+    // In base64 a znode's data are longer by a third, and escaped text may be several times as long.
+    let most = facts.config.requests.max_frame_bytes.get() as usize * 2 + SMALL_BODY;
+    let body = request.body(most).await.map_err(|refusal| no_body(&refusal, most));
+    let turn = facts.api.turns.clone().acquire_owned().await.expect("it is never closed");
+    let work = move |facts: &Facts| {
+        let (_turn, Request { parts, client, .. }) = (turn, request);
+        let call = Call { parts, client, body: body? };
+        guard::refuse_foreign_pages(&call.parts.headers)?;
+        if ![Method::GET, Method::HEAD].contains(&call.parts.method) {
+            call.must_be_json()?;
+        }
+        handler(&call, &who, facts)
+    };
+    facts.ask(work).await.map_or_else(|error| error.response(), |Answer(response)| response)
 }
 
 /// Lets this server ask the others of its ensemble, and answer them.
@@ -173,12 +236,9 @@ impl Call {
             .map_err(|error| ApiError::bad_request(format!("the body: {error}")))
     }
 
-    /// This request as if nobody had logged in.
-    fn without_login(&self) -> Call {
-        let mut parts = self.parts.clone();
-        parts.headers.remove(hyper::header::COOKIE);
-        parts.headers.remove(hyper::header::AUTHORIZATION);
-        Call { parts, client: self.client.clone(), body: Bytes::new() }
+    /// The `ID` in a path such as `sessions/ID`.
+    fn id(&self) -> &str {
+        resource(self.parts.uri.path()).split_once('/').map_or("", |(_, id)| id)
     }
 
     /// Changes need a type that no plain form of another site can have.
@@ -192,92 +252,5 @@ impl Call {
         let message = "A change needs the header Content-Type: application/json.";
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
         Err(ApiError::new(status, "not_json", message, "Send JSON with this header, also without a body."))
-    }
-}
-
-fn respond(request: Request, body: Result<Bytes>, facts: &Facts) -> Response {
-    let answer = body.and_then(|body| {
-        let Request { parts, client, .. } = request;
-        answer(&Call { parts, client, body }, facts)
-    });
-    answer.map_or_else(|error| error.response(), |Answer(response)| response)
-}
-
-fn answer(call: &Call, facts: &Facts) -> Result<Answer> {
-    guard::refuse_foreign_pages(&call.parts.headers)?;
-    let method = match &call.parts.method {
-        &Method::HEAD => Method::GET,
-        method => method.clone(),
-    };
-    if method != Method::GET {
-        call.must_be_json()?;
-    }
-    let resource = call.parts.uri.path().strip_prefix(ROOT).unwrap_or_default();
-    let logins = &facts.api.logins;
-    match (resource, method.as_str()) {
-        ("login", "POST") => return who::login(call, logins, facts),
-        ("logout", "POST") => return who::logout(call, logins, facts),
-        _ => {}
-    }
-    let who = Who::of(call, logins, facts)?;
-    if let Some(id) = resource.strip_prefix("sessions/") {
-        return match method.as_str() {
-            "GET" => sessions::explain(id, call, &who, facts),
-            "DELETE" => sessions::end(id, &who, facts),
-            _ => Err(ApiError::bad_method(resource, "GET, DELETE")),
-        };
-    }
-    match (resource, method.as_str()) {
-        ("history", "GET") => pulse::get(call, facts),
-        ("hot", "GET") => hot::get(call, &who, facts),
-        ("losses", "GET") => losses::get(call, &who, facts),
-        ("members", "GET") => members::get(call, &who, facts),
-        ("members", "POST") => members::set(call, &who, facts),
-        ("overview", "GET") => overview::get(call, facts),
-        ("search", "GET") => tree::search::get(call, &who, facts),
-        ("sessions", "GET") => sessions::list(call, &who, facts),
-        ("whoami", "GET") => who::whoami(&who, facts),
-        ("znode", "GET") => tree::znode::get(call, &who, facts),
-        ("znode", "POST") => tree::changes::create(call, &who, facts),
-        ("znode", "PUT") => tree::changes::set(call, &who, facts),
-        ("znode", "DELETE") => tree::changes::delete(call, &who, facts),
-        ("znode/acl", "PUT") => tree::changes::set_acl(call, &who, facts),
-        ("znode/children", "GET") => tree::children::get(call, &who, facts),
-        ("znode/data", "GET") => tree::znode::download(call, &who, facts),
-        ("znode/subtree", "GET") => tree::subtree::get(call, &who, facts),
-        ("znode/watchers", "GET") => tree::watchers::get(call, &who, facts),
-        _ => Err(no_such(resource)),
-    }
-}
-
-/// The methods of each resource, for the answer to any other method.
-const METHODS: &[(&str, &str)] = &[
-    ("history", "GET"),
-    ("hot", "GET"),
-    ("login", "POST"),
-    ("logout", "POST"),
-    ("losses", "GET"),
-    ("members", "GET, POST"),
-    ("overview", "GET"),
-    ("search", "GET"),
-    ("sessions", "GET"),
-    ("whoami", "GET"),
-    ("znode", "GET, POST, PUT, DELETE"),
-    ("znode/acl", "PUT"),
-    ("znode/children", "GET"),
-    ("znode/data", "GET"),
-    ("znode/subtree", "GET"),
-    ("znode/watchers", "GET"),
-];
-
-fn no_such(resource: &str) -> ApiError {
-    match METHODS.iter().find(|(known, _)| *known == resource) {
-        Some((_, methods)) => ApiError::bad_method(resource, methods),
-        None => ApiError::new(
-            StatusCode::NOT_FOUND,
-            "not_found",
-            format!("There is no {ROOT}{resource}."),
-            "docs/http-api.md lists what there is.",
-        ),
     }
 }

@@ -219,13 +219,12 @@ struct Page<'a> {
     no_answer: &'a [NoAnswer],
 }
 
-pub(super) fn list(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn list(call: &Call, facts: &Facts) -> Result<Answer> {
     let mut query = call.query();
     let filter = Filter::read(&mut query)?;
     let order = order(&mut query)?;
     let (most, offset) = (query.limit()?, query.number("offset")?.unwrap_or(0));
     query.finish()?;
-    who.must_be_admin(facts)?;
     let all = facts.api.sessions.get(|| All::gather(facts));
     let mut rows: Vec<&Listed> = all.sessions.iter().filter(|listed| filter.takes(listed)).collect();
     sort(&mut rows, order);
@@ -270,7 +269,6 @@ pub(super) fn record_of(session: &str, facts: &Facts) -> Option<serde_json::Valu
 pub(super) fn explain(id: &str, call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
     call.query().finish()?;
     let session = parse(id)?;
-    who.must_be_admin(facts)?;
     let Told { answers, no_answer } =
         ask_all(facts, &Question::Session(session.to_string()), record(session, facts));
     let records: Vec<Record> = answers.into_iter().flatten().collect();
@@ -300,7 +298,6 @@ fn no_session(session: SessionId) -> ApiError {
 /// Ends a session, as `ostler session kill` does.
 pub(super) fn end(id: &str, who: &Who, facts: &Facts) -> Result<Answer> {
     let session = parse(id)?;
-    who.must_be_super()?;
     let path = format!("{RECORDS}/{session}");
     let request = Request::Delete { path: (&*path).into(), version: -1 };
     match Session::open(who, facts)?.change(&request, &path) {

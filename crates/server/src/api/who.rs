@@ -5,81 +5,79 @@ use std::time::Instant;
 
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, COOKIE, HOST};
-use ostler_engine::{AuthSettings, peer_id};
+use ostler_engine::{AuthSettings, address_identity};
 use ostler_sasl::Failure;
 use ostler_types::AuthId;
 use serde::{Deserialize, Serialize};
 
+use super::access::{Denial, Need};
 use super::error::{ApiError, Result};
 use super::guard;
 use super::logins::{Login, Logins};
 use super::{Answer, Call};
 use crate::facts::Facts;
+use crate::http::Client;
 
 /// Access control lists looked at under one hold of the lock.
 const LISTS_AT_ONCE: u32 = 2_000;
 
-/// The one who asks.
+/// The sender of a request.
 #[derive(Clone, Debug)]
-pub(super) struct Who {
-    /// Where the client's identity `ip` comes from. 0.0.0.0 if that is not known.
-    pub(super) address: SocketAddr,
+pub(crate) struct Who {
+    pub(super) client: Client,
     /// The identities that a client of the ensemble would have.
-    pub(super) identities: Vec<AuthId>,
-    /// Whether it may use what is open to everybody. A stranger from another site may not.
-    is_trusted: bool,
+    pub(crate) identities: Vec<AuthId>,
+    /// Whether the request names this server in `Host` and has passed no proxy. Only then it has an `ip` identity.
+    pub(super) is_direct: bool,
+    pub(super) is_proxied: bool,
+    /// Whether it has a trusted certificate, or the password of a user that an ACL or a setting names.
+    pub(super) is_verified: bool,
     is_logged_in: bool,
 }
 
 impl Who {
-    pub(super) fn of(call: &Call, logins: &Logins, facts: &Facts) -> Result<Who> {
-        let headers = &call.parts.headers;
+    /// The sender as far as its connection identifies it.
+    pub(super) fn anonymous(call: &Call, facts: &Facts) -> Who {
+        let (headers, client) = (&call.parts.headers, &call.client);
         let is_direct = guard::is_direct(headers, || guard::own_names(facts));
-        let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        let address = if is_direct { call.client.address } else { nowhere };
-        let mut who = Who {
-            address,
-            identities: vec![peer_id(address.ip())],
-            is_trusted: is_direct && serves_strangers(facts),
+        let address = address_identity(client.address.ip()).filter(|_| is_direct);
+        Who {
+            client: client.clone(),
+            identities: address.into_iter().chain(client.identities.iter().cloned()).collect(),
+            is_direct,
+            is_proxied: guard::is_proxied(headers),
+            is_verified: !client.identities.is_empty(),
             is_logged_in: false,
-        };
-        who.identities.extend(call.client.identities.iter().cloned());
-        who.is_trusted |= !call.client.identities.is_empty();
-        if let Some(login) = login_of(call, logins, facts)? {
-            who.identities.extend(login.identities);
-            who.is_trusted |= login.is_known;
-            who.is_logged_in = true;
         }
-        Ok(who)
+    }
+
+    /// Adds the login of the request. It is ignored for a peer that no client port accepts, which must not test passwords.
+    pub(super) fn with_login(mut self, call: &Call, facts: &Facts) -> Result<Who> {
+        if facts.policy.check_connection(&self.client).is_ok()
+            && let Some(login) = login_of(call, &facts.api.logins, facts)?
+        {
+            self.add(login);
+        }
+        Ok(self)
+    }
+
+    fn add(&mut self, login: Login) {
+        self.identities.extend(login.identities);
+        self.is_verified |= login.is_known;
+        self.is_logged_in = true;
+    }
+
+    /// The peer address for a session. It is unspecified, and gives no identity, unless the request is direct.
+    pub(super) fn address(&self) -> SocketAddr {
+        if self.is_direct { self.client.address } else { (Ipv4Addr::UNSPECIFIED, 0).into() }
     }
 
     pub(super) fn is_super(&self) -> bool {
         self.identities.iter().any(|id| id.scheme == "super")
     }
 
-    /// Refuses requests that may not even see the parts that are open to everybody.
-    pub(super) fn must_be_trusted(&self) -> Result<()> {
-        if self.is_trusted {
-            Ok(())
-        } else {
-            Err(self.refusal("This server shows znodes only to users and certificates that it knows, or the request came by way of a proxy or a foreign name."))
-        }
-    }
-
-    /// Refuses users who may not see the sessions and requests of clients: the rule for /zookeeper/ostler.
-    pub(super) fn must_be_admin(&self, facts: &Facts) -> Result<()> {
-        if self.is_admin(facts) {
-            return Ok(());
-        }
-        Err(self.refusal("Only the super user and those in the server's setting ostler.admins may see this."))
-    }
-
-    pub(super) fn must_be_super(&self) -> Result<()> {
-        if self.is_super() { Ok(()) } else { Err(self.refusal("Only the super user may do this.")) }
-    }
-
-    fn is_admin(&self, facts: &Facts) -> bool {
-        facts.authenticator.settings.is_admin(&self.identities)
+    pub(super) fn check(&self, need: Need, facts: &Facts) -> Result<(), Denial> {
+        facts.policy.check(need, self, &facts.authenticator.settings)
     }
 
     /// 401 if a login may help, otherwise 403.
@@ -91,22 +89,20 @@ impl Who {
     }
 }
 
-/// Whether a client may come without TLS and without a login. If not, nobody may see znodes that way over HTTP either.
-fn serves_strangers(facts: &Facts) -> bool {
-    facts.config.listen.client.is_some() && facts.config.auth.required.is_empty()
-}
-
 /// The login that a request shows: a cookie, or a header with user and password.
 fn login_of(call: &Call, logins: &Logins, facts: &Facts) -> Result<Option<Login>> {
     if let Some(header) = call.parts.headers.get(AUTHORIZATION) {
         let expected = || {
             ApiError::bad_request("Authorization: expected `digest USER:PASSWORD` or `sasl USER:PASSWORD`")
         };
-        let (scheme, credentials) =
-            header.to_str().ok().and_then(|text| text.split_once(' ')).ok_or_else(expected)?;
-        let schemes = match &*scheme.to_ascii_lowercase() {
-            "digest" => Schemes { digest: true, sasl: false },
-            "sasl" => Schemes { digest: false, sasl: true },
+        // Passwords may have any bytes, blanks included.
+        let mut parts = header.as_bytes().splitn(2, |&byte| byte == b' ');
+        let scheme = parts.next().unwrap_or_default().to_ascii_lowercase();
+        let (schemes, credentials) = match (&scheme[..], parts.next()) {
+            (b"digest", Some(credentials)) => (Schemes { digest: true, sasl: false }, credentials),
+            (b"sasl", Some(credentials)) => (Schemes { digest: false, sasl: true }, credentials),
+            // ZooKeeper's tools send these for identities that the connection has already.
+            (b"ip" | b"x509", _) => return Ok(None),
             _ => return Err(expected()),
         };
         return log_in(credentials, schemes, call, facts).map(Some);
@@ -123,7 +119,7 @@ struct Schemes {
 }
 
 /// Checks `USER:PASSWORD`.
-fn log_in(credentials: &str, schemes: Schemes, call: &Call, facts: &Facts) -> Result<Login> {
+fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, facts: &Facts) -> Result<Login> {
     let (authenticator, now) = (&facts.authenticator, Instant::now());
     let address = authenticator.address(&call.parts.headers, &call.client);
     if let Some(seconds) = authenticator.guesses.seconds_to_wait(address, now) {
@@ -132,7 +128,6 @@ fn log_in(credentials: &str, schemes: Schemes, call: &Call, facts: &Facts) -> Re
         let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message, remedy);
         return Err(error.retry_after(seconds));
     }
-    let credentials = credentials.as_bytes();
     let sasl = schemes.sasl.then(|| authenticator.log_in(credentials)).flatten();
     let digest =
         schemes.digest.then(|| authenticator.settings.authenticate("digest", credentials, address)).flatten();
@@ -287,8 +282,8 @@ impl Who {
             is_logged_in: self.is_logged_in,
             is_super: self.is_super(),
             may: Rights {
-                sessions: self.is_admin(facts),
-                end_sessions: self.is_super(),
+                sessions: self.check(Need::Admin, facts).is_ok(),
+                end_sessions: self.check(Need::Super, facts).is_ok(),
                 change_members: super::members::why_not(self, facts).is_none(),
             },
             logins: schemes(facts),
@@ -306,7 +301,7 @@ fn schemes(facts: &Facts) -> Vec<&'static str> {
         .collect()
 }
 
-pub(super) fn whoami(who: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn whoami(_: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
     Answer::json(&who.portrait(facts))
 }
 
@@ -317,27 +312,27 @@ struct Credentials {
     password: String,
 }
 
-pub(super) fn login(call: &Call, logins: &Logins, facts: &Facts) -> Result<Answer> {
+pub(super) fn login(call: &Call, _: &Who, facts: &Facts) -> Result<Answer> {
+    let (logins, mut who) = (&facts.api.logins, Who::anonymous(call, facts));
+    facts.policy.check_connection(&call.client).map_err(|denial| denial.error(&who, facts))?;
     let Credentials { user, password } = call.body()?;
     if user.is_empty() || user.contains(':') {
         return Err(ApiError::bad_request("user: a name without a colon is expected"));
     }
     let schemes = Schemes { digest: true, sasl: true };
-    let login = log_in(&format!("{user}:{password}"), schemes, call, facts)?;
+    let login = log_in(format!("{user}:{password}").as_bytes(), schemes, call, facts)?;
     if let Some(old) = token_of(call) {
         logins.end(&old);
     }
     let token = logins.begin(login.clone(), Instant::now());
-    let mut who = Who::of(&call.without_login(), logins, facts)?;
-    who.is_logged_in = true;
-    who.identities.extend(login.identities);
+    who.add(login);
     Ok(Answer::json(&who.portrait(facts))?.with_cookie(cookie(call, &token, "")))
 }
 
-pub(super) fn logout(call: &Call, logins: &Logins, facts: &Facts) -> Result<Answer> {
+pub(super) fn logout(call: &Call, _: &Who, facts: &Facts) -> Result<Answer> {
     if let Some(token) = token_of(call) {
-        logins.end(&token);
+        facts.api.logins.end(&token);
     }
-    let who = Who::of(&call.without_login(), logins, facts)?;
+    let who = Who::anonymous(call, facts);
     Ok(Answer::json(&who.portrait(facts))?.with_cookie(cookie(call, "", "; Max-Age=0")))
 }

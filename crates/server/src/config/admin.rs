@@ -29,6 +29,15 @@ pub struct AdminConfig {
     pub snapshots_enabled: bool,
     /// `admin.rateLimiterIntervalInMS`: the time from one snapshot to the next.
     pub snapshot_interval: Duration,
+    /// `ostler.http.anonymousZnodes`; `None` leaves it to the cluster's default.
+    pub anonymous_znodes: Option<bool>,
+}
+
+impl AdminConfig {
+    /// Whether only this machine can connect.
+    pub(crate) fn is_local(&self) -> bool {
+        self.listen.host.as_deref().is_some_and(is_loopback)
+    }
 }
 
 /// HTTPS on the port of the admin server.
@@ -57,6 +66,8 @@ pub(super) fn resolve(
     let command_url = command_url(reader);
     let snapshots_enabled = reader.system_switch("admin.snapshot.enabled");
     let interval = number(reader, "admin.rateLimiterIntervalInMS", 0..=*INT.end()) as u64;
+    let name = "ostler.http.anonymousZnodes";
+    let anonymous_znodes = reader.text(name).map(|_| reader.system_switch(name));
     if is_off {
         return None;
     }
@@ -81,6 +92,7 @@ pub(super) fn resolve(
         command_url,
         snapshots_enabled,
         snapshot_interval: Duration::from_millis(interval),
+        anonymous_znodes,
     })
 }
 
@@ -147,19 +159,16 @@ fn ports(listen: &ListenConfig, metrics: &MetricsConfig, ensemble: Option<&Ensem
     ports
 }
 
-/// Every interface, as in ZooKeeper, unless the client ports are closed to others or to strangers: nobody would expect another
-/// port to be open then.
+/// Every interface, as in ZooKeeper, unless other machines cannot use the plain client port without a login.
 fn usual_host(listen: &ListenConfig, needs_login: bool) -> Option<String> {
-    if listen.client.is_none() || needs_login {
-        return Some("127.0.0.1".to_owned());
+    match &listen.client {
+        Some(address) if !needs_login => address.host.clone().filter(|host| is_loopback(host)),
+        Some(_) | None => Some("127.0.0.1".to_owned()),
     }
-    let is_local = |host: &String| {
-        host == "localhost" || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
-    };
-    let mut hosts =
-        [&listen.client, &listen.secure].into_iter().flatten().map(|address| address.host.as_ref());
-    let first = hosts.next().flatten().filter(|host| is_local(host))?;
-    hosts.all(|host| host.is_some_and(is_local)).then(|| first.clone())
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
 }
 
 #[cfg(test)]
@@ -190,6 +199,10 @@ mod tests {
                 Some("127.0.0.1:8080"),
             ),
             ("secureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location=/k", Some("127.0.0.1:8080")),
+            (
+                "clientPort=2181\nclientPortAddress=127.0.0.1\nsecureClientPort=2281\nssl.clientAuth=none\nssl.keyStore.location=/k",
+                Some("127.0.0.1:8080"),
+            ),
             ("clientPort=2181\nadmin.enableServer=False\nadmin.serverPort=8081", None),
         ] {
             assert_eq!(read(lines), (address.map(str::to_owned), vec![]), "{lines}");

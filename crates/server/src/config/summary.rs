@@ -435,6 +435,7 @@ fn admin_settings(admin: Option<&AdminConfig>) -> Vec<(&'static str, Value)> {
         command_url,
         snapshots_enabled,
         snapshot_interval,
+        anonymous_znodes,
     }) = admin
     else {
         return vec![("admin.enableServer", json!(false))];
@@ -453,6 +454,7 @@ fn admin_settings(admin: Option<&AdminConfig>) -> Vec<(&'static str, Value)> {
         ("admin.commandURL", json!(command_url)),
         ("admin.snapshot.enabled", json!(snapshots_enabled)),
         ("admin.rateLimiterIntervalInMS", millis(*snapshot_interval)),
+        ("ostler.http.anonymousZnodes", json!(anonymous_znodes)),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! The identity of a client by the header `Authorization: SCHEME DATA` as ZooKeeper's AdminServer reads it.
+//! Checks the passwords of HTTP clients, and finds their addresses behind a proxy.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use ostler_engine::{AuthSettings, SaslSettings};
 use ostler_sasl::{ClientSession, ClientStep, Credentials, Failure, ServerSession, Step};
 use ostler_types::AuthId;
 
-use super::{Client, Guesses, Request};
+use super::{Client, Guesses};
 
 /// More than any login needs.
 const MAX_SASL_STEPS: usize = 8;
@@ -20,38 +20,7 @@ pub(crate) struct Authenticator {
     pub(crate) guesses: Guesses,
 }
 
-/// Why a request has no identities.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stranger {
-    /// It has no such header.
-    Unnamed,
-    /// The header proves nothing.
-    Refused,
-}
-
 impl Authenticator {
-    /// The identities that the header of a request proves. Every name and password prove an identity of the scheme `digest`:
-    /// ACLs tell what it is worth.
-    pub(crate) fn identities(&self, request: &Request) -> Result<Vec<AuthId>, Stranger> {
-        let header = request.parts.headers.get("authorization").ok_or(Stranger::Unnamed)?.as_bytes();
-        let (scheme, data) = match header.iter().position(|&byte| byte == b' ') {
-            // Blanks in a password are part of it.
-            Some(blank) => (&header[..blank], &header[blank + 1..]),
-            None => (header, &[][..]),
-        };
-        let scheme = std::str::from_utf8(scheme).map_err(|_| Stranger::Refused)?;
-        let identities = match scheme {
-            "x509" => Some(request.client.identities.to_vec()).filter(|identities| !identities.is_empty()),
-            "sasl" => self.log_in(data).and_then(Result::ok),
-            _ => self.settings.authenticate(
-                scheme,
-                data,
-                self.address(&request.parts.headers, &request.client),
-            ),
-        };
-        identities.ok_or(Stranger::Refused)
-    }
-
     /// The identities of a user whose `user:password` the JAAS file has. `None` if there is no such file, or if it has no passwords.
     pub(crate) fn log_in(&self, credentials: &[u8]) -> Option<Result<Vec<AuthId>, Failure>> {
         // Kerberos wants tickets, and may wait for the network.
@@ -101,38 +70,22 @@ mod tests {
     use ostler_sasl::{Mechanism, ServerSettings};
 
     use super::*;
+    use crate::http::Request;
 
-    fn identities(header: &str) -> Result<Vec<String>, Stranger> {
+    #[test]
+    fn users_of_the_jaas_file_prove_what_they_prove_on_the_client_port() {
         let file =
             "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"secret\"; };";
         let file = JaasFile::parse(file, &|_| None).unwrap();
         let mechanism =
             Mechanism::of_server(file.section("Server").unwrap(), &ServerSettings::default()).unwrap();
         let sasl = SaslSettings { mechanism, super_users: vec!["bob".to_owned()], keeps_failed: false };
-        let settings = AuthSettings {
-            // Of `super:pass word`.
-            super_digest: Some("super:W0/CgeDuZn+6pBZOljWWrX+E7YQ=".to_owned()),
-            sasl: Some(sasl),
-            ..AuthSettings::default()
-        };
+        let settings = AuthSettings { sasl: Some(sasl), ..AuthSettings::default() };
         let authenticator = Authenticator { settings, is_behind_proxy: false, guesses: Guesses::default() };
-        let headers = [("authorization", header), ("x-forwarded-for", "10.0.0.1, 10.0.0.2")];
-        let headers = if header.is_empty() { &headers[1..] } else { &headers };
-        let found = authenticator.identities(&Request::of_test(Method::GET, "/", headers, ""));
-        found.map(|all| all.iter().map(|id| format!("{}:{}", id.scheme, id.id)).collect())
-    }
-
-    #[test]
-    fn schemes_prove_what_they_prove_on_the_client_port() {
-        assert_eq!(identities("ip").unwrap(), ["ip:127.0.0.1"]);
-        assert_eq!(identities("digest a:b").unwrap(), ["digest:a:3OptnM09ILoVSfbZtd3mB0IViII="]);
-        assert_eq!(identities("digest super:pass word").unwrap()[0], "super:");
-        assert_eq!(identities("sasl bob:secret").unwrap(), ["super:", "sasl:bob"]);
-        assert_eq!(identities(""), Err(Stranger::Unnamed));
-        for refused in
-            ["sasl bob:wrong", "sasl bob", "sasl eve:secret", "x509", "Basic YTpi", "world anyone", " "]
-        {
-            assert_eq!(identities(refused), Err(Stranger::Refused), "{refused}");
+        let log_in = |credentials: &str| authenticator.log_in(credentials.as_bytes()).unwrap().ok();
+        assert_eq!(log_in("bob:secret").unwrap(), [AuthId::new("super", ""), AuthId::new("sasl", "bob")]);
+        for refused in ["bob:wrong", "bob", "eve:secret"] {
+            assert_eq!(log_in(refused), None, "{refused}");
         }
     }
 

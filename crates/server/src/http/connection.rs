@@ -43,10 +43,12 @@ async fn begin(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, por
         Some(https) if Https::is_spoken(&stream).await => Some(https.clone()),
         Some(_) | None => None,
     };
-    let plain = Client { address: peer, is_encrypted: false, identities: Arc::default() };
+    // This fails only if the connection is gone.
+    let Ok(local) = stream.local_addr() else { return };
+    let plain = Client { address: peer, local: local.ip(), is_encrypted: false, identities: Arc::default() };
     let stream = Watched { stream, activity: activity.clone() };
     let Some(https) = https else { return serve_requests(stream, plain, activity, port).await };
-    match https.accept(stream).await {
+    match https.accept(stream, peer.ip()).await {
         Ok((stream, identities)) => {
             let client = Client { is_encrypted: true, identities, ..plain };
             serve_requests(stream, client, activity, port).await;

@@ -9,8 +9,11 @@
 //! for long, for another thread or for the disk: [`Facts::ask`](crate::facts::Facts::ask) does that elsewhere.
 //!
 //! To add a page, write a module with a function that takes [`Routes`], and call it in [`admin_routes`]. That function adds a
-//! handler for each method and path, as `metrics` does.
+//! handler for each method and path, as `metrics` does. A page that shows znodes, clients or settings must use
+//! [`Routes::add_guarded`].
 
+#[cfg(test)]
+mod access_tests;
 mod activity;
 mod authenticator;
 mod bodies;
@@ -30,12 +33,12 @@ mod server;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-pub(crate) use authenticator::{Authenticator, Stranger};
+pub(crate) use authenticator::Authenticator;
 pub(crate) use guesses::{Guesses, make_room};
 pub(crate) use https::Https;
 pub(crate) use request::{Client, Request};
 pub(crate) use response::{Response, reply};
-pub(crate) use routes::Routes;
+pub(crate) use routes::{Routes, starting};
 pub(crate) use server::{HttpServer, Limits};
 
 use crate::config::AdminConfig;

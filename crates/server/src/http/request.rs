@@ -1,6 +1,6 @@
 //! A request, as handlers see it.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +22,18 @@ const BODY_PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     pub(crate) address: SocketAddr,
+    /// The server's address on this connection.
+    pub(crate) local: IpAddr,
     pub(crate) is_encrypted: bool,
     /// What the client's certificate proves.
     pub(crate) identities: Arc<[AuthId]>,
+}
+
+impl Client {
+    /// Whether both ends of the connection are loopback addresses.
+    pub(crate) fn is_local(&self) -> bool {
+        [self.address.ip(), self.local].iter().all(|address| address.to_canonical().is_loopback())
+    }
 }
 
 pub(crate) struct Request {
@@ -117,6 +126,7 @@ impl Request {
         let (parts, ()) = request.body(()).unwrap().into_parts();
         let client = Client {
             address: "127.0.0.1:50000".parse().unwrap(),
+            local: [127, 0, 0, 1].into(),
             is_encrypted: false,
             identities: Arc::default(),
         };

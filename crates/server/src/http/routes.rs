@@ -9,13 +9,22 @@ use hyper::{Method, StatusCode};
 
 use super::response::plain;
 use super::{LateFacts, Request, Response};
+use crate::api::{ApiError, Need, Who, admit};
 use crate::facts::Facts;
 
 type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
 type Handler = Box<dyn Fn(Request) -> Answer + Send + Sync>;
 
-/// The handlers of a path, by method; `None` is every method that has none of its own.
-type Route = Vec<(Option<Method>, Handler)>;
+/// The handlers of a path.
+type Route = Vec<Entry>;
+
+struct Entry {
+    /// `None` is every method that has no entry of its own.
+    method: Option<Method>,
+    handler: Handler,
+    #[cfg(test)]
+    need: Need,
+}
 
 /// What a port serves.
 pub(crate) struct Routes {
@@ -30,7 +39,9 @@ impl Routes {
         Routes { facts, exact: BTreeMap::new(), below: BTreeMap::new() }
     }
 
-    /// Adds a handler for `path`, of one method or of `None`, which is every other; `/a/*` is every path that begins with `/a/` and has no handler of its own.
+    /// Adds a handler that every peer may use. It must show nothing of znodes, clients or settings.
+    ///
+    /// It is for `path`, of one method or of `None`, which is every other; `/a/*` is every path that begins with `/a/` and has no handler of its own.
     /// HEAD needs none: it is answered as GET, without the
     /// body.
     pub(crate) fn add<A>(
@@ -41,15 +52,64 @@ impl Routes {
     ) where
         A: Future<Output = Response> + Send + 'static,
     {
-        let handler: Handler = Box::new(move |request| Box::pin(handler(request)));
-        let route = match path.strip_suffix('*') {
-            Some(beginning) => self.below.entry(beginning.to_owned()),
-            None => self.exact.entry(path.to_owned()),
+        let entry = Entry {
+            method: method.into(),
+            handler: Box::new(move |request| Box::pin(handler(request))),
+            #[cfg(test)]
+            need: Need::Nothing,
         };
-        route.or_default().push((method.into(), handler));
+        self.route(path).push(entry);
     }
 
-    /// Adds a handler that needs the server's data. Until they have been read, the answer is 503.
+    /// Adds a handler that runs only for requests that meet `need`. `refuse` formats the reply to the others; it gets no error
+    /// while the server reads its data.
+    pub(crate) fn add_guarded<A>(
+        &mut self,
+        method: Method,
+        path: &str,
+        need: Need,
+        refuse: impl Fn(&Request, Option<ApiError>) -> Response + Copy + Send + Sync + 'static,
+        handler: impl Fn(Arc<Facts>, Who, Request) -> A + Send + Sync + 'static,
+    ) where
+        A: Future<Output = Response> + Send + 'static,
+    {
+        let (late, handler) = (self.facts.clone(), Arc::new(handler));
+        let guarded = move |request: Request| -> Answer {
+            let (facts, handler) = (late.get().cloned(), handler.clone());
+            Box::pin(async move {
+                let Some(facts) = facts else { return refuse(&request, None) };
+                match facts.ask(move |facts| (admit(need, &request, facts), request)).await {
+                    (Ok(who), request) => handler(facts, who, request).await,
+                    (Err(error), request) => refuse(&request, Some(error)),
+                }
+            })
+        };
+        let entry = Entry {
+            method: Some(method),
+            handler: Box::new(guarded),
+            #[cfg(test)]
+            need,
+        };
+        self.route(path).push(entry);
+    }
+
+    fn route(&mut self, path: &str) -> &mut Route {
+        match path.strip_suffix('*') {
+            Some(beginning) => self.below.entry(beginning.to_owned()).or_default(),
+            None => self.exact.entry(path.to_owned()).or_default(),
+        }
+    }
+
+    /// Every route: path or prefix, method, and the access that it requires.
+    #[cfg(test)]
+    pub(super) fn table(&self) -> impl Iterator<Item = (&str, Option<Method>, Need)> {
+        let routes = self.exact.iter().chain(&self.below);
+        routes.flat_map(|(path, route)| {
+            route.iter().map(move |entry| (&**path, entry.method.clone(), entry.need))
+        })
+    }
+
+    /// Like [`add`](Self::add), for a handler that needs the server's data. Until they have been read, the answer is 503.
     pub(crate) fn add_with_facts<A>(
         &mut self,
         method: impl Into<Option<Method>>,
@@ -91,10 +151,10 @@ impl Routes {
         let route = route.ok_or_else(|| Box::new(plain(StatusCode::NOT_FOUND, self.not_found())))?;
         let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
         let find =
-            |method| route.iter().find(|(known, _)| known.as_ref() == method).map(|(_, handler)| handler);
+            |method| route.iter().find(|entry| entry.method.as_ref() == method).map(|entry| &entry.handler);
         find(Some(method)).or_else(|| find(None)).ok_or_else(|| {
             let mut known: Vec<&str> =
-                route.iter().filter_map(|(method, _)| Some(method.as_ref()?.as_str())).collect();
+                route.iter().filter_map(|entry| Some(entry.method.as_ref()?.as_str())).collect();
             known.extend(known.contains(&"GET").then_some("HEAD"));
             let known = known.join(", ");
             let mut refusal = plain(StatusCode::METHOD_NOT_ALLOWED, format!("{known} only\n"));
@@ -106,12 +166,15 @@ impl Routes {
 
     /// With the places where something is.
     fn not_found(&self) -> String {
-        let places: Vec<&str> = self.exact.keys().chain(self.below.keys()).map(String::as_str).collect();
+        let is_nested =
+            |path: &str| self.below.keys().any(|prefix| path != prefix && path.starts_with(prefix));
+        let paths = self.exact.keys().chain(self.below.keys()).map(String::as_str);
+        let places: Vec<&str> = paths.filter(|path| !is_nested(path)).collect();
         format!("not found; there is something at {}\n", places.join(", "))
     }
 }
 
-fn starting() -> Response {
+pub(crate) fn starting() -> Response {
     let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, "the server is starting: it reads its data\n");
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
     response
@@ -154,7 +217,7 @@ mod tests {
         assert_eq!(ask(&routes, Method::PUT, "/a/b/c").await, (200, "any other".to_owned()));
         assert_eq!(ask(&routes, Method::PUT, "/a").await, (405, "GET, POST, HEAD only\n".to_owned()));
         let (status, text) = ask(&routes, Method::GET, "/").await;
-        assert!(status == 404 && text.contains("/a/b/c"), "{text}");
+        assert!(status == 404 && text.ends_with(" at /a, /facts, /a/\n"), "{text}");
         assert_eq!(ask(&routes, Method::GET, "/facts").await.0, 503, "there are no data yet");
     }
 }

@@ -80,8 +80,12 @@ impl NewData {
     }
 
     /// Makes `state` what a server starts from, as a cluster of its own.
-    pub(crate) fn fill(self, mut state: State) -> Result<Identity, NewDataError> {
-        let identity = recovery::new_identity();
+    pub(crate) fn fill(self, state: State) -> Result<Identity, NewDataError> {
+        self.fill_as(recovery::new_identity(), state)
+    }
+
+    /// Like [`fill`](Self::fill), with a given identity.
+    pub(crate) fn fill_as(self, identity: Identity, mut state: State) -> Result<Identity, NewDataError> {
         let config = self.config()?;
         recovery::write_founding(&recovery::open(&config)?, identity, &mut state, &config)?;
         let expected = state.agreement_digest();

@@ -245,7 +245,7 @@ impl Survivor {
     pub fn found_new_cluster(self) -> Result<NewCluster, RecoverError> {
         let places = Places::new(&self.config.data_dir, &self.config.data_log_dir);
         places.clear()?;
-        let identity = recovery::new_identity();
+        let identity = recovery::new_identity().succeeding(self.old.cluster_id);
         let members = {
             let state = self.state.read();
             let membership = state.membership();

@@ -127,7 +127,8 @@ pub fn restore_snapshot(options: &RestoreOptions, tell: Tell<'_>) -> Result<Rest
         DataError::Read(error) => RestoreError::File(error),
         error => RestoreError::Content(error),
     })?;
-    let source = Source { snapshot: options.file.clone(), created_ms: info.meta.created_ms, moment: None };
+    let (cluster_id, created_ms) = (info.meta.identity.cluster_id, info.meta.created_ms);
+    let source = Source { cluster_id, snapshot: options.file.clone(), created_ms, moment: None };
     make(state, source, options, tell)
 }
 
@@ -143,7 +144,8 @@ pub fn restore_past(
     refuse_existing(options)?;
     let Past { state, told } = read_past(past, tell)?;
     let (snapshot, created_ms) = (options.file.join(&told.snapshot), told.snapshot_ms as u64);
-    make(state, Source { snapshot, created_ms, moment: Some(told) }, options, tell)
+    let cluster_id = u64::from_str_radix(&told.cluster_id, 16).expect("reports have the id in hexadecimal");
+    make(state, Source { cluster_id, snapshot, created_ms, moment: Some(told) }, options, tell)
 }
 
 fn refuse_existing(options: &RestoreOptions) -> Result<(), NewDataError> {
@@ -152,6 +154,7 @@ fn refuse_existing(options: &RestoreOptions) -> Result<(), NewDataError> {
 
 /// Where a state came from.
 struct Source {
+    cluster_id: u64,
     snapshot: PathBuf,
     /// When that was begun, milliseconds since 1970.
     created_ms: u64,
@@ -160,7 +163,7 @@ struct Source {
 
 fn make(
     mut state: State,
-    Source { snapshot, created_ms, moment }: Source,
+    Source { cluster_id, snapshot, created_ms, moment }: Source,
     options: &RestoreOptions,
     tell: Tell<'_>,
 ) -> Result<RestoreReport, RestoreError> {
@@ -177,7 +180,8 @@ fn make(
     let (zxid, znodes, sessions) = (state.last_zxid(), state.node_count() - 1, state.sessions().len());
     let ended_ephemerals = ephemerals - state.ephemeral_count();
     tell(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
-    let identity = NewData::begin(&options.into, options.log_dir())?.fill(state)?;
+    let identity = crate::recovery::new_identity().succeeding(cluster_id);
+    NewData::begin(&options.into, options.log_dir())?.fill_as(identity, state)?;
     Ok(RestoreReport {
         data_dir: options.into.clone(),
         cluster_id: format!("{:016x}", identity.cluster_id),

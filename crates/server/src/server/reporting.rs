@@ -15,7 +15,7 @@ use super::ports::Addresses;
 use super::settings::auth_settings;
 use super::shared::Shared;
 use super::workers::Workers;
-use crate::api::Api;
+use crate::api::{Api, Policy};
 use crate::archive::ArchiveEvent;
 use crate::backup::BackupStats;
 use crate::config::ServerConfig;
@@ -39,7 +39,7 @@ impl Reporting {
         shared: &Shared,
         (workers, disk, core): (&Workers, &Disk, &Consensus),
         (tls, snapshots_sent): (Arc<TlsStats>, Arc<AtomicU64>),
-        addresses: Addresses,
+        (addresses, policy): (Addresses, Policy),
         (archive, snapshots): (Sender<ArchiveEvent>, SnapshotStore),
         started: Millis,
     ) -> Reporting {
@@ -92,6 +92,8 @@ impl Reporting {
                 is_behind_proxy: config.auth.is_behind_proxy,
                 guesses: Guesses::new(shared.audit()),
             },
+            policy,
+            audit: shared.audit(),
             trace_mask: AtomicI64::new(TRACE_MASK),
             asking: Arc::new(Semaphore::new(ASKED_AT_ONCE)),
             config,

@@ -39,7 +39,6 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
         auth: AuthSettings {
             admins: config.sessions.records.admins.clone().into(),
             sasl: shared.access.logins.clone(),
-            required: config.auth.required.clone(),
             names_enabled: config.tls.is_some() || config.auth.sasl.is_some(),
             ..auth_settings(&config.auth)
         },
@@ -60,8 +59,9 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
 }
 
 pub(super) fn auth_settings(config: &config::AuthConfig) -> AuthSettings {
+    let common = AuthSettings { required: config.required.clone(), ..AuthSettings::default() };
     let Some(digest) = &config.digest else {
-        return AuthSettings { digest_enabled: false, ..AuthSettings::default() };
+        return AuthSettings { digest_enabled: false, ..common };
     };
     AuthSettings {
         digest_enabled: true,
@@ -73,7 +73,7 @@ pub(super) fn auth_settings(config: &config::AuthConfig) -> AuthSettings {
             config::DigestAlgorithm::Sha512 => DigestAlgorithm::Sha512,
         },
         super_digest: digest.super_digest.as_ref().map(|digest| digest.as_str().to_owned()),
-        ..AuthSettings::default()
+        ..common
     }
 }
 

@@ -41,6 +41,11 @@ impl Web {
         Ok(Some(Web { server, facts, scrapers, pulse: None }))
     }
 
+    #[cfg(test)]
+    pub(super) fn facts(&self) -> LateFacts {
+        self.facts.clone()
+    }
+
     /// Serves what is about the server's data too, which have been read.
     pub(super) fn inform(&mut self, facts: &Arc<Facts>) -> std::io::Result<()> {
         // It is told once.
@@ -65,8 +70,7 @@ fn https(
     certificates: &Arc<CertificateEnds>,
 ) -> Option<Arc<Https>> {
     let tls = config.admin.as_ref()?.tls.as_ref().filter(|_| !ports.admin.is_empty())?;
-    let super_user = config.tls.as_ref().and_then(|tls| tls.super_user.clone());
-    let error = match Https::load(tls, super_user, certificates.clone()) {
+    let error = match Https::load(tls, config.tls.as_ref(), certificates.clone()) {
         Ok(https) => return Some(Arc::new(https)),
         Err(error) => error,
     };

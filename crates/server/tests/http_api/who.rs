@@ -141,3 +141,45 @@ fn users_of_the_jaas_file_log_in_and_the_audit_log_has_who_fails() {
         has("over HTTP: user \"bob\" has another password") && has("over HTTP: there is no user \"eve\"")
     });
 }
+
+#[test]
+fn a_request_through_a_proxy_has_no_address_identity() {
+    let world = World::new("");
+    let bob = ("Authorization", "digest bob:secret");
+    let own = json!({ "path": "/bob", "acl": [{ "scheme": "auth", "perms": "r" }] });
+    let closed = json!({ "path": "/closed", "acl": [{ "scheme": "ip", "id": "0.0.0.0", "perms": "cdrwa" }] });
+    for create in [own, closed] {
+        assert_eq!(world.ask("POST", "znode", &[bob], &create).status, 201);
+    }
+    let proxied = [bob, ("Via", "1.1 proxy")];
+    assert_eq!(world.get("whoami", &proxied)["identities"], json!([{ "scheme": "digest", "id": "bob" }]));
+    assert_eq!(world.ask("POST", "znode", &proxied, &json!({ "path": "/open" })).status, 201);
+    assert_eq!(world.refusal("GET", "znode?path=/closed", &proxied, &Value::Null).0, 403);
+    assert_eq!(world.refusal("PUT", "znode", &proxied, &json!({ "path": "/closed", "text": "x" })).0, 403);
+}
+
+#[test]
+fn search_and_quotas_show_only_what_a_client_could_read() {
+    let world = World::new("");
+    let closed = json!([{ "scheme": "world", "id": "anyone", "perms": "c" }]);
+    for create in [
+        json!({ "path": "/closed", "acl": closed }),
+        json!({ "path": "/closed/open" }),
+        json!({ "path": "/closed/open/needle" }),
+        json!({ "path": "/zookeeper/quota/closed" }),
+        json!({ "path": "/zookeeper/quota/closed/zookeeper_limits", "text": "count=9,bytes=-1", "acl": closed }),
+        json!({ "path": "/zookeeper/quota/closed/zookeeper_stats", "text": "count=0,bytes=0" }),
+    ] {
+        assert_eq!(world.ask("POST", "znode", &[], &create).status, 201, "{create}");
+    }
+    let found = |target, more| world.get(target, more)["found"].as_array().unwrap().len();
+    assert_eq!(found("search?text=needle", &[]), 0);
+    assert_eq!(found("search?text=needle", &[SUPER]), 1);
+    assert_eq!(
+        found("search?text=needle&path=/closed/open", &[]),
+        1,
+        "a client can list a path that it knows"
+    );
+    assert_eq!(world.get("znode?path=/closed/open", &[])["quota"], Value::Null);
+    assert_eq!(world.get("znode?path=/closed/open", &[SUPER])["quota"]["count_limit"], json!(9));
+}

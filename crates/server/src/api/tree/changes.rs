@@ -113,7 +113,6 @@ pub(in super::super) fn create(call: &Call, who: &Who, facts: &Facts) -> Result<
     if !new.sequential || !new.path.ends_with('/') {
         valid(&new.path)?;
     }
-    who.must_be_trusted()?;
     let (form, mode) = new.mode()?;
     let flags = mode as i32;
     let data = bytes(new.text, new.base64)?;
@@ -154,7 +153,6 @@ struct Changed<'a> {
 pub(in super::super) fn set(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
     let NewData { path, text, base64, version } = call.body()?;
     valid(&path)?;
-    who.must_be_trusted()?;
     if text.is_none() && base64.is_none() {
         return Err(ApiError::bad_request("the data are missing: text or base64; \"text\": null for none"));
     }
@@ -180,7 +178,6 @@ struct NewAcl {
 pub(in super::super) fn set_acl(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
     let NewAcl { path, acl, version } = call.body()?;
     valid(&path)?;
-    who.must_be_trusted()?;
     let version = version.unwrap_or(ANY_VERSION);
     let request = Request::SetAcl { path: (&*path).into(), acl: Some(entries(&acl)?), version };
     let version = match Session::open(who, facts)?.change(&request, &path)? {
@@ -202,7 +199,6 @@ struct Deletion {
 pub(in super::super) fn delete(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
     let Deletion { path, version, recursive } = call.body()?;
     valid(&path)?;
-    who.must_be_trusted()?;
     match (recursive, version) {
         (true, Some(_)) => Err(ApiError::bad_request("recursive and version exclude each other")),
         (true, None) => delete_all(&path, who, facts),

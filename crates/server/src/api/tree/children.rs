@@ -118,7 +118,6 @@ pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Ans
     let (path, most) = (query.path(None)?, query.limit()?);
     let [prefix, after] = ["prefix", "after"].map(|name| query.text(name).unwrap_or_default());
     query.finish()?;
-    who.must_be_trusted()?;
     let wanted = Wanted { prefix: &prefix, after: &after, most };
     let Names { names, total, has_more } = names(facts, who, &path, wanted)?;
     let next = names.last().filter(|_| has_more).cloned();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ostler_tree::{SurveyCursor, ZnodeRef};
+use ostler_tree::{State, SurveyCursor, ZnodeRef};
 use ostler_types::Perms;
 use serde::Serialize;
 
@@ -54,7 +54,6 @@ pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Ans
     query.finish()?;
     let text =
         text.ok_or_else(|| ApiError::bad_request("the parameter text is missing: what is to be found"))?;
-    who.must_be_trusted()?;
     readable(&facts.state.read(), &top, who)?;
     let search = Search { top, text: text.into_bytes(), place, most };
     Answer::json(&search.run(facts, who, SurveyCursor::at(after)))
@@ -87,8 +86,7 @@ impl Search {
                 }
                 if let Some(place) = self.matches(&znode)
                     && znode.is_in(&top)
-                    && state.is_allowed(&znode, Perms::READ, &who.identities)
-                    && znode.parent().is_none_or(|it| state.is_allowed(&it, Perms::READ, &who.identities))
+                    && is_listable(&state, &znode, &top, who)
                 {
                     let (path, kind) = (znode.path(), Kind::of(&znode));
                     page.found.push(Found {
@@ -114,6 +112,14 @@ impl Search {
             Where::Names | Where::Data | Where::All => None,
         }
     }
+}
+
+/// Whether a client could find and read `znode` by listing children from `top` down.
+fn is_listable(state: &State, znode: &ZnodeRef<'_>, top: &ZnodeRef<'_>, who: &Who) -> bool {
+    let below_top = std::iter::successors(Some(*znode), ZnodeRef::parent).count()
+        - std::iter::successors(top.parent(), ZnodeRef::parent).count();
+    let mut path = std::iter::successors(Some(*znode), ZnodeRef::parent).take(below_top);
+    path.all(|znode| state.is_allowed(&znode, Perms::READ, &who.identities))
 }
 
 /// Whatever the case of ASCII letters.

@@ -105,7 +105,6 @@ pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Ans
     let mut query = call.query();
     let path = query.path(None)?;
     query.finish()?;
-    who.must_be_trusted()?;
     let found = Subtree::walk(facts, who, &path, MOST)?;
     Answer::json(&Preview {
         path: &path,

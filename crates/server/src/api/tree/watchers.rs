@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use super::super::error::Result;
 use super::super::others::{NoAnswer, Question, Told, ask_all};
-use super::super::who::Who;
 use super::super::{Answer, Call};
 use crate::facts::Facts;
 use crate::worker::WorkerMessage;
@@ -41,11 +40,10 @@ pub(in super::super) fn here(path: &str, facts: &Facts) -> Vec<Watcher> {
     told.into_iter().flatten().map(watcher).collect()
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
     let mut query = call.query();
     let (path, most) = (query.path(None)?, query.limit()?);
     query.finish()?;
-    who.must_be_admin(facts)?;
     let Told { answers, no_answer } = ask_all(facts, &Question::Watchers(path.clone()), here(&path, facts));
     let mut watchers: Vec<Watcher> = answers.into_iter().flatten().collect();
     watchers.sort();

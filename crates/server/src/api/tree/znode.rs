@@ -141,6 +141,14 @@ impl QuotaShown {
     }
 }
 
+/// Clients read a quota from two znodes, which have ACLs of their own.
+fn may_read_quota(state: &State, quota: &Quota<'_>, who: &Who) -> bool {
+    ["zookeeper_limits", "zookeeper_stats"].iter().all(|name| {
+        let znode = state.lookup(&format!("/zookeeper/quota{}/{name}", quota.subtree));
+        znode.is_none_or(|znode| state.is_allowed(&znode, Perms::READ, &who.identities))
+    })
+}
+
 /// What `who` may do with a znode.
 fn may(state: &State, znode: &ZnodeRef<'_>, who: &Who) -> Vec<&'static str> {
     let allows = |znode: &ZnodeRef<'_>, perm| state.is_allowed(znode, perm, &who.identities);
@@ -157,7 +165,6 @@ pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Ans
     let mut query = call.query();
     let (path, most) = (query.path(None)?, query.number("most_bytes")?.unwrap_or(SHOWN));
     query.finish()?;
-    who.must_be_trusted()?;
     let state = settled(facts, &path);
     let znode = state.lookup(&path).ok_or_else(|| ApiError::no_node(&path))?;
     let may = may(&state, &znode, who);
@@ -171,7 +178,7 @@ pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Ans
         data,
         stat: is_readable.then(|| znode.stat().into()),
         acl: state.acl_shown_to(&znode, &who.identities).iter().map(AclShown::of).collect(),
-        quota: state.quota_of(&path).map(QuotaShown::of),
+        quota: state.quota_of(&path).filter(|quota| may_read_quota(&state, quota, who)).map(QuotaShown::of),
         may,
         path: path.clone(),
     };
@@ -184,7 +191,6 @@ pub(in super::super) fn download(call: &Call, who: &Who, facts: &Facts) -> Resul
     let mut query = call.query();
     let path = query.path(None)?;
     query.finish()?;
-    who.must_be_trusted()?;
     let state = settled(facts, &path);
     let data = readable(&state, &path, who)?.data().unwrap_or_default().to_vec();
     drop(state);

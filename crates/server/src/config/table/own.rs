@@ -86,7 +86,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.admins",
         "(none)",
         "scheme:id,...",
-        "users who may read the [records of sessions](troubleshooting.md#why-did-my-session-expire), besides the super user, as in an ACL: digest:user:hash, sasl:user, ip:address/bits, world:anyone",
+        "users who may read the [records of sessions](troubleshooting.md#why-did-my-session-expire), besides the super user, as in an ACL: digest:user:hash, sasl:user, x509:name, ip:address/bits, world:anyone",
+    ),
+    honoured(
+        "ostler.http.anonymousZnodes",
+        "(false; true in ensembles founded before 0.3.0)",
+        "true/false",
+        "other machines may use znodes [over HTTP](security.md#the-http-port) without a verified identity, if the plain client port would serve them",
     ),
     honoured(
         "ostler.jaasFile",

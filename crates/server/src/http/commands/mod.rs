@@ -7,25 +7,29 @@ mod reply;
 mod server;
 mod snapshot;
 
+use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::{Method, StatusCode};
+use ostler_engine::peer_id;
+use ostler_types::AuthId;
 
 use self::clients::{Connections, Detail};
 use self::reply::{Nothing, Ordered, answer, refuse};
 use self::snapshot::Snapshots;
 use super::response::plain;
 use super::{LateFacts, Request, Response, Routes, reply as page};
+use crate::api::{ApiError, Need};
 use crate::config::AdminConfig;
 use crate::facts::Facts;
-use crate::words::{self, Mode};
+use crate::words::{self, Mode, Word};
 
 struct Command {
     /// The first is the one that replies have.
     names: &'static [&'static str],
+    need: Need,
     /// Whether it runs while the server does not serve.
     is_idle: bool,
     work: Work,
@@ -44,66 +48,90 @@ enum Work {
 /// From the name of the command, and the value of the parameter `traceMask`.
 type Report = fn(&Facts, &str, Option<&str>) -> Response;
 
-const fn report(names: &'static [&'static str], report: Report) -> Command {
-    Command { names, is_idle: false, work: Work::Report(report) }
+const fn report(names: &'static [&'static str], need: Need, report: Report) -> Command {
+    Command { names, need, is_idle: false, work: Work::Report(report) }
 }
 
-const fn idle(names: &'static [&'static str], report: Report) -> Command {
-    Command { names, is_idle: true, work: Work::Report(report) }
+const fn idle(names: &'static [&'static str], need: Need, report: Report) -> Command {
+    Command { names, need, is_idle: true, work: Work::Report(report) }
 }
 
 /// In the order of their names.
 static COMMANDS: [Command; 28] = [
-    report(&["configuration", "conf", "config"], |facts, name, _| answer(name, server::configuration(facts))),
-    report(&["connection_stat_reset", "crst"], |facts, name, _| {
+    report(&["configuration", "conf", "config"], Need::Report(Some(Word::Conf)), |facts, name, _| {
+        answer(name, server::configuration(facts))
+    }),
+    report(&["connection_stat_reset", "crst"], Need::Report(Some(Word::Crst)), |facts, name, _| {
         facts.reset_connections();
         answer(name, Nothing {})
     }),
-    report(&["connections", "cons"], |facts, name, _| answer(name, Connections::of(facts, Detail::Full))),
-    report(&["dirs"], |facts, name, _| answer(name, server::dirs(facts))),
-    report(&["dump"], |facts, name, _| answer(name, clients::dump(facts))),
-    idle(&["environment", "env", "envi"], |_, name, _| answer(name, server::environment())),
-    idle(&["get_trace_mask", "gtmk"], |facts, name, _| answer(name, trace_mask(facts))),
-    report(&["hash"], |facts, name, _| answer(name, server::hash(facts))),
-    report(&["initial_configuration", "icfg"], |facts, name, _| {
+    report(&["connections", "cons"], Need::Report(Some(Word::Cons)), |facts, name, _| {
+        answer(name, Connections::of(facts, Detail::Full))
+    }),
+    report(&["dirs"], Need::Report(Some(Word::Dirs)), |facts, name, _| answer(name, server::dirs(facts))),
+    report(&["dump"], Need::Paths(Word::Dump), |facts, name, _| answer(name, clients::dump(facts))),
+    idle(&["environment", "env", "envi"], Need::Report(Some(Word::Envi)), |_, name, _| {
+        answer(name, server::environment())
+    }),
+    idle(&["get_trace_mask", "gtmk"], Need::Nothing, |facts, name, _| answer(name, trace_mask(facts))),
+    report(&["hash"], Need::Report(Some(Word::Hash)), |facts, name, _| answer(name, server::hash(facts))),
+    report(&["initial_configuration", "icfg"], Need::Report(None), |facts, name, _| {
         answer(name, server::initial_configuration(facts))
     }),
-    report(&["is_read_only", "isro"], |facts, name, _| {
+    report(&["is_read_only", "isro"], Need::Nothing, |facts, name, _| {
         let is_read_only = facts.metrics.mode() == Some(Mode::ReadOnly);
         answer(name, Ordered(vec![("read_only".to_owned(), is_read_only)]))
     }),
-    report(&["last_snapshot", "lsnp"], |facts, name, _| answer(name, server::last_snapshot(facts))),
-    report(&["leader", "lead"], |facts, name, _| match ensemble::leader(facts) {
+    report(&["last_snapshot", "lsnp"], Need::Nothing, |facts, name, _| {
+        answer(name, server::last_snapshot(facts))
+    }),
+    report(&["leader", "lead"], Need::Nothing, |facts, name, _| match ensemble::leader(facts) {
         Some(leader) => answer(name, leader),
         None => refuse(StatusCode::OK, name, "server is not initialized"),
     }),
-    idle(&["monitor", "mntr"], |facts, name, _| answer(name, server::monitor(facts))),
-    report(&["observer_connection_stat_reset", "orst"], |_, name, _| answer(name, Nothing {})),
-    report(&["observers", "obsr"], |facts, name, _| answer(name, ensemble::observers(facts))),
-    Command { names: &["restore", "rest"], is_idle: false, work: Work::Restore },
-    report(&["ruok"], |_, name, _| answer(name, Nothing {})),
-    report(&["server_stats", "srvr"], |facts, name, _| answer(name, server::server_stats(facts))),
-    idle(&["set_trace_mask", "stmk"], |facts, name, mask| match mask.map(str::parse) {
-        Some(Ok(mask)) => {
-            facts.trace_mask.store(mask, Ordering::Relaxed);
-            answer(name, trace_mask(facts))
-        }
-        Some(Err(_)) | None => {
-            refuse(StatusCode::OK, name, "the parameter traceMask must be a decimal number")
+    idle(&["monitor", "mntr"], Need::Nothing, |facts, name, _| answer(name, server::monitor(facts))),
+    report(&["observer_connection_stat_reset", "orst"], Need::Report(None), |_, name, _| {
+        answer(name, Nothing {})
+    }),
+    report(&["observers", "obsr"], Need::Nothing, |facts, name, _| answer(name, ensemble::observers(facts))),
+    Command { names: &["restore", "rest"], need: Need::Super, is_idle: false, work: Work::Restore },
+    report(&["ruok"], Need::Nothing, |_, name, _| answer(name, Nothing {})),
+    report(&["server_stats", "srvr"], Need::Nothing, |facts, name, _| {
+        answer(name, server::server_stats(facts))
+    }),
+    idle(&["set_trace_mask", "stmk"], Need::Report(Some(Word::Stmk)), |facts, name, mask| {
+        match mask.map(str::parse) {
+            Some(Ok(mask)) => {
+                facts.trace_mask.store(mask, Ordering::Relaxed);
+                answer(name, trace_mask(facts))
+            }
+            Some(Err(_)) | None => {
+                refuse(StatusCode::OK, name, "the parameter traceMask must be a decimal number")
+            }
         }
     }),
-    Command { names: &["snapshot", "snap"], is_idle: false, work: Work::Snapshot },
-    report(&["stat_reset", "srst"], |facts, name, _| {
+    Command { names: &["snapshot", "snap"], need: Need::Super, is_idle: false, work: Work::Snapshot },
+    report(&["stat_reset", "srst"], Need::Report(Some(Word::Srst)), |facts, name, _| {
         facts.reset_server();
         answer(name, Nothing {})
     }),
-    report(&["stats", "stat"], |facts, name, _| answer(name, server::stats(facts))),
-    idle(&["system_properties", "sysp"], |facts, name, _| answer(name, server::system_properties(facts))),
-    report(&["voting_view"], |facts, name, _| answer(name, ensemble::voting_view(facts))),
-    report(&["watch_summary", "wchs"], |facts, name, _| answer(name, clients::watch_summary(facts))),
-    report(&["watches", "wchc"], |facts, name, _| answer(name, clients::watches(facts))),
-    report(&["watches_by_path", "wchp"], |facts, name, _| answer(name, clients::watches_by_path(facts))),
-    idle(&["zabstate"], |facts, name, _| answer(name, ensemble::zabstate(facts))),
+    report(&["stats", "stat"], Need::Report(Some(Word::Stat)), |facts, name, _| {
+        answer(name, server::stats(facts))
+    }),
+    idle(&["system_properties", "sysp"], Need::Report(None), |facts, name, _| {
+        answer(name, server::system_properties(facts))
+    }),
+    report(&["voting_view"], Need::Nothing, |facts, name, _| answer(name, ensemble::voting_view(facts))),
+    report(&["watch_summary", "wchs"], Need::Nothing, |facts, name, _| {
+        answer(name, clients::watch_summary(facts))
+    }),
+    report(&["watches", "wchc"], Need::Paths(Word::Wchc), |facts, name, _| {
+        answer(name, clients::watches(facts))
+    }),
+    report(&["watches_by_path", "wchp"], Need::Paths(Word::Wchp), |facts, name, _| {
+        answer(name, clients::watches_by_path(facts))
+    }),
+    idle(&["zabstate"], Need::Nothing, |facts, name, _| answer(name, ensemble::zabstate(facts))),
 ];
 
 fn trace_mask(facts: &Facts) -> Ordered<i64> {
@@ -120,11 +148,44 @@ pub(super) fn add(routes: &mut Routes, late: &LateFacts, config: &AdminConfig) {
             async { list }
         });
     }
-    let (late, snapshots) = (late.clone(), Arc::new(Snapshots::new(config)));
+    let snapshots = Arc::new(Snapshots::new(config));
+    for command in &COMMANDS {
+        for &name in command.names {
+            let (path, snapshots) = (format!("{below}{name}"), snapshots.clone());
+            routes.add(None, &path, |request| ready(wrong_method(command, &request)));
+            if command.need == Need::Nothing {
+                let late = late.clone();
+                routes.add(command.method(), &path, move |request| {
+                    run(command, name, late.get().cloned(), snapshots.clone(), Vec::new(), request)
+                });
+            } else {
+                let refuse = move |request: &Request, error| refusal(command, name, request, error);
+                routes.add_guarded(
+                    command.method(),
+                    &path,
+                    command.need,
+                    refuse,
+                    move |facts, who, request| {
+                        run(command, name, Some(facts), snapshots.clone(), who.identities, request)
+                    },
+                );
+            }
+        }
+    }
     routes.add(None, &format!("{below}*"), move |request| {
-        let name = request.path()[below.len()..].to_owned();
-        run(name, late.get().cloned(), snapshots.clone(), request)
+        let name = &request.path()[below.len()..];
+        let unknown = || refuse(StatusCode::OK, name, &format!("Unknown command: {name}"));
+        ready(refuse_trace(&request).unwrap_or_else(unknown))
     });
+}
+
+impl Command {
+    fn method(&self) -> Method {
+        match self.work {
+            Work::Restore => Method::POST,
+            Work::Report(_) | Work::Snapshot => Method::GET,
+        }
+    }
 }
 
 /// A link for each command.
@@ -133,66 +194,68 @@ fn list(below: &str) -> String {
     COMMANDS.iter().map(|command| link(command.names[0])).collect()
 }
 
+/// Runs a command that was requested as `name`.
 async fn run(
-    name: String,
+    command: &Command,
+    name: &str,
     facts: Option<Arc<Facts>>,
     snapshots: Arc<Snapshots>,
+    mut identities: Vec<AuthId>,
     request: Request,
 ) -> Response {
-    if request.method() == Method::TRACE {
-        return plain(StatusCode::FORBIDDEN, "TRACE is not answered\n");
-    }
-    let Some(command) = COMMANDS.iter().find(|command| command.names.contains(&&*name)) else {
-        return refuse(StatusCode::OK, &name, &format!("Unknown command: {name}"));
-    };
-    if let Some(refusal) = wrong_method(command, &request) {
-        return refusal;
-    }
     let is_serving = |facts: &Arc<Facts>| command.is_idle || facts.metrics.mode().is_some();
-    let Some(facts) = facts.filter(is_serving) else {
-        return refuse(StatusCode::OK, &name, words::NOT_SERVING.trim_end());
-    };
+    let Some(facts) = facts.filter(is_serving) else { return not_serving(name) };
     let primary = command.names[0];
-    if let Work::Report(report) = command.work {
-        let mask = request.parameter("traceMask");
-        return facts.ask(move |facts| report(facts, primary, mask.as_deref())).await;
-    }
-    let authenticator = &facts.authenticator;
-    let (address, now) = (authenticator.address(&request.parts.headers, &request.client), Instant::now());
-    // Passwords may have any bytes.
-    let header = request.parts.headers.get("authorization").map(|header| header.as_bytes());
-    let has_password = header.is_some_and(|it| it.starts_with(b"digest ") || it.starts_with(b"sasl "));
-    if has_password && let Some(seconds) = authenticator.guesses.seconds_to_wait(address, now) {
-        let error = format!("Too many logins from this address have failed: wait {seconds} s");
-        return refuse(StatusCode::TOO_MANY_REQUESTS, &name, &error);
-    }
-    let identities = authenticator.identities(&request);
-    let is_streamed = request.parameter("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
-    let authorized = snapshot::authorize(&facts, identities).await;
-    match authorized {
-        // Somebody who is not authorized may have guessed.
-        Err((_, error)) if has_password => {
-            authenticator.guesses.failed(address, now, format_args!("{primary}: {error}"));
+    match command.work {
+        Work::Report(report) => {
+            let mask = request.parameter("traceMask");
+            facts.ask(move |facts| report(facts, primary, mask.as_deref())).await
         }
-        Ok(()) if has_password => authenticator.guesses.succeeded(address),
-        Ok(()) | Err(_) => {}
-    }
-    match authorized {
-        Err((status, error)) => refuse(status, &name, error),
-        Ok(()) if matches!(command.work, Work::Restore) => {
-            refuse(StatusCode::SERVICE_UNAVAILABLE, primary, snapshot::NO_RESTORE)
+        Work::Restore => refuse(StatusCode::SERVICE_UNAVAILABLE, primary, snapshot::NO_RESTORE),
+        Work::Snapshot => {
+            // The audit log names the address also for a request that has no `ip` identity.
+            identities.retain(|id| id.scheme != "ip");
+            identities
+                .insert(0, peer_id(facts.authenticator.address(&request.parts.headers, &request.client)));
+            let is_streamed =
+                request.parameter("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
+            snapshots.answer(primary, &facts, identities, is_streamed).await
         }
-        Ok(()) => snapshots.answer(primary, &facts, is_streamed).await,
     }
 }
 
-/// ZooKeeper answers a page of its web server with status 500.
-fn wrong_method(command: &Command, request: &Request) -> Option<Response> {
-    let (known, allowed) = match command.work {
-        Work::Restore => (&[Method::POST][..], "POST"),
-        Work::Report(_) | Work::Snapshot => (&[Method::GET, Method::HEAD][..], "GET, HEAD"),
+fn not_serving(name: &str) -> Response {
+    refuse(StatusCode::OK, name, words::NOT_SERVING.trim_end())
+}
+
+/// Formats a refusal. The commands that need a login in ZooKeeper too get its statuses and messages.
+fn refusal(command: &Command, name: &str, request: &Request, error: Option<ApiError>) -> Response {
+    let Some(error) = error else { return not_serving(name) };
+    if command.need != Need::Super || error.status == StatusCode::TOO_MANY_REQUESTS {
+        return refuse(error.status, name, &error.text());
+    }
+    let (status, text) = match request.parts.headers.get("authorization") {
+        None => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
+        // For ZooKeeper every digest password authenticates.
+        Some(header)
+            if ["bad_request", "login_failed"].contains(&error.code)
+                && !header.as_bytes().starts_with(b"digest ") =>
+        {
+            (StatusCode::UNAUTHORIZED, "Not authenticated")
+        }
+        Some(_) => (StatusCode::FORBIDDEN, "Not authorized"),
     };
-    (!known.contains(request.method())).then(|| {
+    refuse(status, name, text)
+}
+
+fn refuse_trace(request: &Request) -> Option<Response> {
+    (request.method() == Method::TRACE).then(|| plain(StatusCode::FORBIDDEN, "TRACE is not answered\n"))
+}
+
+/// ZooKeeper answers a page of its web server with status 500.
+fn wrong_method(command: &Command, request: &Request) -> Response {
+    refuse_trace(request).unwrap_or_else(|| {
+        let allowed = if command.method() == Method::POST { "POST" } else { "GET, HEAD" };
         let mut refusal = plain(StatusCode::METHOD_NOT_ALLOWED, format!("{allowed} only\n"));
         refusal.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
         refusal

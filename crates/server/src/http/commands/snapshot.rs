@@ -1,6 +1,5 @@
-//! The command `snapshot`: a backup of this server's data, as `ostler snapshot save` makes it, for users who may have one.
+//! The command `snapshot`: a backup of this server's data, as `ostler snapshot save` makes it, for the super user.
 
-use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
@@ -9,8 +8,8 @@ use http_body_util::channel::Channel;
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_LENGTH, HeaderValue, RETRY_AFTER};
-use ostler_engine::{SnapshotName, SnapshotRead};
-use ostler_types::{AuthId, ErrorCode, LogIndex, Perms};
+use ostler_engine::{AuditEntry, SnapshotName, SnapshotRead};
+use ostler_types::{AuthId, ErrorCode, LogIndex};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::oneshot;
@@ -20,7 +19,7 @@ use crate::archive::{ArchiveEvent, Asker};
 use crate::config::AdminConfig;
 use crate::facts::Facts;
 use crate::http::response::BodyError;
-use crate::http::{Response, Stranger, reply as page};
+use crate::http::{Response, reply as page};
 
 /// The members of an ensemble have one log: data that one of them alone took back would be lost, or split the ensemble.
 pub(super) const NO_RESTORE: &str = "a running server takes no snapshot back: make a data directory of it with `ostler snapshot \
@@ -45,33 +44,6 @@ struct Description {
     part_bytes: u64,
 }
 
-/// Lets in who has all permissions on `/`, as in ZooKeeper; but `world:anyone` does not count, which is in the ACL of a new
-/// tree, because a snapshot holds what all other ACLs protect.
-pub(super) async fn authorize(
-    facts: &Arc<Facts>,
-    identities: Result<Vec<AuthId>, Stranger>,
-) -> Result<(), (StatusCode, &'static str)> {
-    let identities = identities.map_err(|stranger| match stranger {
-        Stranger::Unnamed => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
-        Stranger::Refused => (StatusCode::UNAUTHORIZED, "Not authenticated"),
-    })?;
-    let is_allowed = facts.ask(move |facts| may_have_all(facts, &identities)).await;
-    if is_allowed { Ok(()) } else { Err((StatusCode::FORBIDDEN, "Not authorized")) }
-}
-
-fn may_have_all(facts: &Facts, identities: &[AuthId]) -> bool {
-    if identities.iter().any(|id| id.scheme == "super") || facts.config.tree.skip_acl {
-        return true;
-    }
-    let state = facts.state.read();
-    let root = state.lookup("/").expect("every tree has a root");
-    let named: Vec<_> = root.acl().iter().filter(|entry| entry.id.scheme != "world").cloned().collect();
-    // An empty list would allow everything.
-    let named = (!named.is_empty()).then(|| ostler_tree::acl::AclList::from(named));
-    let all = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN];
-    named.is_some_and(|named| all.iter().all(|&permission| named.allows(permission, identities)))
-}
-
 impl Snapshots {
     pub(super) fn new(config: &AdminConfig) -> Snapshots {
         Snapshots {
@@ -81,7 +53,13 @@ impl Snapshots {
         }
     }
 
-    pub(super) async fn answer(&self, command: &str, facts: &Facts, is_streamed: bool) -> Response {
+    pub(super) async fn answer(
+        &self,
+        command: &str,
+        facts: &Facts,
+        identities: Vec<AuthId>,
+        is_streamed: bool,
+    ) -> Response {
         if !self.is_enabled {
             let error = "admin.snapshot.enabled is false; `ostler snapshot save` makes a backup";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, command, error);
@@ -94,6 +72,9 @@ impl Snapshots {
             let mut refusal = refuse(StatusCode::TOO_MANY_REQUESTS, command, &error);
             refusal.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
             return refusal;
+        }
+        if let Some(audit) = &facts.audit {
+            audit.record(AuditEntry::snapshot(None, identities.into()));
         }
         match describe(&facts.archive).await {
             Some(description) => respond(command, &facts.archive, &description, is_streamed),

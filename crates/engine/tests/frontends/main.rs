@@ -13,6 +13,7 @@ mod lists;
 mod long_answers;
 mod memory;
 mod order;
+mod permissions;
 mod programs;
 mod put_back;
 mod read_only;

@@ -1,5 +1,6 @@
 //! The users who log in by SASL, as the JAAS file has them, and the threads for logins that take their time.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,9 +12,12 @@ use ostler_sasl::jaas::{self, JaasError, JaasFile};
 use ostler_sasl::{Mechanism, SectionError, ServerSettings};
 
 use parking_lot::Mutex;
+use rustix::fs::Access;
 
 use crate::config::{SaslConfig, ServerConfig};
 use crate::worker::{WorkerHandle, WorkerMessage};
+
+const REPLAY_CACHE_DIRECTORY: &str = "KRB5RCACHEDIR";
 
 /// Why nobody could log in by SASL.
 #[derive(Debug, thiserror::Error)]
@@ -44,8 +48,8 @@ pub(crate) fn open(config: &SaslConfig) -> Result<SaslSettings, LoginsError> {
     Ok(SaslSettings { mechanism, super_users: config.super_users.clone(), keeps_failed: config.keeps_failed })
 }
 
-/// The variable that the environment lacks for logins by Kerberos, and its value. The Kerberos library looks there for the server's keys,
-/// and a program can set it only for another one. `None` if it has a value of its own, which an operator gave it.
+/// Returns a variable that Kerberos logins need and the environment lacks, with its value. The Kerberos library finds its files
+/// only through the environment, so the caller restarts the program with it. A value that the operator has set is kept.
 pub fn missing_environment(config: &ServerConfig) -> Option<(&'static str, String)> {
     // A pipe can be read only once.
     let sasl =
@@ -54,8 +58,23 @@ pub fn missing_environment(config: &ServerConfig) -> Option<(&'static str, Strin
         Err(Cause::Section(SectionError::Environment { variable, value, .. })) => {
             std::env::var_os(variable).is_none().then_some((variable, value))
         }
+        Ok(mechanism)
+            if mechanism.name() == "GSSAPI" && lacks_replay_cache(&|name| std::env::var_os(name)) =>
+        {
+            Some((REPLAY_CACHE_DIRECTORY, config.data.data_dir.to_str()?.to_owned()))
+        }
         _ => None,
     }
+}
+
+/// Whether the default directory of MIT Kerberos' replay cache is missing or read-only, as in a container with a read-only root.
+/// The library records every login there, and refuses the login if it cannot.
+fn lacks_replay_cache(variable: &dyn Fn(&str) -> Option<OsString>) -> bool {
+    let is_chosen = [REPLAY_CACHE_DIRECTORY, "KRB5RCACHENAME", "KRB5RCACHETYPE"]
+        .into_iter()
+        .any(|name| variable(name).is_some());
+    let directory = variable("TMPDIR").unwrap_or_else(|| "/var/tmp".into());
+    !is_chosen && rustix::fs::access(directory, Access::WRITE_OK).is_err()
 }
 
 fn mechanism(config: &SaslConfig) -> Result<Mechanism, Cause> {
@@ -112,5 +131,25 @@ impl SlowLogins {
             let Ok((frontend, step)) = next else { return };
             self.workers[usize::from(frontend.0)].send(WorkerMessage::Login(step.take()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_replay_cache_moves_only_if_its_default_directory_is_unusable() {
+        let root = tempfile::tempdir().unwrap();
+        let missing = root.path().join("missing");
+        let lacks = |set: &[(&str, &Path)]| {
+            lacks_replay_cache(&|name| {
+                set.iter().find(|(key, _)| *key == name).map(|(_, value)| value.into())
+            })
+        };
+        assert!(!lacks(&[("TMPDIR", root.path())]));
+        assert!(lacks(&[("TMPDIR", &missing)]));
+        assert!(!lacks(&[("TMPDIR", &missing), ("KRB5RCACHEDIR", &missing)]));
+        assert!(!lacks(&[("TMPDIR", &missing), ("KRB5RCACHETYPE", Path::new("none"))]));
     }
 }

@@ -110,6 +110,13 @@ class OfficialVariables(Container):
         self.assertEqual(lines[-4:], [*servers.split(), "electionPortBindRetry=0"])
         self.assertEqual(self.myid(), "2")
 
+    def test_settings_may_rely_on_properties_of_the_jvm(self):
+        provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
+        self.refused("ostler.jaasFile is missing", ZOO_CFG_EXTRA=provider)
+        self.refused("JVMFLAGS: ", "maxSessionTimeout", JVMFLAGS="-Dzookeeper.maxSessionTimeout=long")
+        self.assertIn(provider, self.settings(ZOO_CFG_EXTRA=provider, JVMFLAGS="-Djava.security.auth.login.config=/conf/jaas.conf"))
+        self.assertIn("tickTime=1234", self.settings(ZOO_TICK_TIME="1234", JVMFLAGS="-Dzookeeper.tickTime=fast"))
+
     def test_servers_without_client_ports_get_the_usual_one(self):
         lines = self.settings(ZOO_MY_ID="1", ZOO_SERVERS="server.1=0.0.0.0:2888:3888 server.2=zoo2:2888:3888")
         self.assertIn("clientPort=2181", lines)

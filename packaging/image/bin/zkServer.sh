@@ -12,6 +12,9 @@ read_environment_files() {
         if [ -f "$file" ]; then . "$file"; fi
     done
     set -eu
+    # MIT Kerberos takes this property of Java from the environment.
+    krb5_conf=$(jvm_flags | tr -s ' \t' '\n\n' | sed -n 's/^-Djava\.security\.krb5\.conf=//p' | tail -n 1)
+    if [ -n "$krb5_conf" ]; then export KRB5_CONFIG="$krb5_conf"; fi
 }
 
 # The properties among the options of the JVM, as lines of a configuration. Those about Java itself mean nothing here.
@@ -21,6 +24,7 @@ settings_of_flags() {
     for flag in $1; do
         case $flag in
         -Djava.security.auth.login.config=*) ;;
+        -Djava.security.krb5.conf=*) continue ;;
         -Djava.* | -Djavax.* | -Djdk.* | -Dsun.* | -Dcom.* | -Dfile.* | -Duser.* | -Dlog4j* | -Dlogback* | -Dnetworkaddress.* | \
             -Dzookeeper.log.* | -Dzookeeper.root.logger=* | -Dzookeeper.console.threshold=* | -Dzookeeper.tracelog.* | [!-]* | -[!D]*)
             without_effect="$without_effect $flag"
@@ -192,6 +196,8 @@ restart)
     ;;
 status) status ;;
 alive) alive ;;
+# For zoo-cfg.sh.
+properties) read_environment_files && settings_of_flags "$(jvm_flags)" ;;
 version) exec ostler --version ;;
 *)
     sed -n '4s/^# *//p' "$0" >&2

@@ -184,17 +184,25 @@ esac
 
 # ---- The server reads it, and says what it does not understand.
 
-if ! problems=$(ostler serve "$new" --id "$id" --print-config 2>&1 >/dev/null); then
+# A setting may need one of the JVM's properties, as authProvider.1 needs the JAAS file. The file's own settings win.
+checked=$new.checked
+cp "$new" "$checked"
+zkServer.sh properties 2>/dev/null | while IFS= read -r property; do
+    key=${property%%=*}
+    has "$key" || has "${key#zookeeper.}" || printf '# JVMFLAGS\n%s\n' "$property" >>"$checked"
+done
+if ! problems=$(ostler serve "$checked" --id "$id" --print-config 2>&1 >/dev/null); then
     mistakes=1
-    printf '%s\n' "$problems" | awk -v place="$new:" '
+    printf '%s\n' "$problems" | awk -v place="$checked:" '
         FNR == NR {above[FNR + 1] = substr($0, 3); next}
         /^ostler: .*: [0-9]+ problems?$/ {next}
         (at = index($0, place)) && match(rest = substr($0, at + length(place)), /^[0-9]+: /) {
             $0 = above[substr(rest, 1, RLENGTH - 2) + 0] ": " substr(rest, RLENGTH + 1)
         }
         {print "  " $0}
-    ' "$new" - >&2
+    ' "$checked" - >&2
 fi
+rm -f "$checked"
 [ -z "$mistakes" ] || fail "the container's variables cannot be used, and nothing was started"
 
 {

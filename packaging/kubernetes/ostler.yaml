@@ -259,6 +259,8 @@ spec:
               value: ostler-headless.default.svc
             - name: SUPER_USER_FILE
               value: /conf/super.txt
+            - name: TMPDIR
+              value: /scratch
             - name: OSTLER_LOG
               value: "info"
           ports:
@@ -306,6 +308,8 @@ spec:
               readOnly: true
             - name: conf
               mountPath: /conf
+            - name: scratch
+              mountPath: /scratch
       volumes:
         - name: settings
           configMap:
@@ -314,6 +318,9 @@ spec:
         - name: conf
           emptyDir:
             sizeLimit: 16Mi
+        # `ostler snapshot` downloads backups here.
+        - name: scratch
+          emptyDir: {}
       affinity:
         # A node that fails takes one server with it, wherever there are enough nodes.
         podAntiAffinity:

@@ -74,6 +74,8 @@ spec:
               value: {{ include "ostler.domain" . }}
             - name: SUPER_USER_FILE
               value: {{ if .Values.superUser.secret }}/super-user/super.txt{{ else }}/conf/super.txt{{ end }}
+            - name: TMPDIR
+              value: /scratch
             - name: OSTLER_LOG
               value: {{ .Values.log.level | quote }}
             {{- with .Values.extraEnv }}
@@ -130,6 +132,8 @@ spec:
               readOnly: true
             - name: conf
               mountPath: /conf
+            - name: scratch
+              mountPath: /scratch
             {{- if .Values.superUser.secret }}
             - name: super-user
               mountPath: /super-user
@@ -156,6 +160,9 @@ spec:
         - name: conf
           emptyDir:
             sizeLimit: 16Mi
+        # `ostler snapshot` downloads backups here.
+        - name: scratch
+          emptyDir: {}
         {{- with .Values.superUser.secret }}
         - name: super-user
           secret:

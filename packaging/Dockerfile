@@ -3,8 +3,9 @@
 #
 # The last stage is the image's configuration, also for packaging/image/build, which makes the same image without Docker.
 FROM rust:1.95-slim-bookworm AS build
-# jemalloc and zstd are C.
-RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev make python3 && rm -rf /var/lib/apt/lists/*
+# jemalloc and zstd are C. The bindings to Kerberos are generated with libclang.
+RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev make python3 libkrb5-dev libclang-dev pkg-config && \
+    rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
 RUN packaging/image/build --root /image

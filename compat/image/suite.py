@@ -11,10 +11,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
+sys.path.extend(str(Path(__file__).resolve().parents[2] / name) for name in ("compat/kerberos", "packaging"))
 
 import outcomes
 import toolchain
 from containers import Container, Image, Network
+from in_image import kerberos_as_hadoop_configures_it
+from program import has_kerberos
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -51,8 +54,11 @@ def run(kit: Kit) -> list[outcomes.Case]:
     image = Image(kit.work("image.tar"), directory)
     network = Network(directory)
     results = []
+    with_kerberos = [kerberos_as_hadoop_configures_it] if has_kerberos(Path(toolchain.ostler_binary())) else []
+    if not with_kerberos:
+        print("left out: Kerberos in the image: the program was built without the feature gssapi")
     try:
-        for case in CASES:
+        for case in CASES + with_kerberos:
             place = directory / case.__name__
             place.mkdir()
             test = Test(image, network, place)

@@ -197,6 +197,12 @@ def build_example(name):
     run([tool("cargo"), "build", "--quiet", "--workspace", "--example", name], cwd=REPOSITORY)
 
 
+def kerberos_server():
+    """Installs MIT's KDC for compat/kerberos/run, if it is missing."""
+    if not all(os.path.exists(f"/usr/sbin/{name}") for name in ("krb5kdc", "kadmin.local")):
+        apt_get("krb5-kdc", "krb5-admin-server")
+
+
 def ostler_binary():
     """The release build of this repository, or the file `OSTLER_BIN` names."""
     named = os.environ.get("OSTLER_BIN")

@@ -1,4 +1,4 @@
-"""inside.py PACKAGES DEBIAN_PACKAGES ROOM: installs packages in a copy of this machine, in namespaces that `suite.py` has made.
+"""inside.py PACKAGES DEBIAN_PACKAGES ROOM [--kerberos]: installs packages in a copy of this machine, in the namespaces of `suite.py`.
 
 The copy is an overlay whose changes are in memory, so nothing here reaches the machine. It has no systemd: `systemctl` stands in. Each
 case goes on from what the one before has left.
@@ -38,7 +38,7 @@ def enter_copy(made: Path, debian: Path, room: Path) -> None:
         directory.mkdir()
     shell(f"mount -t overlay none -o lowerdir=/,upperdir={changes},workdir={work} {root}")
     shell(f"mount -t proc none {root}/proc; mount --rbind /dev {root}/dev; mount -t tmpfs -o mode=755 none {root}/run")
-    for source, name in ((made, "made"), (debian, "debian"), (GOLDEN, "zookeeper")):
+    for source, name in ((made, "made"), (debian, "debian"), (GOLDEN, "zookeeper"), (HERE.parent / "kerberos", "kerberos")):
         shutil.copytree(source, f"{root}{PACKAGES}/{name}")
     stand_in = f"{root}/usr/bin/systemctl"
     Path(stand_in).unlink(missing_ok=True)
@@ -220,6 +220,28 @@ def the_archive_is_installed_as_its_readme_says() -> None:
     shell("test -s /usr/local/share/man/man1/ostler.1; systemctl disable --now ostler")
 
 
+def clients_log_in_with_kerberos() -> None:
+    assert "libgssapi-krb5-2" in shell(f"dpkg-deb --field {package('ostler_*-1_*.deb')} Depends")
+    assert "libgssapi_krb5.so.2" in shell(f"rpm --query --package --requires {package('ostler-*-1.*.rpm')}")
+    deb(1)
+    module = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true"
+    Path("/etc/ostler/jaas.conf").write_text(
+        f'Server {{ {module} keyTab="/etc/ostler/zk.keytab" principal="zookeeper/localhost@OSTLER.TEST"; }};\n'
+        f'Client {{ {module} principal="bob"; }};\n'
+    )
+    (PACKAGES / "client.properties").write_text("java.security.auth.login.config=/etc/ostler/jaas.conf\n")
+    # The service gets none of the variables that the KDC's script sets.
+    (PACKAGES / "login").write_text(f"""
+        install -o ostler -m 600 "$KRB5_KTNAME" /etc/ostler/zk.keytab
+        echo ostler.jaasFile=/etc/ostler/jaas.conf >>{CONFIGURATION}
+        env -i PATH="$PATH" systemctl restart ostler
+        timeout {PATIENCE_S} sh -c 'until ostler status {SERVER}; do sleep 0.1; done'
+        ostler shell --client-configuration {PACKAGES}/client.properties localhost:2181 whoami""")
+    assert "sasl: bob@OSTLER.TEST" in shell(f"{PACKAGES}/kerberos/run sh -e {PACKAGES}/login")
+    shell("rm /etc/ostler/zk.keytab /etc/ostler/jaas.conf; dpkg --purge ostler")
+    clean()
+
+
 CASES: list[Callable[[], None]] = [
     a_fresh_installation_serves,
     an_upgrade_restarts_it_with_its_data_and_settings,
@@ -234,9 +256,10 @@ CASES: list[Callable[[], None]] = [
 
 
 def main() -> None:
-    enter_copy(*map(Path, sys.argv[1:]))
-    print(f"1..{len(CASES)}", flush=True)
-    for case in CASES:
+    enter_copy(*map(Path, sys.argv[1:4]))
+    cases = [clients_log_in_with_kerberos, *CASES] if "--kerberos" in sys.argv else CASES
+    print(f"1..{len(cases)}", flush=True)
+    for case in cases:
         try:
             case()
             print(f"ok {case.__name__}", flush=True)

@@ -6,14 +6,16 @@ import os
 import re
 import shutil
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "packaging"))
 
 import outcomes
 import toolchain
+from program import has_kerberos
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from suites import Kit
 
 SUMMARY = "deb, rpm and tar archive: made, installed, upgraded and removed, also beside Debian's ZooKeeper"
@@ -50,6 +52,11 @@ def run(kit: Kit) -> list[outcomes.Case]:
     room = kit.work("room")
     room.mkdir(exist_ok=True)
     program = [sys.executable, kit.source / "inside.py", made, kit.work("zookeeper"), room]
+    if has_kerberos(Path(toolchain.ostler_binary())):
+        toolchain.kerberos_server()
+        program.append("--kerberos")
+    else:
+        print("left out: Kerberos in the packages: the program was built without the feature gssapi")
     # Mounts, processes and ports of its own, which all end with it.
     apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     cases: list[outcomes.Case] = outcomes.run_program([*apart, *program], dict(os.environ), kit.log_file(), limit_s=300)

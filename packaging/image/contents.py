@@ -32,6 +32,13 @@ PACKAGES = {
     # For probes of the TLS port.
     "openssl": ["usr/bin/openssl"],
     "util-linux": ["usr/bin/setpriv"],
+    # MIT Kerberos, with the libraries that it links to.
+    "libcom-err2": ["usr/lib/*/libcom_err.so.*"],
+    "libgssapi-krb5-2": ["usr/lib/*/libgssapi_krb5.so.*"],
+    "libk5crypto3": ["usr/lib/*/libk5crypto.so.*"],
+    "libkeyutils1": ["usr/lib/*/libkeyutils.so.*"],
+    "libkrb5-3": ["usr/lib/*/libkrb5.so.*"],
+    "libkrb5support0": ["usr/lib/*/libkrb5support.so.*"],
 }
 # Commands of busybox that scripts in charts and people in a container call.
 COMMANDS = """
@@ -96,6 +103,10 @@ def base(packages: list[Package]) -> Files:
     files.file("etc/nsswitch.conf", b"hosts: files dns\n")
     for name in ("dev", "proc", "sys", "root"):
         files.directory(name)
+    # Kerberos rejects a krb5.conf that includes a missing directory, and Red Hat's includes this one.
+    files.directory("etc/krb5.conf.d")
+    # For its replay cache.
+    files.directory("var/tmp", 0o1777)
     return files
 
 

@@ -37,7 +37,7 @@ def text() -> str:
 def linked() -> Iterator[dict[str, Any]]:
     """The packages that `ostler` is made of on this machine, without those that only build or test it."""
     host = next(line.split()[1] for line in toolchain.run(["rustc", "-vV"]).splitlines() if line.startswith("host:"))
-    command = ["cargo", "metadata", "--format-version=1", "--locked", "--filter-platform", host]
+    command = ["cargo", "metadata", "--format-version=1", "--locked", "--features", "ostler/gssapi", "--filter-platform", host]
     done = subprocess.run(command, cwd=toolchain.REPOSITORY, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise toolchain.SetupError(f"`{' '.join(command)}` failed:\n{done.stderr}")

@@ -32,10 +32,16 @@ contents:
 
 overrides:
   deb:
-    depends: ["libc6 (>= ${PACKAGE_GLIBC})", libgcc-s1, passwd]
+    depends: ["libc6 (>= ${PACKAGE_GLIBC})", libgcc-s1, libgssapi-krb5-2, passwd]
     scripts: {postinstall: deb/postinst, preremove: deb/prerm, postremove: deb/postrm}
   rpm:
-    depends: ["libc.so.6(GLIBC_${PACKAGE_GLIBC})(64bit)", "libgcc_s.so.1()(64bit)", "libm.so.6()(64bit)", /usr/sbin/useradd, systemd]
+    depends:
+      - libc.so.6(GLIBC_${PACKAGE_GLIBC})(64bit)
+      - libgcc_s.so.1()(64bit)
+      - libgssapi_krb5.so.2()(64bit)
+      - libm.so.6()(64bit)
+      - /usr/sbin/useradd
+      - systemd
     scripts: {preinstall: rpm/pre, postinstall: rpm/post, preremove: rpm/preun, postremove: rpm/postun}
 
 deb:

@@ -114,7 +114,7 @@ pub struct Report {
     pub heard_through_age_ms: u32,
     /// Last entry applied.
     pub applied: LogIndex,
-    /// Agreement digest after some entry, if there is a new one.
+    /// Agreement digest after a recent entry.
     pub checkpoint: Option<(LogIndex, u64)>,
     /// Sessions heard from, and how long ago.
     pub touches: Vec<(SessionId, u32)>,

@@ -504,9 +504,9 @@ impl Replica {
         Some(self.checkpoints[at].1)
     }
 
-    /// The newest checkpoint.
-    pub(crate) fn last_checkpoint(&self) -> Option<(LogIndex, u64)> {
-        self.checkpoints.back().copied()
+    /// The recent checkpoints, oldest first.
+    pub(crate) fn checkpoints(&self) -> impl DoubleEndedIterator<Item = (LogIndex, u64)> + Clone {
+        self.checkpoints.iter().copied()
     }
 
     /// Applies one command, and tells whom it concerns.

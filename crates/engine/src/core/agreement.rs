@@ -1,5 +1,8 @@
-//! Checks that all servers have the same state (invariant 4). After every 64th entry each server keeps the digest of
-//! its state. Followers report theirs, and the leader compares.
+//! Checks that all servers have the same state (invariant 4). Each server keeps the digest of its state after every 64th entry, a
+//! *checkpoint*. Followers report theirs, and the leader compares.
+//!
+//! A server is declared wrong only if a majority of the voters has one other digest **at the same index**. Agreement at another index
+//! proves nothing: states can diverge at any entry, and a later write can make them equal again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,69 +11,104 @@ use ostler_types::{LogIndex, NodeId};
 use super::{Core, CoreEffect, News};
 use crate::peer::PeerFrame;
 
+/// Number of indexes for which the leader keeps digests. At ten reports a second, a follower that lags by some seconds is still counted.
+const INDEXES_KEPT: usize = 256;
+
 /// See the module's documentation.
 #[derive(Debug, Default)]
 pub(super) struct Agreement {
-    /// The last checkpoint reported to a leader.
+    /// The last checkpoint reported to the current leader.
     reported: LogIndex,
-    /// Nodes whose last comparison with this leader was equal.
-    agreeing: BTreeSet<NodeId>,
-    /// Nodes that differ: the entry, and their digest there.
-    differing: BTreeMap<NodeId, (LogIndex, u64)>,
+    /// On the leader: the digest of each node at recently reported indexes.
+    digests: BTreeMap<LogIndex, BTreeMap<NodeId, u64>>,
+    /// On the leader: nodes whose last digest differed from its own.
+    differing: BTreeSet<NodeId>,
 }
 
 impl Agreement {
-    /// A checkpoint that has not been reported yet.
-    pub(super) fn take_new(&mut self, last: Option<(LogIndex, u64)>) -> Option<(LogIndex, u64)> {
-        let new = last.filter(|&(index, _)| index > self.reported)?;
-        self.reported = new.0;
-        Some(new)
+    /// Chooses the checkpoint for the next report from `checkpoints`, which are in ascending order.
+    ///
+    /// Under load many checkpoints pass between two reports, and followers report at different times. Each chooses the unreported index
+    /// that is divisible by the highest power of two, so that their choices coincide. Without a new checkpoint the last one is
+    /// repeated, because a report or a verdict may have been lost.
+    pub(super) fn next_to_report(
+        &mut self,
+        checkpoints: impl DoubleEndedIterator<Item = (LogIndex, u64)> + Clone,
+    ) -> Option<(LogIndex, u64)> {
+        let unreported = checkpoints.clone().rev().take_while(|&(index, _)| index > self.reported);
+        let roundest = unreported.max_by_key(|(index, _)| index.0.trailing_zeros());
+        let chosen = roundest.or_else(|| checkpoints.into_iter().next_back())?;
+        self.reported = chosen.0;
+        Some(chosen)
     }
 
-    /// A new term begins: the last digest is reported and compared again.
+    /// A new term begins: digests are reported and compared again.
     pub(super) fn begin_again(&mut self) {
         *self = Agreement::default();
     }
 }
 
+/// The digest that more than half of the voters have.
+fn majority_digest(digests: &BTreeMap<NodeId, u64>, voters: &[NodeId]) -> Option<u64> {
+    let of_voters = || voters.iter().filter_map(|voter| digests.get(voter).copied());
+    of_voters().find(|&digest| of_voters().filter(|&other| other == digest).count() > voters.len() / 2)
+}
+
 impl Core {
-    /// Compares a follower's digest with this leader's.
+    /// Records a follower's digest, and stops each server that contradicts the majority at that index.
     pub(super) fn compare(&mut self, node: NodeId, index: LogIndex, digest: u64) {
-        let Some(own) = self.replica.checkpoint(index) else { return };
-        if own == digest {
-            self.agreement.agreeing.insert(node);
-            self.agreement.differing.remove(&node);
-        } else if self.agreement.differing.insert(node, (index, digest)).is_none() {
-            self.agreement.agreeing.remove(&node);
-            self.effects.push(CoreEffect::News(News::PeerDiverged { node, index }));
+        let own_node = self.replicator.node_id();
+        let Agreement { digests, differing, .. } = &mut self.agreement;
+        if digests.len() >= INDEXES_KEPT && !digests.contains_key(&index) {
+            digests.pop_first();
         }
-        if self.agreement.differing.is_empty() {
-            return;
-        }
-        // The state that most voters have counts.
-        let voters = &self.membership.voters;
-        let majority = voters.len() / 2 + 1;
-        let agreeing = voters.iter().filter(|node| self.agreement.agreeing.contains(node)).count();
-        let differing = voters.iter().filter(|node| self.agreement.differing.contains_key(node)).count();
-        let all = self.agreement.differing.clone();
-        if 1 + agreeing >= majority {
-            for (node, (index, _)) in all {
-                if let Some(expected) = self.replica.checkpoint(index) {
-                    self.send(node, &PeerFrame::Diverged { index, expected }, false);
-                }
+        let at_index = digests.entry(index).or_default();
+        at_index.insert(node, digest);
+        if let Some(own) = self.replica.checkpoint(index) {
+            at_index.insert(own_node, own);
+            if own == digest {
+                differing.remove(&node);
+            } else if differing.insert(node) {
+                self.effects.push(CoreEffect::News(News::PeerDiverged { node, index }));
             }
-        } else if differing >= majority {
-            for (index, digest) in all.into_values() {
-                self.judge_own_state(index, digest);
+        }
+        let Some(expected) = majority_digest(at_index, &self.membership.voters) else { return };
+        let wrong = at_index.iter().filter(|&(_, &digest)| digest != expected).map(|(&node, _)| node);
+        for node in wrong.collect::<Vec<_>>() {
+            if node == own_node {
+                self.judge_own_state(index, expected);
+            } else {
+                self.send(node, &PeerFrame::Diverged { index, expected }, false);
             }
         }
     }
 
-    /// The leader says which digest most servers have after an entry.
+    /// A majority of the voters has the digest `expected` after this entry.
     pub(super) fn judge_own_state(&mut self, index: LogIndex, expected: u64) {
         let Some(ours) = self.replica.checkpoint(index).filter(|&ours| ours != expected) else { return };
         if !std::mem::replace(&mut self.status.diverged, true) {
             self.effects.push(CoreEffect::News(News::Diverged { index, ours, expected }));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The indexes that a follower reports if `per_report` checkpoints pass between two reports, and then no more.
+    fn reported(first: u64, per_report: u64) -> BTreeSet<u64> {
+        let mut agreement = Agreement::default();
+        let newest = (first..=1_000).step_by(per_report as usize).chain([1_000; 10]);
+        let checkpoints = |newest: u64| (1..=newest).map(|number| (LogIndex(number * 64), 0));
+        newest.map(|newest| agreement.next_to_report(checkpoints(newest)).unwrap().0.0 / 64).collect()
+    }
+
+    #[test]
+    fn followers_that_report_at_different_times_choose_common_indexes() {
+        let (one, other) = (reported(3, 10), reported(8, 13));
+        let common: BTreeSet<u64> = one.intersection(&other).copied().collect();
+        assert!((32..1_000).step_by(32).all(|number| common.contains(&number)), "{common:?}");
+        assert!(common.contains(&1_000), "the last checkpoint is compared when writes stop");
     }
 }

@@ -389,7 +389,7 @@ impl Core {
             clock: self.links.get(&leader).filter(|link| link.version >= CLOCK_IN_REPORTS).map(|_| now),
             heard_through_age_ms: age(heard_through),
             applied: self.applied,
-            checkpoint: self.agreement.take_new(self.replica.last_checkpoint()),
+            checkpoint: self.agreement.next_to_report(self.replica.checkpoints()),
             touches: touches.iter().map(|&(session, at)| (session, age(at))).collect(),
         };
         contact.sent.push_back(Sent {

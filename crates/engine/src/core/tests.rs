@@ -534,7 +534,7 @@ fn a_leader_whose_state_differs_from_both_followers_stops_serving() {
         world.settle();
     }
     let leader = world.core(1);
-    let (index, ours) = leader.replica.last_checkpoint().unwrap();
+    let (index, ours) = leader.replica.checkpoints().next_back().unwrap();
     leader.compare(NodeId(2), index, !ours);
     assert!(leader.is_serving(), "one follower is no majority");
     leader.compare(NodeId(3), index, !ours);

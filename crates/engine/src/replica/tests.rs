@@ -351,9 +351,9 @@ fn the_log_before_an_installed_snapshot_counts_no_more() {
     let mut world = World::new();
     world.index = CHECKPOINT_ENTRIES - 1;
     world.apply(&sessions_of(Slot(2), 100));
-    assert!(world.replica.snapshot_due() && world.replica.last_checkpoint().is_some());
+    assert!(world.replica.snapshot_due() && world.replica.checkpoints().next_back().is_some());
     world.replica.install(State::with_index_seed(7), &mut Vec::new());
-    assert_eq!((world.replica.snapshot_due(), world.replica.last_checkpoint()), (false, None));
+    assert_eq!((world.replica.snapshot_due(), world.replica.checkpoints().next_back()), (false, None));
 }
 
 #[test]

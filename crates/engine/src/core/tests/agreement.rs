@@ -1,19 +1,25 @@
 //! Servers compare their states, and one that contradicts most others stops (invariant 4).
 
+use std::collections::BTreeSet;
+
 use super::contact::frames;
 use super::snapshots::install_on_second;
 use super::*;
 
-/// Changes the state of these nodes behind the log's back, and writes until the next digests are compared.
 fn compared(nodes: u64, damaged: &[u64]) -> World {
     let mut world = World::led_by_first(nodes);
+    damage_and_write(&mut world, damaged);
+    world
+}
+
+/// Changes the state of these nodes behind the log's back, and writes until the next digests are compared.
+fn damage_and_write(world: &mut World, damaged: &[u64]) {
     for &node in damaged {
         let settings = Settings { skip_acl: true, ..Settings::default() };
         world.core(node).replica.state().write().apply(&Command::Configure(settings), None);
     }
     world.core(1).replicator.propose(vec![Bytes::new(); 64]).unwrap();
     world.pass(300);
-    world
 }
 
 fn diverged(world: &World) -> Vec<u64> {
@@ -44,24 +50,54 @@ fn of_two_servers_that_differ_neither_is_known_to_be_wrong() {
 }
 
 #[test]
-fn each_leader_is_told_a_digest_once() {
+fn a_wrong_leader_stops_alone_although_a_follower_agreed_with_it_earlier() {
+    for (nodes, damaged) in [(3, &[1][..]), (5, &[1]), (5, &[1, 4])] {
+        let mut world = compared(nodes, &[]);
+        damage_and_write(&mut world, damaged);
+        assert_eq!(BTreeSet::from_iter(diverged(&world)), BTreeSet::from_iter(damaged.iter().copied()));
+    }
+}
+
+#[test]
+fn a_silent_follower_does_not_count_for_the_leader() {
+    let mut world = compared(3, &[]);
+    world.muted.insert(3);
+    damage_and_write(&mut world, &[1]);
+    assert!(world.news.contains(&(1, News::PeerDiverged { node: NodeId(2), index: LogIndex(128) })));
+    assert!(diverged(&world).is_empty());
+    world.muted.remove(&3);
+    world.pass(300);
+    assert_eq!(diverged(&world), [1], "the lost report is repeated");
+}
+
+#[test]
+fn three_different_states_have_no_majority() {
+    let mut world = compared(3, &[]);
+    let (index, ours) = world.core(1).replica.checkpoints().next_back().unwrap();
+    world.core(1).compare(NodeId(2), index, ours ^ 1);
+    world.core(1).compare(NodeId(3), index, ours ^ 2);
+    assert!(world.core(1).is_serving());
+}
+
+#[test]
+fn a_new_leader_is_told_the_last_digest() {
     let mut world = compared(3, &[]);
     assert!(world.core(1).hand_over());
     world.pass(300);
-    let digest = world.core(3).replica.last_checkpoint().unwrap();
+    let digest = world.core(3).replica.checkpoints().next_back().unwrap();
     for leader in [1, 2] {
         let told = frames(&world, 3, leader).filter_map(|frame| match frame {
             PeerFrame::Report(report) => report.checkpoint,
             _ => None,
         });
-        assert_eq!(told.collect::<Vec<_>>(), [digest], "to {leader}");
+        assert_eq!(told.collect::<BTreeSet<_>>(), [digest].into(), "to {leader}");
     }
 }
 
 #[test]
 fn only_the_last_comparison_with_a_follower_counts() {
     let mut world = compared(2, &[]);
-    let (index, ours) = world.core(1).replica.last_checkpoint().unwrap();
+    let (index, ours) = world.core(1).replica.checkpoints().next_back().unwrap();
     world.news.clear();
     for digest in [!ours, ours, !ours] {
         world.core(1).compare(NodeId(2), index, digest);

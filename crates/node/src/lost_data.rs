@@ -132,7 +132,7 @@ impl SetAside {
 
 impl Home {
     /// What is wrong with data that can never be used again, without a remedy: the server has one itself. `None` if the cause may
-    /// pass, or needs a person: a disk that is not mounted, files of another server, or of a later release.
+    /// pass, or needs a person: a disk that is not mounted, files of two servers mixed, or of a later release.
     pub fn fault(&self, error: &DataError) -> Option<String> {
         let is_damage = |error: &OpenError| match error {
             OpenError::Damage(_) | OpenError::MissingSegment { .. } | OpenError::Gap { .. } => true,
@@ -153,6 +153,7 @@ impl Home {
                 RecoverError::Append(_) => false,
             },
             DataError::Read(error) => matches!(error, SnapshotError::Damage(_)),
+            DataError::OtherServer { .. } => true,
             _ => false,
         };
         let text = error.to_string();

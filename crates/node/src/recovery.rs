@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use ostler_engine::parse_membership_context;
 use ostler_replication::{
     EntryKind, HardState, LogEntry, MembershipEntry, Nodes, Recovered as LogTail, Replicator, Settings, Step,
 };
@@ -11,7 +12,7 @@ use ostler_storage::{
 };
 use ostler_tree::State;
 use ostler_tree::snapshot::{RestoreError, Restorer};
-use ostler_types::{LogIndex, NodeId, Term};
+use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use crate::snapshots;
 
@@ -40,6 +41,12 @@ pub enum DataError {
     /// Log and state contradict each other although each is intact.
     #[error("{0}; restore dataDir and dataLogDir from the same moment")]
     Inconsistent(String),
+    /// The data directory is another member's, or a copy of it.
+    #[error(
+        "the data directory belongs to server {owner}, but myid is {server}: either it is a copy, or myid or the volume is wrong \
+         and must be corrected"
+    )]
+    OtherServer { owner: ServerId, server: ServerId },
 }
 
 /// Everything that a start has read.
@@ -91,15 +98,41 @@ impl Recovered {
     pub fn has_others(&self) -> Result<bool, DataError> {
         let Nodes { voters, learners } = nodes(&self.state);
         let mut nodes: Vec<NodeId> = voters.into_iter().chain(learners).collect();
-        for entry in self.log_tail.entries.iter().filter(|entry| entry.kind == EntryKind::Membership) {
-            let change = MembershipEntry::decode(&entry.data)
-                .map_err(|error| DataError::Inconsistent(format!("log entry {}: {error}", entry.index)))?;
+        for change in self.membership_entries()? {
             nodes.retain(|&node| node != change.node);
             if change.step != Step::Remove {
                 nodes.push(change.node);
             }
         }
         Ok(nodes.iter().any(|&node| node != NodeId(self.identity.node_id)))
+    }
+
+    /// Checks that the data is not that of another member. Two processes with one node id would vote twice.
+    ///
+    /// # Errors
+    /// The membership assigns this disk's node id to another server than `server`, or the log has an invalid entry.
+    pub fn check_owner(&self, server: ServerId) -> Result<(), DataError> {
+        let (node, membership) = (NodeId(self.identity.node_id), self.state.membership());
+        let slot = match self.membership_entries()?.iter().rfind(|change| change.node == node) {
+            None => membership.server_of(node),
+            // A server id above 254 may have been given its slot after the snapshot.
+            Some(change) if change.step == Step::Remove || membership.slot_of(server).is_none() => None,
+            Some(change) => parse_membership_context(&change.context),
+        };
+        match slot.map(|slot| membership.id_of(slot)) {
+            Some(owner) if owner != server => Err(DataError::OtherServer { owner, server }),
+            _ => Ok(()),
+        }
+    }
+
+    /// The membership entries in the log after the snapshot.
+    fn membership_entries(&self) -> Result<Vec<MembershipEntry>, DataError> {
+        let entries = self.log_tail.entries.iter().filter(|entry| entry.kind == EntryKind::Membership);
+        let decode = |entry: &LogEntry| {
+            MembershipEntry::decode(&entry.data)
+                .map_err(|error| DataError::Inconsistent(format!("log entry {}: {error}", entry.index)))
+        };
+        entries.map(decode).collect()
     }
 
     /// Index and term of the last entry.
@@ -201,7 +234,6 @@ mod tests {
 
     use ostler_storage::{Batch, ExpectIdentity, HardState as Written, LogOptions, SimDisk};
     use ostler_tree::Member;
-    use ostler_types::ServerId;
     use ostler_types::member::ServerSpec;
 
     use super::*;
@@ -291,6 +323,27 @@ mod tests {
         assert!(has_others(&[2, 3], &[step(1, 2)]).unwrap());
         assert!(!has_others(&[2], &[step(1, 2)]).unwrap());
         assert!(matches!(has_others(&[], &[step(9, 2)]), Err(DataError::Inconsistent(_))));
+    }
+
+    #[test]
+    fn the_owner_of_the_data_is_the_server_that_the_end_of_the_log_assigns_its_node_to() {
+        let owner = |server: i64, entries: &[LogEntry]| {
+            let mut data = founder(&SimDisk::new(1), &[2, 3]);
+            data.log_tail.entries = entries.to_vec();
+            match data.check_owner(server.to_string().parse().unwrap()) {
+                Ok(()) => server,
+                Err(DataError::OtherServer { owner, .. }) => owner.get(),
+                Err(error) => panic!("{error}"),
+            }
+        };
+        let added_as = |slot: u8| {
+            let entry = step(2, 1);
+            LogEntry { data: [&entry.data[..], &[1, slot]].concat().into(), ..entry }
+        };
+        assert_eq!([1, 2, 4, 1_000].map(|server| owner(server, &[step(0, 2)])), [1; 4]);
+        assert_eq!(owner(4, &[step(1, 1)]), 4, "a removed server may take another id");
+        assert_eq!([1, 4].map(|server| owner(server, &[step(1, 1), added_as(4)])), [4; 2]);
+        assert_eq!(owner(1_000, &[step(1, 1), added_as(254)]), 1_000);
     }
 
     #[test]

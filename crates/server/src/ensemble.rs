@@ -50,7 +50,7 @@ pub(crate) fn open(
     let (directory, _) = recovery::directories(&config.data);
     let home = recovery::home(&config.data);
     if let Some(ensemble) = config.ensemble.as_ref().filter(|ensemble| ensemble.servers.len() > 1) {
-        let mut member = Member::new(&config.data, waits_for);
+        let mut member = Member::new(&config.data, ensemble.server_id, waits_for);
         return match member.start()? {
             Start::Unborn(unborn) => {
                 be_born(config, ensemble, (member, unborn), (sender, events), waits_for, certificates)
@@ -82,7 +82,7 @@ pub(crate) fn open(
     let ensemble = config.ensemble.as_ref().expect("a server without server lines is a standalone one");
     if let Some(node) = unborn {
         let unborn = Unborn { node, past: Past::New, place: Place::Empty(data_dir) };
-        let member = Member::new(&config.data, waits_for);
+        let member = Member::new(&config.data, ensemble.server_id, waits_for);
         return be_born(config, ensemble, (member, unborn), (sender, events), waits_for, certificates);
     }
     home.withdraw_word().map_err(RecoveryError::from)?;
@@ -354,7 +354,8 @@ mod tests {
         std::fs::create_dir(&old).unwrap();
         std::fs::write(old.join("log.1"), "").unwrap();
         let unborn = Unborn { node: 7, past: Past::New, place: Place::Empty(data_dir) };
-        let (ensemble, member) = (config.ensemble.as_ref().unwrap(), Member::new(&config.data, &waits_for));
+        let (ensemble, member) =
+            (config.ensemble.as_ref().unwrap(), Member::new(&config.data, 1.into(), &waits_for));
         be_born(&config, ensemble, (member, unborn), (&sender, &events), &waits_for, &Arc::default())
             .unwrap();
         assert!(matches!(

@@ -7,6 +7,7 @@ use std::path::Path;
 use ostler_node::{Home, Host, Past, Place, SetAside, Start, Unborn};
 use ostler_storage::{DataDir, Identity};
 use ostler_tree::State;
+use ostler_types::ServerId;
 
 use crate::clock;
 use crate::config::DataConfig;
@@ -19,14 +20,15 @@ use crate::turn_away::WaitsFor;
 /// A server whose configuration has other servers too.
 pub(crate) struct Member<'a> {
     config: &'a DataConfig,
+    server: ServerId,
     waits_for: &'a WaitsFor,
     /// What it would found a cluster with, if that is not an empty tree.
     pub(crate) volume: Option<Box<Volume>>,
 }
 
 impl<'a> Member<'a> {
-    pub(crate) fn new(config: &'a DataConfig, waits_for: &'a WaitsFor) -> Member<'a> {
-        Member { config, waits_for, volume: None }
+    pub(crate) fn new(config: &'a DataConfig, server: ServerId, waits_for: &'a WaitsFor) -> Member<'a> {
+        Member { config, server, waits_for, volume: None }
     }
 
     /// Looks what it has to go on from.
@@ -90,7 +92,9 @@ impl Host for Member<'_> {
     }
 
     fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, RecoveryError> {
-        recovery::recover(data_dir, fresh, self.config)
+        let recovered = recovery::recover(data_dir, fresh, self.config)?;
+        recovered.data.check_owner(self.server)?;
+        Ok(recovered)
     }
 
     fn fault(&mut self, error: &RecoveryError) -> Option<String> {
@@ -144,7 +148,7 @@ mod tests {
     }
 
     fn start(config: &DataConfig) -> Start<Recovered> {
-        Member::new(config, &WaitsFor::default()).start().unwrap()
+        Member::new(config, 1.into(), &WaitsFor::default()).start().unwrap()
     }
 
     fn unborn(config: &DataConfig) -> Unborn {
@@ -160,7 +164,7 @@ mod tests {
     /// Joins a cluster.
     fn begin_life(config: &DataConfig, unborn: Unborn) -> Result<Identity, RecoveryError> {
         let identity = Identity { cluster_id: 7, node_id: unborn.node };
-        let read = Member::new(config, &WaitsFor::default()).begin_life(unborn, identity, None)?;
+        let read = Member::new(config, 1.into(), &WaitsFor::default()).begin_life(unborn, identity, None)?;
         assert_eq!(read.data.identity, identity);
         Ok(identity)
     }
@@ -264,12 +268,15 @@ mod tests {
     #[test]
     fn a_member_brings_the_data_of_zookeeper_and_does_not_go_on_if_zookeeper_has() {
         let ((root, config), waits_for) = (take_over::tests::volume("stopped"), WaitsFor::default());
-        let mut member = Member::new(&config, &waits_for);
+        let mut member = Member::new(&config, 1.into(), &waits_for);
         let Ok(Start::Unborn(unborn)) = member.start() else { panic!("there is no data of ours") };
         assert_eq!(unborn.past, Past::ZooKeeper(member.volume.unwrap().age));
         begin_life(&config, unborn).unwrap();
         data(&config);
         std::fs::write(root.path().join("version-2/log.ffff"), "").unwrap();
-        assert!(matches!(Member::new(&config, &waits_for).start(), Err(RecoveryError::ZooKeeperWentOn(_))));
+        assert!(matches!(
+            Member::new(&config, 1.into(), &waits_for).start(),
+            Err(RecoveryError::ZooKeeperWentOn(_))
+        ));
     }
 }

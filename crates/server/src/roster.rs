@@ -188,7 +188,12 @@ impl KnownServers for Roster {
             return Err(Refusal { code: RefusalCode::Versions, reason });
         }
         let (node, is_born) = (NodeId(from.node_id), from.cluster_id.is_some());
-        Ok(Standing::of(from.server_id, node, is_born, &state.read()))
+        let state = state.read();
+        let membership = state.membership();
+        match membership.server_of(node).map(|slot| membership.id_of(slot)) {
+            Some(owner) if owner != from.server_id => Err(Refusal::copied(owner, from)),
+            _ => Ok(Standing::of(from.server_id, node, is_born, &state)),
+        }
     }
 
     /// A server of this cluster has introduced itself. If this one lags behind it may not know the other, which may lead by
@@ -402,6 +407,18 @@ pub(crate) mod tests {
         assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c} {elsewhere}")]);
         roster.set_state(state_with(&lines[..2], 2));
         assert_eq!(dialed(), only_b);
+    }
+
+    #[test]
+    fn a_server_with_the_node_of_another_member_is_refused() {
+        let roster = roster();
+        roster.set_state(state_with(&["a:1:9", "b:1:9", "c:1:9"], 3));
+        let mut copy = hello(2, "");
+        assert_eq!(roster.standing(&copy), Ok(Standing::Member));
+        copy.from.server_id = 3.into();
+        let refusal = roster.standing(&copy).unwrap_err();
+        assert_eq!(refusal.code, RefusalCode::Copied);
+        assert!(refusal.reason.starts_with("server 2 and server 3 both run with the disk"), "{refusal}");
     }
 
     #[test]

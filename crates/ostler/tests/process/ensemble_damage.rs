@@ -179,3 +179,25 @@ fn what_was_acknowledged_before_two_of_three_were_killed_is_there_when_they_are_
         compare(&ensemble.servers).await;
     });
 }
+
+#[test]
+fn a_member_with_a_copy_of_another_members_data_joins_as_a_new_node() {
+    let mut ensemble = Ensemble::form(&[]);
+    let (source, copy) = (ensemble.follower(), ensemble.wait_until_all_serve());
+    block_on(async { write(&ensemble.servers[source].client().await, "before", 10).await });
+    for server in [source, copy] {
+        ensemble.servers[server].kill();
+    }
+    ensemble.servers[copy].restore(&ensemble.servers[source].data_dir);
+    for server in [source, copy] {
+        ensemble.servers[server].start();
+    }
+    ensemble.wait_until_all_serve();
+    let (owner, member) = (ensemble.servers[source].id, &ensemble.servers[copy]);
+    member.wait_for_log(&format!("the data directory belongs to server {owner}, but myid is {}", member.id));
+    assert_eq!(aside(member).len(), 1);
+    block_on(async {
+        write(&member.client().await, "after", 10).await;
+        compare(&ensemble.servers).await;
+    });
+}

@@ -165,6 +165,10 @@ impl Dialer {
     async fn link(&mut self, introduced: Introduced, mark: Option<Mark>) -> Attempt {
         let Introduced { stream, address, hello, version, standing, wants_secret, .. } = introduced;
         let (server_id, node_id) = (self.server_id, hello.from.node_id);
+        if let Err(refusal) = self.shared.check_node_is_unique(&hello) {
+            self.complain(&DialError::RefusedByUs { address, refusal });
+            return Attempt::Failed;
+        }
         self.shared.membership.met(&hello);
         self.known_good = Some(address);
         self.missed = None;
@@ -172,7 +176,8 @@ impl Dialer {
         self.good_news();
         tracing::debug!(server = server_id.get(), %address, "linked");
         let mut link = OpenLink::new(&self.shared, server_id, node_id, wants_secret);
-        self.shared.links.linked.lock().insert(server_id, Linked { address, version });
+        let linked = Linked { address, version, node_id, incarnation: hello.from.incarnation };
+        self.shared.links.linked.lock().insert(server_id, linked);
         let is_proven = mark.is_some();
         let number = link.queue.number;
         self.shared.emit(PeerEvent::Up { hello, version, standing, link: number });
@@ -487,7 +492,7 @@ mod tests {
     async fn a_link_that_ends_leaves_no_trace() {
         let (shared, _events) = super::super::tests::shared();
         let link = OpenLink::new(&shared, 2.into(), 7, true);
-        let linked = Linked { address: ([127, 0, 0, 1], 1).into(), version: 1 };
+        let linked = Linked { address: ([127, 0, 0, 1], 1).into(), version: 1, node_id: 7, incarnation: 1 };
         shared.links.linked.lock().insert(2.into(), linked);
         assert_eq!(shared.open_links.get(), 1);
         drop(link);

@@ -20,6 +20,7 @@ use super::greet::{self, GreetError, Said};
 use super::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
 use super::judge::judge;
 use super::proof::{self, Mark, Transcript};
+use super::question::Linked;
 use super::shared::Shared;
 use super::socket::{self, Stream};
 use super::{PeerEvent, Standing, question, secure, transfer};
@@ -56,8 +57,14 @@ struct Incoming {
 }
 
 impl Connected {
-    /// Whether a server may connect besides the connected ones.
-    fn admit(&self, hello: &Hello) -> Result<(), Refusal> {
+    /// The server id and node id of each link.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = (ServerId, u64)> {
+        self.by_server.iter().map(|(&server_id, incoming)| (server_id, incoming.node_id))
+    }
+
+    /// Whether a server may connect besides the connected ones. Of two processes with one disk, the one that answers at the server's
+    /// address (`dialed`) is admitted, and otherwise the later one.
+    fn admit(&self, hello: &Hello, dialed: Option<&Linked>) -> Result<(), Refusal> {
         let from = &hello.from;
         let Some(first) = self.by_server.get(&from.server_id) else { return Ok(()) };
         let refuse = |code, reason| Err(Refusal { code, reason });
@@ -73,6 +80,7 @@ impl Connected {
         }
         if first.incarnation != from.incarnation
             && self.replaced.get(&from.server_id) == Some(&(from.node_id, from.incarnation))
+            && dialed.is_none_or(|dialed| dialed.incarnation != from.incarnation)
         {
             return refuse(
                 RefusalCode::Copied,
@@ -219,7 +227,7 @@ async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, str
     };
     drop(stranger);
     let Guest { hello, we_are_born, is_trusted, marks: [theirs, ours] } = guest;
-    if shared.connected.borrow().admit(&hello).is_err() {
+    if admit(&shared, &hello).is_err() {
         // Another one was faster. This one hears why when it tries again.
         return;
     }
@@ -250,6 +258,12 @@ async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, str
     }
 }
 
+/// Whether a server may connect besides those that are connected now.
+fn admit(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
+    shared.check_node_is_unique(hello)?;
+    shared.connected.borrow().admit(hello, shared.links.linked.lock().get(&hello.from.server_id))
+}
+
 /// Secures a connection if it is to be, and exchanges introductions. `None` if the other server cannot stay.
 async fn welcome(
     shared: &Shared,
@@ -278,8 +292,9 @@ async fn meet(
         if common.is_none() {
             shared.trust.admit_unproven(&mine, &hello, shown.as_ref())?;
         }
-        shared.connected.borrow().admit(&hello)?;
-        Ok((version, shared.standing(&hello)?))
+        let standing = shared.standing(&hello)?;
+        admit(shared, &hello)?;
+        Ok((version, standing))
     });
     let is_trusted = common.is_some() || !shared.trust.is_required();
     let (version, standing) = match judged {

@@ -1,7 +1,9 @@
 //! Whether two servers may talk to each other. Both sides judge by the same rules; the words name both servers, so
 //! that they are right in either one's log.
 
-use super::hello::{Hello, Purpose, Refusal, RefusalCode};
+use ostler_types::ServerId;
+
+use super::hello::{Hello, Myself, Purpose, Refusal, RefusalCode};
 
 /// Judges `them` by what `me` says of itself; returns the protocol version to speak. What needs the membership, other
 /// connections or a secret is not judged here.
@@ -38,14 +40,7 @@ fn judge_identity(me: &Hello, them: &Hello) -> Result<(), Refusal> {
         );
     }
     if them.from.node_id == me.from.node_id {
-        return refuse(
-            RefusalCode::Copied,
-            format!(
-                "server {my_id} and server {their_id} both run with the disk of node {:016x}: a data directory was \
-                 copied; remedy: empty the copy's dataDir and dataLogDir and let it join as a new server",
-                me.from.node_id
-            ),
-        );
+        return Err(Refusal::copied(my_id, &them.from));
     }
     if their_id == my_id {
         return refuse(
@@ -99,6 +94,18 @@ fn judge_release(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
 }
 
 impl Refusal {
+    /// `other` has the same node id as server `server_id`.
+    pub(crate) fn copied(server_id: ServerId, other: &Myself) -> Refusal {
+        Refusal {
+            code: RefusalCode::Copied,
+            reason: format!(
+                "server {server_id} and server {} both run with the disk of node {:016x}: a data directory was \
+                 copied; remedy: empty the copy's dataDir and dataLogDir and let it join as a new server",
+                other.server_id, other.node_id
+            ),
+        }
+    }
+
     /// `dialing` has not found whom it looked for, but `found`.
     pub(super) fn other_server(dialing: &Hello, found: &Hello) -> Refusal {
         Refusal {
@@ -114,7 +121,7 @@ impl Refusal {
 
 #[cfg(test)]
 mod tests {
-    use super::super::hello::{Myself, Versions, tests::myself};
+    use super::super::hello::{Versions, tests::myself};
     use super::*;
 
     fn hello(from: Myself, to_server_id: u8) -> Hello {

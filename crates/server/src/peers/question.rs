@@ -127,6 +127,9 @@ pub(super) struct Linked {
     pub(super) address: SocketAddr,
     /// Of the protocol.
     pub(super) version: u16,
+    /// The disk and the process that answered at that address.
+    pub(super) node_id: u64,
+    pub(super) incarnation: u64,
 }
 
 /// Asks, and hands the answer to the thread or task that waits.
@@ -146,7 +149,7 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, question: &[u8]) -> 
     }
     let _place = shared.asking.acquire().await.expect("nobody closes it");
     let linked = shared.links.linked.lock().get(&server_id).copied();
-    let Linked { address, version } = linked.ok_or(AskError::NotConnected(server_id))?;
+    let Linked { address, version, .. } = linked.ok_or(AskError::NotConnected(server_id))?;
     if version < ANSWERS {
         return Err(AskError::Older(server_id));
     }

@@ -155,6 +155,20 @@ impl Shared {
         self.membership.standing(hello)
     }
 
+    /// Frames are addressed by node id, so one node must not be connected under two server ids. The first connection stays.
+    ///
+    /// # Errors
+    /// Another server is connected with this node id, in either direction.
+    pub(super) fn check_node_is_unique(&self, hello: &Hello) -> Result<(), Refusal> {
+        let (from, linked, connected) = (&hello.from, self.links.linked.lock(), self.connected.borrow());
+        let outgoing = linked.iter().map(|(&server_id, linked)| (server_id, linked.node_id));
+        let mut all = outgoing.chain(connected.nodes());
+        match all.find(|&(server_id, node_id)| node_id == from.node_id && server_id != from.server_id) {
+            Some((first, _)) => Err(Refusal::copied(first, from)),
+            None => Ok(()),
+        }
+    }
+
     /// Whether the membership says that the server is there. A secret goes nowhere else.
     pub(super) fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {
         self.membership.is_home(server_id, address)

@@ -199,3 +199,32 @@ fn two_processes_with_one_disk_do_not_take_turns() {
     assert_eq!(second.send(&one, b"second"), Sent::Queued);
     assert_eq!(one.wait_frames(2, 1), ["second"]);
 }
+
+#[test]
+fn of_two_processes_with_one_disk_the_one_at_the_servers_address_stays() {
+    let log = Log::start();
+    let (mut one, mut member) = pair();
+    assert_eq!(member.send(&one, b"before"), Sent::Queued);
+    assert_eq!(one.wait_frames(2, 1), ["before"]);
+    let mut copy = saying(Myself { incarnation: 77, ..myself(2) });
+    copy.peers.set_targets(vec![one.target()]);
+    copy.wait_down(1);
+    log.wait("server 2 runs twice");
+    member.wait_up(1);
+    assert_eq!(member.send(&one, b"after"), Sent::Queued);
+    assert_eq!(one.wait_frames(2, 1), ["after"]);
+}
+
+#[test]
+fn a_copy_of_a_disk_under_another_server_id_does_not_replace_the_link() {
+    let log = Log::start();
+    let (one, mut member) = pair();
+    let copy = saying(Myself { node_id: member.node_id(), ..myself(3) });
+    copy.peers.set_targets(vec![one.target()]);
+    one.peers.set_targets(vec![member.target(), copy.target()]);
+    let reason = "server 2 and server 3 both run with the disk of node 00000000000000d2";
+    log.wait(&format!("this server refuses {}: {reason}", copy.address()));
+    log.wait(&format!("{} refuses this server: {reason}", one.address()));
+    assert_eq!(one.send(&member, b"for the member"), Sent::Queued);
+    assert_eq!(member.wait_frames(1, 1), ["for the member"]);
+}

@@ -462,6 +462,10 @@ impl CoreThread {
             self.note_propagation();
         }
         let effects = self.core.take_effects();
+        // Published before the frontends are woken: a client that gets the reply to a reconfig may ask for the role next.
+        if effects.iter().any(changes_role) {
+            *self.status.lock() = self.core.status();
+        }
         let mut outgoing: Option<(NodeId, Delivery, Vec<Bytes>)> = None;
         for effect in effects {
             if let CoreEffect::Send { node, frame, must_deliver } = effect {
@@ -623,6 +627,13 @@ impl CoreThread {
             self.stats.session_expired(last_end.map_or(Cause::Unknown, Cause::of_last_end));
         }
     }
+}
+
+fn changes_role(effect: &CoreEffect) -> bool {
+    matches!(
+        effect,
+        CoreEffect::News(News::Nodes(_) | News::Leader { .. } | News::Installed { .. } | News::Removed)
+    )
 }
 
 #[cfg(test)]

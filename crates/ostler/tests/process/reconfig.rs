@@ -69,7 +69,7 @@ fn a_server_joins_as_an_observer_is_promoted_and_others_leave() {
     ensemble.wait_for_mode(4, &["observer"]);
     assert_eq!(ensemble.members(4), [1, 2, 3, 4]);
     assert_eq!(ensemble.add(4, 4, "participant").unwrap(), [1, 2, 3, 4]);
-    ensemble.wait_for_mode(4, &["follower"]);
+    assert_eq!(ensemble.mode(4).as_deref(), Some("follower"), "the server that answered shows its new role");
     let files = || std::fs::read_to_string(ensemble.config_file(1)).unwrap();
     let has_line = || {
         let text = files();

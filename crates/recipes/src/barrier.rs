@@ -5,7 +5,7 @@ use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, Version
 use crate::contend::Layout;
 use crate::error::Error;
 use crate::fence::Held;
-use crate::place::{Place, create_above, is_connection_loss, join, unique_id};
+use crate::place::{Place, create_above, is_connection_loss, join, retried, unique_id};
 
 /// A barrier that holds back all programs that wait at it, while it is raised. A raised barrier is a persistent znode,
 /// so it outlives the program that raised it.
@@ -113,7 +113,7 @@ impl Barrier {
     /// [`Error::Client`]
     pub async fn wait(&self) -> Result<(), Error> {
         loop {
-            match self.client.get_data_and_watch(&self.path).await {
+            match retried(|| self.client.get_data_and_watch(&self.path)).await {
                 // If the watch has ended without an event, the next request says why.
                 Ok((_, _, changed)) => drop(changed.await),
                 Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => return Ok(()),
@@ -185,11 +185,11 @@ impl DoubleBarrier {
         let ready = join(&self.path, READY);
         loop {
             // Set before the members are counted, because any member that counts enough of them creates this znode.
-            let (there, created) = session.exists_and_watch(&ready).await?;
+            let (there, created) = retried(|| session.exists_and_watch(&ready)).await?;
             if there.is_some() {
                 break;
             }
-            let (names, _) = session.get_children(&self.path).await?;
+            let (names, _) = retried(|| session.get_children(&self.path)).await?;
             if members(&names).len() >= self.members {
                 match session.create(&ready, b"", CreateMode::Persistent).await {
                     Ok(_) | Err(ClientError::Server { code: ErrorCode::NodeExists, .. }) => break,
@@ -271,7 +271,7 @@ impl Entered {
         let own = self.held.path().rsplit('/').next().unwrap_or_default().to_owned();
         let mut held = Some(self.held);
         loop {
-            let names = match session.get_children(&self.path).await {
+            let names = match retried(|| session.get_children(&self.path)).await {
                 Ok((names, _)) => names,
                 Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Vec::new(),
                 Err(error) => return Err(error.into()),
@@ -286,7 +286,7 @@ impl Entered {
                     name
                 }
             };
-            match session.get_data_and_watch(&join(&self.path, watched)).await {
+            match retried(|| session.get_data_and_watch(&join(&self.path, watched))).await {
                 Ok((_, _, changed)) => tokio::select! {
                     // The next look tells what has changed.
                     _ = changed => {}

@@ -4,7 +4,7 @@ use ostler_client::{Client, CreateMode, Error, ErrorCode, EventType, OneshotWatc
 
 use crate::fence::Held;
 use crate::order::{Turn, in_order, turn};
-use crate::place::{Place, join, unique_id};
+use crate::place::{Place, join, retried, unique_id};
 
 /// The names of a recipe's znodes. All contenders are recognized, whatever their names, but other programs recognize
 /// only names of their own layout.
@@ -77,9 +77,10 @@ impl Contender {
         paths: impl Iterator<Item = String>,
     ) -> Result<Vec<Contender>, Error> {
         // All requests are sent before the first answer comes.
-        let asked: Vec<_> = paths.map(|path| (client.get_data(&path), path)).collect();
+        let asked: Vec<_> =
+            paths.map(|path| (path.clone(), retried(move || client.get_data(&path)))).collect();
         let mut contenders = Vec::with_capacity(asked.len());
-        for (answer, path) in asked {
+        for (path, answer) in asked {
             match answer.await {
                 Ok((data, _)) => contenders.push(Contender { path, data }),
                 Err(Error::Server { code: ErrorCode::NoNode, .. }) => {}
@@ -155,7 +156,8 @@ impl Contest {
         let mut status = session.status();
         status.mark_unchanged();
         // Both requests are sent before the first answer comes.
-        let own = session.exists_and_watch(&place.path());
+        let own_path = place.path();
+        let own = retried(|| session.exists_and_watch(&own_path));
         let left = self.watch(&session, path).await?;
         place.watch(own.await);
         let Some(left) = left else { return Ok(false) };
@@ -167,14 +169,14 @@ impl Contest {
 
     /// A watch that fires when the contender at `path` leaves, or earlier. `None` if it has left already.
     async fn watch(&self, session: &Client, path: &str) -> Result<Option<OneshotWatch>, Error> {
-        match session.exists_and_watch(path).await {
+        match retried(|| session.exists_and_watch(path)).await {
             Ok((stat, changed)) => return Ok(stat.map(|_| changed)),
             // Since ZooKeeper 3.9.2 (ZOOKEEPER-2590) `exists` needs READ on the znode. READ on the parent is enough to
             // watch its children, but then every contender that comes or leaves wakes this one.
             Err(Error::Server { code: ErrorCode::NoAuth, .. }) => {}
             Err(error) => return Err(error),
         }
-        match session.get_children_and_watch(&self.path).await {
+        match retried(|| session.get_children_and_watch(&self.path)).await {
             Ok((names, _, changed)) => {
                 let is_there = names.iter().any(|name| join(&self.path, name) == path);
                 Ok(is_there.then_some(changed))
@@ -204,7 +206,7 @@ impl Contest {
     async fn look(&self, place: &Place) -> Result<Look, Error> {
         let session = place.session();
         loop {
-            let names = match session.get_children(&self.path).await {
+            let names = match retried(|| session.get_children(&self.path)).await {
                 Ok((names, _)) => names,
                 Err(Error::Server { code: ErrorCode::NoNode, .. }) => return Ok(Look::Gone),
                 Err(error) => return Err(error),
@@ -226,7 +228,7 @@ impl Contest {
 
     /// All contenders, in order.
     pub(crate) async fn contenders(&self) -> Result<Vec<Contender>, Error> {
-        let names = match self.client.get_children(&self.path).await {
+        let names = match retried(|| self.client.get_children(&self.path)).await {
             Ok((names, _)) => names,
             Err(Error::Server { code: ErrorCode::NoNode, .. }) => Vec::new(),
             Err(error) => return Err(error),

@@ -3,7 +3,7 @@
 use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, LossCause, Version};
 
 use crate::error::Error;
-use crate::place::create_above;
+use crate::place::{create_above, retried};
 
 /// A number that many programs can change at the same time. No change is lost.
 ///
@@ -117,7 +117,7 @@ impl Counter {
 
     /// The value and the znode's version; `None` if there is no znode.
     async fn look(&self) -> Result<Option<(i64, i32)>, Error> {
-        match self.client.get_data(&self.path).await {
+        match retried(|| self.client.get_data(&self.path)).await {
             Ok((data, stat)) => match self.format.read(&data) {
                 Some(value) => Ok(Some((value, stat.version))),
                 None => Err(Error::NotANumber { path: self.path.clone() }),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use ostler_client::{Client, CreateOptions, ErrorCode, Multi, Version, WriteResult};
 
 use crate::error::{Error, Lost};
-use crate::place::Place;
+use crate::place::{Place, retried};
 
 /// Pause before a request is repeated that could not be answered.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
@@ -245,7 +245,7 @@ impl Fence {
 
     async fn znode_gone(&self) -> Lost {
         loop {
-            match self.session.exists_and_watch(&self.path).await {
+            match retried(|| self.session.exists_and_watch(&self.path)).await {
                 Ok((Some(_), changed)) => {
                     // The next look tells what has changed.
                     let _ = changed.await;
@@ -397,7 +397,7 @@ impl<'a> FencedMulti<'a> {
             Err(ClientError::SessionEnded(end)) => Err(Lost::SessionEnded(end).into()),
             // The reply was lost, and the server does not remember which operation of a long multi has failed.
             Err(error @ ClientError::Server { code: ErrorCode::NoNode, .. }) => {
-                match self.fence.session.exists(&self.fence.path).await {
+                match retried(|| self.fence.session.exists(&self.fence.path)).await {
                     Ok(None) => Err(Lost::Deleted.into()),
                     _ => Err(error.into()),
                 }

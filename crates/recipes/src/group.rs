@@ -7,7 +7,7 @@ use ostler_client::{Client, Error as ClientError, ErrorCode};
 use crate::cache::Cache;
 use crate::contend::Contender;
 use crate::error::Error;
-use crate::place::join;
+use crate::place::{join, retried};
 use crate::presence::Presence;
 
 /// The members of a group, or the instances of a service. Each exists as long as its program runs, and everybody can
@@ -85,7 +85,7 @@ impl Group {
     /// # Errors
     /// [`Error::Client`]
     pub async fn members(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
-        let names = match self.client.get_children(&self.path).await {
+        let names = match retried(|| self.client.get_children(&self.path)).await {
             Ok((names, _)) => names,
             Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Vec::new(),
             Err(error) => return Err(error.into()),

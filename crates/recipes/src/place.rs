@@ -164,7 +164,7 @@ impl Entry {
     async fn names(&self) -> Result<Vec<String>, Error> {
         // The outcome may be known only to servers that are ahead of this one.
         self.session.sync(&self.parent).await?;
-        match self.session.get_children(&self.parent).await {
+        match retried(|| self.session.get_children(&self.parent)).await {
             Ok((mut names, _)) => {
                 names.retain(|name| name.starts_with(&self.stem));
                 Ok(names)
@@ -177,7 +177,7 @@ impl Entry {
     /// Looks for the znode after an attempt whose answer was lost.
     async fn find(&self) -> Result<Option<Entry>, Error> {
         for name in self.names().await? {
-            if let Some(stat) = self.session.exists(&self.path(&name)).await? {
+            if let Some(stat) = retried(|| self.session.exists(&self.path(&name))).await? {
                 return Ok(Some(Entry { name, created_by: stat.czxid.0, ..self.clone() }));
             }
         }
@@ -225,6 +225,23 @@ pub(crate) fn is_connection_loss(error: &Error) -> bool {
         // The client is closed for good.
         Error::NotSent { cause, .. } => !matches!(cause, LossCause::ClosedHere),
         _ => false,
+    }
+}
+
+/// Sends a read at once, and again whenever its reply is lost. The client does not repeat a read that a later write has overtaken, and on a
+/// shared session any task may have sent such a write. The recipes do not depend on that order.
+pub(crate) fn retried<T, F: Future<Output = Result<T, Error>>>(
+    send: impl Fn() -> F,
+) -> impl Future<Output = Result<T, Error>> {
+    let mut reply = send();
+    async move {
+        loop {
+            match reply.await {
+                Err(Error::OutcomeUnknown { .. }) => {}
+                done => return done,
+            }
+            reply = send();
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::{Error, cancelled};
 use crate::fence::{Fence, PAUSE};
-use crate::place::{create_above, is_connection_loss, is_passing};
+use crate::place::{create_above, is_connection_loss, is_passing, retried};
 
 /// An ephemeral znode at a fixed path that exists as long as this value does. It is created again if somebody deletes
 /// it, and in the next session if [`Options::successor`](ostler_client::Options::successor) is set. It is good for the
@@ -259,7 +259,7 @@ impl Keeper {
                 return create_above(session, &self.path).await;
             }
             Err(ClientError::Server { code: ErrorCode::NodeExists, .. }) => {
-                let (there, changed) = session.exists_and_watch(&self.path).await?;
+                let (there, changed) = retried(|| session.exists_and_watch(&self.path)).await?;
                 let Some(stat) = there else { return Ok(()) };
                 if !self.has_created(&stat) {
                     tokio::select! {
@@ -326,7 +326,7 @@ impl Keeper {
             Created::Perhaps => session.sync(&self.path).await?,
             Created::By(_) => {}
         }
-        let there = session.exists(&self.path).await?;
+        let there = retried(|| session.exists(&self.path)).await?;
         if !there.is_some_and(|stat| self.has_created(&stat)) {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use crate::contend::{Contest, Layout};
 use crate::error::{Error, Lost};
 use crate::fence::PAUSE;
-use crate::place::{create_parent, is_connection_loss, is_passing, join, unique_id};
+use crate::place::{create_parent, is_connection_loss, is_passing, join, retried, unique_id};
 
 /// A queue of entries. Each belongs to one consumer at a time, until it is finished.
 ///
@@ -168,7 +168,7 @@ impl Queue {
     /// # Errors
     /// [`Error::Client`]
     pub async fn len(&self) -> Result<usize, Error> {
-        match self.gate.client.get_children(&self.entries()).await {
+        match retried(|| self.gate.client.get_children(&self.entries())).await {
             Ok((names, _)) => Ok(names.len()),
             Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Ok(0),
             Err(error) => Err(error.into()),
@@ -224,7 +224,7 @@ impl Queue {
             }
         };
         if claimed {
-            match session.get_data(&entry).await {
+            match retried(|| session.get_data(&entry)).await {
                 Ok((data, _)) => return Ok(Some(Entry { path: entry, data, claim })),
                 Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => {}
                 Err(error) => return Err(error.into()),
@@ -239,7 +239,7 @@ impl Queue {
 /// The children of a znode and a watch for further ones. A missing znode is created.
 async fn list(session: &Client, path: &str) -> Result<(Vec<String>, OneshotWatch), ClientError> {
     loop {
-        match session.get_children_and_watch(path).await {
+        match retried(|| session.get_children_and_watch(path)).await {
             Ok((names, _, changed)) => return Ok((names, changed)),
             Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => {
                 create_parent(session, Layout::Kazoo, path).await?
@@ -370,7 +370,7 @@ impl Claim {
 async fn is_claimed_by(session: &Client, path: &str, id: &str) -> Result<bool, ClientError> {
     // The outcome may be known only to servers that are ahead of this one.
     session.sync(path).await?;
-    match session.get_data(path).await {
+    match retried(|| session.get_data(path)).await {
         Ok((data, _)) => Ok(data == id.as_bytes()),
         Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Ok(false),
         Err(error) => Err(error),

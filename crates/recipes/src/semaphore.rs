@@ -5,7 +5,7 @@ use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode};
 use crate::contend::{Contender, Contest, Layout};
 use crate::error::Error;
 use crate::fence::{Fence, Held};
-use crate::place::{Place, create_above, is_connection_loss, join};
+use crate::place::{Place, create_above, is_connection_loss, join, retried};
 
 /// A limited number of leases, given in the order of asking.
 ///
@@ -152,7 +152,7 @@ impl Semaphore {
     /// [`Error::Client`]
     pub async fn holders(&self) -> Result<Vec<Contender>, Error> {
         let client = &self.gate.client;
-        let names = match client.get_children(&self.leases()).await {
+        let names = match retried(|| client.get_children(&self.leases())).await {
             Ok((names, _)) => names,
             Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Vec::new(),
             Err(error) => return Err(error.into()),
@@ -176,7 +176,7 @@ impl Semaphore {
         }
         let leases = self.leases();
         loop {
-            let changed = match session.get_children_and_watch(&leases).await {
+            let changed = match retried(|| session.get_children_and_watch(&leases)).await {
                 Ok((names, _, changed)) if names.len() >= self.limit => changed,
                 Ok(_) | Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => break,
                 Err(error) => return Err(error.into()),
@@ -198,7 +198,7 @@ impl Semaphore {
         let lease = Place::take(session, self.gate.layout, &leases, stem, &self.gate.data, mode).await?;
         // If somebody has deleted the gate's znode, another program may have counted the leases before this one
         // existed.
-        let has_gate = session.exists(gate.path()).await?.is_some();
+        let has_gate = retried(|| session.exists(gate.path())).await?.is_some();
         Ok(has_gate.then(|| Held::new(lease)))
     }
 
@@ -206,7 +206,7 @@ impl Semaphore {
     async fn agree(&self, session: &Client) -> Result<(), Error> {
         let asked = self.limit;
         loop {
-            match session.get_data(&self.path).await {
+            match retried(|| session.get_data(&self.path)).await {
                 Ok((data, _)) => {
                     let there = std::str::from_utf8(&data).ok().and_then(|text| text.parse().ok());
                     return match there {

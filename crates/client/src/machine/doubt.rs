@@ -12,6 +12,7 @@ use ostler_types::{Generation, Xid, Zxid};
 use ostler_wire::{OpCode, Request as Frame, Response, WriteEnd, WritesInDoubt, in_doubt};
 
 use super::features::data_of_server;
+use super::overtaken::Overtaken;
 use super::requests::{self, Reply, Request};
 use super::serving::What;
 use super::{Caller, Machine, Phase};
@@ -26,6 +27,8 @@ pub(super) enum Fate {
     ToSend,
     /// It was sent and not answered.
     InDoubt(Doubt),
+    /// It is a read that was sent before a write in doubt. The outcome of that write decides whether it is [`Overtaken`].
+    BeforeDoubt,
     /// Its answer is known and waits for its turn.
     Answered(Box<Result<Reply, Error>>),
 }
@@ -66,12 +69,18 @@ impl Memory {
 
 /// The outcome of a write in doubt.
 enum End {
-    CarriedOutOrRefused(Result<Reply, Error>),
+    /// Its transaction, and its answer.
+    CarriedOutOrRefused(Zxid, Result<Reply, Error>),
     NothingDone,
     Unknown,
 }
 
 impl Doubt {
+    /// The limit for the reads before this write, if its outcome is unknown.
+    fn overtakes(&self) -> Overtaken {
+        Overtaken { as_of: self.seen, cause: self.cause.clone() }
+    }
+
     fn end(&self, op: OpCode, record: Option<&WritesInDoubt<'_>>) -> End {
         // The record must be of a later connection than the write; otherwise it belongs to another history of the
         // session, perhaps a restored copy. If it remembers writes of a later connection, another client is using this
@@ -84,7 +93,7 @@ impl Doubt {
         // The server may still remember an older write with this xid.
         let is_it = |end: &&WriteEnd<'_>| end.xid == self.xid && end.zxid > self.seen;
         match record.writes.iter().filter(|_| record.written_in == self.generation).find(is_it) {
-            Some(end) => End::CarriedOutOrRefused(answer(op, end)),
+            Some(end) => End::CarriedOutOrRefused(end.zxid, answer(op, end)),
             None => End::NothingDone,
         }
     }
@@ -111,7 +120,7 @@ impl<T: Caller> Machine<T> {
         };
         match (&request.fate, serving.memory) {
             (Fate::Answered(_), _) => false,
-            (Fate::InDoubt(_), _) => true,
+            (Fate::InDoubt(_) | Fate::BeforeDoubt, _) => true,
             // A read may be for an ephemeral that the session takes over from its predecessor, and that is not created
             // yet.
             (Fate::ToSend, Memory::Asked) if self.continuity.open() > 0 => true,
@@ -158,13 +167,16 @@ impl<T: Caller> Machine<T> {
         let (mut unknown, mut unsent) = (0, 0);
         // Once a write has failed, the writes behind it fail too: the program may have counted on it.
         let mut failed: Option<LossCause> = None;
+        let mut marked = 0;
         for mut request in std::mem::take(&mut self.queue) {
             match std::mem::take(&mut request.fate) {
                 Fate::InDoubt(doubt) => match doubt.end(request.op, record) {
-                    End::CarriedOutOrRefused(_) if self.config.plants.has(Planted::AppliedSentAgain) => {
+                    End::CarriedOutOrRefused(..) if self.config.plants.has(Planted::AppliedSentAgain) => {
                         self.queue.push_back(request);
                     }
-                    End::CarriedOutOrRefused(answer) => {
+                    End::CarriedOutOrRefused(zxid, answer) => {
+                        let overtaken = Overtaken { as_of: Zxid(zxid.0 - 1), cause: doubt.cause };
+                        overtaken.mark(&mut self.queue, &mut marked);
                         request.fate = Fate::Answered(Box::new(answer));
                         self.queue.push_back(request);
                     }
@@ -175,6 +187,7 @@ impl<T: Caller> Machine<T> {
                         failed = Some(doubt.cause);
                     }
                     End::Unknown => {
+                        doubt.overtakes().mark(&mut self.queue, &mut marked);
                         unknown += 1;
                         self.answer(request, Err(Error::outcome_unknown(doubt.cause.clone())));
                         failed = Some(doubt.cause);
@@ -187,6 +200,7 @@ impl<T: Caller> Machine<T> {
                     unsent += 1;
                     self.answer(request, Err(Error::not_sent(cause.clone())));
                 }
+                Fate::BeforeDoubt => self.queue.push_back(request),
                 fate => {
                     request.fate = fate;
                     self.queue.push_back(request);
@@ -210,13 +224,14 @@ impl<T: Caller> Machine<T> {
 
     /// Fails the writes in doubt when the session has ended and no server can be asked any more.
     pub(super) fn give_up_doubts(&mut self) {
-        let mut unknown = 0;
+        let (mut unknown, mut marked) = (0, 0);
         let mut others = VecDeque::new();
         for mut request in std::mem::take(&mut self.queue) {
             match std::mem::take(&mut request.fate) {
-                Fate::ToSend => others.push_back(request),
+                Fate::ToSend | Fate::BeforeDoubt => others.push_back(request),
                 Fate::Answered(answer) => self.replied_to_user(request, *answer),
-                Fate::InDoubt(_) => {
+                Fate::InDoubt(doubt) => {
+                    doubt.overtakes().mark(&mut others, &mut marked);
                     unknown += 1;
                     self.answer(request, Err(Error::outcome_unknown(LossCause::SessionEnded)));
                 }

@@ -82,6 +82,7 @@ mod continuity;
 mod doubt;
 mod ending;
 mod features;
+mod overtaken;
 mod requests;
 mod rotation;
 mod serving;

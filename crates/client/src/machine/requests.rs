@@ -9,6 +9,7 @@ use ostler_wire::{DecodeError, Limits, OpCode, Request as Frame, Response};
 
 use super::continuity::Ephemeral;
 use super::doubt::Fate;
+use super::overtaken::Overtaken;
 use super::watches::{WatchKind, WatcherId};
 use crate::error::{Error, RequestName, error_code};
 use ostler_connection::frames::{BODY_AT, XID_AT};
@@ -151,7 +152,8 @@ pub struct Reply {
 pub enum Retry {
     /// No request. All of them fail.
     Never,
-    /// Requests that change no znode: reads, `sync`, adding and removing watches. Repeating them does no harm.
+    /// Requests that change no znode: reads, `sync`, adding and removing watches. A read that was followed by a write
+    /// fails with [`Error::OutcomeUnknown`](crate::Error::OutcomeUnknown) if its second reply could show a state after that write.
     #[default]
     Reads,
     /// Also `setData`, `setACL` and `delete` with an exact version. If the second attempt finds another version, or no
@@ -225,6 +227,7 @@ pub(super) struct Request<T> {
     /// Whether it may have been carried out before it was sent again.
     pub(super) is_repeated: bool,
     pub(super) fate: Fate,
+    pub(super) overtaken: Option<Box<Overtaken>>,
 }
 
 impl<T> Request<T> {
@@ -243,6 +246,7 @@ impl<T> Request<T> {
             sends: 0,
             is_repeated: false,
             fate: Fate::ToSend,
+            overtaken: None,
         }
     }
 

@@ -12,6 +12,7 @@ use super::connecting::listing_timeout;
 use super::continuity::Step;
 use super::doubt::{Doubt, Fate, Memory};
 use super::features::Features;
+use super::overtaken::{self, Overtaken};
 use super::requests::{self, Effect, MOST_SENDS, Reply, Request};
 use super::shut_out::SHUT_OUT;
 use super::watches::{Batch, WatchKind};
@@ -281,7 +282,8 @@ impl<T: Caller> Machine<T> {
                 self.setting_watches -= usize::from(request.sets_watch());
                 continue;
             }
-            if let Some(error) = self.missing_feature(&request) {
+            let overtaken = request.overtaken.as_ref().and_then(|overtaken| overtaken.refuse(request.op));
+            if let Some(error) = overtaken.or_else(|| self.missing_feature(&request)) {
                 self.answer_in_turn(request, Box::new(Err(error)));
                 continue;
             }
@@ -479,7 +481,13 @@ impl<T: Caller> Machine<T> {
 
     fn replied(&mut self, what: What<T>, result: Result<Reply, Error>) {
         match what {
-            What::User(request) => self.replied_to_user(request, result),
+            What::User(request) => {
+                let result = match &request.overtaken {
+                    Some(overtaken) => overtaken.check(result),
+                    None => result,
+                };
+                self.replied_to_user(request, result);
+            }
             // A watch that the server does not have is as good as removed.
             What::Ping | What::RemoveWatch => {}
             What::Memory => {
@@ -718,10 +726,12 @@ impl<T: Caller> Machine<T> {
 
     /// Answers the requests of a lost connection, or keeps them for the next one.
     pub(super) fn drain(&mut self, serving: Serving<T>, cause: &LossCause) {
-        let mut again = VecDeque::new();
+        let mut again: VecDeque<Request<T>> = VecDeque::new();
         let (mut unknown, mut unsent) = (0, 0);
         // Once the outcome of a write is unknown, the writes behind it fail too: the program may have counted on it.
         let mut keeps_writes = serving.memory != Memory::None;
+        // Positions in `again` up to which reads are marked as overtaken, and as followed by a write in doubt.
+        let (mut marked, mut followed) = (0, 0);
         for (xid, in_flight) in serving.exchange.into_waiting() {
             let InFlight { what, seen, starts_at, is_poison, then, .. } = in_flight;
             let was_sent =
@@ -736,8 +746,19 @@ impl<T: Caller> Machine<T> {
                 if !was_sent {
                     request.sends -= 1;
                 }
+                if was_sent && !requests::is_read(op) && serving.memory.of(op).is_none() {
+                    let overtaken = Overtaken { as_of: seen, cause: cause.clone() };
+                    overtaken.mark(&mut again, &mut marked);
+                }
                 match serving.memory.of(op) {
                     Some(generation) if was_sent => {
+                        let before = again.range_mut(followed..).filter(|it| overtaken::shows_state(it.op));
+                        for read in before
+                            .filter(|read| matches!(read.fate, Fate::ToSend) && read.overtaken.is_none())
+                        {
+                            read.fate = Fate::BeforeDoubt;
+                        }
+                        followed = again.len();
                         let doubt = Doubt { xid, generation, seen, may_repeat, cause: cause.clone() };
                         request.fate = Fate::InDoubt(doubt);
                         again.push_back(request);

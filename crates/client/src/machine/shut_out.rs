@@ -52,7 +52,7 @@ impl<T: Caller> Machine<T> {
                 self.answer(request, Err(Error::outcome_unknown(LossCause::Refused(SHUT_OUT.code()))));
                 return true;
             }
-            Fate::ToSend => self.replied_to_user(request, Err(SHUT_OUT.into())),
+            Fate::ToSend | Fate::BeforeDoubt => self.replied_to_user(request, Err(SHUT_OUT.into())),
         }
         false
     }

@@ -12,7 +12,7 @@ use futures_core::Stream;
 use ostler_client::{AddWatchMode, Client, Error as ClientError, ErrorCode, Pending, Stat, Watched, Watcher};
 
 use crate::error::Error;
-use crate::place::is_connection_loss;
+use crate::place::{is_connection_loss, retried};
 pub use mirror::{Change, Node};
 use mirror::{Mirror, Read, What};
 
@@ -129,7 +129,7 @@ impl Cache {
             _ => AddWatchMode::PersistentRecursive,
         };
         // Set before anything is read, so that there is no gap.
-        let watcher = client.add_watch(path, mode).await?;
+        let watcher = retried(|| client.add_watch(path, mode)).await?;
         Ok(Cache {
             client: client.clone(),
             watcher,

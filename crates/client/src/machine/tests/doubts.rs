@@ -9,17 +9,17 @@ use super::successions::kept;
 use crate::error::{Error, Outcome};
 use crate::machine::Effect;
 
-fn script() -> Script {
+pub(super) fn script() -> Script {
     Script::new(|config| (config.exactly_once, config.successor) = (true, false))
 }
 
 /// The xid of a request: its number on the connection, and the number of unanswered writes before it.
-fn xid(number: i32, unanswered: usize) -> i32 {
+pub(super) fn xid(number: i32, unanswered: usize) -> i32 {
     Xid::telling(number, unanswered).0
 }
 
 /// Answers the first question on a connection.
-fn remembers(script: &mut Script, generation: u64, written_in: u64, writes: Vec<WriteEnd<'_>>) {
+pub(super) fn remembers(script: &mut Script, generation: u64, written_in: u64, writes: Vec<WriteEnd<'_>>) {
     assert_eq!(script.requests(), [(OpCode::GetData, Xid(xid(1, 0)))]);
     let (generation, written_in) = (Generation(generation), Generation(written_in));
     let mut data = Vec::new();
@@ -27,7 +27,7 @@ fn remembers(script: &mut Script, generation: u64, written_in: u64, writes: Vec<
     script.reply(xid(1, 0), 100, None, |reply| reply.data_and_stat(Some(&data), &Stat::default()));
 }
 
-fn end(xid: i32, zxid: i64, error: i32, reply: Option<&[u8]>) -> WriteEnd<'_> {
+pub(super) fn end(xid: i32, zxid: i64, error: i32, reply: Option<&[u8]>) -> WriteEnd<'_> {
     WriteEnd { xid: Xid(xid), zxid: Zxid(zxid), error, reply }
 }
 
@@ -47,7 +47,7 @@ fn in_doubt() -> Script {
     script
 }
 
-fn outcomes(script: &mut Script) -> Vec<(usize, Option<Outcome>)> {
+pub(super) fn outcomes(script: &mut Script) -> Vec<(usize, Option<Outcome>)> {
     let answers = script.answers().into_iter();
     answers.map(|(id, result)| (id, result.err().map(|error| error.outcome()))).collect()
 }

@@ -4,6 +4,7 @@ mod doubts;
 mod features;
 mod logins;
 mod model;
+mod overtaken;
 mod promises;
 mod scripts;
 mod successions;

@@ -219,7 +219,15 @@ impl Judge {
                     Ok(_) => true,
                     Err(error) => error.code().is_some(),
                 };
-                assert!(is_answer || bench.machine.is_over(), "a read failed: {answer:?}");
+                let may_be_overtaken = matches!(answer, Err(Error::OutcomeUnknown { .. }))
+                    && self.writes.range(id..).any(|(write, data)| {
+                        let is_unknown = matches!(self.answers[write], Err(Error::OutcomeUnknown { .. }));
+                        is_unknown || applied.contains(&&data[..])
+                    });
+                assert!(
+                    is_answer || may_be_overtaken || bench.machine.is_over(),
+                    "a read failed: {answer:?}"
+                );
                 continue;
             };
             let times = applied.iter().filter(|applied| *applied == data).count();

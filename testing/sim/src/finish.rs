@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ostler_engine::Admission;
 use ostler_types::SessionId;
 
+use crate::faults::divergence::has_diverged;
 use crate::promises::at_rest::Held;
 use crate::promises::{Broken, Promises, Verdict, broken};
 use crate::server::Server;
@@ -117,6 +119,12 @@ impl World {
             if !process.core.is_serving() || !process.core.is_settled() {
                 words.push(format!("server {server} has {:?} pending", process.core.status().pending));
             }
+            if !process.gate.growth_allowed() {
+                words.push(format!("server {server} still refuses writes for lack of memory"));
+            }
+        }
+        if let Some(server) = self.undetected_divergence() {
+            words.push(format!("server {server} serves a diverged state"));
         }
         for (number, client) in self.clients.iter().enumerate() {
             if !client.is_idle() {
@@ -174,8 +182,10 @@ impl World {
         let running: Vec<usize> = (0..self.servers.len()).filter(|&at| of(&self.servers[at])).collect();
         for &server in &running {
             let process = self.servers[server].process.as_ref().expect("it runs");
-            let (applied, digest) = (process.core.applied().0, process.state.read().agreement_digest());
-            self.promises.history.digest(server, applied, digest)?;
+            let state = process.state.read();
+            if !has_diverged(&state) {
+                self.promises.history.digest(server, process.core.applied().0, state.agreement_digest())?;
+            }
         }
         let Some(&one) = running.first() else { return broken!(Recovery, "no member runs at the end") };
         self.compare_states(one)?;

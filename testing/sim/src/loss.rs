@@ -50,6 +50,7 @@ impl World {
             && !self.faults.mix.has(Kind::Reconfig)
             && self.steady_since() + 3 * SECOND < self.now
             && self.leader().is_some()
+            && !self.may_hold_divergence()
             && processes.all(|process| process.core.is_serving() && process.core.status().slowness == 1)
     }
 

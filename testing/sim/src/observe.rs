@@ -6,6 +6,7 @@ use ostler_engine::ConnId;
 
 use crate::Micros;
 use crate::client::Mark;
+use crate::faults::divergence::has_diverged;
 use crate::network::Socket;
 use crate::program;
 use crate::promises::chronicle::{Found, Founding, Void};
@@ -22,6 +23,7 @@ const DIGESTED: u64 = 4;
 impl World {
     /// After a turn of a core.
     pub(crate) fn observe(&mut self, server: usize) {
+        self.track_divergence(server);
         let result = self.judge_turn(server);
         self.check(result);
     }
@@ -83,6 +85,7 @@ impl World {
         }
         if takes_writes
             && applied.is_multiple_of(DIGESTED)
+            && !has_diverged(&state)
             && process.digested.replace(applied) != Some(applied)
         {
             judges.history.digest(server, applied, state.agreement_digest())?;

@@ -206,7 +206,14 @@ impl World {
             }
             // The judges read this from the log.
             News::SessionEnded(_) => {}
-            News::Diverged { .. } | News::PeerDiverged { .. } | News::BadFrame { .. } => {
+            News::Diverged { index, .. } => {
+                let verdict = self.judge_verdict(server, index);
+                self.check(verdict);
+                self.rare("diverged servers stopped");
+                self.give_up(server, "its state differs from that of most servers");
+            }
+            News::PeerDiverged { .. } if self.faults.divergence.is_some() => {}
+            News::PeerDiverged { .. } | News::BadFrame { .. } => {
                 self.fail(format!("server {}: {news:?}", server + 1));
             }
             News::Installed { .. } => {
@@ -266,7 +273,7 @@ impl World {
 
     /// Whether servers may find that they are no members any more.
     pub(crate) fn changes_members(&self) -> bool {
-        [Kind::Reconfig, Kind::WipedDisk, Kind::OldDisk, Kind::FlippedBits]
+        [Kind::Reconfig, Kind::WipedDisk, Kind::OldDisk, Kind::FlippedBits, Kind::Diverge]
             .iter()
             .any(|&kind| self.faults.mix.has(kind))
     }

@@ -49,7 +49,7 @@ use std::collections::BTreeMap;
 
 use ostler_client::State;
 
-use crate::program::{Answer, Note};
+use crate::program::{Answer, Asked, Note};
 use crate::{Kind, Micros, Options, Scenario};
 
 macro_rules! promises {
@@ -326,6 +326,13 @@ impl Promises {
                     }
                     Ok(_) => {}
                     Err(error) => self.client_losses.failed(client, &asked, error, losses, now)?,
+                }
+                if let (Asked::Read(read), Ok(Answer::Znode { stat, .. })) = (&asked, &answer) {
+                    client_answers::ClientAnswers::is_in_order(
+                        *read,
+                        stat,
+                        self.exactly_once.applied_after(*read),
+                    )?;
                 }
                 let applied = asked.mark().and_then(|mark| self.exactly_once.transaction(mark));
                 return self.client_answers.answered(client, &asked, &answer, overtakes, applied, chronicle);

@@ -85,7 +85,11 @@ impl World {
         let Some(client) = self.some_client() else { return false };
         let Some(socket) = self.socket_of(client) else { return false };
         self.note(format_args!("the connection of c{client} is reset"));
-        self.reset_soon(socket);
+        if self.faults.chance(50) {
+            self.sockets[socket].loses_next_answer = true;
+        } else {
+            self.reset_soon(socket);
+        }
         true
     }
 

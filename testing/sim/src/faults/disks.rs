@@ -97,7 +97,7 @@ impl World {
     }
 
     /// Whether a majority of the voters would still have all acknowledged data if this server lost its disk now.
-    fn may_lose_disk(&self, server: usize) -> bool {
+    pub(super) fn may_lose_disk(&self, server: usize) -> bool {
         let Some(leader) = self.leader() else { return false };
         let process = self.servers[leader].process.as_ref().expect("a leader runs");
         let state = process.state.read();
@@ -105,7 +105,7 @@ impl World {
         let voters = process.core.status().membership.voters;
         // A change that is under way, or may be, counts on the present members.
         let is_changing = members.pending.is_some() || self.faults.last_reconfig + 10 * SECOND > self.now;
-        if is_changing || self.servers[server].is_unborn {
+        if is_changing || self.servers[server].is_unborn || self.may_hold_divergence() {
             return false;
         }
         let whole = |node: &&NodeId| {

@@ -59,6 +59,8 @@ named! {
         FlippedBits = "flipped-bits",
         /// Bits of a file flip under a running server.
         Rot = "rot",
+        /// The state of a running server changes without a log entry.
+        Diverge = "diverge",
         /// The wall clock of a server jumps, and is put right, or not.
         WallJump = "wall-jump",
         /// A server's clocks change their speed.

@@ -4,6 +4,7 @@
 
 mod clients;
 mod disks;
+pub(crate) mod divergence;
 mod kind;
 mod moment;
 mod named;
@@ -79,6 +80,7 @@ pub(crate) struct Faults {
     /// Until the state of this server's disk is known, nothing else may go wrong: an old disk that votes before anybody
     /// notices could lose acknowledged entries.
     pub(crate) delicate: Option<usize>,
+    pub(crate) divergence: Option<divergence::Divergence>,
     manners: BTreeMap<usize, Manners>,
     /// Nothing gets through between a client and a server before, either way.
     cuts: BTreeMap<(usize, usize), Micros>,
@@ -105,6 +107,7 @@ impl Faults {
         // Members must not change while a disk is damaged unnoticed, because that changes which servers are a majority.
         if mix.has(Kind::Reconfig) {
             mix.weights.remove(&Kind::Rot);
+            mix.weights.remove(&Kind::Diverge);
         }
         // A server alone has no others, and nobody to get its data from.
         if options.servers == 1 {
@@ -123,6 +126,7 @@ impl Faults {
             hit: None,
             counts: BTreeMap::new(),
             delicate: None,
+            divergence: None,
             manners: BTreeMap::new(),
             cuts: BTreeMap::new(),
             last_reconfig: 0,
@@ -167,6 +171,7 @@ impl Kind {
                 | OldDisk
                 | FlippedBits
                 | Rot
+                | Diverge
                 | ClientMove
                 | HandOver
         )
@@ -413,6 +418,7 @@ impl World {
             Kind::OldDisk => self.inject_old_disk(),
             Kind::FlippedBits => self.inject_flipped_bits(),
             Kind::Rot => self.inject_rot(),
+            Kind::Diverge => self.inject_divergence(),
             Kind::Reconfig => self.inject_reconfig(),
             Kind::ClientBlock => self.inject_client_block(),
             Kind::ClientReset => self.inject_client_reset(),

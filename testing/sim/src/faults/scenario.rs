@@ -44,7 +44,7 @@ named! {
         Reconfiguration = "reconfiguration",
         /// Only the leader's process ends, or hands over first: clients of the others must not notice.
         LeaderChanges = "leader-changes",
-        /// Disks are replaced by empty ones and by old copies, and rot.
+        /// Disks are replaced by empty ones and by old copies, and rot; states diverge.
         ReplacedDisks = "replaced-disks",
         /// Disks become full and get space again; at times there is no memory for a larger tree.
         FullDisks = "full-disks",
@@ -158,6 +158,7 @@ const REPLACED_DISKS: &[(Kind, u32)] = &[
     (OldDisk, 15),
     (FlippedBits, 15),
     (Rot, 5),
+    (Diverge, 12),
     (Crash, 10),
     (CrashAtDisk, 5),
     (Pause, 4),

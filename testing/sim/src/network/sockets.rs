@@ -61,6 +61,8 @@ pub(crate) struct Socket {
     pub(crate) blocked_until: Micros,
     /// The connection is reset within the next data that is sent.
     resets_soon: bool,
+    /// The connection is reset instead of the server's next data, so requests are carried out and their answers lost.
+    pub(crate) loses_next_answer: bool,
     to_server: Pipe,
     to_client: Pipe,
 }
@@ -140,6 +142,7 @@ impl World {
             turns_since_install: None,
             blocked_until: self.cut_from(client, server),
             resets_soon: false,
+            loses_next_answer: false,
             to_server: Pipe::default(),
             to_client: Pipe::default(),
         });
@@ -203,6 +206,9 @@ impl World {
 
     /// Bytes leave a server.
     pub(crate) fn server_sends(&mut self, socket: usize, bytes: Vec<u8>) {
+        if std::mem::take(&mut self.sockets[socket].loses_next_answer) {
+            return self.reset(socket);
+        }
         for piece in self.pieces(bytes) {
             self.push_to_client(socket, Packet::Bytes(piece));
         }
@@ -291,6 +297,20 @@ impl World {
             }
             self.make_ready(socket);
             self.wake_frontend(server, self.sockets[socket].frontend);
+        }
+    }
+
+    /// Delivers the bytes that are on their way to the server now, ahead of their time.
+    pub(crate) fn deliver_early(&mut self, socket: usize) {
+        let state = &mut self.sockets[socket];
+        while state.blocked_until <= self.now
+            && matches!(state.to_server.under_way.front(), Some((_, Packet::Bytes(_))))
+            && let Some(Packet::Bytes(bytes)) = state.to_server.pop()
+        {
+            state.received.extend(bytes);
+        }
+        if !state.received.is_empty() {
+            self.make_ready(socket);
         }
     }
 

@@ -20,8 +20,8 @@ pub(crate) enum Asked {
     FencedWrite(Mark),
     /// The end of a znode; of this one if nobody else deletes it, or creates another in its place.
     Delete { own: Option<String> },
-    /// Something that changes nothing.
-    Read,
+    /// Something that changes nothing. The mark gives its place among the writes.
+    Read(Mark),
     /// The end of its session, which is or was this one if there is any.
     Close { session: Option<SessionId> },
 }
@@ -31,7 +31,7 @@ impl Asked {
     pub(crate) fn mark(&self) -> Option<Mark> {
         match self {
             Asked::Write(mark) | Asked::FencedWrite(mark) => Some(*mark),
-            Asked::Delete { .. } | Asked::Read | Asked::Close { .. } => None,
+            Asked::Delete { .. } | Asked::Read(_) | Asked::Close { .. } => None,
         }
     }
 }
@@ -214,7 +214,8 @@ impl Metrics for Desk {
         // It is published anew when an attempt fails.
         let is_lost = status.state == State::Disconnected;
         let mut papers = self.0.lock();
-        papers.losses += u64::from(is_lost && !std::mem::replace(&mut papers.is_lost, is_lost));
+        let was_lost = std::mem::replace(&mut papers.is_lost, is_lost);
+        papers.losses += u64::from(is_lost && !was_lost);
         drop(papers);
         self.note(Note::Status(Box::new(status.clone())));
     }

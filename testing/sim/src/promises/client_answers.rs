@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ostler_client::{Error, ErrorCode, Outcome};
+use ostler_client::{Error, ErrorCode, Outcome, Stat};
 use ostler_wire::Response;
 use ostler_wire::multi::OpResult;
 
@@ -83,6 +83,22 @@ impl ClientAnswers {
             }
             (Ok(_), _) | (Err(_), None) => Ok(()),
             (Err(error), Some(mark)) => self.failed(client, mark, error, applied, chronicle),
+        }
+    }
+
+    /// A read shows no state from after one of the `later` writes of its client.
+    pub(crate) fn is_in_order(
+        read: Mark,
+        stat: &Stat,
+        mut later: impl Iterator<Item = (Mark, i64)>,
+    ) -> Verdict {
+        let shown = stat.mzxid.max(stat.pzxid).0;
+        match later.find(|&(_, zxid)| zxid <= shown) {
+            Some((write, zxid)) => broken!(
+                ClientAnswers,
+                "the read {read:?} shows {shown:#x}, and the later write {write:?} is {zxid:#x}"
+            ),
+            None => Ok(()),
         }
     }
 

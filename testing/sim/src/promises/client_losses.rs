@@ -107,10 +107,11 @@ impl ClientLosses {
     ) -> Verdict {
         let Some(connection) = self.connections.get(&client) else { return Ok(()) };
         let (was_lost, has_ended) = (connection.lost == Some(now), connection.ended == Some(now));
-        let is_read = matches!(asked, Asked::Read);
+        let is_read = matches!(asked, Asked::Read(_));
         let has_reason = match error {
+            // Its reply was lost, and a later write may have overtaken it.
+            Error::OutcomeUnknown { .. } if is_read => losses > 0,
             // A client that asks knows the outcome of every write, as long as a server can be asked.
-            Error::OutcomeUnknown { .. } if is_read => false,
             Error::OutcomeUnknown { .. } => {
                 if connection.asks {
                     has_ended
@@ -130,7 +131,7 @@ impl ClientLosses {
             // Reads go to the next session, and so do requests that are made between two sessions. A fenced write
             // belongs to its own session.
             Error::SessionEnded(_) => match asked {
-                Asked::Read => false,
+                Asked::Read(_) => false,
                 Asked::FencedWrite(_) => connection.ended.is_some(),
                 Asked::Write(_) | Asked::Delete { .. } | Asked::Close { .. } => has_ended,
             },

@@ -37,6 +37,11 @@ impl ExactlyOnce {
         self.applied.get(&mark).copied()
     }
 
+    /// The applied writes that the same connection or Rust client submitted after `mark`, with their transactions.
+    pub(crate) fn applied_after(&self, mark: Mark) -> impl Iterator<Item = (Mark, i64)> {
+        self.applied.range(mark..Mark { number: u32::MAX, ..mark }).map(|(&mark, &zxid)| (mark, zxid))
+    }
+
     /// A request is sent that has to be refused.
     pub(crate) fn must_be_refused(&mut self, mark: Mark) {
         self.refused.insert(mark);

@@ -20,6 +20,7 @@ use super::chronicle::{
 };
 use super::{Broken, Verdict, broken};
 use crate::Promise;
+use crate::faults::divergence::DIVERGED_SLOT;
 
 /// Entries between two comparisons of a server: a later write may mend what an earlier one has broken.
 const BETWEEN: u64 = 200;
@@ -117,7 +118,7 @@ fn tables(state: &State, chronicle: &Chronicle) -> Same {
         level: settings.feature_level,
     };
     same("settings", rules, chronicle.rules)?;
-    for slot in 1..=u8::MAX {
+    for slot in (1..=u8::MAX).filter(|&slot| Slot(slot) != DIVERGED_SLOT) {
         same("a newest run", state.lane(Slot(slot)), chronicle.boots.get(&slot).copied())
             .map_err(|why| format!("of server {slot} {why}"))?;
     }

@@ -19,6 +19,10 @@ const PAUSE_MS: u64 = 2_000;
 /// While there is no connection, one in so many requests is to close the session.
 const CLOSES_AWAY: u32 = 16;
 
+/// Choices of [`send`] for a setData and a getData.
+const SET: u64 = 0;
+const GET: u64 = 62;
+
 type Answered = Result<Answer, Error>;
 
 /// A request under way.
@@ -59,9 +63,16 @@ pub(super) async fn ask(client: Client, desk: Desk) {
         }
         // Mostly one at a time, sometimes many.
         let burst = if random.chance(20) { PIPELINE } else { 1 };
-        for _ in 0..burst {
+        let draw = |random: &mut Random| (random.below(100), random.pick(&REGISTERS));
+        let mut choices: Vec<_> = (0..burst).map(|_| draw(&mut random)).collect();
+        if random.chance(30) {
+            // If both answers are lost, the read must not show the write.
+            let register = random.pick(&REGISTERS);
+            choices.splice(..1, [(GET, register), (SET, register)]);
+        }
+        for choice in choices {
             if !desk.is_quiet() && waiting.len() < PIPELINE && !is_over(&client) {
-                waiting.push_back(send(&client, &desk, &mut random, &mut known));
+                waiting.push_back(send(&client, &desk, choice, &mut random, &mut known));
             }
         }
     }
@@ -102,9 +113,14 @@ impl Known {
     }
 }
 
-/// Submits something.
-fn send(client: &Client, desk: &Desk, random: &mut Random, known: &mut Known) -> Waiting {
-    let register = random.pick(&REGISTERS);
+/// Submits the request that `choice`, from 0 to 99, stands for.
+fn send(
+    client: &Client,
+    desk: &Desk,
+    (choice, register): (u64, &'static str),
+    random: &mut Random,
+    known: &mut Known,
+) -> Waiting {
     let name = format!("{NAMES}/{}", random.below(4));
     let mark = desk.next_mark();
     let text = mark.text();
@@ -120,10 +136,10 @@ fn send(client: &Client, desk: &Desk, random: &mut Random, known: &mut Known) ->
         request(Asked::Close { session }, Box::pin(async move { close.await.map(|()| Answer::Done) }))
     };
     let is_away = client.status().borrow().state == State::Disconnected;
-    match random.below(100) {
+    match choice {
         // Closing without a connection has rules of its own, and needs a test.
         _ if is_away && mark.number.is_multiple_of(CLOSES_AWAY) => close(),
-        0..22 => {
+        SET..22 => {
             let set = client.set_data(register, data, Version::Any);
             request(Asked::Write(mark), Box::pin(async move { set.await.map(wrote) }))
         }
@@ -169,13 +185,13 @@ fn send(client: &Client, desk: &Desk, random: &mut Random, known: &mut Known) ->
             };
             request(Asked::Write(mark), Box::pin(written))
         }
-        62..82 => {
+        GET..82 => {
             let get = client.get_data(register);
             let got = async move {
                 let (data, stat) = get.await?;
                 Ok(Answer::Znode { path: full(register), data: Some(data), stat })
             };
-            request(Asked::Read, Box::pin(got))
+            request(Asked::Read(mark), Box::pin(got))
         }
         82..90 => {
             let exists = client.exists(&name);
@@ -184,16 +200,16 @@ fn send(client: &Client, desk: &Desk, random: &mut Random, known: &mut Known) ->
                 let found = |stat| Answer::Znode { path: full(&name), data: None, stat };
                 Ok(stat.map_or(Answer::Done, found))
             };
-            request(Asked::Read, Box::pin(found))
+            request(Asked::Read(mark), Box::pin(found))
         }
         90..95 => {
             let children = client.get_children(NAMES);
-            request(Asked::Read, Box::pin(async move { children.await.map(|_| Answer::Done) }))
+            request(Asked::Read(mark), Box::pin(async move { children.await.map(|_| Answer::Done) }))
         }
         _ if random.chance(2) => close(),
         _ => {
             let sync = client.sync("/");
-            request(Asked::Read, Box::pin(async move { sync.await.map(|()| Answer::Done) }))
+            request(Asked::Read(mark), Box::pin(async move { sync.await.map(|()| Answer::Done) }))
         }
     }
 }

@@ -35,7 +35,7 @@ use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 use crate::leader::Leader;
 use crate::peer::{FrameError, KNOWS_ANY_ID, PeerFrame};
 use crate::replica::{FrontendRequests, Replica, SessionEnd, Turn};
-use crate::{FrontendId, Lease, Millis};
+use crate::{BetweenSteps, FrontendId, Lease, Millis};
 use agreement::Agreement;
 use clock::LogClock;
 use contact::Contact;
@@ -546,12 +546,24 @@ impl Core {
     /// Proposes commands, hands rounds to the disk and applies committed entries, until nothing is left to do. What takes long to
     /// apply is left for the next call, so that messages to other servers need not wait for it.
     pub fn advance(&mut self, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
-        self.advance_briefly(now, wall_ms, TURN_SLICES)
+        self.advance_with(now, wall_ms, None, None)
     }
 
     /// As [`advance`](Self::advance), for a caller who has other things to do: applies only so many slices of work. Each takes a
     /// fraction of a millisecond. [`has_backlog`](Self::has_backlog) says whether more is left.
     pub fn advance_briefly(&mut self, now: Millis, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
+        self.advance_with(now, wall_ms, Some(slices), None)
+    }
+
+    /// As [`advance`](Self::advance), or as [`advance_briefly`](Self::advance_briefly) with `slices`, for a caller that runs the
+    /// frontends on the same thread.
+    pub fn advance_with(
+        &mut self,
+        now: Millis,
+        wall_ms: i64,
+        slices: Option<usize>,
+        between_steps: BetweenSteps<'_>,
+    ) -> Result<(), CoreError> {
         self.replica.recorder().observe(now, wall_ms);
         // A stall is noticed before anything is applied or decided.
         if let Some(leader) = &mut self.leader {
@@ -559,8 +571,8 @@ impl Core {
         }
         self.campaign_if_due(now);
         self.is_office_stirred = true;
-        self.turn.slices = slices;
-        self.apply(now)?;
+        self.turn.slices = slices.unwrap_or(TURN_SLICES);
+        self.apply(now, between_steps)?;
         loop {
             self.notice_leader(now);
             if std::mem::take(&mut self.is_office_stirred) {
@@ -571,7 +583,8 @@ impl Core {
             self.tell_time(now, wall_ms);
             self.keep_contact(now);
             let Some(output) = self.replicator.poll() else { break };
-            self.perform(output, now)?;
+            self.perform(output, now);
+            self.apply(now, between_steps)?;
         }
         self.replica.publish_now(&mut self.woken);
         // Clients wait for their answers, and other servers for nothing: most of what goes to them now tells of commits.
@@ -754,7 +767,7 @@ impl Core {
         }
     }
 
-    fn perform(&mut self, output: Output, now: Millis) -> Result<(), CoreError> {
+    fn perform(&mut self, output: Output, now: Millis) {
         let needs_disk = output.needs_disk();
         let Output { number, messages, install, append, hard_state, must_sync, .. } = output;
         for message in messages {
@@ -785,11 +798,10 @@ impl Core {
             self.confirmed(number, commit);
         }
         self.committed.extend(output.committed);
-        self.apply(now)
     }
 
     /// Applies committed entries until the turn is over.
-    fn apply(&mut self, now: Millis) -> Result<(), CoreError> {
+    fn apply(&mut self, now: Millis, between_steps: BetweenSteps<'_>) -> Result<(), CoreError> {
         let was_node = self.is_node();
         let mut last = None;
         while self.turn.slices > 0
@@ -804,7 +816,14 @@ impl Core {
                 EntryKind::Normal => {
                     let is_complete = self
                         .replica
-                        .apply(at, &entry.data, &mut self.turn, self.leader.as_mut(), now, &mut self.woken)
+                        .apply(
+                            at,
+                            &entry.data,
+                            (&mut self.turn, between_steps),
+                            self.leader.as_mut(),
+                            now,
+                            &mut self.woken,
+                        )
                         .map_err(|error| CoreError::Entry { index: entry.index, error })?;
                     if !is_complete {
                         self.committed.push_front(entry);

@@ -15,10 +15,14 @@ use crate::packed::PackedChanges;
 /// Changes are packed when there are more than so many, or when a path is longer than so many bytes.
 const PACK_FROM: usize = 1_024;
 
+/// Runs between the steps of a long command, while the lock is released. A caller with a single thread lets its readers run here.
+pub type BetweenSteps<'b> = Option<&'b dyn Fn()>;
+
 /// See the module's documentation.
 pub(crate) struct Held<'l> {
     pub(crate) state: RwLockWriteGuard<'l, State>,
     inboxes: &'l [Arc<Inbox>],
+    between_steps: BetweenSteps<'l>,
     is_watched: bool,
     /// Whether changes are noted that nobody watches, for the audit log.
     pub(crate) is_audited: bool,
@@ -30,11 +34,16 @@ pub(crate) struct Held<'l> {
 }
 
 impl<'l> Held<'l> {
-    pub(crate) fn new(state: &'l RwLock<State>, inboxes: &'l [Arc<Inbox>]) -> Held<'l> {
+    pub(crate) fn new(
+        state: &'l RwLock<State>,
+        inboxes: &'l [Arc<Inbox>],
+        between_steps: BetweenSteps<'l>,
+    ) -> Held<'l> {
         let state = state.write();
         let mut held = Held {
             state,
             inboxes,
+            between_steps,
             is_watched: false,
             is_audited: false,
             has_paused: false,
@@ -80,7 +89,10 @@ impl Hold for Held<'_> {
     fn pause(&mut self) {
         self.has_paused = true;
         self.pauses += 1;
-        RwLockWriteGuard::bump(&mut self.state);
+        match self.between_steps {
+            Some(readers) => RwLockWriteGuard::unlocked(&mut self.state, readers),
+            None => RwLockWriteGuard::bump(&mut self.state),
+        }
         self.look_who_watches();
     }
 
@@ -110,7 +122,7 @@ mod tests {
         let ways: [fn(&mut Held<'_>); 2] = [|held| held.pause(), |held| held.released(|| ())];
         for let_readers_in in ways {
             let (state, inboxes) = (RwLock::new(State::new()), [Arc::<Inbox>::default()]);
-            let mut held = Held::new(&state, &inboxes);
+            let mut held = Held::new(&state, &inboxes, None);
             assert!(!held.is_watched());
             std::thread::scope(|scope| {
                 scope.spawn(|| {

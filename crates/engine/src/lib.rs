@@ -49,6 +49,7 @@ pub use frontend::{
     FrontendSettings, FrontendStats, Gauge, LoginAnswer, LoginStep, Output, PathFacts, SnapshotName,
     SnapshotRead, Spread, Tally, WatchFacts, hash_secret,
 };
+pub use held::BetweenSteps;
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
 pub use peer::{FrameError, PeerFrame, Report, TELLS_TIME, VERSION as PEER_VERSION};

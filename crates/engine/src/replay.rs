@@ -34,7 +34,7 @@ pub fn replay(state: &SharedState, entries: &[LogEntry]) -> Result<(), CoreError
         match entry.kind {
             EntryKind::Normal => {
                 replica
-                    .apply(at, &entry.data, &mut Turn::endless(), None, NEVER, &mut woken)
+                    .apply(at, &entry.data, (&mut Turn::endless(), None), None, NEVER, &mut woken)
                     .map_err(|error| CoreError::Entry { index, error })?;
             }
             EntryKind::Membership => {

@@ -24,7 +24,7 @@ use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term
 use crate::audit::Audit;
 use crate::batch::Batch;
 use crate::command::{AuthCache, CommandBuffer, DecodedCommand, Introduction, LoggedRequest};
-use crate::held::Held;
+use crate::held::{BetweenSteps, Held};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
 use crate::packed::PackedChanges;
@@ -406,7 +406,7 @@ impl Replica {
         &mut self,
         (term, index): (Term, LogIndex),
         data: &[u8],
-        turn: &mut Turn,
+        (turn, between_steps): (&mut Turn, BetweenSteps<'_>),
         mut leader: Option<&mut Leader>,
         now: Millis,
         woken: &mut Vec<FrontendId>,
@@ -430,7 +430,7 @@ impl Replica {
         }
         let mut next = batch.next(&mut self.auth_cache)?;
         loop {
-            let mut held = Held::new(&shared, &inboxes);
+            let mut held = Held::new(&shared, &inboxes, between_steps);
             if !begun {
                 begun = true;
                 match batch.witnessed_ms {

@@ -3,7 +3,7 @@
 //! The core has a thread for that. A *visitor* is another thread that brings an event and takes a turn itself, because that is quicker
 //! than to wake somebody. It has other things to do, so its turns are short, and the clock is not its business.
 
-use ostler_engine::{Core, CoreError, Millis};
+use ostler_engine::{BetweenSteps, Core, CoreError, Millis};
 
 /// Events handled before the log and the frontends have their turn.
 const EVENTS: usize = 4_096;
@@ -44,11 +44,21 @@ impl CoreTurns {
     /// # Errors
     /// Going on would do harm.
     pub fn advance(core: &mut Core, is_visitor: bool, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
-        if is_visitor {
-            core.advance_briefly(now, wall_ms, VISITOR_SLICES)
-        } else {
-            core.advance(now, wall_ms)
-        }
+        CoreTurns::advance_with(core, is_visitor, now, wall_ms, None)
+    }
+
+    /// As [`advance`](Self::advance), for a caller that runs the frontends on the same thread.
+    ///
+    /// # Errors
+    /// Going on would do harm.
+    pub fn advance_with(
+        core: &mut Core,
+        is_visitor: bool,
+        now: Millis,
+        wall_ms: i64,
+        between_steps: BetweenSteps<'_>,
+    ) -> Result<(), CoreError> {
+        core.advance_with(now, wall_ms, is_visitor.then_some(VISITOR_SLICES), between_steps)
     }
 
     /// When the core's own thread must take a turn, even if nothing happens; 0 is at once.

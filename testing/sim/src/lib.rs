@@ -37,6 +37,7 @@ mod search;
 mod server;
 mod shrink;
 mod snapshots;
+mod steps;
 mod trace;
 mod turns;
 mod world;

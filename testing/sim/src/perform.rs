@@ -68,9 +68,10 @@ impl World {
             process.core.judge_memory(is_short, now);
             process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
         }
-        if let Err(error) = CoreTurns::advance(&mut process.core, is_visitor, now, wall_ms) {
+        if let Err(error) = self.advance_core(server, is_visitor, now, wall_ms) {
             return self.core_stopped(server, &error);
         }
+        let process = self.servers[server].process.as_mut().expect("it lives");
         // A real server logs them.
         drop(process.core.take_over_quota());
         for effect in process.core.take_effects() {

@@ -22,6 +22,7 @@ use crate::birth::{Newborn, line};
 use crate::bounds::Bounds;
 use crate::client::SUPER;
 use crate::gate::Gate;
+use crate::steps::CoreSlot;
 use crate::trace::hashed;
 use crate::turns::NextTurn;
 use crate::{Clock, Micros, Random};
@@ -190,7 +191,7 @@ pub(crate) type Mirror = BTreeMap<u64, (u64, u64)>;
 
 /// A running server.
 pub(crate) struct Process {
-    pub(crate) core: Core,
+    pub(crate) core: CoreSlot,
     pub(crate) state: SharedState,
     pub(crate) workers: Vec<Worker>,
     pub(crate) mail: VecDeque<Mail>,
@@ -403,7 +404,7 @@ impl Server {
         };
         let core = Core::new(settings, replicator, replica, lease.clone(), frontends, now);
         self.process = Some(Process {
-            core,
+            core: core.into(),
             state,
             workers,
             mail: VecDeque::new(),

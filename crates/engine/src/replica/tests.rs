@@ -84,7 +84,11 @@ impl World {
         let (at, mut done) = ((Term(1), LogIndex(self.index)), Vec::new());
         loop {
             let mut turn = Turn { slices, done: done.last().copied().unwrap_or(0) };
-            if self.replica.apply(at, entry, &mut turn, self.leader.as_mut(), NOW, &mut Vec::new()).unwrap() {
+            if self
+                .replica
+                .apply(at, entry, (&mut turn, None), self.leader.as_mut(), NOW, &mut Vec::new())
+                .unwrap()
+            {
                 return done;
             }
             done.push(turn.done);

@@ -5,7 +5,7 @@ use ostler_wire::keeper::KeeperOp;
 use ostler_wire::multi::{ReadOp, WriteOp};
 use ostler_wire::{AclEntry, Create, CreateForm, Limits, OpCode, Request, Response};
 
-use super::Link;
+use super::{Client, Link};
 use crate::Micros;
 use crate::promises::watches::Kind;
 use crate::world::World;
@@ -251,6 +251,26 @@ impl World {
                 }
             };
             self.clients[client].next_request = self.now + pause;
+        }
+    }
+
+    /// The client of this socket sends a read now, unless it is busy with something else.
+    pub(crate) fn read_now(&mut self, socket: usize) {
+        let client = self.sockets[socket].client;
+        let is_free = |state: &Client| {
+            matches!(state.link, Link::Up { socket: own } if own == socket)
+                && state.idler.is_none()
+                && !state.awaits_answer()
+        };
+        if !self.is_quiet
+            && self.clients.get(client).is_some_and(is_free)
+            && self.stalled_until(client) <= self.now
+        {
+            if self.random.chance(70) {
+                self.read_something(client)
+            } else {
+                self.read_something_special(client)
+            }
         }
     }
 

@@ -67,6 +67,6 @@ fn pieces_of_more_than_64_mib_are_no_steps() {
     let (mut world, mut client) = World::with_client();
     for (piece, bytes, gathered) in [("/steps-0", MOST, MOST), ("/steps-1", 1, 0)] {
         world.apply(&[client.create(piece, &vec![0; bytes], 0)]);
-        assert_eq!(steps(&mut Held::new(&world.replica.state, &[]), "/steps-").len(), gathered);
+        assert_eq!(steps(&mut Held::new(&world.replica.state, &[], None), "/steps-").len(), gathered);
     }
 }

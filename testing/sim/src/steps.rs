@@ -1,0 +1,86 @@
+//! Requests between the steps of a long command. On a real server the frontends' threads take the state's lock there.
+
+use std::cell::RefCell;
+use std::ops::{Deref, DerefMut};
+
+use ostler_engine::{Core, CoreError, Millis};
+use ostler_node::CoreTurns;
+
+use crate::world::World;
+
+/// Per cent of the pauses of a long command in which the frontends run.
+const READ_PERCENT: u64 = 40;
+
+/// A server's core. It is taken out of the world during its turn, so that the frontends can run meanwhile.
+pub(crate) struct CoreSlot(Option<Box<Core>>);
+
+impl From<Core> for CoreSlot {
+    fn from(core: Core) -> CoreSlot {
+        CoreSlot(Some(Box::new(core)))
+    }
+}
+
+impl Deref for CoreSlot {
+    type Target = Core;
+
+    fn deref(&self) -> &Core {
+        self.0.as_ref().expect("nothing uses the core between the steps of a command")
+    }
+}
+
+impl DerefMut for CoreSlot {
+    fn deref_mut(&mut self) -> &mut Core {
+        self.0.as_mut().expect("nothing uses the core between the steps of a command")
+    }
+}
+
+impl World {
+    /// Advances a server's core.
+    pub(crate) fn advance_core(
+        &mut self,
+        server: usize,
+        is_visitor: bool,
+        now: Millis,
+        wall_ms: i64,
+    ) -> Result<(), CoreError> {
+        let mut core = self.core_slot(server).take().expect("turns do not nest");
+        let world = RefCell::new(&mut *self);
+        let between_steps = || world.borrow_mut().run_frontends(server, now);
+        let result = CoreTurns::advance_with(&mut core, is_visitor, now, wall_ms, Some(&between_steps));
+        *self.core_slot(server) = Some(core);
+        result
+    }
+
+    fn core_slot(&mut self, server: usize) -> &mut Option<Box<Core>> {
+        &mut self.servers[server].process.as_mut().expect("it lives").core.0
+    }
+
+    /// The frontends read their sockets and inboxes. Their next regular turn writes the replies.
+    ///
+    /// Virtual time stands still during a turn of the core, so one client is made to read now, and requests arrive early.
+    fn run_frontends(&mut self, server: usize, now: Millis) {
+        if !self.random.chance(READ_PERCENT) {
+            return;
+        }
+        self.rare("turns of frontends within long commands");
+        let workers = &self.servers[server].process.as_ref().expect("it lives").workers;
+        let sockets: Vec<usize> =
+            workers.iter().flat_map(|worker| worker.sockets.values().copied()).collect();
+        if !sockets.is_empty() {
+            let socket = self.random.pick(&sockets);
+            self.read_now(socket);
+        }
+        for socket in sockets {
+            self.deliver_early(socket);
+        }
+        for frontend in 0..self.options.frontends {
+            let worker = &mut self.servers[server].process.as_mut().expect("it lives").workers[frontend];
+            for socket in std::mem::take(&mut worker.ready) {
+                self.read_socket(socket);
+            }
+            let worker = &mut self.servers[server].process.as_mut().expect("it lives").workers[frontend];
+            worker.frontend.process_inbox(now);
+            self.wake_frontend(server, frontend);
+        }
+    }
+}

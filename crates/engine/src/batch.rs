@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ostler_types::threshold::scaled;
 
 use crate::command::{AuthCache, CommandError, DecodedCommand, Fields, decode};
 
@@ -70,7 +71,9 @@ impl BatchBuilder {
         // If an entry is full, the next command begins another one.
         while let Some(length) = rest.first_chunk::<4>() {
             let (command, tail) = rest.split_at(4 + u32::from_be_bytes(*length) as usize);
-            if self.count == MAX_BATCH_COMMANDS || self.open.len() + command.len() > MAX_BATCH_BYTES {
+            if self.count as usize == scaled(MAX_BATCH_COMMANDS as usize)
+                || self.open.len() + command.len() > scaled(MAX_BATCH_BYTES)
+            {
                 self.close();
             }
             if self.open.is_empty() {
@@ -184,7 +187,10 @@ impl<'a> Batch<'a> {
 
     /// Whether the next command is so long that reading it takes long.
     pub(crate) fn is_next_long(&self) -> bool {
-        self.count > 0 && Fields(self.rest).u32("command length").is_ok_and(|length| length > LONG_COMMAND)
+        self.count > 0
+            && Fields(self.rest)
+                .u32("command length")
+                .is_ok_and(|length| length as usize > scaled(LONG_COMMAND as usize))
     }
 
     /// Passes over commands without reading them.

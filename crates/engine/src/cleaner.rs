@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use ostler_tree::{CleanerCandidate, CleanerCursor, Command, Moment, State};
 use ostler_types::Zxid;
+use ostler_types::threshold::scaled;
 
 use crate::Millis;
 use crate::command::CommandBuffer;
@@ -80,7 +81,7 @@ impl Cleaner {
             let time =
                 if state.witnessed_ms().is_some() { time } else { self.without_witness(now, time, state) };
             let mut found = Vec::new();
-            self.cursor = state.cleaner_candidates(time, cursor, ROUND_SCAN, &mut found);
+            self.cursor = state.cleaner_candidates(time, cursor, scaled(ROUND_SCAN), &mut found);
             self.candidates = found.into();
         }
         let spacing_ms = (60_000 / Millis::from(self.settings.per_minute.max(1))).max(1);

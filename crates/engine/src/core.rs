@@ -26,6 +26,7 @@ use bytes::Bytes;
 use ostler_replication::{EntryKind, LogEntry, Nodes, Output, ProposeError, Replicator, SnapshotOffer};
 use ostler_tree::{Member, Settings, State};
 use ostler_types::planted::{Planted, Plants};
+use ostler_types::threshold::scaled;
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term};
 
 use crate::batch::{Batch, BatchBuilder, Proposals};
@@ -732,7 +733,7 @@ impl Core {
         // More than the queue takes would break the link, and again each time it is back.
         let window = FORWARD_WINDOW_BYTES.min(self.settings.queue_bytes / 2);
         for chunk in self.replica.take_new_commands(window) {
-            if !commands.is_empty() && commands.len() + chunk.len() > FORWARD_BYTES {
+            if !commands.is_empty() && commands.len() + chunk.len() > scaled(FORWARD_BYTES) {
                 frames.push(Bytes::from(std::mem::take(&mut commands)));
             }
             commands.extend_from_slice(&chunk);

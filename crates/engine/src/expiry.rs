@@ -21,6 +21,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ostler_tree::{Command, EndCause, EndCondition};
 use ostler_types::planted::{Planted, Plants};
+use ostler_types::threshold::scaled;
 use ostler_types::{Generation, SessionId, Slot};
 
 use crate::Millis;
@@ -323,7 +324,7 @@ impl Expiry {
 
     /// Finds sessions whose time is over, or soon will be.
     fn look(&mut self, now: Millis) {
-        for _ in 0..ROUND_LOOKS {
+        for _ in 0..scaled(ROUND_LOOKS) {
             let Some((due, session)) = self.deadlines.pop_due(now) else { return };
             if self.judge(due, session, now) == Some(Verdict::Over)
                 && let Some(liveness) = self.sessions.get(&session)

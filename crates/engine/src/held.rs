@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ostler_tree::long::{Hold, STEP};
 use ostler_tree::{Change, State};
+use ostler_types::threshold::scaled;
 use ostler_wire::Request;
 use parking_lot::{RwLock, RwLockWriteGuard};
 
@@ -107,7 +108,9 @@ impl Hold for Held<'_> {
     }
 
     fn pack(&mut self, changes: &mut Vec<Change>) {
-        if changes.len() > PACK_FROM || changes.last().is_some_and(|last| last.path.len() > PACK_FROM) {
+        if changes.len() > scaled(PACK_FROM)
+            || changes.last().is_some_and(|last| last.path.len() > scaled(PACK_FROM))
+        {
             changes.drain(..).for_each(|change| self.packed.push(change));
         }
     }

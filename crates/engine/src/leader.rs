@@ -2,6 +2,7 @@
 
 use ostler_tree::{Command, Moment, Settings, State};
 use ostler_types::planted::Planted;
+use ostler_types::threshold::scaled;
 use ostler_types::{SessionId, Slot};
 
 use crate::Millis;
@@ -52,7 +53,7 @@ impl Leader {
     fn tell_sessions(&mut self, state: &State, now: Millis) {
         let Some(next) = self.next_session else { return };
         let mut rows = state.sessions_from(next);
-        for (session, row) in rows.by_ref().take(SESSIONS_PER_TURN) {
+        for (session, row) in rows.by_ref().take(scaled(SESSIONS_PER_TURN)) {
             self.expiry.add(session, row.generation, row.timeout_ms, row.server, now);
         }
         self.next_session = rows.next().map(|(session, _)| session);

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ostler_tree::{Command, EndCause, EndCondition};
+use ostler_types::threshold::scaled;
 use ostler_types::{Generation, SessionId, Slot, WriteId};
 
 use crate::command::{DecodedCommand, key_in_log};
@@ -99,7 +100,7 @@ impl Pending {
         self.bytes += bytes.len();
         while !bytes.is_empty() {
             let mut end = 0;
-            while end < bytes.len() && (end == 0 || end < CHUNK_BYTES) {
+            while end < bytes.len() && (end == 0 || end < scaled(CHUNK_BYTES)) {
                 let (_, length) =
                     key_in_log(&bytes[end..]).expect("numbered commands are whole and have keys");
                 end += length;

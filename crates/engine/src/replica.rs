@@ -19,6 +19,7 @@ use ostler_tree::{
     SessionEnded, State, Verdict, Void, long,
 };
 use ostler_types::planted::Planted;
+use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term, WriteId, Zxid};
 
 use crate::audit::Audit;
@@ -441,9 +442,11 @@ impl Replica {
                     }
                 }
             }
-            let mut left = SLICE;
+            let mut left = scaled(SLICE);
             // A long command begins a slice, so that everything before it is published when it lets readers in.
-            while let Some(command) = next.take_if(|command| left == SLICE || held.work_of(command) <= left) {
+            while let Some(command) =
+                next.take_if(|command| left == scaled(SLICE) || held.work_of(command) <= left)
+            {
                 left = left.saturating_sub(held.work_of(&command));
                 self.apply_one(&mut held, &command, leader.as_deref_mut(), now)?;
                 turn.done += 1;
@@ -562,7 +565,7 @@ impl Replica {
         if let LoggedRequest::PutBack(begin) = request {
             return Ok(self.put_back(held, id, auth, xid, begin));
         }
-        let is_long = held.work_of(command) > SLICE;
+        let is_long = held.work_of(command) > scaled(SLICE);
         let to_operation = || request.to_operation(any_id);
         let operation = if is_long { held.released(to_operation) } else { to_operation() };
         let operation = operation.ok_or(CommandError::Malformed("operation kind"))?;

@@ -10,6 +10,7 @@ use std::fmt;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use ostler_types::threshold::scaled;
 use ostler_types::{AddWatchMode, EventType, WatcherKind};
 use slab::Slab;
 use smallvec::SmallVec;
@@ -209,7 +210,7 @@ impl WatchTable {
 
     /// Removes some of the watches of closed connections.
     pub fn sweep(&mut self) {
-        for _ in 0..SWEEP {
+        for _ in 0..scaled(SWEEP) {
             let Some(&watcher) = self.gone.last() else { break };
             match self.watchers[watcher as usize].paths.last() {
                 Some(&path) => self.take(path, watcher, Modes::ALL),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ostler_engine::Persist;
 use ostler_storage::{AppendError, Batch, Entry, HardState, Log, LogStart};
 use ostler_types::NodeId;
+use ostler_types::threshold::scaled;
 
 /// Bytes of entries written with one call at most; a single round may overshoot it.
 const MAX_APPEND_BYTES: usize = 8 << 20;
@@ -47,7 +48,7 @@ impl Rounds {
         if self.next.is_none() && !self.waiting.is_empty() {
             let mut next = Next { batches: Vec::new(), durable: Durable { number: 0, frames: Vec::new() } };
             let mut bytes = 0;
-            while bytes < MAX_APPEND_BYTES
+            while bytes < scaled(MAX_APPEND_BYTES)
                 && let Some(mut round) = self.waiting.pop_front()
             {
                 bytes += round.entries.iter().map(|entry| entry.data.len()).sum::<usize>();

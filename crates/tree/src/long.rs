@@ -5,6 +5,7 @@
 //! newer than the state's; after a delete the parent has it. The few changes that leave no zxid are listed.
 
 use ostler_types::planted::Planted;
+use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, ErrorCode, SessionId, WriteId};
 
 use crate::acl;
@@ -100,7 +101,7 @@ impl State {
             Operation::Keeper(KeeperOperation::RemoveRecursive { path, .. }) => path,
             _ => return 1,
         };
-        self.subtree_size(path, STEP + 1).max(1)
+        self.subtree_size(path, scaled(STEP) + 1).max(1)
     }
 }
 
@@ -108,7 +109,7 @@ impl State {
 /// between them.
 pub fn apply(hold: &mut impl Hold, command: &Command<'_>, changes: &mut Vec<Change>) -> Outcome {
     // The paths of even a few ephemerals can be far larger than the command.
-    if matches!(command, Command::EndSession { .. }) || hold.state().work_of(command) > STEP {
+    if matches!(command, Command::EndSession { .. }) || hold.state().work_of(command) > scaled(STEP) {
         match command {
             Command::Write { id, auth, operation: Operation::Multi(operations) } => {
                 let auth = acl::known(auth, hold.state().settings.feature_level);
@@ -156,7 +157,7 @@ fn multi(
     // A recursive delete makes steps of its own.
     let parts = operations.chunk_by(|a, b| !is_removal(a) && !is_removal(b));
     let mut undo = None;
-    for part in parts.flat_map(|part| part.chunks(STEP)) {
+    for part in parts.flat_map(|part| part.chunks(scaled(STEP))) {
         let done = if let [Operation::Keeper(KeeperOperation::RemoveRecursive { path, limit })] = part {
             // It fails before its first change or not at all, so as the last operation it needs no undo records.
             if results.len() + 1 == operations.len() {
@@ -189,11 +190,11 @@ fn multi(
     if failed.is_some() && !hold.state().plants().has(Planted::MultiPartly) {
         changes.truncate(noted);
         hold.state().underway = Underway::Undoing;
-        while hold.state().tree.reverse_some(&mut undo, STEP) {
+        while hold.state().tree.reverse_some(&mut undo, scaled(STEP)) {
             hold.pause();
         }
     } else {
-        while hold.state().tree.forget_some(&mut undo, FORGOTTEN) {
+        while hold.state().tree.forget_some(&mut undo, scaled(FORGOTTEN)) {
             hold.pause();
         }
     }
@@ -243,7 +244,7 @@ fn remove_subtree(
     let removed = Ok(OpResult::Keeper(KeeperResult::RemovedRecursive));
     let Some(mut removal) = hold.state().transaction(None).begin_removal(who, path)? else { return removed };
     let limit = limit.min(*removable);
-    while hold.state().transaction(None).find_some(who, &mut removal, limit, STEP)? {
+    while hold.state().transaction(None).find_some(who, &mut removal, limit, scaled(STEP))? {
         hold.pause();
     }
     *removable -= removal.len();
@@ -251,7 +252,7 @@ fn remove_subtree(
     loop {
         let is_watched = hold.is_watched();
         let mut transaction = hold.state().transaction(is_watched.then_some(&mut *changes));
-        if !transaction.remove_some(&mut removal, STEP) {
+        if !transaction.remove_some(&mut removal, scaled(STEP)) {
             return removed;
         }
         if !hold.state().tree.is_undoable() {
@@ -274,7 +275,7 @@ fn end_session(
     hold.state().underway = Underway::Changing;
     let mut told = Vec::new();
     for (done, &id) in owned.iter().enumerate() {
-        if done > 0 && done.is_multiple_of(STEP) {
+        if done > 0 && done.is_multiple_of(scaled(STEP)) {
             hold.pause();
         }
         let is_watched = hold.is_watched();

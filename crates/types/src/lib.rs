@@ -23,6 +23,7 @@ mod path;
 pub mod planted;
 mod stat;
 pub mod text;
+pub mod threshold;
 mod watch;
 
 pub use acl::{Acl, AuthId, Perms, open_acl, split_acl_entries};

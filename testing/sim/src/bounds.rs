@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use ostler_engine::{ExpirySettings, RecorderSettings};
+use ostler_types::threshold;
 
 use crate::server::SESSION_TIMEOUT_MS;
 use crate::{Micros, Options, Random};
@@ -63,4 +64,13 @@ impl Bounds {
         let queue = self.expiry.per_second.map(|rate| sessions as u64 * 1_000_000 / u64::from(rate.get()));
         jitter + queue.unwrap_or(0)
     }
+}
+
+/// In a run with tight limits, shrinks the sizes at which the servers' code splits its work.
+pub(crate) fn scale_thresholds(options: &Options) {
+    let shrunk = |seed: u64, usual: usize| {
+        let choices = [1, 2, 3, 8, usual.div_ceil(64), usual];
+        Random::new(seed ^ (usual as u64) << 32).pick(&choices).min(usual)
+    };
+    threshold::set_scale(options.is_tight.then_some((options.seed, shrunk)));
 }

@@ -336,6 +336,7 @@ pub fn run_printing(options: Options) -> Result<Outcome, Box<Failure>> {
 fn begin(options: Options, trace: Trace) -> Result<Outcome, Box<Failure>> {
     let own = options.clone();
     let course = move || {
+        bounds::scale_thresholds(&own);
         let (mut result, took) = effort::measured(|| World::new(own, trace).whole_run());
         match &mut result {
             Ok(outcome) => outcome.took = took,

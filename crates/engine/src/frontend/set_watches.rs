@@ -9,6 +9,7 @@
 //! again. So no frame has a zxid while watches that may have missed something are still to come (invariant 7a).
 
 use ostler_tree::State;
+use ostler_types::threshold::scaled;
 use ostler_types::{EventType, Xid, Zxid};
 use ostler_wire::{OpCode, RequestHeader, SetWatches, SetWatchesReader, WatchList, event, frame};
 
@@ -38,7 +39,7 @@ impl Frontend {
     pub(super) fn long_set_watches(&self, rest: &[u8]) -> Option<(RequestHeader, usize)> {
         let (length, rest) = rest.split_first_chunk()?;
         let len = usize::try_from(i32::from_be_bytes(*length)).ok()?;
-        if len <= AT_ONCE.min(self.settings.max_frame) {
+        if len <= scaled(AT_ONCE).min(self.settings.max_frame) {
             return None;
         }
         let (header, _) = RequestHeader::decode(rest).ok()?;

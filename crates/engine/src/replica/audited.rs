@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ostler_tree::long::Hold as _;
 use ostler_tree::{Change, Command, Outcome, Verdict};
+use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, EventType, SessionId, WriteId};
 
 use super::{Lane, Replica, SLICE, put_back};
@@ -54,7 +55,7 @@ impl Replica {
                     LoggedRequest::Keeper(writes) => AuditedAct::all_of_keeper(writes),
                     LoggedRequest::PutBack(_) => AuditedAct::all_of_steps(&steps),
                 };
-                let is_long = held.work_of(command) > SLICE;
+                let is_long = held.work_of(command) > scaled(SLICE);
                 let acts = if is_long { held.released(acts) } else { acts() };
                 Audited::Write { id: *id, identities: auth.clone(), acts }
             }

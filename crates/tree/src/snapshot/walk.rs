@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 
 use ostler_types::SessionId;
+use ostler_types::threshold::scaled;
 
 use super::records::{self, Footer};
 use crate::acl::AclId;
@@ -142,7 +143,7 @@ impl State {
             walk.has_overflowed = true;
             return Progress::Ended;
         }
-        let enough = out.len() + SLICE_BYTES;
+        let enough = out.len() + scaled(SLICE_BYTES);
         if !walk.preamble.is_empty() {
             out.append(&mut std::mem::take(&mut walk.preamble));
         }

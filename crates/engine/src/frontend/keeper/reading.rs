@@ -6,6 +6,7 @@
 use std::ops::ControlFlow;
 
 use ostler_tree::{Change, Listed, ListingCursor, Owner, State, ZnodeRef};
+use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, ErrorCode, EventType, Perms, Xid};
 use ostler_wire::keeper::{self, KeeperOp, Kinds, List, ListBody, Read, ReadsReply};
 
@@ -233,7 +234,7 @@ impl Listing {
         let Listing { cursor, children, .. } = self;
         loop {
             let (bytes, mut looks, mut is_allowed) = (children.len(), 0, true);
-            let listed = parent.visit_children(cursor, AT_A_TIME, |child| {
+            let listed = parent.visit_children(cursor, scaled(AT_A_TIME), |child| {
                 looks += 1;
                 // Also children that the list leaves out must be readable.
                 is_allowed = is_allowed && (!list.tells_of_children() || view.may_read(&child));
@@ -275,7 +276,7 @@ impl Listing {
             let Some(znode) = view.state.lookup(parent) else { break };
             let parent = if parent == "/" { "" } else { parent };
             let (mut looks, mut found) = (0, Vec::new());
-            let listed = znode.visit_children(&mut self.cursor, AT_A_TIME, |child| {
+            let listed = znode.visit_children(&mut self.cursor, scaled(AT_A_TIME), |child| {
                 looks += 1;
                 if view.may_read(&child) {
                     found.push(format!("{parent}/{}", child.name()));

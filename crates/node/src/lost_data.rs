@@ -341,6 +341,7 @@ mod tests {
         let gone = damaged(OpenError::MissingSegment { missing: "/log/2.wal".into() });
         let expected = "log segment /log/2.wal is missing, but later ones exist";
         assert_eq!(apart.fault(&gone).as_deref(), Some(expected));
+        assert!(apart.fault(&DataError::OtherServer { owner: 2.into(), server: 3.into() }).is_some());
     }
 
     #[test]

@@ -86,7 +86,7 @@ struct Arguments {
     #[arg(long, help_heading = "What happens in them")]
     programs: Option<usize>,
     /// Whether the servers have limits that a few clients reach: for requests in flight, unsent answers, expiries in a second and
-    /// records of sessions. Without it for one seed of four.
+    /// records of sessions; and small thresholds for splitting work. Without it for one seed of four.
     #[arg(long, help_heading = "What happens in them")]
     tight: Option<bool>,
     /// Writes between two snapshots, as the setting snapCount; without it from the seed, at each start of a server.

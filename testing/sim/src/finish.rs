@@ -119,8 +119,8 @@ impl World {
             if !process.core.is_serving() || !process.core.is_settled() {
                 words.push(format!("server {server} has {:?} pending", process.core.status().pending));
             }
-            if !process.gate.growth_allowed() {
-                words.push(format!("server {server} still refuses writes for lack of memory"));
+            if !process.gate.growth_allowed() || !process.gate.writes_allowed() {
+                words.push(format!("server {server} still refuses writes for lack of memory or disk space"));
             }
         }
         if let Some(server) = self.undetected_divergence() {

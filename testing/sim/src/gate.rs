@@ -10,11 +10,16 @@ pub(crate) struct Gate {
     /// A [`Space`].
     log: AtomicU8,
     has_memory: AtomicBool,
+    is_quorum_full: AtomicBool,
 }
 
 impl Default for Gate {
     fn default() -> Self {
-        Gate { log: AtomicU8::new(Space::Ok as u8), has_memory: AtomicBool::new(true) }
+        Gate {
+            log: AtomicU8::new(Space::Ok as u8),
+            has_memory: AtomicBool::new(true),
+            is_quorum_full: AtomicBool::new(false),
+        }
     }
 }
 
@@ -29,6 +34,11 @@ impl Gate {
         self.log.load(Ordering::Relaxed) == Space::Ok as u8
     }
 
+    /// Whether the voters with disk space are no quorum.
+    pub(crate) fn set_quorum_full(&self, is_full: bool) {
+        self.is_quorum_full.store(is_full, Ordering::Relaxed);
+    }
+
     /// Whether the tree may grow.
     pub(crate) fn set_memory(&self, has_memory: bool) {
         self.has_memory.store(has_memory, Ordering::Relaxed);
@@ -37,7 +47,7 @@ impl Gate {
 
 impl Admission for Gate {
     fn writes_allowed(&self) -> bool {
-        self.has_room()
+        self.has_room() && !self.is_quorum_full.load(Ordering::Relaxed)
     }
 
     fn deletes_allowed(&self) -> bool {

@@ -15,20 +15,13 @@ thread_local! {
 }
 
 /// Runs `work` on a thread. Returns its result, or the message and place of its panic.
-///
-/// Release builds abort when the hook of a panic returns. There the hook never returns, and the thread waits for ever.
 pub(crate) fn guarded<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Said<T> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| match TELL.take() {
             None => before(panic),
-            Some(tell) => {
-                tell(panic.to_string().replace('\n', " "));
-                while cfg!(panic = "abort") {
-                    std::thread::park();
-                }
-            }
+            Some(tell) => tell(panic.to_string().replace('\n', " ")),
         }));
     });
     let (said, heard) = channel::<Said<T>>();

@@ -67,6 +67,8 @@ impl World {
         if is_tick {
             process.core.judge_memory(is_short, now);
             process.gate.set_memory(!is_short && process.core.short_of_memory().is_none());
+            process.core.judge_disk(!process.gate.has_room(), now);
+            process.gate.set_quorum_full(process.core.full_voter_in_quorum().is_some());
         }
         if let Err(error) = self.advance_core(server, is_visitor, now, wall_ms) {
             return self.core_stopped(server, &error);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::Dialect;
 use super::blocks::{self, Blocks};
-use crate::frame::{self, LENGTH_BYTES, Scan};
+use crate::frame::LENGTH_BYTES;
 use crate::jute::{DecodeError, Result};
 use crate::opcode::OpCode;
 
@@ -23,6 +23,8 @@ pub struct Transport {
     place: Place,
     /// The long xids of requests without an answer, oldest first.
     xids: VecDeque<i64>,
+    /// Bytes of the frame that is being sent which [`send`](Self::send) has not had yet.
+    unsent: usize,
 }
 
 /// Where in a request the next byte belongs.
@@ -45,6 +47,7 @@ impl Transport {
             blocks: Blocks::default(),
             place: Place::Head(Vec::new()),
             xids: VecDeque::new(),
+            unsent: 0,
         }
     }
 
@@ -166,35 +169,37 @@ impl Transport {
         place.and_then(|place| self.xids.remove(place)).unwrap_or(xid.into())
     }
 
-    /// Translates whole frames for the client and appends them to `out`.
-    pub fn send(&mut self, frames: &[u8], out: &mut Vec<u8>) {
+    /// Translates frames for the client and appends them to `out`. The last may end in later calls, if its length and xid
+    /// are in this one.
+    ///
+    /// Each frame begins a new compressed block. ClickHouse polls its socket before it reads a frame, so it would not
+    /// notice a second frame in a block until more bytes arrive.
+    pub fn send(&mut self, mut frames: &[u8], out: &mut Vec<u8>) {
         let mut translated = Vec::new();
-        let frames = if self.dialect.has_long_xids {
-            translated.reserve(frames.len() + frames.len() / 8);
-            self.send_long(frames, &mut translated);
-            &translated
-        } else {
-            frames
-        };
-        if self.dialect.is_compressed {
-            blocks::compress(frames, out);
-        } else {
-            out.extend_from_slice(frames);
+        while !frames.is_empty() {
+            let target = if self.dialect.is_compressed { &mut translated } else { &mut *out };
+            if self.unsent == 0 {
+                let Some((&[a, b, c, d, e, f, g, h], rest)) = frames.split_first_chunk() else { return };
+                self.send_head(u32::from_be_bytes([a, b, c, d]), i32::from_be_bytes([e, f, g, h]), target);
+                frames = rest;
+            }
+            let (body, rest) = frames.split_at(frames.len().min(self.unsent));
+            target.extend_from_slice(body);
+            self.unsent -= body.len();
+            frames = rest;
+            blocks::compress(&translated, out);
+            translated.clear();
         }
     }
 
-    fn send_long(&mut self, mut frames: &[u8], out: &mut Vec<u8>) {
-        while let Scan::Frame(payload) = frame::scan(frames, usize::MAX) {
-            let (this, rest) = frames.split_at(payload.end);
-            frames = rest;
-            let Some((xid, rest)) = this[payload].split_first_chunk() else { continue };
-            let xid = self.lengthen(i32::from_be_bytes(*xid));
-            let start = frame::begin(out);
+    fn send_head(&mut self, length: u32, xid: i32, out: &mut Vec<u8>) {
+        self.unsent = (length as usize).saturating_sub(size_of::<i32>());
+        if self.dialect.has_long_xids {
+            out.extend_from_slice(&length.saturating_add(4).to_be_bytes());
+            out.extend_from_slice(&self.lengthen(xid).to_be_bytes());
+        } else {
+            out.extend_from_slice(&length.to_be_bytes());
             out.extend_from_slice(&xid.to_be_bytes());
-            out.extend_from_slice(rest);
-            // A reply of nearly 2 GiB is far beyond what a server sends.
-            let len = i32::try_from(8 + rest.len()).unwrap_or(i32::MAX);
-            frame::patch(out, start, len);
         }
     }
 }
@@ -276,6 +281,27 @@ mod tests {
         assert!(receive(&mut transport(false, false, true), &negative, &mut frames).is_err());
         let untraceable = [&request(1, 11, b"")[..], &[2]].concat();
         assert!(receive(&mut transport(false, false, true), &untraceable, &mut frames).is_err());
+    }
+
+    #[test]
+    fn each_frame_begins_a_block_also_behind_one_that_is_sent_in_parts() {
+        for has_long_xids in [false, true] {
+            let frame = |xid: i32, body: &[u8]| {
+                if has_long_xids { long_request(xid.into(), 0, body) } else { request(xid, 0, body) }
+            };
+            let frames =
+                [request(-1, 0, b"event"), request(1, 0, b"long reply"), request(-2, 0, b"")].concat();
+            let (mut transport, mut out) = (transport(has_long_xids, true, false), vec![]);
+            let (first, second) = frames.split_at(frames.len() - 12 - b"reply".len());
+            transport.send(first, &mut out);
+            transport.send(second, &mut out);
+            let mut blocks = Blocks::default();
+            blocks.push(&out);
+            let found: Vec<_> = std::iter::from_fn(|| blocks.next_block().unwrap()).collect();
+            let long = frame(1, b"long reply");
+            let (beginning, end) = long.split_at(long.len() - b"reply".len());
+            assert_eq!(found, [&frame(-1, b"event")[..], beginning, end, &frame(-2, b"")]);
+        }
     }
 
     #[test]

@@ -43,6 +43,26 @@ def map_table(query: Query) -> None:
     expect(query("select count() from d.m"), "0")
 
 
+def large_map_table(query: Query) -> None:
+    """A scan is one multiRead: here a request beyond jute.maxbuffer, and a reply of 35 MB."""
+    query("create table d.m (k UInt64, v String) engine=KeeperMap('/m') primary key k")
+    for first in range(0, 30_000, 5_000):
+        query(f"insert into d.m select number, '' from numbers({first}, 5000)")
+    expect(query("select count(), sum(k) from d.m"), "30000,449985000")
+    for first in range(30_000, 30_070):
+        query(f"insert into d.m select {first}, repeat('x', 500000)")
+    expect(query("select count(), sum(length(v)) from d.m"), "30070,35000000")
+    try:
+        query("insert into d.m select number, repeat('x', 500000) from numbers(40000, 10)")
+    except RuntimeError as error:
+        if "Bad arguments" not in str(error):
+            raise
+    else:
+        raise AssertionError("a write beyond jute.maxbuffer has succeeded")
+    expect(query("select count() from d.m"), "30070")
+    query("drop table d.m sync")
+
+
 def create_map_table(query: Query) -> None:
     """Removes what is left of an older table, if there is one."""
     query("create table d.m (k String, v UInt64) engine=KeeperMap('/m') primary key k")
@@ -72,6 +92,7 @@ CASES: dict[str, tuple[str, Callable[[Query], None]]] = {
         "<use_xid_64>true</use_xid_64><use_compression>true</use_compression>",
         map_table,
     ),
+    "large_map_table": ("<use_xid_64>true</use_xid_64><use_compression>true</use_compression>", large_map_table),
     "traces": ("<pass_opentelemetry_tracing_context>true</pass_opentelemetry_tracing_context>", map_table),
 }
 

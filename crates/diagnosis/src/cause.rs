@@ -331,6 +331,7 @@ fn misdeed(end: &str) -> Option<&'static str> {
         }
         "auth_failed" => "it could not show who it is (look at its credentials)",
         "not_reading" => "it did not take what it was sent (look for what blocks the client's thread)",
+        "read_too_large" => "a read exceeded the limits for long reads (read fewer znodes at once)",
         "client_ahead" => {
             "it had seen newer data than the server has, as after a restore, or with servers of different ensembles in \
              its connection string (start the client anew)"

@@ -126,6 +126,7 @@ fn meaning(end: &str) -> &str {
         "moved" => "the client came back on another connection",
         "auth_failed" => "the client could not show who it is",
         "not_reading" => "the client did not take what it was sent",
+        "read_too_large" => "a read of the client exceeded the limits for long reads",
         "lease_over" => "the server was out of touch with the majority, or its disk was full",
         "snapshot_installed" => "the server was behind and got a snapshot",
         "shutdown" => "the server was stopped",

@@ -122,6 +122,7 @@ impl Server {
             recorder: recorder.clone(),
             audit: None,
             children_at_once: CHILDREN_AT_ONCE,
+            read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             draw_secret: Box::new(|| [7; 16]),
         };
         let stats = Arc::new(FrontendStats::default());

@@ -9,11 +9,11 @@ mod handshake;
 mod input;
 mod keeper;
 mod leftovers;
-mod list;
 mod login;
 mod publication;
 mod read;
 mod read_only;
+mod reading;
 mod records;
 mod request;
 mod samples;
@@ -48,8 +48,8 @@ pub use connection::{ClosedConnection, ConnectionEnd, Output};
 use connection::{Connection, Deferred, Pause, Phase, Spares};
 pub use handshake::hash_secret;
 use input::InputBudget;
-pub use list::CHILDREN_AT_ONCE;
 pub use login::{LoginAnswer, LoginStep};
+pub use reading::{CHILDREN_AT_ONCE, ReadMemory};
 pub use samples::PathFacts;
 use samples::Samples;
 pub use snapshots::{SnapshotName, SnapshotRead};
@@ -118,8 +118,10 @@ pub struct FrontendSettings {
     pub recorder: Arc<Recorder>,
     /// The audit log, if there is one.
     pub audit: Option<Arc<dyn Audit>>,
-    /// Longest list of children that is made in one step. Longer lists are made in parts of this length.
+    /// Most znodes that a list or a multiRead visits in one step. Longer replies are made in parts.
     pub children_at_once: usize,
+    /// The memory for long reads, shared by all frontends.
+    pub read_memory: Arc<ReadMemory>,
     /// Draws a session's secret, or the nonce of a login.
     pub draw_secret: Box<dyn FnMut() -> [u8; 16] + Send>,
 }
@@ -227,10 +229,7 @@ pub struct Frontend {
     next_lease_look: Millis,
     /// Connections that may be able to go on: with deferred requests, or with input.
     runnable: Vec<ConnId>,
-    /// Long lists of children that are being made, in the order in which they were asked for.
-    lists: VecDeque<list::Long>,
-    /// Whether the first list waits for a command that is half applied.
-    lists_wait: bool,
+    readings: reading::Readings,
     /// Connections whose reads wait for a command that is half applied.
     unsettled: Vec<ConnToken>,
     samples: Samples,
@@ -283,8 +282,7 @@ impl Frontend {
             installs: 0,
             next_lease_look: 0,
             runnable: Vec::new(),
-            lists: VecDeque::new(),
-            lists_wait: false,
+            readings: reading::Readings::default(),
             unsettled: Vec::new(),
             samples: Samples::default(),
             spares: Spares::default(),
@@ -357,9 +355,11 @@ impl Frontend {
             self.watches.sweep();
             self.watching_changed();
         }
-        if self.has_list() {
-            self.go_on_with_list(now);
+        self.close_stalled_readers(now);
+        if self.has_reading() {
+            self.go_on_reading(now);
         }
+        self.resume_long_requests(now);
         while let Some(&(deadline, token)) = self.sessionless.front() {
             if deadline > now {
                 break;
@@ -421,7 +421,7 @@ impl Frontend {
 
     /// When [`tick`](Self::tick) or [`take_requests`](Self::take_requests) has something to do next.
     pub fn next_deadline(&self) -> Millis {
-        if !self.watches.is_swept() || self.has_list() {
+        if !self.watches.is_swept() || self.has_reading() {
             return 0;
         }
         self.sessionless.front().map_or(self.next_report, |&(at, _)| at.min(self.next_report))
@@ -459,7 +459,7 @@ impl Frontend {
         let Some(connection) = self.connections.get_mut(id.0 as usize) else { return };
         connection.is_in_flush = false;
         let unsent = connection.output.len();
-        if unsent == 0 {
+        if connection.output.unsent().is_empty() {
             connection.output.blocked_since = None;
             connection.output.shrink(&mut self.spares);
         } else {
@@ -498,7 +498,7 @@ impl Frontend {
     /// Whether the connection is to be closed now, as its last output is written. To be asked after
     /// [`output_progress`](Self::output_progress), which may add output.
     pub fn is_finished(&self, id: ConnId) -> bool {
-        self.connections.get(id.0 as usize).is_some_and(|c| c.end.is_some() && c.output.len() == 0)
+        self.connections.get(id.0 as usize).is_some_and(|c| c.end.is_some() && c.output.unsent().is_empty())
     }
 
     /// Removes a connection whose socket is closed or about to be. `end` is the reason, unless the frontend has given
@@ -703,7 +703,7 @@ impl Frontend {
     }
 
     fn watching_changed(&self) {
-        self.inbox.set_watching(!self.watches.is_empty() || !self.lists.is_empty());
+        self.inbox.set_watching(!self.watches.is_empty());
         self.stats.watches.set(self.watches.count() as u64);
     }
 
@@ -790,6 +790,9 @@ impl Frontend {
         if self.connections[id.0 as usize].arriving_watches.is_some() {
             return self.take_watches(id, rest, state, now);
         }
+        if self.connections[id.0 as usize].arriving_read.is_some() {
+            return self.take_long_request(id, rest, state, now);
+        }
         if self.refuse_stranger(id, rest, now) {
             return Some(rest.len());
         }
@@ -817,8 +820,8 @@ impl Frontend {
     }
 
     fn has_room(&self) -> bool {
-        // Long lists do not count: they wait for each other only.
-        let outstanding = self.outstanding.saturating_sub(self.lists.len());
+        // Long replies do not count: they wait for each other only.
+        let outstanding = self.outstanding.saturating_sub(self.readings.len());
         outstanding < self.settings.outstanding_limit && self.held_bytes < self.held_limit()
     }
 

@@ -46,8 +46,8 @@ pub use core::{Core, CoreEffect, CoreError, CoreSettings, CoreStatus, News, Pers
 pub use expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 pub use frontend::{
     Admission, CHILDREN_AT_ONCE, ClosedConnection, ConnectionEnd, ConnectionFacts, Effect, Frontend,
-    FrontendSettings, FrontendStats, Gauge, LoginAnswer, LoginStep, Output, PathFacts, SnapshotName,
-    SnapshotRead, Spread, Tally, WatchFacts, hash_secret,
+    FrontendSettings, FrontendStats, Gauge, LoginAnswer, LoginStep, Output, PathFacts, ReadMemory,
+    SnapshotName, SnapshotRead, Spread, Tally, WatchFacts, hash_secret,
 };
 pub use held::BetweenSteps;
 pub use inbox::{Inbox, Publication, Published};

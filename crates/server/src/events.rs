@@ -191,6 +191,9 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         ConnectionEnd::SessionEnded(_) => "session ended",
         ConnectionEnd::AuthFailed => "authentication failed, or the client has to log in first",
         ConnectionEnd::NotReading => "client does not read what it is sent",
+        ConnectionEnd::ReadTooLarge => {
+            "a multiRead or a list exceeds the limits for long reads; read fewer znodes at once, or give the server more memory"
+        }
         ConnectionEnd::LeaseOver => {
             "out of touch with a majority of servers for too long, or out of disk space; the client may find a server that \
              is not"
@@ -208,6 +211,7 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
         | ConnectionEnd::ClientAhead
         | ConnectionEnd::Throttled
         | ConnectionEnd::AuthFailed
+        | ConnectionEnd::ReadTooLarge
         | ConnectionEnd::NotReading => {
             if repeats::due(Line::warning(why)).is_none() {
                 return;

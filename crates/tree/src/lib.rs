@@ -47,6 +47,7 @@ mod listing;
 pub mod long;
 mod membership;
 mod outcome;
+mod pin;
 mod put_back;
 mod quota;
 mod read;
@@ -57,6 +58,7 @@ mod state;
 mod survey;
 mod transaction;
 mod tree;
+mod view;
 mod witness;
 mod znodes;
 
@@ -73,10 +75,12 @@ pub use outcome::{
     Change, Ignored, MultiResult, OpResult, Outcome, QuotaExceeded, QuotaResource, SessionEnded, Verdict,
     Void,
 };
+pub use pin::Pin;
 pub use put_back::PutBack;
 pub use read::{CleanerCandidate, CleanerCursor, Moment, Quota, ZnodeRef};
 pub use session::{NextSecret, SecretChange, Session};
 pub use settings::Settings;
 pub use state::{State, TreeDigest};
 pub use survey::SurveyCursor;
+pub use view::{View, ZnodeKey};
 pub use znodes::Owner;

@@ -41,16 +41,6 @@ impl ZnodeRef<'_> {
         most: usize,
         mut add: impl FnMut(&str),
     ) -> Listed {
-        self.visit_children(cursor, most, |child| add(child.name()))
-    }
-
-    /// The same for the children themselves.
-    pub fn visit_children(
-        &self,
-        cursor: &mut ListingCursor,
-        most: usize,
-        mut visit: impl FnMut(ZnodeRef<'_>),
-    ) -> Listed {
         let znodes = &self.tree.znodes;
         let znode = znodes.get(self.id);
         let now = Place {
@@ -71,7 +61,7 @@ impl ZnodeRef<'_> {
         };
         let mut children = znodes.children_from(self.id, from);
         for child in children.by_ref().take(most) {
-            visit(ZnodeRef { tree: self.tree, id: child });
+            add(&znodes.get(child).name);
         }
         match children.next() {
             Some(next) => {

@@ -167,6 +167,7 @@ impl Tree {
     /// Removes a znode that has no children.
     pub(crate) fn remove(&mut self, path: &str, id: ZnodeId) {
         self.underive(id, path.len());
+        self.znodes.save_content(id, &self.acls);
         let znode = self.znodes.remove(id);
         self.remember(Undo::Remove {
             id,
@@ -302,6 +303,7 @@ impl Tree {
         match step {
             Undo::Insert { id, path_len } => {
                 self.underive(id, path_len);
+                self.znodes.save_content(id, &self.acls);
                 let znode = self.znodes.remove(id);
                 self.acls.release(znode.meta.acl);
             }
@@ -330,6 +332,7 @@ impl Tree {
 
     /// Applies a change to a znode and to the sums over all znodes.
     fn alter(&mut self, id: ZnodeId, change: impl FnOnce(&mut Znode)) {
+        self.znodes.save_content(id, &self.acls);
         let znode = self.znodes.edit(id);
         let before = digest::of_node(znode, self.acls.hash(znode.meta.acl));
         let size = znode.data_len();

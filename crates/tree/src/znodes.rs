@@ -13,8 +13,9 @@ use hashbrown::HashTable;
 use ostler_types::{SessionId, Stat, Zxid};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::acl::AclId;
+use crate::acl::{AclCache, AclId};
 use crate::digest::ContentHash;
+use crate::pin::{Family, Pins};
 use crate::snapshot::Stash;
 
 /// A znode's place in the slab. Ids are local to one server: they are reused and never leave it except inside
@@ -76,7 +77,7 @@ pub(crate) struct Meta {
     pub(crate) acl: AclId,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Znode {
     pub(crate) meta: Meta,
     /// Last component of the path; empty for the root.
@@ -114,14 +115,25 @@ impl Znode {
         self.links.child_count
     }
 
+    pub(crate) fn family(&self) -> Family {
+        let Links { first_child, next, child_count, .. } = self.links;
+        let linked = |id: u32| (id != NONE).then_some(ZnodeId(id));
+        Family { first_child: linked(first_child), next_sibling: linked(next), child_count }
+    }
+
     pub(crate) fn data_len(&self) -> usize {
         self.data.as_ref().map_or(0, |data| data.len())
     }
 
     /// The Stat as clients see it.
     pub(crate) fn stat(&self) -> Stat {
+        self.stat_with(self.links.child_count)
+    }
+
+    /// The Stat with another number of children.
+    pub(crate) fn stat_with(&self, child_count: u32) -> Stat {
         let meta = &self.meta;
-        let children = self.links.child_count.cast_signed();
+        let children = child_count.cast_signed();
         Stat {
             czxid: meta.czxid,
             mzxid: meta.mzxid,
@@ -187,6 +199,7 @@ pub(crate) struct ZnodeStore {
     index: NameIndex,
     /// Present while a snapshot walk is under way.
     pub(crate) stash: Option<Stash>,
+    pub(crate) pins: Pins,
 }
 
 impl ZnodeStore {
@@ -201,6 +214,7 @@ impl ZnodeStore {
             put_back: 0,
             index: NameIndex::new(index_seed),
             stash: None,
+            pins: Pins::default(),
         }
     }
 
@@ -228,6 +242,12 @@ impl ZnodeStore {
     pub(crate) fn edit(&mut self, id: ZnodeId) -> &mut Znode {
         self.stash_slot(id);
         self.get_mut(id)
+    }
+
+    /// Saves a znode for the pins, before it is edited or removed. `acls` has its list.
+    pub(crate) fn save_content(&mut self, id: ZnodeId, acls: &AclCache) {
+        let znode = occupied(&self.chunks, id.0);
+        self.pins.save_content(id, znode, || acls.list(znode.meta.acl));
     }
 
     /// The znode at `path`. "" and "/" are the root; anything that is not a valid path names nothing.
@@ -369,6 +389,8 @@ impl ZnodeStore {
     /// Takes out a znode without children.
     pub(crate) fn remove(&mut self, id: ZnodeId) -> Znode {
         self.stash_slot(id);
+        self.pins.save_family(id, occupied(&self.chunks, id.0));
+        self.pins.save_name(id, occupied(&self.chunks, id.0));
         let Links { parent, next, previous, child_count, .. } = self.get(id).links;
         debug_assert_eq!(child_count, 0);
         if parent != NONE {
@@ -419,6 +441,7 @@ impl ZnodeStore {
     /// Puts a znode into a free slot.
     fn fill(&mut self, id: ZnodeId, znode: Znode) {
         self.stash_slot(id);
+        self.pins.note_filled(id);
         let (number, slot) = (id.0 as usize / CHUNK, id.0 as usize % CHUNK);
         let chunk = &mut self.chunks[number];
         if !chunk.has_memory() {
@@ -470,7 +493,9 @@ impl ZnodeStore {
 
     fn get_mut(&mut self, id: ZnodeId) -> &mut Znode {
         let znode = &mut self.chunks[id.0 as usize / CHUNK].slots[id.0 as usize % CHUNK];
-        znode.as_mut().expect("ids are only kept while their znode lives")
+        let znode = znode.as_mut().expect("ids are only kept while their znode lives");
+        self.pins.save_family(id, znode);
+        znode
     }
 }
 

@@ -275,12 +275,6 @@ impl<'o> Writer<'o> {
         self.int(-1);
     }
 
-    /// A vector whose elements are encoded already.
-    pub(crate) fn counted(&mut self, count: i32, elements: &[u8]) {
-        self.int(count);
-        self.bytes(elements);
-    }
-
     pub(crate) fn len(&self) -> usize {
         self.out.len()
     }

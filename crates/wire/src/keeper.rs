@@ -1,7 +1,7 @@
 //! Requests that ClickHouse Keeper has and ZooKeeper does not (protocol, "ClickHouse Keeper's requests").
 //!
 //! A client learns from the znodes [`FEATURE_FLAGS`] and [`API_VERSION`] which of them it may send. [`Read`] and
-//! [`ReadsReply`] are the reads and their answers. They include `multiRead`, whose items Keeper's clients write and read
+//! [`ReadsWriter`] are the reads and their answers. They include `multiRead`, whose items Keeper's clients write and read
 //! in a form of their own. [`Writes`] are the writes. A client can also choose
 //! other forms for all its bytes in its [`Handshake`]; [`Transport`] translates them.
 
@@ -20,8 +20,8 @@ use crate::OpCode;
 pub use asking::{Children, encode_reads, has_feature};
 pub use blocks::{Blocks, compress};
 pub use handshake::{Dialect, Handshake, NOT_HERE};
-pub use read::{Kinds, List, ListForm, Read, decode_reads};
-pub use reply::{ListBody, ReadsReply};
+pub use read::{Kinds, List, ListForm, Read, Reads};
+pub use reply::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, ReadsWriter, ReplyForm, reply_head};
 pub use transport::Transport;
 pub use write::{AnyWrite, Write, Writes};
 

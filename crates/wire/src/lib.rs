@@ -51,5 +51,5 @@ pub use in_doubt::{WriteEnd, WritesInDoubt};
 pub use jute::{DecodeError, Limits};
 pub use opcode::OpCode;
 pub use request::{AclEntry, Create, CreateForm, Request, SetWatches};
-pub use response::{ChildrenReply, ReplyWriter, Response};
+pub use response::{ReplyWriter, Response};
 pub use set_watches::{SetWatchesReader, WatchList};

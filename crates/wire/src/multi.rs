@@ -95,7 +95,6 @@ pub enum OpResult {
 /// [`ReplyWriter::multi`](crate::ReplyWriter::multi).
 #[derive(Debug)]
 pub struct ResultsWriter<'w, 'o> {
-    start: usize,
     writer: &'w mut Writer<'o>,
 }
 
@@ -118,13 +117,7 @@ pub(crate) fn read_header(reader: &mut Reader<'_>) -> Result<Option<(i32, i32)>>
 
 impl<'w, 'o> ResultsWriter<'w, 'o> {
     pub(crate) fn new(writer: &'w mut Writer<'o>) -> Self {
-        ResultsWriter { start: writer.len(), writer }
-    }
-
-    /// Bytes of the results written so far. The request does not limit them: many small reads may name the same large
-    /// znode.
-    pub fn written(&self) -> usize {
-        self.writer.len() - self.start
+        ResultsWriter { writer }
     }
 
     fn ok(&mut self, op: OpCode) -> &mut Writer<'o> {

@@ -118,53 +118,6 @@ impl Drop for ReplyWriter<'_> {
     }
 }
 
-/// A reply to getChildren or getChildren2 whose names are known before the values in front of them.
-#[derive(Debug)]
-pub struct ChildrenReply {
-    frame: Vec<u8>,
-    count: i32,
-}
-
-impl ChildrenReply {
-    /// Length, header and number of names.
-    const HEAD_BYTES: usize = frame::LENGTH_BYTES + ReplyHeader::BYTES + 4;
-
-    pub fn new() -> Self {
-        ChildrenReply { frame: vec![0; Self::HEAD_BYTES], count: 0 }
-    }
-
-    pub fn push(&mut self, name: &str) {
-        Writer::new(&mut self.frame).string(name);
-        self.count = self.count.saturating_add(1);
-    }
-
-    /// Reserves memory for `names` names in all, if the others are as long as the existing ones.
-    pub fn expect(&mut self, names: usize) {
-        let so_far = usize::try_from(self.count).unwrap_or_default().max(1);
-        let expected = (self.frame.len() / so_far + 1).saturating_mul(names);
-        self.frame.reserve(expected.saturating_sub(self.frame.len()));
-    }
-
-    /// The complete frame. With a Stat it answers getChildren2, without one getChildren.
-    pub fn finish(mut self, xid: Xid, zxid: Zxid, stat: Option<&Stat>) -> Vec<u8> {
-        let mut head = Vec::with_capacity(Self::HEAD_BYTES);
-        ReplyWriter::begin(&mut head, xid, zxid, None).int(self.count);
-        self.frame[..Self::HEAD_BYTES].copy_from_slice(&head);
-        let mut writer = ReplyWriter { out: &mut self.frame, start: 0 };
-        if let Some(stat) = stat {
-            writer.stat(stat);
-        }
-        drop(writer);
-        self.frame
-    }
-}
-
-impl Default for ChildrenReply {
-    fn default() -> Self {
-        ChildrenReply::new()
-    }
-}
-
 /// The body of a reply without error, as a client reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
@@ -337,37 +290,6 @@ mod tests {
         expected.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 11]);
         assert_eq!(out, expected);
         assert_eq!(read_stat(&mut Reader::new(&out, Limits::default())), Ok(stat));
-    }
-
-    #[test]
-    fn names_added_one_by_one_make_the_same_reply() {
-        let names = ["a", "", "\u{e9}"];
-        let stat = Stat { num_children: 3, ..Stat::default() };
-        for stat in [None, Some(&stat)] {
-            let mut expected = Vec::new();
-            let mut writer = ReplyWriter::begin(&mut expected, Xid(5), Zxid(7), None);
-            writer.strings(names);
-            stat.into_iter().for_each(|stat| writer.stat(stat));
-            drop(writer);
-            let mut reply = ChildrenReply::new();
-            for name in names {
-                reply.push(name);
-                reply.expect(3);
-            }
-            assert_eq!(reply.finish(Xid(5), Zxid(7), stat), expected);
-        }
-    }
-
-    #[test]
-    fn results_are_counted_without_the_bytes_before_them() {
-        let mut out = b"before".to_vec();
-        ReplyWriter::begin(&mut out, Xid(1), Zxid(2), None).multi(|results| {
-            assert_eq!(results.written(), 0);
-            results.error(None);
-            assert_eq!(results.written(), 13);
-            results.get_data(Some(b"1234"), &Stat::default());
-            assert_eq!(results.written(), 13 + 9 + 4 + 4 + STAT_BYTES);
-        });
     }
 
     #[test]

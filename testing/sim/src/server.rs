@@ -489,6 +489,7 @@ impl Server {
             audit: None,
             // Few znodes have more here.
             children_at_once: 3,
+            read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             draw_secret: Box::new(move || {
                 let (high, low) = (u128::from(secrets.number()), u128::from(secrets.number()));
                 (high << 64 | low).to_be_bytes()

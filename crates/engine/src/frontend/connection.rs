@@ -12,6 +12,7 @@ use ostler_wire::{OpCode, ReplyWriter, in_doubt};
 
 use super::input::InputShare;
 use super::login::Login;
+use super::reading::LongRequest;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
 use crate::Millis;
@@ -104,7 +105,7 @@ pub(super) enum Pause {
     /// It has sent much before it has a session. It goes on when it has one.
     Session,
     /// It has begun a long setWatches, which waits for the connection's earlier requests. It goes on when they are
-    /// answered.
+    /// answered. Or it has begun a long multiRead, and goes on when there is memory for it.
     Turn,
     /// The server is stopping. It does not go on.
     Stopping,
@@ -136,7 +137,7 @@ impl Deferred {
             Waiting::Request(_, body) | Waiting::Keeper(_, body) => body.len(),
             Waiting::Reading(bytes) => *bytes,
             Waiting::Snapshot(Some(Ok(bytes))) => bytes.len(),
-            Waiting::Refused(..) | Waiting::Unknown | Waiting::Snapshot(_) | Waiting::List => 0,
+            Waiting::Refused(..) | Waiting::Unknown | Waiting::Snapshot(_) | Waiting::LongRead(_) => 0,
         }
     }
 }
@@ -163,11 +164,11 @@ pub(super) enum Waiting {
     Unknown,
     /// A read of a snapshot, with its answer when the server has it.
     Snapshot(Option<Result<Vec<u8>, ErrorCode>>),
-    /// A long list of children, which is in `Frontend::lists`.
-    List,
+    /// A multiRead beyond `jute.maxbuffer`. Its memory is accounted for in [`ReadMemory`](crate::ReadMemory).
+    LongRead(Box<LongRequest>),
     /// A request in Keeper's form.
     Keeper(KeeperOp, Box<[u8]>),
-    /// Long reads of Keeper's client, which are in `Frontend::lists` too, and the bytes of their request.
+    /// A request with a long reply, which is in `Frontend::readings`, and its share of `Frontend::held_bytes`.
     Reading(usize),
 }
 
@@ -178,12 +179,14 @@ pub struct Output {
     /// How many of them are in the form that the client has asked for, if it has.
     translated: usize,
     sent: usize,
+    /// Frames behind a reply that is made in parts. They are lost if the connection closes before its end.
+    held_back: Option<Vec<u8>>,
     /// Since when the socket has refused output.
     pub(super) blocked_since: Option<Millis>,
 }
 
 impl Output {
-    /// The unsent bytes.
+    /// The bytes that can be sent now.
     pub fn unsent(&self) -> &[u8] {
         &self.bytes[self.sent..]
     }
@@ -205,8 +208,9 @@ impl Output {
         }
     }
 
+    /// The number of unsent bytes, including those that are held back.
     pub(super) fn len(&self) -> usize {
-        self.bytes.len() - self.sent
+        self.bytes.len() - self.sent + self.held_back.as_ref().map_or(0, Vec::len)
     }
 
     /// Drops the unsent bytes.
@@ -214,8 +218,24 @@ impl Output {
         *self = Output::default();
     }
 
+    /// The buffer to which whole frames are added.
     pub(super) fn bytes(&mut self) -> &mut Vec<u8> {
+        self.held_back.as_mut().unwrap_or(&mut self.bytes)
+    }
+
+    /// Reserves the next place for a reply that is made in parts. Other frames wait until [`release`](Self::release).
+    pub(super) fn hold_back(&mut self) {
+        self.held_back = Some(Vec::new());
+    }
+
+    /// The buffer to which the parts of that reply are added.
+    pub(super) fn front(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
+    }
+
+    /// That reply is complete.
+    pub(super) fn release(&mut self) {
+        self.bytes.extend(self.held_back.take().unwrap_or_default());
     }
 
     /// The client takes everything so far as it is.
@@ -232,8 +252,8 @@ impl Output {
         }
     }
 
-    /// Adds whole frames.
-    pub(super) fn append(&mut self, frames: Vec<u8>) {
+    /// Adds bytes to the [front](Self::front), without a copy if that is empty.
+    pub(super) fn append_front(&mut self, frames: Vec<u8>) {
         if self.bytes.is_empty() {
             self.bytes = frames;
         } else {
@@ -318,6 +338,7 @@ pub(super) struct Connection {
     pub(super) share: InputShare,
     discard: Option<Discard>,
     pub(super) arriving_watches: Option<Box<ArrivingWatches>>,
+    pub(super) arriving_read: Option<Box<LongRequest>>,
     pub(super) output: Output,
     pub(super) last_heard: Millis,
     /// When the recorder was last told that the client was heard.
@@ -375,6 +396,7 @@ impl Connection {
             share: InputShare::default(),
             discard: None,
             arriving_watches: None,
+            arriving_read: None,
             output: Output::default(),
             last_heard: now,
             heard_recorded: now,
@@ -531,6 +553,8 @@ pub enum ConnectionEnd {
     AuthFailed,
     /// The client does not read its answers.
     NotReading,
+    /// A read exceeds a limit: its request or reply is too long, or too many znodes changed while the reply was sent.
+    ReadTooLarge,
     /// A four-letter word was answered.
     TextAnswered,
     /// This server has been out of touch with a majority for too long, or is draining. The client may find another one.
@@ -589,9 +613,9 @@ mod tests {
     fn what_is_sent_is_not_kept_for_a_client_that_never_catches_up() {
         const PIECE: usize = 300_000;
         let mut output = Output::default();
-        output.append(vec![0; 4 * PIECE]);
+        output.append_front(vec![0; 4 * PIECE]);
         for piece in 1..20 {
-            output.append(vec![piece; PIECE]);
+            output.append_front(vec![piece; PIECE]);
             output.advance(PIECE);
             assert_eq!((output.len(), output.unsent()[0]), (4 * PIECE, piece.saturating_sub(3)));
             assert!(output.bytes().len() <= 3 << 20, "{} bytes are kept", output.bytes().len());
@@ -606,9 +630,9 @@ mod tests {
         ReplyWriter::begin(&mut frame, Xid::PING, Zxid(1), None).token(Some(&vec![7; 400_000]));
         Transport::new(dialect).send(&frame, &mut translated);
         let (mut output, mut transport) = (Output::default(), Transport::new(dialect));
-        output.append(frame.clone());
+        output.append_front(frame.clone());
         for round in 0..6 {
-            output.append(frame.clone());
+            output.append_front(frame.clone());
             output.translate(&mut transport);
             let is_right = output.unsent() == translated.repeat(2);
             assert!(is_right, "round {round}");

@@ -59,8 +59,9 @@ impl Connection {
             return 0;
         }
         match self.input.first_chunk() {
-            Some(length) if self.arriving_watches.is_none() => {
-                self.buffered().max(u32::from_be_bytes(*length) as usize)
+            // A frame beyond `max_frame` is not buffered here.
+            Some(length) if self.arriving_watches.is_none() && self.arriving_read.is_none() => {
+                self.buffered().max(max_frame.min(u32::from_be_bytes(*length) as usize))
             }
             // A path of a long setWatches, or a compressed block.
             _ => max_frame,

@@ -1,26 +1,23 @@
 //! Clients of ClickHouse Keeper (protocol, "ClickHouse Keeper's requests").
 //!
 //! They see a few znodes that nobody else asks for (`znodes`). From these they learn which further requests they may
-//! send; `reading` answers the reads among them, and `writing` numbers the writes. A connection that has read the
+//! send; `frontend::reading` answers the reads among them, and `writing` numbers the writes. A connection that has read the
 //! flags, or has sent such a request, is known to be theirs. From then on it gets answers in the form that only they
 //! understand. `greeting` has their handshake, and `program` tells which of them have started again.
 
 mod greeting;
 mod program;
-mod reading;
 mod writing;
-mod znodes;
+pub(super) mod znodes;
 
 use ostler_tree::State;
+use ostler_types::Xid;
 use ostler_types::planted::Planted;
-use ostler_types::{ErrorCode, Xid};
-use ostler_wire::keeper::{self, KeeperOp};
+use ostler_wire::keeper::KeeperOp;
 
 use super::Frontend;
-use super::connection::{Deferred, Waiting};
+use super::connection::Waiting;
 use crate::{ConnId, Millis};
-
-pub(super) use reading::Reading;
 
 impl Frontend {
     /// The operation of a request in Keeper's form. A multiRead is in this form if its client is known to be Keeper's.
@@ -71,31 +68,6 @@ impl Frontend {
         if !state.plants().has(Planted::NoBarrier) && self.wait_for_barrier(id, xid, false, received, what) {
             return;
         }
-        self.serve_keeper_reads(id, xid, op, body, received, state, now);
-    }
-
-    /// Serves reads for which nothing has to be waited for any more. A multiRead of a client that is not known comes here too, if it
-    /// holds reads that ZooKeeper does not allow there.
-    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
-    pub(super) fn serve_keeper_reads(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        op: KeeperOp,
-        body: &[u8],
-        received: Millis,
-        state: &State,
-        now: Millis,
-    ) {
-        let Ok(reads) = keeper::decode_reads(op, body, self.settings.limits) else {
-            let refused = Waiting::Refused(op.nearest(), ErrorCode::MarshallingError);
-            return self.answer_refused(id, xid, &refused, received, state, now);
-        };
-        self.connections[id.0 as usize].is_keeper = true;
-        if reading::is_settled(&reads, state) {
-            self.begin_reading(id, xid, (op, reads), body.len(), received, state, now);
-        } else {
-            self.await_settled(id, Deferred { xid, received, what: Waiting::Keeper(op, body.into()) });
-        }
+        self.serve_reads(id, xid, (op.nearest(), op.code(), true), body, what, received, state, now);
     }
 }

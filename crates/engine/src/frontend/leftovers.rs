@@ -46,8 +46,7 @@ impl Frontend {
             installs: _,
             next_lease_look: _,
             runnable,
-            lists,
-            lists_wait: _,
+            readings,
             unsettled,
             // These two have limits of their own.
             samples: _,
@@ -84,7 +83,11 @@ impl Frontend {
             ("connections to be notified", notified.len()),
             ("barriers", barriers.len() + new_barriers),
             ("connections that can go on", runnable.len()),
-            ("lists of children", lists.len()),
+            ("long replies", readings.len()),
+            (
+                "connections with a long read on its way",
+                count(|connection| connection.arriving_read.is_some()),
+            ),
             ("reads that wait for a long command", unsettled.len()),
             ("connections with unread requests", count(|connection| !connection.input.is_empty())),
             (

@@ -6,7 +6,6 @@ use ostler_types::{ErrorCode, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
 use super::connection::{Barrier, ConnectionEnd, InFlight, Pause, Phase};
-use super::list::Long;
 use super::set_watches::CATCH_UP_ZXID;
 use super::{Frontend, OUTPUT_LIMIT};
 use crate::command::CommandBuffer;
@@ -112,11 +111,6 @@ impl Frontend {
 
     /// Sends an event to every connection that watches and may read the znode.
     fn notify(&mut self, change: &Change, state: &State, now: Millis) {
-        for long in &mut self.lists {
-            if let Long::Reading(reading) = long {
-                reading.note(change);
-            }
-        }
         let mut notified = std::mem::take(&mut self.notified);
         self.watches.trigger(change.event, &change.path, &mut notified);
         if !notified.is_empty() {
@@ -239,6 +233,21 @@ impl Frontend {
         received: Millis,
         now: Millis,
     ) {
+        let connection = &self.connections[id.0 as usize];
+        let bytes = connection.output.len().saturating_sub(connection.unsent);
+        self.answered_with(id, (op, bytes), xid, zxid, received, now);
+    }
+
+    /// The same for a reply of known length, which may be sent in part already.
+    pub(super) fn answered_with(
+        &mut self,
+        id: ConnId,
+        (op, bytes): (OpCode, usize),
+        xid: Xid,
+        zxid: Zxid,
+        received: Millis,
+        now: Millis,
+    ) {
         let latency = now.saturating_sub(received);
         self.stats.answered(op, latency, now);
         self.samples.answered(id, xid, now);
@@ -246,7 +255,7 @@ impl Frontend {
         connection.stats.answered(op, xid, zxid, latency, now);
         // ZooKeeper does not count the answer to a handshake.
         if op != OpCode::CreateSession {
-            self.stats.framed(connection.output.len().saturating_sub(connection.unsent), now);
+            self.stats.framed(bytes, now);
         }
         self.flush(id);
     }

@@ -4,17 +4,12 @@
 use ostler_tree::{State, ZnodeRef};
 use ostler_types::planted::Planted;
 use ostler_types::{ErrorCode, Perms, Stat, Xid};
-use ostler_wire::multi::ReadOp;
 use ostler_wire::{ReplyWriter, Request};
 
 use super::records::{is_record, record_read};
-use super::{ConnectionEnd, Frontend, NO_ROOM, OUTPUT_LIMIT};
+use super::{ConnectionEnd, Frontend, NO_ROOM};
 use crate::watches::Modes;
 use crate::{ConnId, Millis};
-
-/// Longest answer to a multiRead, bytes. A request of a few kilobytes can ask for any number of large znodes. This is
-/// half of the output at which a client is closed for not reading, so one answer never causes that.
-pub(super) const MULTI_READ_LIMIT: usize = OUTPUT_LIMIT / 2;
 
 impl Frontend {
     pub(super) fn serve_read(
@@ -29,9 +24,6 @@ impl Frontend {
         if self.refuses_watch(id, request) {
             self.connections[id.0 as usize].reply_error(xid, state.last_zxid(), NO_ROOM);
             return self.answered(id, request.op(), xid, state.last_zxid(), received, now);
-        }
-        if self.begin_list(id, xid, request, received, state) {
-            return;
         }
         let read = match self.try_read(id, xid, request, state) {
             // Records are looked up only after znodes, so that reads of znodes do not pay for it.
@@ -112,7 +104,6 @@ impl Frontend {
             Request::Sync { path } => {
                 self.begin_reply(id, xid, state).token(path.as_deref().map(str::as_bytes));
             }
-            Request::MultiRead(ops) => self.multi_read(id, xid, ops, state)?,
             _ => self.change_watches(id, xid, request, state)?,
         }
         Ok(())
@@ -181,12 +172,7 @@ impl Frontend {
         if state.is_allowed(node, Perms::READ, auth) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
-    pub(super) fn readable<'s>(
-        &self,
-        id: ConnId,
-        path: &str,
-        state: &'s State,
-    ) -> Result<ZnodeRef<'s>, ErrorCode> {
+    fn readable<'s>(&self, id: ConnId, path: &str, state: &'s State) -> Result<ZnodeRef<'s>, ErrorCode> {
         let node = state.lookup(path).ok_or(ErrorCode::NoNode)?;
         self.require_read(id, &node, state)?;
         Ok(node)
@@ -206,47 +192,6 @@ impl Frontend {
         self.watches.add(id, path, modes);
         self.watching_changed();
     }
-
-    fn multi_read(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        ops: &[ReadOp<'_>],
-        state: &State,
-    ) -> Result<(), ErrorCode> {
-        let nodes: Vec<_> = ops
-            .iter()
-            .map(|op| {
-                let (ReadOp::GetData { path } | ReadOp::GetChildren { path }) = op;
-                if is_record(path) {
-                    let may_read = self.may_read_records(id);
-                    return Err(if may_read { ErrorCode::Unimplemented } else { ErrorCode::NoAuth });
-                }
-                self.readable(id, path, state)
-            })
-            .collect();
-        let output = self.connections[id.0 as usize].output.bytes();
-        let start = output.len();
-        let mut is_too_large = false;
-        ReplyWriter::begin(output, xid, state.last_zxid(), None).multi(|out| {
-            for (op, node) in ops.iter().zip(nodes) {
-                match (op, node) {
-                    (_, Err(error)) => out.error(Some(error)),
-                    (ReadOp::GetData { .. }, Ok(node)) => out.get_data(node.data(), &node.stat()),
-                    (ReadOp::GetChildren { .. }, Ok(node)) => out.get_children(node.children()),
-                }
-                is_too_large = out.written() > MULTI_READ_LIMIT;
-                if is_too_large {
-                    break;
-                }
-            }
-        });
-        if is_too_large {
-            output.truncate(start);
-            return Err(ErrorCode::BadArguments);
-        }
-        Ok(())
-    }
 }
 
 /// The part of an identity that whoAmI shows (protocol, "Other operations in brief").
@@ -255,26 +200,5 @@ fn display_name<'i>(scheme: &str, id: &'i str) -> &'i str {
         "digest" => id.split(':').next().unwrap_or_default(),
         "ip" | "x509" | "sasl" => id,
         _ => "",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ostler_tree::{Command, Operation};
-    use ostler_types::{Sequence, WriteId};
-
-    use super::*;
-    use crate::frontend::tests::{START, answers, send, with_session};
-
-    #[test]
-    fn a_multi_read_takes_no_more_memory_the_further_it_is_past_the_limit() {
-        let (mut frontend, _inbox, id) = with_session();
-        let write = WriteId { sequence: Sequence(1), ..frontend.connections[id.0 as usize].newest_write() };
-        let data = vec![7; 1 << 20];
-        let operation = Operation::SetData { path: "/", data: Some(&data), version: -1 };
-        frontend.state.write().apply(&Command::Write { id: write, auth: &[], operation }, None);
-        send(&mut frontend, id, &Request::MultiRead(vec![ReadOp::GetData { path: "/".into() }; 100]), START);
-        assert!(frontend.connections[id.0 as usize].output.bytes().capacity() < 3 * MULTI_READ_LIMIT);
-        assert_eq!(answers(&mut frontend, id), [(ErrorCode::BadArguments.code(), vec![])]);
     }
 }

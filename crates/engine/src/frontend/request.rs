@@ -1,6 +1,8 @@
 //! One request of an established connection. A read is answered, a write gets its number, and either may have to wait
 //! its turn or be refused.
 
+use std::ops::ControlFlow;
+
 use ostler_tree::{Command, EndCause, EndCondition, Operation, State};
 use ostler_types::planted::Planted;
 use ostler_types::{AuthId, ErrorCode, Slot, Xid, Zxid};
@@ -48,11 +50,8 @@ fn is_read_to_wait(what: &Waiting) -> bool {
     match what {
         Waiting::Request(op, _) => kind(*op) == Kind::Read && *op != OpCode::Sync,
         Waiting::Keeper(op, _) => !op.is_write(),
-        Waiting::Refused(..)
-        | Waiting::Unknown
-        | Waiting::Snapshot(_)
-        | Waiting::List
-        | Waiting::Reading(_) => false,
+        Waiting::LongRead(_) => true,
+        Waiting::Refused(..) | Waiting::Unknown | Waiting::Snapshot(_) | Waiting::Reading(_) => false,
     }
 }
 
@@ -174,7 +173,7 @@ impl Frontend {
         }
     }
 
-    /// Answers an oversized frame in its turn, and discards its body.
+    /// Answers an oversized frame in its turn, and discards its body. A multiRead has a higher limit.
     pub(super) fn take_oversized(
         &mut self,
         id: ConnId,
@@ -189,6 +188,11 @@ impl Frontend {
         }
         let header = rest.get(frame::LENGTH_BYTES..frame::LENGTH_BYTES + RequestHeader::BYTES)?;
         let (header, _) = RequestHeader::decode(header).expect("a whole header");
+        if header.op == OpCode::MultiRead.code()
+            && let ControlFlow::Break(taken) = self.begin_long_request(id, header.xid, len, now)
+        {
+            return taken;
+        }
         self.stats.received.add(1);
         self.stats.oversized.add(1);
         let connection = &mut self.connections[id.0 as usize];
@@ -349,11 +353,11 @@ impl Frontend {
                 Waiting::Refused(..)
                 | Waiting::Unknown
                 | Waiting::Snapshot(_)
-                | Waiting::List
+                | Waiting::LongRead(_)
                 | Waiting::Reading(_) => true,
             };
             if (waits && !connection.in_flight.is_empty())
-                || matches!(front.what, Waiting::Snapshot(None) | Waiting::List | Waiting::Reading(_))
+                || matches!(front.what, Waiting::Snapshot(None) | Waiting::Reading(_))
                 || connection.awaits_reconfig()
                 || matches!(connection.barrier, Barrier::Waiting | Barrier::Unsettled)
             {
@@ -367,9 +371,10 @@ impl Frontend {
             self.outstanding -= 1;
             self.held_bytes -= deferred.bytes();
             let Deferred { xid, received, what } = deferred;
-            match &what {
-                Waiting::Request(op, body) => self.serve(id, xid, *op, body, received, state, now),
-                Waiting::Keeper(op, body) => self.serve_keeper(id, xid, *op, body, received, state, now),
+            match what {
+                Waiting::Request(op, body) => self.serve(id, xid, op, &body, received, state, now),
+                Waiting::Keeper(op, body) => self.serve_keeper(id, xid, op, &body, received, state, now),
+                Waiting::LongRead(request) => self.serve_long_request(id, request, received, state, now),
                 Waiting::Refused(..) | Waiting::Unknown => {
                     self.answer_refused(id, xid, &what, received, state, now);
                 }
@@ -377,7 +382,7 @@ impl Frontend {
                     let answer = answer.as_ref().expect("it waits until it has one");
                     self.tell_snapshot(id, xid, answer, state, now);
                 }
-                Waiting::List | Waiting::Reading(_) => {
+                Waiting::Reading(_) => {
                     unreachable!("it leaves the front when it is answered")
                 }
             }
@@ -402,6 +407,7 @@ impl Frontend {
         state: &State,
         now: Millis,
     ) {
+        let waiting = || Waiting::Request(op, body.into());
         match kind(op) {
             Kind::Close if self.connections[id.0 as usize].is_read_only => {
                 self.end_read_only(id, xid, received, state, now);
@@ -410,20 +416,18 @@ impl Frontend {
             Kind::Write => self.number_write(id, xid, op, body, received, state, now),
             Kind::Read
                 if !state.plants().has(Planted::NoBarrier)
-                    && self.wait_for_barrier(id, xid, op == OpCode::Sync, received, || {
-                        Waiting::Request(op, body.into())
-                    }) => {}
+                    && self.wait_for_barrier(id, xid, op == OpCode::Sync, received, waiting) => {}
+            _ if op == OpCode::MultiRead => {
+                self.serve_reads(id, xid, (op, op.code(), false), body, waiting, received, state, now);
+            }
             _ => match Request::decode(op, body, self.settings.limits) {
                 Ok(request) if !is_settled(&request, state) => {
-                    self.await_settled(
-                        id,
-                        Deferred { xid, received, what: Waiting::Request(op, body.into()) },
-                    );
+                    self.await_settled(id, Deferred { xid, received, what: waiting() });
+                }
+                Ok(request) if self.is_long_list(&request, state) && !self.refuses_watch(id, &request) => {
+                    self.serve_reads(id, xid, (op, op.code(), false), body, waiting, received, state, now);
                 }
                 Ok(request) => self.serve_read(id, xid, &request, received, state, now),
-                Err(DecodeError::OperationNotAllowed(_)) if op == OpCode::MultiRead => {
-                    self.serve_keeper_reads(id, xid, KeeperOp::MultiRead, body, received, state, now);
-                }
                 Err(_) => {
                     let refused = Waiting::Refused(op, ErrorCode::MarshallingError);
                     self.answer_refused(id, xid, &refused, received, state, now);
@@ -660,6 +664,7 @@ impl Frontend {
                 && connection.input.is_empty()
                 && !connection.discarding()
                 && connection.arriving_watches.is_none()
+                && connection.arriving_read.is_none()
                 && !connection.is_read_only
                 && connection.deferred.is_empty()
                 && !connection.awaits_reconfig()

@@ -5,7 +5,7 @@ mod facts;
 mod greetings;
 mod late_news;
 mod pressure;
-pub(super) mod turns;
+mod turns;
 mod writes;
 
 use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings, hash_secret};
@@ -90,6 +90,7 @@ fn frontend() -> (Frontend, Arc<Inbox>) {
         recorder: Arc::default(),
         audit: None,
         children_at_once: CHILDREN_AT_ONCE,
+        read_memory: crate::ReadMemory::new(4 << 20, 4 << 20),
         draw_secret: Box::new(|| [9; 16]),
     };
     let inbox = Arc::new(Inbox::default());

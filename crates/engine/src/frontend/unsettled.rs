@@ -3,7 +3,6 @@
 
 use ostler_tree::State;
 use ostler_wire::Request;
-use ostler_wire::multi::ReadOp;
 
 use super::Frontend;
 use super::connection::{Barrier, Deferred};
@@ -20,10 +19,6 @@ pub(super) fn is_settled(request: &Request<'_>, state: &State) -> bool {
         | Request::GetChildren { path, .. }
         | Request::GetChildren2 { path, .. }
         | Request::GetAcl { path } => state.is_settled_at(path),
-        Request::MultiRead(ops) => ops.iter().all(|op| {
-            let (ReadOp::GetData { path } | ReadOp::GetChildren { path }) = op;
-            state.is_settled_at(path)
-        }),
         Request::Sync { .. }
         | Request::WhoAmI
         | Request::CheckWatches { .. }
@@ -50,7 +45,7 @@ impl Frontend {
 
     /// The command is complete.
     pub(super) fn settled(&mut self) {
-        self.lists_wait = false;
+        self.readings.is_unsettled = false;
         for token in std::mem::take(&mut self.unsettled) {
             if !self.is_current(token) {
                 continue;

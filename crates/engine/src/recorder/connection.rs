@@ -106,7 +106,7 @@ impl Connection {
 }
 
 /// The names of [`ConnectionEnd`]s in reports. Their places are in files: new ones go to the end.
-pub(crate) const ENDS: [&str; 22] = [
+pub(crate) const ENDS: [&str; 23] = [
     "peer_closed",
     "socket_error",
     "no_session",
@@ -129,6 +129,7 @@ pub(crate) const ENDS: [&str; 22] = [
     "shutdown",
     "server_ended",
     "session_replaced",
+    "read_too_large",
 ];
 
 /// The server ended without closing the connection, as at a power cut. Plus one, as in [`Connection::end`].
@@ -158,6 +159,7 @@ pub(crate) fn place_of(end: ConnectionEnd) -> usize {
         ConnectionEnd::SnapshotInstalled => 18,
         ConnectionEnd::Shutdown => 19,
         ConnectionEnd::SessionEnded(EndCause::Replaced) => 21,
+        ConnectionEnd::ReadTooLarge => 22,
     }
 }
 

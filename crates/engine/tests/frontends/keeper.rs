@@ -1,6 +1,5 @@
 //! Clients of ClickHouse Keeper, beside ZooKeeper's.
 
-use ostler_engine::CHILDREN_AT_ONCE;
 use ostler_types::{ErrorCode, EventType};
 use ostler_wire::multi::{OpResult, ReadOp};
 use ostler_wire::{AclEntry, OpCode, Request, Response};
@@ -63,7 +62,7 @@ impl Fields<'_> {
 }
 
 /// A client that has read the flags, as ClickHouse does first.
-fn clickhouse(world: &mut World) -> Session {
+pub fn clickhouse(world: &mut World) -> Session {
     let session = world.connect(0, 40_000);
     world.must(session.peer, &get(FLAGS, false));
     session
@@ -89,7 +88,7 @@ fn clients_that_ask_learn_what_they_may_use() {
     // 0, 1, 5, 7 and 8, 10 to 14.
     assert_eq!(read(&mut world, FLAGS), [0b1100_0101, 0b1011_1110]);
     assert_eq!(read(&mut world, "/keeper/api_version"), b"2");
-    assert_eq!(read(&mut world, "/keeper/max_request_size"), b"1048580");
+    assert_eq!(read(&mut world, "/keeper/max_request_size"), b"4194308");
     assert_eq!(read(&mut world, "/keeper/availability_zone"), b"north");
     for path in ["/keeper", "/keeper/other", "/keeper/feature_flags/x"] {
         assert_eq!(world.call(peer, 1, &get(path, false))[0].err, code(ErrorCode::NoNode), "{path}");
@@ -264,6 +263,7 @@ fn others_are_served_during_long_reads_which_show_one_state() {
     assert_eq!(world.frames(other.peer).len(), 1);
     let frames = world.frames(reader.peer);
     assert_eq!(frames.iter().map(|frame| frame.xid).collect::<Vec<_>>(), [5, 6]);
+    assert!(frames[0].zxid < frames[1].zxid);
     let mut fields = Fields(&frames[0].body);
     fields.result();
     let first = fields.text();
@@ -271,56 +271,11 @@ fn others_are_served_during_long_reads_which_show_one_state() {
     assert_eq!((fields.result(), fields.texts().len()), (Some((506, 0)), CHILDREN));
     fields.take(68 + 4);
     let data = fields.texts();
-    assert_eq!((&*first, data.iter().filter(|data| *data == "new").count()), ("new", 1));
+    assert_eq!((&*first, data.iter().filter(|data| *data == "new").count()), ("old", 0));
     assert_eq!((fields.result(), fields.texts().len()), (Some((507, 0)), CHILDREN));
     world.must(other.peer, &create("/p/later", 0));
     let events: Vec<_> = world.frames(reader.peer).iter().filter_map(Frame::event).collect();
     assert_eq!(events, [(EventType::NodeChildrenChanged, "/p".into())]);
-}
-
-#[test]
-fn a_long_list_with_data_begins_again_when_a_child_is_written() {
-    let mut world = World::with(&Options { outstanding_limit: 1 << 20, ..Options::default() });
-    let (reader, other) = (world.connect(0, 40_000), world.connect(0, 40_000));
-    world.must(other.peer, &create("/p", 0));
-    for child in 0..5 * CHILDREN_AT_ONCE {
-        world.ask(other.peer, 1, &create_with(&format!("/p/{child}"), b"old", 0));
-    }
-    world.settle();
-    let list = body("/p", &[0, 0, 0, 1]);
-    let names = Fields(&world.call_raw(reader.peer, 506, &list).body).texts();
-    world.ask_raw(reader.peer, 5, 506, &list);
-    world.turn_after(0);
-    // One is in the answer already, the other is not.
-    for name in [&names[0], &names[names.len() - 1]] {
-        world.ask(other.peer, 1, &set(&format!("/p/{name}"), b"new"));
-    }
-    world.turn_after(0);
-    assert_eq!(world.frames(reader.peer), []);
-    world.settle();
-    let frames = world.frames(reader.peer);
-    let mut fields = Fields(&frames[0].body);
-    assert_eq!(fields.texts().len(), names.len());
-    fields.take(68 + 4);
-    assert_eq!(fields.texts().iter().filter(|data| *data == "new").count(), 2);
-}
-
-#[test]
-fn an_answer_that_would_be_too_long_is_refused() {
-    let mut world = World::new();
-    let client = world.connect(0, 40_000);
-    let data = vec![7; 1 << 19];
-    world.must(client.peer, &create("/p", 0));
-    for child in 0..70 {
-        world.must(client.peer, &create_with(&format!("/p/{child}"), &data, 0));
-    }
-    assert_eq!(
-        world.call_raw(client.peer, 506, &body("/p", &[0, 0, 0, 1])).err,
-        code(ErrorCode::BadArguments)
-    );
-    let many = vec![(4, body("/p/0", &[0])); 70];
-    assert_eq!(world.call_raw(client.peer, MULTI_READ, &items(&many)).err, code(ErrorCode::BadArguments));
-    assert_eq!(world.call_raw(client.peer, 506, &body("/p", &[0, 0, 1, 0])).err, 0);
 }
 
 #[test]

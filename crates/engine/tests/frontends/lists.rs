@@ -1,9 +1,9 @@
 //! Lists of children that are too long to be made while everybody waits.
 
-use ostler_types::{ErrorCode, EventType};
+use ostler_types::EventType;
 use ostler_wire::{OpCode, Request, Response};
 
-use crate::world::{EPHEMERAL, Frame, Options, Session, World, code, create, delete, get};
+use crate::world::{EPHEMERAL, Frame, Options, Session, World, create, delete, get};
 
 /// As many as five parts of a list.
 const CHILDREN: usize = 22_000;
@@ -56,19 +56,16 @@ fn others_are_served_while_a_long_list_is_made() {
 
 #[test]
 fn a_long_list_and_its_watch_are_of_one_moment() {
-    for (change, left) in [(create("/p/new", EPHEMERAL), CHILDREN + 1), (delete("/p/3"), CHILDREN - 1)] {
+    for change in [create("/p/new", EPHEMERAL), delete("/p/3"), delete("/p/21000")] {
         let (mut world, lister, other) = crowded();
         world.ask(lister.peer, 5, &list(true));
         world.turn_after(0);
         world.ask(other.peer, 1, &change);
         world.settle();
         let frames = world.frames(lister.peer);
-        assert_eq!(frames.len(), 1, "no event of what the list shows");
-        assert_eq!(names(&frames[0]).len(), left);
-        world.frames(other.peer);
-        world.must(other.peer, &create("/p/later", 0));
-        let events: Vec<_> = world.frames(lister.peer).iter().filter_map(Frame::event).collect();
-        assert_eq!(events, [(EventType::NodeChildrenChanged, "/p".into())]);
+        assert_eq!(names(&frames[0]).len(), CHILDREN);
+        let events: Vec<_> = frames[1..].iter().map(Frame::event).collect();
+        assert_eq!(events, [Some((EventType::NodeChildrenChanged, "/p".into()))]);
     }
 }
 
@@ -88,7 +85,7 @@ fn a_znode_that_loses_children_all_the_time_is_listed_all_the_same() {
 }
 
 #[test]
-fn a_list_ends_with_its_znode_or_its_connection() {
+fn a_list_outlives_its_znode_and_ends_with_its_connection() {
     let (mut world, lister, _) = crowded();
     let elsewhere = world.connect(1, 40_000);
     world.ask(lister.peer, 5, &list(false));
@@ -101,7 +98,7 @@ fn a_list_ends_with_its_znode_or_its_connection() {
     world.settle();
     world.asleep[0] = false;
     world.settle();
-    assert_eq!(world.frames(lister.peer)[0].err, code(ErrorCode::NoNode));
+    assert_eq!(names(&world.frames(lister.peer)[0]).len(), CHILDREN);
 
     let (mut world, lister, other) = crowded();
     world.ask(lister.peer, 5, &list(false));

@@ -7,15 +7,13 @@ use ostler_engine::{
 };
 use ostler_tree::{AclEntry, Command, Operation};
 use ostler_types::{ErrorCode, Generation, NodeKind, Sequence, SessionId, WriteId};
-use ostler_wire::{OpCode, ReplyHeader, Response};
+use ostler_wire::{OpCode, ReplyHeader};
 
 use crate::keeper::{MULTI_READ, body, create_body, items};
 use crate::read_only::{START, answer, connect, frontend_on, with_session};
 use crate::world::code;
 
 pub const NOW: Millis = START + 5_000;
-/// Keeper's code for "try again later".
-const LATER: i32 = -10;
 
 /// The opcode and the body of a read.
 pub type Read = (i32, Vec<u8>);
@@ -135,52 +133,49 @@ impl Server {
 const FAMILY: [&str; 5] = ["/p", "/p/a", "/p/a/x", "/q", "/q/a"];
 
 #[test]
-fn a_long_answer_shows_a_change_of_what_it_has_read_already() {
-    for (read, change) in [
-        (data("/p"), set("/p")),
-        (data("/new"), create("/new")),
-        (names("/p"), create("/p/b")),
-        (with_data("/p"), set("/p")),
-        (with_data("/p"), set("/p/a")),
-        (with_data("/p"), create("/p/a/y")),
-        (with_data("/"), set("/q")),
-        (below("/p"), create("/p/a/x/deep")),
-        (below("/p/a/x"), delete("/p/a/x")),
-    ] {
-        let (mut server, request) = (Server::with(&FAMILY), followed_by(read, 12));
-        let before = server.call(&request).1;
-        let id = server.ask(&request);
-        (0..8).for_each(|_| server.frontend.tick(NOW));
-        assert_eq!(server.answer(id), None);
-        server.write(change.clone());
-        let (err, shown, _) = server.wait(id, |_, _| ());
-        assert!(err == 0 && shown != before && shown == server.call(&request).1, "{change:?}");
+fn a_long_answer_shows_the_state_in_which_it_began() {
+    let changes = [
+        set("/p"),
+        set("/p/a"),
+        create("/new"),
+        create("/p/b"),
+        create("/p/a/x/deep"),
+        delete("/p/a/x"),
+        Operation::Multi(vec![delete("/p/a/x"), delete("/p/a"), create("/p/a")]),
+    ];
+    let reads = [data("/mine"), data("/p"), data("/new"), names("/p"), with_data("/p"), below("/p")];
+    let request = (MULTI_READ, items(&reads));
+    for change in changes {
+        let (_, before, turns) = Server::with(&FAMILY).call(&request);
+        for at in 1..turns {
+            let mut server = Server::with(&FAMILY);
+            let id = server.ask(&request);
+            let write = |server: &mut Server, turn| {
+                if turn == at {
+                    server.write(change.clone());
+                }
+            };
+            assert_eq!(server.wait(id, write), (0, before.clone(), turns), "{change:?} in turn {at}");
+            assert_ne!(server.call(&request).1, before, "{change:?}");
+        }
     }
 }
 
 #[test]
-fn a_long_answer_is_not_held_up_by_changes_that_it_does_not_show() {
-    for (read, change) in [
-        (data("/p"), set("/p/a")),
-        (names("/p"), set("/p/a")),
-        (with_data("/p"), set("/p/a/x")),
-        (with_data("/p"), set("/q/a")),
-        (below("/p"), set("/p/a")),
-        (below("/p"), Operation::Multi(vec![create("/px"), delete("/px")])),
-    ] {
-        let (mut server, request) = (Server::with(&FAMILY), followed_by(read, 12));
-        let undisturbed = server.call(&request);
-        let id = server.ask(&request);
-        assert_eq!(server.wait(id, |server, _| server.write(change.clone())), undisturbed, "{change:?}");
-    }
-}
-
-#[test]
-fn reads_of_what_changes_all_the_time_get_a_last_attempt_of_four_parts() {
-    for (others, expected) in [(3, 0), (4, LATER)] {
-        let mut server = Server::with(&FAMILY);
-        let id = server.ask(&followed_by(data("/p"), others));
-        assert_eq!(server.wait(id, |server, _| server.write(set("/p"))).0, expected);
+fn every_kind_of_long_list_succeeds_although_its_children_change_in_each_turn() {
+    let plain = (OpCode::GetChildren2.code(), body("/p", &[0]));
+    for read in [plain, names("/p"), (500, body("/p", &[0, 1])), with_data("/p"), below("/p")] {
+        let mut server = Server::crowded(100);
+        let before = server.call(&read);
+        let id = server.ask(&read);
+        let write = |server: &mut Server, turn: usize| {
+            if turn > 0 {
+                server.write(delete(&format!("/p/{}", turn * 7 % 100)));
+                server.write(set(&format!("/p/{}", turn * 13 % 100)));
+                server.write(create(&format!("/p/{}", turn * 3 % 150)));
+            }
+        };
+        assert_eq!(server.wait(id, write), before, "{read:?}");
     }
 }
 
@@ -202,15 +197,6 @@ fn others_have_their_turns_during_every_kind_of_long_list() {
         assert_eq!((err, shown.len()), (0, bytes), "{read:?}");
         assert!(turns >= least_turns, "{read:?} in {turns} turns");
     }
-}
-
-#[test]
-fn a_list_that_is_begun_again_and_again_is_made_at_once_in_the_end() {
-    let mut server = Server::crowded(100);
-    let id = server.ask(&(OpCode::GetChildren.code(), body("/p", &[0])));
-    let (_, shown, turns) = server.wait(id, |server, turn| server.write(delete(&format!("/p/{turn}"))));
-    let Ok(Response::Strings { strings }) = Response::decode(OpCode::GetChildren, &shown) else { panic!() };
-    assert!(turns < 20 && strings.len() == 100 - turns, "{} after {turns} turns", strings.len());
 }
 
 #[test]
@@ -245,32 +231,4 @@ fn what_a_read_only_session_may_not_ask_is_refused_once_however_long_it_is() {
         server.send(id, &request);
         assert_eq!(server.answer(id), Some((code(ErrorCode::NotReadOnly), vec![])));
     }
-}
-
-#[test]
-fn children_with_much_data_are_listed_whole() {
-    let mut server = Server::crowded(100);
-    let without = server.call(&with_data("/p")).1.len();
-    for child in 0..100 {
-        let path = format!("/p/{child}");
-        server.write(Operation::SetData { path: &path, data: Some(&[7; 5_000]), version: -1 });
-    }
-    assert_eq!(server.call(&with_data("/p")).1.len(), without + 100 * 5_000);
-}
-
-/// The error of a multiRead for 33 MiB.
-fn read_too_much(first: Read) -> i32 {
-    let mut server = Server::with(&["/a"]);
-    server.write(Operation::SetData { path: "/a", data: Some(&vec![7; 1 << 20]), version: -1 });
-    server.call(&(MULTI_READ, items(&[vec![first], vec![data("/a"); 33]].concat()))).0
-}
-
-#[test]
-fn a_multi_read_of_more_than_32_mib_is_refused() {
-    assert_eq!(read_too_much(data("/")), code(ErrorCode::BadArguments));
-}
-
-#[test]
-fn keepers_multi_read_of_more_than_32_mib_is_refused() {
-    assert_eq!(read_too_much(names("/")), code(ErrorCode::BadArguments));
 }

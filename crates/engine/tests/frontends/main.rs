@@ -8,6 +8,7 @@ mod exactly_once;
 mod in_doubt;
 mod keeper;
 mod keeper_turns;
+mod large_reads;
 mod limits;
 mod lists;
 mod long_answers;

@@ -64,6 +64,7 @@ pub fn frontend_on(
         recorder: Arc::default(),
         audit: None,
         children_at_once: 1,
+        read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
         draw_secret: Box::new(|| [9; 16]),
     };
     Frontend::new(FrontendId(1), settings, state, inbox, Arc::new(FrontendStats::default()), START)

@@ -62,6 +62,7 @@ pub struct Options {
     pub max_frame: usize,
     pub outstanding_limit: usize,
     pub unsent_limit: usize,
+    pub read_memory: Arc<ostler_engine::ReadMemory>,
     /// Whether it is an ensemble that has one server so far, and anybody may change that.
     pub is_ensemble: bool,
     /// The rules of apply that every server knows.
@@ -75,6 +76,7 @@ impl Default for Options {
             max_frame: 1 << 20,
             outstanding_limit: 1000,
             unsent_limit: 256 << 20,
+            read_memory: ostler_engine::ReadMemory::new(4 << 20, 16 << 20),
             is_ensemble: false,
             feature_level: 1,
         }
@@ -234,6 +236,7 @@ impl World {
                 recorder: recorder.clone(),
                 audit: Some(audited.clone()),
                 children_at_once: CHILDREN_AT_ONCE,
+                read_memory: options.read_memory.clone(),
                 draw_secret: Box::new(move || {
                     secrets += 1;
                     (secrets << 8 | index as u128).to_be_bytes()

@@ -12,6 +12,10 @@ pub(crate) struct Sizes {
     pub(crate) unsent: usize,
     /// Requests under way, of all I/O threads.
     pub(crate) held: usize,
+    /// Requests for reads that exceed `jute.maxbuffer`, of all I/O threads.
+    pub(crate) long_reads: usize,
+    /// Old versions of znodes that change while long replies are sent.
+    pub(crate) pinned: usize,
     /// Large replies over HTTP, and as much again for large requests.
     pub(crate) bodies: usize,
     /// Messages that wait for another server.
@@ -72,6 +76,8 @@ impl Sizes {
         Sizes {
             unsent: part(8, MIB, 2_048 * MIB),
             held: part(32, MIB, 256 * MIB),
+            long_reads: part(16, MIB, 256 * MIB),
+            pinned: part(16, MIB, 128 * MIB),
             bodies: part(16, MIB, 64 * MIB),
             // As large as the messages that may be on their way, or they would be dropped.
             queue: part(16, 4 * MIB, 64 * MIB),
@@ -99,6 +105,8 @@ mod tests {
         let small = Sizes {
             unsent: 8 * MIB,
             held: 2 * MIB,
+            long_reads: 4 * MIB,
+            pinned: 4 * MIB,
             bodies: 4 * MIB,
             queue: 4 * MIB,
             message: 64 * KIB,
@@ -112,6 +120,8 @@ mod tests {
         let large = Sizes {
             unsent: 2_048 * MIB,
             held: 256 * MIB,
+            long_reads: 256 * MIB,
+            pinned: 128 * MIB,
             bodies: 64 * MIB,
             queue: 64 * MIB,
             message: MIB,

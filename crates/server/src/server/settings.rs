@@ -49,6 +49,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
         recorder: shared.recorder.clone(),
         audit: shared.audit(),
         children_at_once: CHILDREN_AT_ONCE,
+        read_memory: shared.read_memory.clone(),
         draw_secret: Box::new(|| {
             let mut secret = [0; 16];
             // Without randomness there are no secrets, and without secrets no sessions.

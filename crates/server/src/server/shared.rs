@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ostler_engine::{Audit, Lease, Recorder, SaslSettings, SharedState};
+use ostler_engine::{Audit, Lease, ReadMemory, Recorder, SaslSettings, SharedState};
 use ostler_tree::State;
 use parking_lot::RwLock;
 
@@ -13,6 +13,7 @@ use crate::clock;
 use crate::config::ServerConfig;
 use crate::core_desk::CoreSender;
 use crate::descriptors;
+use crate::memory::Sizes;
 use crate::tls::CertificateEnds;
 
 /// What is about who may do what.
@@ -28,6 +29,7 @@ pub(super) struct Shared {
     pub(super) state: SharedState,
     pub(super) gate: Arc<Gate>,
     pub(super) lease: Arc<Lease>,
+    pub(super) read_memory: Arc<ReadMemory>,
     pub(super) recorder: Arc<Recorder>,
     pub(super) access: Access,
     pub(super) core: CoreSender,
@@ -42,10 +44,12 @@ impl Shared {
         access: Access,
     ) -> Shared {
         let places = descriptors::for_clients(config, workers);
+        let Sizes { long_reads, pinned, .. } = Sizes::new(config);
         Shared {
             state: Arc::new(RwLock::new(state)),
             gate: Arc::new(Gate::new(&config.listen, places, clock::now()).answering(config.words)),
             lease: Arc::new(Lease::new(config.elections.longest_election().as_millis() as u64)),
+            read_memory: ReadMemory::new(long_reads, pinned),
             recorder: Arc::new(Recorder::new(settings::recorder_settings(config))),
             access,
             core,

@@ -111,12 +111,15 @@ impl Children {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{AnyWrite, Kinds, ListBody, ReadsReply, Write, decode_reads, feature_flags};
+    use super::super::{AnyWrite, Kinds, Reads, ReadsWriter, ReplyForm, Write, feature_flags};
     use super::*;
     use crate::multi::WriteOp;
-    use ostler_types::Zxid;
 
     const BODY_AT: usize = frame::LENGTH_BYTES + RequestHeader::BYTES;
+
+    fn decode_reads(op: KeeperOp, body: &[u8]) -> Result<Vec<Read<'_>>> {
+        Reads { code: op.code(), body, limits: Limits::default() }.iter().collect()
+    }
 
     fn list(form: ListForm) -> List<'static> {
         let has_more = form == ListForm::WithStatsAndData;
@@ -141,11 +144,11 @@ mod tests {
             let mut out = Vec::new();
             read.encode(&mut out);
             assert_eq!(out[8..BODY_AT], read.code().to_be_bytes());
-            assert_eq!(decode_reads(op, &out[BODY_AT..], Limits::default()), Ok(vec![read.clone()]));
+            assert_eq!(decode_reads(op, &out[BODY_AT..]), Ok(vec![read.clone()]));
         }
         let mut out = Vec::new();
         encode_reads(&reads, &mut out);
-        assert_eq!(decode_reads(KeeperOp::MultiRead, &out[BODY_AT..], Limits::default()), Ok(reads.into()));
+        assert_eq!(decode_reads(KeeperOp::MultiRead, &out[BODY_AT..]), Ok(reads.into()));
 
         let check = AnyWrite::Keeper(Write::CheckNotExists { path: "/a".into(), version: -1 });
         let delete = AnyWrite::ZooKeeper(WriteOp::Delete { path: "/b".into(), version: 3 });
@@ -157,23 +160,28 @@ mod tests {
 
     #[test]
     fn clients_read_what_servers_write() {
-        let list = list(ListForm::WithStatsAndData);
         let stat = |version| Stat { version, ..Stat::default() };
-        let mut body = ListBody::default();
-        body.push(&list, "x", || stat(1), None);
-        body.push(&list, "y", || stat(2), None);
-        let mut reply = ReadsReply::new(false);
-        reply.list(&Read::List(list), ListForm::WithStatsAndData, &body, &stat(3));
-        let frame = reply.finish(Xid(1), Zxid(2));
+        let mut body = Vec::new();
+        let mut writer = ReadsWriter::new(&mut body, ReplyForm::Single);
+        writer.length(Some(2));
+        for name in [b"x", b"y"] {
+            writer.length(Some(1));
+            writer.bytes(name);
+        }
+        writer.stat(&stat(3));
+        writer.length(Some(2));
+        writer.stat(&stat(1));
+        writer.stat(&stat(2));
+        writer.length(Some(0));
         let mut expected = Children {
             names: vec!["x".to_owned(), "y".to_owned()],
             stat: stat(3),
             stats: vec![stat(1), stat(2)],
             data: vec![],
         };
-        assert_eq!(Children::decode(&frame[20..]), Ok(expected.clone()));
+        assert_eq!(Children::decode(&body), Ok(expected.clone()));
         expected.stats.pop();
-        let mut cut = frame[20..].to_vec();
+        let mut cut = body.clone();
         // One Stat fewer than there are names.
         let stats_at = cut.len() - 4 - 2 * 68 - 4;
         cut[stats_at + 3] = 1;

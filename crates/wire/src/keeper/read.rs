@@ -112,16 +112,13 @@ impl<'a> Read<'a> {
         }
     }
 
-    /// The same without the frame that it was decoded from.
-    pub fn into_owned(self) -> Read<'static> {
-        let owned = |path: Cow<'_, str>| Cow::Owned(path.into_owned());
+    /// Whether its watch flag is set.
+    pub fn wants_watch(&self) -> bool {
         match self {
-            Read::Exists { path, watch } => Read::Exists { path: owned(path), watch },
-            Read::GetData { path, watch } => Read::GetData { path: owned(path), watch },
-            Read::List(List { form, path, watch, kinds, with_stats, with_data }) => {
-                Read::List(List { form, path: owned(path), watch, kinds, with_stats, with_data })
+            Read::Exists { watch, .. } | Read::GetData { watch, .. } | Read::List(List { watch, .. }) => {
+                *watch
             }
-            Read::ListRecursive { path, limit } => Read::ListRecursive { path: owned(path), limit },
+            Read::ListRecursive { .. } => false,
         }
     }
 }
@@ -138,20 +135,43 @@ impl<'a> List<'a> {
     }
 }
 
-/// Decodes the body of a request for `op`: one read, or the reads of a multiRead.
-///
-/// # Errors
-/// [`DecodeError`], also for a write in a multiRead.
-pub fn decode_reads(op: KeeperOp, body: &[u8], limits: Limits) -> Result<Vec<Read<'_>>> {
-    let reader = &mut Reader::new(body, limits);
-    if op != KeeperOp::MultiRead {
-        return Ok(vec![Read::decode(op.code(), reader)?]);
+/// The body of a request: one read, or the reads of a multiRead. They are decoded one at a time.
+#[derive(Clone, Copy, Debug)]
+pub struct Reads<'a> {
+    /// The opcode of the request.
+    pub code: i32,
+    pub body: &'a [u8],
+    pub limits: Limits,
+}
+
+impl<'a> Reads<'a> {
+    /// The read at an offset and the offset of the next one, or `None` behind the last. The first is at 0.
+    ///
+    /// # Errors
+    /// [`DecodeError`], also for a write in a multiRead.
+    pub fn at(&self, offset: usize) -> Result<Option<(Read<'a>, usize)>> {
+        let reader = &mut Reader::new(self.body.get(offset..).unwrap_or_default(), self.limits);
+        let code = if self.code == KeeperOp::MultiRead.code() {
+            read_header(reader)?.map(|(code, _)| code)
+        } else {
+            (offset == 0).then_some(self.code)
+        };
+        let Some(code) = code else { return Ok(None) };
+        let read = Read::decode(code, reader)?;
+        Ok(Some((read, self.body.len() - reader.rest().len())))
     }
-    let mut reads = Vec::new();
-    while let Some((code, _)) = read_header(reader)? {
-        reads.push(Read::decode(code, reader)?);
+
+    /// All reads, up to the first error.
+    pub fn iter(self) -> impl Iterator<Item = Result<Read<'a>>> {
+        let mut offset = Some(0);
+        std::iter::from_fn(move || {
+            let found = self.at(offset.take()?).transpose()?;
+            Some(found.map(|(read, next)| {
+                offset = Some(next);
+                read
+            }))
+        })
     }
-    Ok(reads)
 }
 
 #[cfg(test)]
@@ -159,7 +179,7 @@ mod tests {
     use super::*;
 
     fn decode(op: KeeperOp, body: &[u8]) -> Result<Vec<Read<'_>>> {
-        decode_reads(op, body, Limits::default())
+        Reads { code: op.code(), body, limits: Limits::default() }.iter().collect()
     }
 
     #[test]

@@ -249,7 +249,8 @@ impl World {
         answer: Result<&[u8], i32>,
     ) -> Verdict {
         self.judge_age(client, sent, zxid)?;
-        let reads = keeper::decode_reads(op, &sent.body, NO_LIMIT).expect("a client's own bytes");
+        let reads = keeper::Reads { code: op.code(), body: &sent.body, limits: NO_LIMIT };
+        let reads: Vec<_> = reads.iter().map(|read| read.expect("a client's own bytes")).collect();
         let judges = &mut self.promises;
         let state = &mut self.clients[client];
         let (session, who) = (state.session().unwrap_or(SessionId::NONE), state.who());

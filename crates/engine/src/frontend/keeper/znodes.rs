@@ -1,7 +1,7 @@
 //! The znodes from which Keeper's clients learn what this server can do. They are in no tree and in no list of children.
 //! A tree that has a `/keeper` of its own shows that instead.
 
-use ostler_tree::{Settings, State};
+use ostler_tree::{Settings, State, View};
 use ostler_types::{Acl, ErrorCode, Perms, Stat, Xid};
 use ostler_wire::keeper::{
     API_VERSION, AVAILABILITY_ZONE, FEATURE_FLAGS, Feature, MAX_REQUEST_SIZE, feature_flags,
@@ -48,15 +48,21 @@ fn features(state: &State) -> impl Iterator<Item = Feature> {
 }
 
 /// The data of one of these znodes. To be asked for paths that the tree does not have.
-pub(super) fn data_at(path: &str, settings: &FrontendSettings, state: &State) -> Option<Vec<u8>> {
-    if !path.starts_with(ROOT) || state.lookup(ROOT).is_some() {
+pub(in crate::frontend) fn data_at(
+    path: &str,
+    view: &View<'_>,
+    settings: &FrontendSettings,
+    state: &State,
+) -> Option<Vec<u8>> {
+    if !path.starts_with(ROOT) || view.lookup(ROOT).is_some() {
         return None;
     }
     match path {
         FEATURE_FLAGS => Some(feature_flags(features(state)).into()),
         API_VERSION => Some(VERSION.into()),
         MAX_REQUEST_SIZE => {
-            let most = settings.max_frame.saturating_add(frame::LENGTH_BYTES);
+            // ClickHouse applies this to all requests. A write beyond `jute.maxbuffer` gets the same error from the server.
+            let most = settings.max_read_frame().saturating_add(frame::LENGTH_BYTES);
             Some(most.min(i32::MAX as usize).to_string().into())
         }
         AVAILABILITY_ZONE => settings.availability_zone.as_deref().map(Into::into),
@@ -65,7 +71,7 @@ pub(super) fn data_at(path: &str, settings: &FrontendSettings, state: &State) ->
 }
 
 /// The Stat of one of these znodes.
-pub(super) fn stat_of(data: &[u8]) -> Stat {
+pub(in crate::frontend) fn stat_of(data: &[u8]) -> Stat {
     Stat { data_length: data.len() as i32, ..Stat::default() }
 }
 
@@ -86,7 +92,7 @@ impl Frontend {
         else {
             return Err(ErrorCode::NoNode);
         };
-        let data = data_at(path, &self.settings, state).ok_or(ErrorCode::NoNode)?;
+        let data = data_at(path, &state.view(), &self.settings, state).ok_or(ErrorCode::NoNode)?;
         let stat = stat_of(&data);
         match request {
             Request::GetData { watch, .. } => {

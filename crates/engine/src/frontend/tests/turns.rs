@@ -12,10 +12,6 @@ use crate::frontend::{ConnectionEnd, Effect, Frontend, OUTPUT_HIGH_WATER};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::{ConnId, Millis};
 
-pub(in crate::frontend) fn serving() -> Frontend {
-    with_session().0
-}
-
 pub(super) fn read() -> Request<'static> {
     Request::Exists { path: "/".into(), watch: false }
 }
@@ -37,7 +33,7 @@ fn answer_write(frontend: &mut Frontend, inbox: &Inbox, id: ConnId) {
 
 /// The client has left so many more bytes unread.
 pub(super) fn pile_up(frontend: &mut Frontend, id: ConnId, bytes: usize) {
-    frontend.connections[id.0 as usize].output.append(vec![0; bytes]);
+    frontend.connections[id.0 as usize].output.append_front(vec![0; bytes]);
     frontend.count_unsent(id);
 }
 

@@ -18,13 +18,13 @@ fn long_multi(server: &mut Server, [first, last]: [Operation<'_>; 2], mut turn: 
     long::apply(&mut Between { lock: &lock, held: Some(lock.write()), turn }, &command, &mut Vec::new());
     server.inbox.push(Publication { zxid: lock.read().last_zxid(), items: vec![Published::Settled] });
     server.frontend.process_inbox(NOW);
-    (0..300).for_each(|_| server.frontend.tick(NOW));
+    (0..1_000).for_each(|_| server.frontend.tick(NOW));
 }
 
 #[test]
 fn keepers_reads_wait_for_a_long_multi_if_they_could_show_a_part_of_it() {
     let mut server = Server::with(&["/p", "/p/a", "/q"]);
-    let mut waiting = vec![server.ask(&followed_by(data("/mine"), 2))];
+    let mut waiting = vec![server.ask(&followed_by(data("/p/a"), 2))];
     long_multi(&mut server, [set("/p/a"), set("/q")], |server| {
         if waiting.len() == 1 {
             for read in [followed_by(data("/p"), 0), names("/p")] {
@@ -42,11 +42,10 @@ fn keepers_reads_wait_for_a_long_multi_if_they_could_show_a_part_of_it() {
 }
 
 #[test]
-fn the_last_part_of_an_answer_waits_for_a_long_multi_and_keeps_no_thread_busy() {
+fn a_long_answer_does_not_begin_during_a_long_multi_and_keeps_no_thread_busy() {
     for read in [(OpCode::GetChildren2.code(), body("/p", &[0])), followed_by(data("/p"), 2)] {
         let mut server = Server::with(&["/p", "/p/a", "/p/b", "/q"]);
         let id = server.ask(&read);
-        server.frontend.tick(NOW);
         long_multi(&mut server, [set("/p"), set("/mine")], |server| {
             server.frontend.tick(NOW);
             assert_eq!(server.answer(id), None, "{read:?}");
@@ -60,9 +59,11 @@ fn the_last_part_of_an_answer_waits_for_a_long_multi_and_keeps_no_thread_busy() 
 fn a_long_list_has_each_child_once_although_a_failed_multi_has_changed_their_order() {
     let mut server = Server::crowded(100);
     server.write(create("/q"));
+    let before = server.call(&names("/p")).1;
     let id = server.ask(&names("/p"));
-    long_multi(&mut server, [delete("/p/0"), set("/missing")], |_| ());
-    assert_eq!(server.answer(id), Some((0, server.call(&names("/p")).1)));
+    (0..3).for_each(|_| server.frontend.tick(NOW));
+    long_multi(&mut server, [delete("/p/0"), set("/missing")], |server| server.frontend.tick(NOW));
+    assert_eq!(server.answer(id), Some((0, before)));
 }
 
 #[test]

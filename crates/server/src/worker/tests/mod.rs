@@ -186,6 +186,7 @@ impl Desk {
             recorder: Arc::default(),
             audit: None,
             children_at_once: CHILDREN_AT_ONCE,
+            read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
             draw_secret: Box::new(|| [1; 16]),
         };
         let (id, (to_reporter, questions), (to_archive, archive)) = (FrontendId(0), channel(), channel());

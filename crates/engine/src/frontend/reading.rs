@@ -1,0 +1,435 @@
+//! Reads whose reply can be long: multiRead, Keeper's lists, and getChildren of a znode with many children.
+//!
+//! A short reply is made at once. For a long one the state is [pinned](ostler_tree::Pin), the watches are set, and the
+//! reply takes its place in the connection's output: later events and pings are held back behind it. The reply is then
+//! made in parts, one in each turn of the I/O thread's loop, so that other clients do not wait. Writes go on meanwhile
+//! and do not disturb it.
+//!
+//! A frame begins with its length. The beginning of a reply is buffered. If there is more, the rest is made twice:
+//! once to measure it, and once as the client takes it. So the memory for a reply does not depend on its length.
+
+mod encoder;
+mod long_request;
+mod outline;
+mod source;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use ostler_tree::{Pin, State};
+use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
+use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, reply_head};
+use ostler_wire::{OpCode, ReplyWriter, Request};
+
+use super::Frontend;
+use super::connection::{Connection, ConnectionEnd, Deferred, Waiting};
+use crate::{ConnId, ConnToken, Millis};
+
+use encoder::{Encoder, Part};
+pub(super) use long_request::LongRequest;
+pub use long_request::ReadMemory;
+use long_request::Reservation;
+use outline::Outline;
+use source::{Requester, Source};
+
+/// What a server takes for [`FrontendSettings::children_at_once`](crate::FrontendSettings::children_at_once): at some 70 ns a name, which
+/// are cache misses, others wait less than half a millisecond.
+pub const CHILDREN_AT_ONCE: usize = 5_000;
+/// Bounds for the bytes in one part. An I/O thread writes the upper one to a socket in one turn.
+const PART_BYTES: (usize, usize) = (1 << 10, 256 << 10);
+/// Within these bounds, a part is this fraction of the limit for unsent output.
+const PARTS_IN_UNSENT: usize = 32;
+/// The buffered beginning of a reply is at most this fraction of the limit for unsent output.
+const BUFFERS_IN_UNSENT: usize = 16;
+/// Most replies that share the turns. Those that wait for their clients do not count.
+const MOST_ACTIVE: usize = 4;
+
+/// The long replies of a frontend. The request of each is the first deferred one of its connection.
+#[derive(Default)]
+pub(super) struct Readings {
+    /// Not begun, oldest first.
+    queued: VecDeque<Reading>,
+    /// In the order of their next parts.
+    begun: VecDeque<Begun>,
+    /// Whether the first queued one waits for a command that is half applied.
+    pub(super) is_unsettled: bool,
+    /// Connections that wait for the memory for a long request, and its length.
+    arriving: Vec<(ConnToken, usize)>,
+}
+
+impl Readings {
+    pub(super) fn len(&self) -> usize {
+        self.queued.len() + self.begun.len()
+    }
+}
+
+/// A valid request.
+struct Reading {
+    connection: ConnToken,
+    op: OpCode,
+    outline: Outline,
+    body: Vec<u8>,
+    /// Of a body that exceeds `jute.maxbuffer`.
+    reservation: Option<Reservation>,
+}
+
+/// A reply that has its state, and its place in the output.
+struct Begun {
+    reading: Reading,
+    pin: Pin,
+    zxid: Zxid,
+    /// The identities and `skipACL` at the time of the pin.
+    auth: Arc<[AuthId]>,
+    skips_acl: bool,
+    /// Stands behind the bytes that are buffered or sent.
+    encoder: Encoder,
+    stage: Stage,
+}
+
+enum Stage {
+    /// The frame so far, with a placeholder for its head.
+    Buffering(Vec<u8>),
+    /// A second encoder runs ahead to the end. `bytes` includes the buffer.
+    Measuring { buffer: Vec<u8>, ahead: Encoder, bytes: usize },
+    /// The head is in the output.
+    Sending { bytes: usize },
+}
+
+/// The result of a turn that has not failed.
+enum Progress {
+    More,
+    /// The whole reply is in the output.
+    Done {
+        bytes: usize,
+    },
+}
+
+enum Failure {
+    /// The only read has failed.
+    Read(ErrorCode),
+    /// The reply cannot be made. The code is for clients that recover from an error.
+    Limit(ErrorCode),
+}
+
+impl Frontend {
+    /// Whether a request is for a list of children that is too long for one step.
+    pub(super) fn is_long_list(&self, request: &Request<'_>, state: &State) -> bool {
+        let (Request::GetChildren { path, .. } | Request::GetChildren2 { path, .. }) = request else {
+            return false;
+        };
+        state.lookup(path).is_some_and(|znode| {
+            znode.children().len() > self.settings.children_at_once
+                || znode.children().map(str::len).sum::<usize>() > PART_BYTES.1
+        })
+    }
+
+    /// Serves a request whose turn has come and whose barrier has passed. `waiting` makes the request wait again.
+    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
+    pub(super) fn serve_reads(
+        &mut self,
+        id: ConnId,
+        xid: Xid,
+        (op, code, is_keepers): (OpCode, i32, bool),
+        body: &[u8],
+        waiting: impl FnOnce() -> Waiting,
+        received: Millis,
+        state: &State,
+        now: Millis,
+    ) {
+        let mut outline = Outline::new(code, is_keepers);
+        if !self.check_outline(id, xid, op, (&mut outline, body), received, state, now) {
+            return;
+        }
+        if !outline::is_settled(Reads { code, body, limits: self.settings.limits }, state) {
+            return self.await_settled(id, Deferred { xid, received, what: waiting() });
+        }
+        // The attempt would be wasted on a list that is known to be long.
+        let is_long = outline.form == ReplyForm::Single && !is_keepers;
+        if !is_long && self.reply_at_once(id, xid, &outline, body, state) {
+            return self.answered(id, op, xid, state.last_zxid(), received, now);
+        }
+        let connection = self.token(id);
+        self.enqueue(
+            Reading { connection, op, outline, body: body.to_vec(), reservation: None },
+            xid,
+            received,
+        );
+    }
+
+    /// Completes the outline of a request, or refuses the request. Returns whether it is valid.
+    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
+    fn check_outline(
+        &mut self,
+        id: ConnId,
+        xid: Xid,
+        op: OpCode,
+        (outline, body): (&mut Outline, &[u8]),
+        received: Millis,
+        state: &State,
+        now: Millis,
+    ) -> bool {
+        let error = if outline.extend(body, self.settings.limits, self.settings.max_frame).is_err() {
+            ErrorCode::MarshallingError
+        } else {
+            self.connections[id.0 as usize].is_keeper |= outline.form == ReplyForm::Keeper;
+            // All watches are set in one step, so they have the limit of any other request.
+            if outline.watch_bytes <= self.settings.max_frame {
+                return true;
+            }
+            ErrorCode::BadArguments
+        };
+        self.answer_refused(id, xid, &Waiting::Refused(op, error), received, state, now);
+        false
+    }
+
+    /// Puts the whole reply into the output if it is no more than one part. Returns whether it has.
+    fn reply_at_once(&mut self, id: ConnId, xid: Xid, outline: &Outline, body: &[u8], state: &State) -> bool {
+        let (bytes, settings) = (self.part_bytes(), &self.settings);
+        let connection = &mut self.connections[id.0 as usize];
+        let who = Requester { auth: &connection.auth, skips_acl: state.settings().skip_acl };
+        let source = Source::new(state.view(), state, settings, who, outline, body);
+        let out = connection.output.bytes();
+        let start = out.len();
+        out.extend_from_slice(&[0; REPLY_HEAD_BYTES]);
+        // A list also visits the parent.
+        let mut part = Part::new(out, outline.form, bytes, settings.children_at_once + 1);
+        let result = Encoder::default().advance(&source, &mut part);
+        drop(source);
+        match result {
+            Ok(true) => {
+                let head = reply_head(xid, state.last_zxid(), out.len() - start);
+                out[start..][..REPLY_HEAD_BYTES].copy_from_slice(&head);
+            }
+            Ok(false) => {
+                out.truncate(start);
+                return false;
+            }
+            Err(error) => {
+                out.truncate(start);
+                connection.reply_error(xid, state.last_zxid(), error);
+            }
+        }
+        self.set_read_watches(id, outline, body, state);
+        true
+    }
+
+    /// Sets the watches of a request whose reply shows the present state.
+    fn set_read_watches(&mut self, id: ConnId, outline: &Outline, body: &[u8], state: &State) {
+        if outline.watching.is_empty() {
+            return;
+        }
+        let who =
+            Requester { auth: &self.connections[id.0 as usize].auth, skips_acl: state.settings().skip_acl };
+        let watches =
+            Source::new(state.view(), state, &self.settings, who, outline, body).watches(&outline.watching);
+        for (read, modes) in watches {
+            self.watch(id, read.path(), modes);
+        }
+    }
+
+    fn enqueue(&mut self, reading: Reading, xid: Xid, received: Millis) {
+        let held = if reading.reservation.is_some() { 0 } else { reading.body.len() };
+        let deferred = Deferred { xid, received, what: Waiting::Reading(held) };
+        self.outstanding += 1;
+        self.held_bytes += deferred.bytes();
+        self.connections[reading.connection.id.0 as usize].deferred.push_front(deferred);
+        self.readings.queued.push_back(reading);
+    }
+
+    /// Whether a long reply can begin or go on now.
+    pub(super) fn has_reading(&self) -> bool {
+        self.can_begin_reading() || self.readings.begun.iter().any(|begun| self.is_active(begun))
+    }
+
+    fn can_begin_reading(&self) -> bool {
+        let Readings { queued, begun, is_unsettled, .. } = &self.readings;
+        !queued.is_empty()
+            && !is_unsettled
+            && !self.has_much_unsent()
+            && begun.iter().filter(|begun| self.is_active(begun)).count() < MOST_ACTIVE
+    }
+
+    /// Whether a reply needs a turn. Much unsent output does not stop it, because that may be held back behind it.
+    fn is_active(&self, begun: &Begun) -> bool {
+        let token = begun.reading.connection;
+        !self.is_open(token)
+            || !matches!(begun.stage, Stage::Sending { .. })
+            || self.connections[token.id.0 as usize].output.unsent().is_empty()
+    }
+
+    fn is_open(&self, token: ConnToken) -> bool {
+        self.is_current(token) && self.connections[token.id.0 as usize].end.is_none()
+    }
+
+    /// Closes connections that have taken nothing of a long reply for a session timeout. A client that only sends pings
+    /// would otherwise keep its pin and its reservation forever.
+    pub(super) fn close_stalled_readers(&mut self, now: Millis) {
+        let is_stalled = |token: &ConnToken| {
+            self.is_open(*token) && {
+                let Connection { output, timeout_ms, .. } = &self.connections[token.id.0 as usize];
+                output
+                    .blocked_since
+                    .is_some_and(|since| now.saturating_sub(since) > Millis::from(*timeout_ms))
+            }
+        };
+        let stalled: Vec<_> =
+            self.readings.begun.iter().map(|begun| begun.reading.connection).filter(is_stalled).collect();
+        stalled.into_iter().for_each(|token| self.close(token.id, ConnectionEnd::NotReading));
+    }
+
+    /// Begins the oldest queued reply if that is possible, and makes one part of one reply.
+    pub(super) fn go_on_reading(&mut self, now: Millis) {
+        let state = self.state.clone();
+        let state = state.read();
+        // Events for changes that a reply shows must be in the output before it.
+        self.drain_inbox(&state, now);
+        if self.can_begin_reading() {
+            self.begin_reading(&state);
+        }
+        let next = self.readings.begun.iter().position(|begun| self.is_active(begun));
+        if let Some(begun) = next.and_then(|next| self.readings.begun.remove(next))
+            && self.is_open(begun.reading.connection)
+        {
+            self.take_turn(begun, &state, now);
+        }
+        self.settle(&state, now);
+    }
+
+    fn begin_reading(&mut self, state: &State) {
+        let limits = self.settings.limits;
+        let is_settled = |reading: &mut Reading| match reading.reservation {
+            // It would take too long to look all its paths up in one step.
+            Some(_) => state.is_settled(),
+            None => {
+                outline::is_settled(Reads { code: reading.outline.code, body: &reading.body, limits }, state)
+            }
+        };
+        let Some(reading) = self.readings.queued.pop_front_if(is_settled) else {
+            self.readings.is_unsettled = true;
+            return;
+        };
+        if !self.is_open(reading.connection) {
+            return;
+        }
+        let id = reading.connection.id;
+        self.set_read_watches(id, &reading.outline, &reading.body, state);
+        let connection = &mut self.connections[id.0 as usize];
+        connection.output.hold_back();
+        self.readings.begun.push_back(Begun {
+            reading,
+            pin: state.pin(self.settings.read_memory.pinned_limit()),
+            zxid: state.last_zxid(),
+            auth: connection.auth.clone(),
+            skips_acl: state.settings().skip_acl,
+            encoder: Encoder::default(),
+            stage: Stage::Buffering(vec![0; REPLY_HEAD_BYTES]),
+        });
+    }
+
+    fn take_turn(&mut self, mut begun: Begun, state: &State, now: Millis) {
+        let id = begun.reading.connection.id;
+        if !self.lease_holds(id, now) {
+            return self.close(id, ConnectionEnd::LeaseOver);
+        }
+        let Some(&Deferred { xid, received, .. }) = self.connections[id.0 as usize].deferred.front() else {
+            return;
+        };
+        let progress = self.make_part(&mut begun, xid, state);
+        let is_sending = matches!(begun.stage, Stage::Sending { .. });
+        let connection = &mut self.connections[id.0 as usize];
+        let bytes = match progress {
+            Ok(Progress::More) => {
+                self.readings.begun.push_back(begun);
+                if is_sending {
+                    self.flush(id);
+                }
+                return;
+            }
+            Ok(Progress::Done { bytes }) => bytes,
+            Err(Failure::Limit(_)) if is_sending || !recovers_from_errors(connection) => {
+                return self.close(id, ConnectionEnd::ReadTooLarge);
+            }
+            Err(Failure::Read(error) | Failure::Limit(error)) => {
+                let code = connection.error_code(error);
+                ReplyWriter::begin_with_code(connection.output.front(), xid, begun.zxid, code);
+                REPLY_HEAD_BYTES
+            }
+        };
+        connection.output.release();
+        self.held_bytes -= connection.deferred.pop_front().map_or(0, |deferred| deferred.bytes());
+        self.outstanding -= 1;
+        self.answered_with(id, (begun.reading.op, bytes), xid, begun.zxid, received, now);
+        self.make_runnable(id);
+    }
+
+    fn make_part(&mut self, begun: &mut Begun, xid: Xid, state: &State) -> Result<Progress, Failure> {
+        let Begun {
+            reading: Reading { connection, outline, body, .. },
+            pin,
+            zxid,
+            auth,
+            skips_acl,
+            encoder,
+            stage,
+        } = begun;
+        let (part_bytes, settings) = (self.part_bytes(), &self.settings);
+        let has_room = self.unsent <= settings.unsent_limit / 2;
+        let buffer_bytes = if has_room { settings.unsent_limit / BUFFERS_IN_UNSENT } else { 0 };
+        let view = state.view_at(pin).ok_or(Failure::Limit(super::NO_ROOM))?;
+        let source =
+            Source::new(view, state, settings, Requester { auth, skips_acl: *skips_acl }, outline, body);
+        let output = &mut self.connections[connection.id.0 as usize].output;
+        let (form, visits) = (outline.form, settings.children_at_once);
+        let mut send = |mut buffer: Vec<u8>, bytes: usize| {
+            buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(xid, *zxid, bytes));
+            output.append_front(buffer);
+        };
+        match stage {
+            Stage::Buffering(buffer) => {
+                let mut part = Part::new(buffer, form, part_bytes, visits);
+                let is_done = encoder.advance(&source, &mut part).map_err(Failure::Read)?;
+                let bytes = buffer.len();
+                if is_done {
+                    send(std::mem::take(buffer), bytes);
+                    return Ok(Progress::Done { bytes });
+                }
+                if bytes + part_bytes > buffer_bytes {
+                    *stage =
+                        Stage::Measuring { buffer: std::mem::take(buffer), ahead: encoder.clone(), bytes };
+                }
+            }
+            Stage::Measuring { buffer, ahead, bytes } => {
+                let mut scratch = Vec::new();
+                let mut part = Part::new(&mut scratch, form, part_bytes, visits).without_data();
+                let is_done = ahead.advance(&source, &mut part).map_err(Failure::Read)?;
+                *bytes = bytes.saturating_add(part.len());
+                if *bytes > MAX_REPLY_BYTES {
+                    return Err(Failure::Limit(ErrorCode::BadArguments));
+                }
+                if is_done {
+                    send(std::mem::take(buffer), *bytes);
+                    *stage = Stage::Sending { bytes: *bytes };
+                }
+            }
+            Stage::Sending { bytes } => {
+                let mut part = Part::new(output.front(), form, part_bytes, visits);
+                if encoder.advance(&source, &mut part).expect("the same reads were measured without an error")
+                {
+                    return Ok(Progress::Done { bytes: *bytes });
+                }
+            }
+        }
+        Ok(Progress::More)
+    }
+
+    fn part_bytes(&self) -> usize {
+        (self.settings.unsent_limit / PARTS_IN_UNSENT).clamp(PART_BYTES.0, PART_BYTES.1)
+    }
+}
+
+/// Whether the client gets an error for a read beyond a limit. ClickHouse loses its session with its connection, and Ostler's
+/// client would repeat the read. ZooKeeper's clients lose their connection, as they do on ZooKeeper: only then does Pulsar
+/// repeat the reads of a batch one by one.
+fn recovers_from_errors(connection: &Connection) -> bool {
+    connection.is_keeper || connection.is_remembered
+}

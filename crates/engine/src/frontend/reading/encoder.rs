@@ -1,0 +1,330 @@
+//! Encodes the body of a reply. It can stop after any znode, and within the data of one, and go on later.
+
+use std::collections::VecDeque;
+
+use ostler_tree::{Owner, ZnodeKey};
+use ostler_types::ErrorCode;
+use ostler_wire::keeper::{Kinds, List, ListForm, Read, ReadsWriter, ReplyForm};
+
+use super::source::{Source, Target};
+use crate::frontend::keeper::znodes;
+
+/// Bytes of a path whose lookup takes about as long as the visit of a znode.
+const PATH_BYTES_PER_VISIT: usize = 128;
+
+/// The output of one turn, and the work that is left for it.
+pub(super) struct Part<'o> {
+    writer: ReadsWriter<'o>,
+    start: usize,
+    /// The part is full at this position of the writer. A name or a Stat may go beyond it.
+    end: usize,
+    /// Znodes that may still be visited.
+    visits: usize,
+    /// Bytes of data that were only counted, if the part leaves data out.
+    omitted: Option<usize>,
+}
+
+impl<'o> Part<'o> {
+    /// Appends about `bytes` bytes to `out` at most.
+    pub(super) fn new(out: &'o mut Vec<u8>, form: ReplyForm, bytes: usize, visits: usize) -> Self {
+        let start = out.len();
+        Part { writer: ReadsWriter::new(out, form), start, end: start + bytes, visits, omitted: None }
+    }
+
+    /// Makes a part for measuring: the data of znodes are counted, but not copied.
+    pub(super) fn without_data(self) -> Self {
+        Part { omitted: Some(0), ..self }
+    }
+
+    /// Bytes of the reply that this part covers.
+    pub(super) fn len(&self) -> usize {
+        self.writer.position() - self.start + self.omitted.unwrap_or(0)
+    }
+
+    fn room(&self) -> usize {
+        self.end.saturating_sub(self.writer.position())
+    }
+
+    /// Accounts for visits. Returns false if the part was full before.
+    fn spend(&mut self, visits: usize) -> bool {
+        let has_room = self.visits > 0 && self.room() > 0;
+        self.visits = self.visits.saturating_sub(visits);
+        has_room
+    }
+
+    /// Appends `data` from `written` on, as far as it fits. Returns whether all of it is written.
+    fn data(&mut self, data: Option<&[u8]>, written: &mut usize) -> bool {
+        let rest = &data.unwrap_or_default()[*written..];
+        if let Some(omitted) = &mut self.omitted {
+            *omitted += rest.len();
+            return true;
+        }
+        let count = rest.len().min(self.room());
+        self.writer.bytes(&rest[..count]);
+        *written += count;
+        count == rest.len()
+    }
+}
+
+/// A position in a reply.
+#[derive(Clone, Default)]
+pub(super) struct Encoder {
+    /// Offset of the current read in the request.
+    offset: usize,
+    step: Step,
+}
+
+/// A position in the result of one read.
+#[derive(Clone, Default)]
+enum Step {
+    #[default]
+    Start,
+    /// In the data of getData.
+    Data {
+        znode: ZnodeKey,
+        written: usize,
+    },
+    /// A list is counted and its ACLs are checked. Nothing of it is written yet.
+    Count(Walk),
+    /// In one of the vectors of a list. `partial` is a child whose data are written up to an offset.
+    Vector {
+        vector: Vector,
+        count: usize,
+        walk: Walk,
+        partial: Option<(ZnodeKey, usize)>,
+    },
+    Done,
+}
+
+/// The vectors of a list, in the order of the reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Vector {
+    Names,
+    Stats,
+    Data,
+}
+
+impl Encoder {
+    /// Fills a part. Returns whether the reply is complete.
+    ///
+    /// # Errors
+    /// The error of a single read. Nothing of its result is written then.
+    pub(super) fn advance(
+        &mut self,
+        source: &Source<'_, '_>,
+        part: &mut Part<'_>,
+    ) -> Result<bool, ErrorCode> {
+        while let Some((read, next)) = source.reads.at(self.offset).expect("the request was checked") {
+            match self.encode(&read, source, part) {
+                Ok(true) => {}
+                Ok(false) => return Ok(false),
+                Err(error) => part.writer.fail(&read, error)?,
+            }
+            *self = Encoder { offset: next, step: Step::Start };
+        }
+        part.writer.end();
+        Ok(true)
+    }
+
+    /// Goes on with the result of one read. Returns whether it is complete.
+    fn encode(
+        &mut self,
+        read: &Read<'_>,
+        source: &Source<'_, '_>,
+        part: &mut Part<'_>,
+    ) -> Result<bool, ErrorCode> {
+        let view = &source.view;
+        loop {
+            match &mut self.step {
+                Step::Done => return Ok(true),
+                Step::Data { znode, written } => {
+                    if !part.data(view.data(*znode), written) {
+                        return Ok(false);
+                    }
+                    part.writer.stat(&view.stat(*znode));
+                    return Ok(true);
+                }
+                Step::Vector { partial: partial @ Some(_), .. } => {
+                    if partial.take_if(|(child, written)| part.data(view.data(*child), written)).is_none() {
+                        return Ok(false);
+                    }
+                }
+                Step::Start if part.spend(1 + read.path().len() / PATH_BYTES_PER_VISIT) => {
+                    self.step = start(read, source, part)?;
+                }
+                Step::Count(walk) if walk.is_done(read) => {
+                    self.step = begin_list(read, walk.top, walk.listed, source, part);
+                }
+                Step::Count(walk) if part.spend(1) => {
+                    walk.visit(read, source)?;
+                }
+                Step::Vector { vector, count, walk, .. } if walk.listed == *count => {
+                    self.step = end_vector(read, *vector, walk.top, *count, source, part);
+                }
+                Step::Vector { vector, walk, partial, .. } if part.spend(1) => {
+                    let Some(child) = walk.visit(read, source)? else { continue };
+                    match vector {
+                        Vector::Names => walk.write_name(read, child, source, part),
+                        Vector::Stats => part.writer.stat(&view.stat(child)),
+                        Vector::Data => {
+                            part.writer.length(view.data(child).map(<[u8]>::len));
+                            *partial = Some((child, 0));
+                        }
+                    }
+                }
+                Step::Start | Step::Count(_) | Step::Vector { .. } => return Ok(false),
+            }
+        }
+    }
+}
+
+fn start(read: &Read<'_>, source: &Source<'_, '_>, part: &mut Part<'_>) -> Result<Step, ErrorCode> {
+    let view = &source.view;
+    Ok(match (read, source.target(read)?) {
+        (_, Target::Announcement(data)) => {
+            part.writer.begin(read);
+            if matches!(read, Read::GetData { .. }) {
+                part.writer.length(Some(data.len()));
+                part.writer.bytes(&data);
+            }
+            part.writer.stat(&znodes::stat_of(&data));
+            Step::Done
+        }
+        (Read::Exists { .. }, Target::Tree(znode)) => {
+            part.writer.begin(read);
+            part.writer.stat(&view.stat(znode));
+            Step::Done
+        }
+        (Read::GetData { .. }, Target::Tree(znode)) => {
+            part.writer.begin(read);
+            part.writer.length(view.data(znode).map(<[u8]>::len));
+            Step::Data { znode, written: 0 }
+        }
+        (Read::List(list), Target::Tree(parent)) if !list.tells_of_children() => {
+            begin_list(read, parent, view.child_count(parent) as usize, source, part)
+        }
+        (Read::List(_) | Read::ListRecursive { .. }, Target::Tree(top)) => {
+            Step::Count(Walk::new(top, source))
+        }
+    })
+}
+
+fn begin_list(
+    read: &Read<'_>,
+    top: ZnodeKey,
+    count: usize,
+    source: &Source<'_, '_>,
+    part: &mut Part<'_>,
+) -> Step {
+    part.writer.begin(read);
+    begin_vector(Vector::Names, top, count, source, part)
+}
+
+fn begin_vector(
+    vector: Vector,
+    top: ZnodeKey,
+    count: usize,
+    source: &Source<'_, '_>,
+    part: &mut Part<'_>,
+) -> Step {
+    part.writer.length(Some(count));
+    Step::Vector { vector, count, walk: Walk::new(top, source), partial: None }
+}
+
+/// Writes the fields between a complete vector and the next one that has elements.
+fn end_vector(
+    read: &Read<'_>,
+    ended: Vector,
+    top: ZnodeKey,
+    count: usize,
+    source: &Source<'_, '_>,
+    part: &mut Part<'_>,
+) -> Step {
+    let &Read::List(List { form, with_stats, with_data, .. }) = read else { return Step::Done };
+    if ended == Vector::Names && form != ListForm::Names {
+        part.writer.stat(&source.view.stat(top));
+    }
+    let rest: &[(Vector, bool)] = match ended {
+        _ if form != ListForm::WithStatsAndData => &[],
+        Vector::Names => &[(Vector::Stats, with_stats), (Vector::Data, with_data)],
+        Vector::Stats => &[(Vector::Data, with_data)],
+        Vector::Data => &[],
+    };
+    for &(vector, is_wanted) in rest {
+        if is_wanted {
+            return begin_vector(vector, top, count, source, part);
+        }
+        part.writer.length(Some(0));
+    }
+    Step::Done
+}
+
+/// A pass over the children of a znode, or over all its descendants, the nearest first.
+#[derive(Clone)]
+struct Walk {
+    top: ZnodeKey,
+    /// The parent of the znode that was visited last.
+    parent: ZnodeKey,
+    /// Its path and a slash, if that was needed.
+    parent_path: Option<String>,
+    /// The next of its children.
+    next: Option<ZnodeKey>,
+    /// Listed znodes whose children are still to be visited.
+    parents: VecDeque<ZnodeKey>,
+    /// Number of visited znodes that are in the list.
+    listed: usize,
+}
+
+impl Walk {
+    fn new(top: ZnodeKey, source: &Source<'_, '_>) -> Walk {
+        let next = source.view.first_child(top);
+        Walk { top, parent: top, parent_path: None, next, parents: VecDeque::new(), listed: 0 }
+    }
+
+    fn is_done(&self, read: &Read<'_>) -> bool {
+        (self.next.is_none() && self.parents.is_empty())
+            || matches!(read, Read::ListRecursive { limit, .. } if self.listed >= *limit as usize)
+    }
+
+    /// Visits the next znode. Returns it if it is in the list.
+    fn visit(&mut self, read: &Read<'_>, source: &Source<'_, '_>) -> Result<Option<ZnodeKey>, ErrorCode> {
+        let view = &source.view;
+        if self.next.is_none()
+            && let Some(parent) = self.parents.pop_front()
+        {
+            (self.parent, self.parent_path, self.next) = (parent, None, view.first_child(parent));
+        }
+        let znode = self.next.expect("a pass ends at the znode where the count of the same view ended");
+        self.next = view.next_sibling(znode);
+        let is_listed = match read {
+            Read::List(list) if !list.tells_of_children() => true,
+            // Also children that the list leaves out must be readable.
+            Read::List(_) if !source.may_read(znode) => return Err(ErrorCode::NoAuth),
+            Read::List(list) => {
+                let is_ephemeral = matches!(view.owner(znode), Owner::Ephemeral(_));
+                list.kinds == Kinds::All || is_ephemeral == (list.kinds == Kinds::Ephemeral)
+            }
+            _ if source.may_read(znode) => {
+                self.parents.extend(view.first_child(znode).map(|_| znode));
+                true
+            }
+            _ => false,
+        };
+        self.listed += usize::from(is_listed);
+        Ok(is_listed.then_some(znode))
+    }
+
+    /// Writes the name of the znode that was visited last, or its path in a recursive list.
+    fn write_name(&mut self, read: &Read<'_>, znode: ZnodeKey, source: &Source<'_, '_>, part: &mut Part<'_>) {
+        let name = source.view.name(znode);
+        let prefix = match read {
+            Read::ListRecursive { .. } => {
+                self.parent_path.get_or_insert_with(|| source.view.path(self.parent) + "/")
+            }
+            _ => "",
+        };
+        part.writer.length(Some(prefix.len() + name.len()));
+        part.writer.bytes(prefix.as_bytes());
+        part.writer.bytes(name.as_bytes());
+    }
+}

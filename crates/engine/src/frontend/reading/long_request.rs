@@ -1,0 +1,189 @@
+//! A multiRead that is longer than `jute.maxbuffer`. That setting limits log entries, and reads never enter the log.
+//! ClickHouse asks for all rows of a KeeperMap table in one request.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use ostler_tree::State;
+use ostler_types::Xid;
+use ostler_types::planted::Planted;
+use ostler_wire::{OpCode, RequestHeader, frame};
+
+use super::outline::Outline;
+use super::{Reading, recovers_from_errors};
+use crate::frontend::connection::{ConnectionEnd, Pause, Waiting};
+use crate::frontend::{Frontend, FrontendSettings};
+use crate::{ConnId, Millis};
+
+/// The memory for long reads, shared by all frontends of a server.
+#[derive(Debug)]
+pub struct ReadMemory {
+    request_limit: usize,
+    pinned_limit: usize,
+    reserved: AtomicUsize,
+}
+
+impl ReadMemory {
+    /// `request_limit` is for all multiReads beyond `jute.maxbuffer` together, and so also for the longest one. `pinned_limit`
+    /// is for the old versions of znodes that change while long replies are sent. Both are bytes.
+    pub fn new(request_limit: usize, pinned_limit: usize) -> Arc<ReadMemory> {
+        Arc::new(ReadMemory { request_limit, pinned_limit, reserved: AtomicUsize::new(0) })
+    }
+
+    pub(super) fn pinned_limit(&self) -> usize {
+        self.pinned_limit
+    }
+
+    fn has_room(&self, bytes: usize) -> bool {
+        self.reserved.load(Ordering::Relaxed) + bytes <= self.request_limit
+    }
+
+    fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
+        let add = |reserved: usize| Some(reserved + bytes).filter(|&sum| sum <= self.request_limit);
+        self.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        Some(Reservation { memory: self.clone(), bytes })
+    }
+}
+
+/// The share of one request in [`ReadMemory`], returned on drop.
+#[derive(Debug)]
+pub(super) struct Reservation {
+    memory: Arc<ReadMemory>,
+    bytes: usize,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.memory.reserved.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// A long multiRead that is arriving, or waits for its turn.
+#[derive(Debug)]
+pub(in crate::frontend) struct LongRequest {
+    xid: Xid,
+    began: Millis,
+    outline: Outline,
+    body: Vec<u8>,
+    /// For the whole body.
+    reservation: Reservation,
+}
+
+impl FrontendSettings {
+    /// Longest frame of a multiRead, bytes.
+    pub(in crate::frontend) fn max_read_frame(&self) -> usize {
+        self.max_frame.max(self.read_memory.request_limit)
+    }
+}
+
+impl Frontend {
+    /// Handles the header of a multiRead of `len` bytes that exceeds `jute.maxbuffer`. Breaks with the number of bytes
+    /// taken, which is `None` if the connection has to wait. Continues if the request is to be refused like other oversized ones.
+    pub(in crate::frontend) fn begin_long_request(
+        &mut self,
+        id: ConnId,
+        xid: Xid,
+        len: usize,
+        now: Millis,
+    ) -> ControlFlow<Option<usize>> {
+        const HEAD: usize = frame::LENGTH_BYTES + RequestHeader::BYTES;
+        if len > self.settings.max_read_frame() {
+            if recovers_from_errors(&self.connections[id.0 as usize]) {
+                return ControlFlow::Continue(());
+            }
+            self.close(id, ConnectionEnd::ReadTooLarge);
+            return ControlFlow::Break(Some(HEAD));
+        }
+        let bytes = len - RequestHeader::BYTES;
+        let Some(reservation) = self.settings.read_memory.reserve(bytes) else {
+            let waiting = (self.token(id), bytes);
+            if !self.readings.arriving.contains(&waiting) {
+                self.readings.arriving.push(waiting);
+            }
+            self.pause(id, Pause::Turn);
+            return ControlFlow::Break(None);
+        };
+        self.stats.received.add(1);
+        let connection = &mut self.connections[id.0 as usize];
+        connection.stats.received += 1;
+        let outline = Outline::new(OpCode::MultiRead.code(), connection.is_keeper);
+        // The reservation bounds this allocation. A vector that grows step by step would exceed it.
+        let body = Vec::with_capacity(bytes);
+        connection.arriving_read =
+            Some(Box::new(LongRequest { xid, began: now, outline, body, reservation }));
+        ControlFlow::Break(Some(HEAD))
+    }
+
+    /// Takes bytes of the request that is arriving. Returns their number, unless there are none.
+    pub(in crate::frontend) fn take_long_request(
+        &mut self,
+        id: ConnId,
+        rest: &[u8],
+        state: &State,
+        now: Millis,
+    ) -> Option<usize> {
+        let mut request = self.connections[id.0 as usize].arriving_read.take()?;
+        let LongRequest { xid, began, outline, body, reservation } = &mut *request;
+        // Other connections may wait for the reservation.
+        if now.saturating_sub(*began) > Millis::from(self.connections[id.0 as usize].timeout_ms) {
+            self.close(id, ConnectionEnd::ReadTooLarge);
+            return Some(rest.len());
+        }
+        let taken = rest.len().min(reservation.bytes - body.len());
+        body.extend_from_slice(&rest[..taken]);
+        // This spreads the work over the turns. An error that remains is reported when the request is served.
+        let _ = outline.extend(body, self.settings.limits, self.settings.max_frame);
+        if body.len() < reservation.bytes {
+            self.connections[id.0 as usize].arriving_read = Some(request);
+            return (taken > 0).then_some(taken);
+        }
+        let xid = *xid;
+        if !self.refuse_read_only(id, xid, OpCode::MultiRead, false, state, now) {
+            self.defer(id, xid, Waiting::LongRead(request), now);
+            self.make_runnable(id);
+        }
+        Some(taken)
+    }
+
+    /// Serves a request whose turn has come.
+    pub(in crate::frontend) fn serve_long_request(
+        &mut self,
+        id: ConnId,
+        request: Box<LongRequest>,
+        received: Millis,
+        state: &State,
+        now: Millis,
+    ) {
+        let (xid, op, mut request) = (request.xid, OpCode::MultiRead, Some(request));
+        if !state.plants().has(Planted::NoBarrier) {
+            let waiting = || Waiting::LongRead(request.take().expect("it is taken once"));
+            self.wait_for_barrier(id, xid, false, received, waiting);
+        }
+        let Some(LongRequest { mut outline, body, reservation, .. }) = request.map(|request| *request) else {
+            return;
+        };
+        if self.check_outline(id, xid, op, (&mut outline, &body), received, state, now) {
+            let (connection, reservation) = (self.token(id), Some(reservation));
+            self.enqueue(Reading { connection, op, outline, body, reservation }, xid, received);
+        }
+    }
+
+    /// Resumes the connections whose long requests fit by now. This is polled, because other frontends free the memory too.
+    pub(in crate::frontend) fn resume_long_requests(&mut self, now: Millis) {
+        for (token, bytes) in std::mem::take(&mut self.readings.arriving) {
+            if !self.is_open(token) {
+                continue;
+            }
+            if self.settings.read_memory.has_room(bytes) {
+                let state = self.state.clone();
+                let state = state.read();
+                self.drain_inbox(&state, now);
+                self.go_on(token.id, &state, now);
+                self.settle(&state, now);
+            } else if !self.readings.arriving.contains(&(token, bytes)) {
+                self.readings.arriving.push((token, bytes));
+            }
+        }
+    }
+}

@@ -12,7 +12,7 @@ use crate::machine::Effect;
 use crate::operations::Version;
 use crate::pipeline;
 
-/// Most znodes that a server deletes in one request. Ostler refuses more.
+/// Most znodes that are deleted in one request. Ostler 0.2 refuses more, and a server applies no other write meanwhile.
 const MOST_AT_ONCE: u32 = 50_000;
 /// Most znodes that are deleted in one multi.
 const MOST_IN_MULTI: u32 = 1_000;

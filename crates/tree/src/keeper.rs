@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use ostler_types::{CreateMode, ErrorCode, NodeKind, Perms, Stat};
 
-use crate::command::AclEntry;
+use crate::command::{AclEntry, Operation};
 use crate::outcome::OpResult;
+use crate::settings::Settings;
 use crate::transaction::{Requester, Transaction, expect_version, last_slash};
 use crate::znodes::ZnodeId;
 
@@ -70,9 +71,20 @@ pub enum KeeperResult {
     TriedRemove,
 }
 
-/// Most znodes that the recursive deletes of one request may delete. They take a tenth of a second, in which the server applies
-/// nothing else and sends no heartbeats to the others.
+/// Most znodes that the recursive deletes of one request may delete if they may have to be undone. Their undo records take more
+/// memory than the znodes.
 pub const MOST_REMOVED: u32 = 50_000;
+
+/// Most znodes that the recursive deletes among the operations of one request may delete. A recursive delete that comes last
+/// is never undone. If it is the only one, the client's limit alone counts: ClickHouse drops an S3Queue table so.
+pub(crate) fn most_removed(operations: &[Operation<'_>], settings: &Settings) -> u32 {
+    let may_be_undone = operations.iter().rev().skip(1).any(is_removal);
+    if may_be_undone || settings.feature_level < Settings::LARGE_REMOVALS { MOST_REMOVED } else { u32::MAX }
+}
+
+pub(crate) fn is_removal(operation: &Operation<'_>) -> bool {
+    matches!(operation, Operation::Keeper(KeeperOperation::RemoveRecursive { .. }))
+}
 
 /// Progress of a recursive delete. All its znodes are found and judged before the first is deleted, one level after the other.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use ostler_types::{AuthId, ErrorCode, SessionId, WriteId};
 
 use crate::acl;
 use crate::command::{Command, Operation};
-use crate::keeper::{KeeperOperation, KeeperResult, MOST_REMOVED};
+use crate::keeper::{KeeperOperation, KeeperResult, is_removal, most_removed};
 use crate::outcome::{Change, MultiResult, OpResult, Outcome, Verdict};
 use crate::quota::QUOTA_ROOT;
 use crate::state::{Evidence, State, TOLD_EPHEMERALS};
@@ -152,7 +152,7 @@ fn multi(
     state.underway = Underway::Changing;
     let noted = changes.len();
     let (mut results, mut over_quota) = (Vec::with_capacity(operations.len()), Vec::new());
-    let (mut failed, mut removable) = (None, MOST_REMOVED);
+    let (mut failed, mut removable) = (None, most_removed(operations, &state.settings));
     let who = Requester { session: id.session, auth };
     // A recursive delete makes steps of its own.
     let parts = operations.chunk_by(|a, b| !is_removal(a) && !is_removal(b));
@@ -207,10 +207,6 @@ fn multi(
     Verdict::Applied { zxid, result: Ok(OpResult::Multi(results)), over_quota }
 }
 
-fn is_removal(operation: &Operation<'_>) -> bool {
-    matches!(operation, Operation::Keeper(KeeperOperation::RemoveRecursive { .. }))
-}
-
 fn remove_recursive(
     hold: &mut impl Hold,
     id: WriteId,
@@ -222,7 +218,7 @@ fn remove_recursive(
         return Verdict::Void(void);
     }
     let who = Requester { session: id.session, auth };
-    let mut removable = MOST_REMOVED;
+    let mut removable = most_removed(&[], &hold.state().settings);
     let result = remove_subtree(hold, who, what, &mut removable, changes);
     let state = hold.state();
     let zxid = state.position.zxid.next();
@@ -323,7 +319,7 @@ mod tests {
     use ostler_types::{Generation, LogIndex, NodeKind, Sequence, Slot, Stat, Term};
 
     use super::*;
-    use crate::{AclEntry, EndCause, EndCondition, PutBack, SessionEnded, Void};
+    use crate::{AclEntry, EndCause, EndCondition, MOST_REMOVED, PutBack, SessionEnded, Settings, Void};
 
     type Seen = Option<(Option<Vec<u8>>, Stat, Vec<String>)>;
 
@@ -589,6 +585,46 @@ mod tests {
             assert_eq!(apply(number, one), OpResult::Keeper(KeeperResult::RemovedRecursive));
         }
         assert!(reader.state.lookup("/p").or(reader.state.lookup("/e")).is_none());
+    }
+
+    #[test]
+    fn a_recursive_delete_that_comes_last_has_only_its_own_limit_when_all_servers_know_that() {
+        let names: Vec<String> = (0..MOST_REMOVED).map(|number| format!("/p/{number}")).collect();
+        let (check, all) = (Operation::Check { path: "/p", version: 0 }, remove("/p", u32::MAX));
+        let last = Operation::Multi(vec![check.clone(), all.clone()]);
+        for (is_in_steps, removal) in [(true, &last), (true, &all), (false, &last), (false, &all)] {
+            let (state, session) = state(&names);
+            let mut reader = Reader::new(state, &[]);
+            for (number, (feature_level, operation, is_removed)) in (2..).zip([
+                (Settings::KEEPER, removal.clone(), false),
+                (Settings::LARGE_REMOVALS, Operation::Multi(vec![all.clone(), check.clone()]), false),
+                (Settings::LARGE_REMOVALS, Operation::Multi(vec![remove("/e", 1), all.clone()]), false),
+                (Settings::LARGE_REMOVALS, remove("/p", MOST_REMOVED), false),
+                (Settings::LARGE_REMOVALS, removal.clone(), true),
+            ]) {
+                reader
+                    .state
+                    .apply(&Command::Configure(Settings { feature_level, ..Settings::default() }), None);
+                let command = write(session, number, operation);
+                let outcome = if is_in_steps {
+                    apply(&mut reader, &command, &mut Vec::new())
+                } else {
+                    reader.state.apply(&command, None)
+                };
+                let Outcome::Write(Verdict::Applied { result, .. }) = outcome else { panic!() };
+                let is_refused = match result {
+                    Ok(OpResult::Multi(results)) => {
+                        results.contains(&MultiResult::Failed(ErrorCode::NotEmpty))
+                    }
+                    result => result == Err(ErrorCode::NotEmpty),
+                };
+                assert_eq!(
+                    [reader.state.lookup("/p").is_none(), !is_refused],
+                    [is_removed; 2],
+                    "write {number}"
+                );
+            }
+        }
     }
 
     #[test]

@@ -31,6 +31,8 @@ impl Settings {
     pub const KEEPER: u32 = 2;
     /// The feature level from which the log may hold [`PutBack`](crate::PutBack).
     pub const PUT_BACK: u32 = 2;
+    /// The feature level from which a recursive delete may exceed [`MOST_REMOVED`](crate::MOST_REMOVED).
+    pub const LARGE_REMOVALS: u32 = 3;
 }
 
 impl Default for Settings {

@@ -11,7 +11,7 @@ use crate::acl;
 use crate::command::{Command, EndCause, EndCondition, Operation};
 use crate::digest::{self, TREE_DIGEST_VERSION};
 use crate::in_doubt::{InDoubt, WriteOutcome};
-use crate::keeper::MOST_REMOVED;
+use crate::keeper::most_removed;
 use crate::long::Underway;
 use crate::membership::{self, Member, Membership, Slots};
 use crate::outcome::{Change, Ignored, Outcome, SessionEnded, Verdict, Void};
@@ -476,7 +476,7 @@ impl State {
             time_ms: self.position.time_ms,
             changes,
             over_quota: Vec::new(),
-            removable: MOST_REMOVED,
+            removable: most_removed(&[], &self.settings),
         }
     }
 

@@ -290,6 +290,7 @@ impl Transaction<'_, '_> {
     fn multi(&mut self, who: Requester<'_>, operations: &[Operation<'_>]) -> Vec<MultiResult> {
         let noted = self.changes.as_ref().map_or(0, |changes| changes.len());
         self.tree.begin_undoable();
+        self.removable = crate::keeper::most_removed(operations, self.settings);
         let mut results = Vec::with_capacity(operations.len());
         let Err(error) = self.run_all(who, operations, &mut results) else {
             self.tree.keep();

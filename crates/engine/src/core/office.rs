@@ -10,7 +10,7 @@ use super::Core;
 use crate::Millis;
 use crate::command::membership_context;
 use crate::leader::Leader;
-use crate::peer::KNOWS_CERTIFICATES;
+use crate::peer::{KNOWS_CERTIFICATES, KNOWS_LARGE_REMOVALS};
 
 /// A node may get its vote when it is no more than this many entries behind.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
@@ -53,11 +53,13 @@ impl Core {
     fn feature_level(&self) -> u32 {
         let own = self.replicator.node_id();
         let Nodes { voters, learners } = &self.membership;
-        let knows = |node: &NodeId| {
-            *node == own || self.links.get(node).is_some_and(|link| link.version >= KNOWS_CERTIFICATES)
+        let level_of = |node: &NodeId| match self.links.get(node).map(|link| link.version) {
+            Some(KNOWS_LARGE_REMOVALS..) => Settings::LARGE_REMOVALS,
+            Some(KNOWS_CERTIFICATES..) => Settings::CERTIFICATES,
+            _ => 1,
         };
-        let wanted =
-            if voters.iter().chain(learners).all(knows) { self.settings.replicated.feature_level } else { 1 };
+        let others = voters.iter().chain(learners).filter(|&&node| node != own);
+        let wanted = others.map(level_of).fold(self.settings.replicated.feature_level, u32::min);
         self.replica.state().read().settings().feature_level.max(wanted)
     }
 

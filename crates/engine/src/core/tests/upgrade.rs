@@ -1,7 +1,7 @@
 //! What the log may hold while servers of two releases work together.
 
 use super::*;
-use crate::peer::{KNOWS_ANY_ID, KNOWS_CERTIFICATES};
+use crate::peer::{KNOWS_ANY_ID, KNOWS_CERTIFICATES, KNOWS_LARGE_REMOVALS};
 
 fn levels(world: &mut World) -> [u32; 3] {
     [1, 2, 3].map(|node| world.core(node).replica.state().read().settings().feature_level)
@@ -44,6 +44,21 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
     world.core(3).replicator.campaign();
     world.pass(1_000);
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
+}
+
+#[test]
+fn the_level_is_the_one_that_the_oldest_server_knows() {
+    let mut world = World::new(3);
+    for core in &mut world.cores {
+        core.settings.replicated.feature_level = Settings::LARGE_REMOVALS;
+    }
+    link(&mut world, 3, KNOWS_LARGE_REMOVALS - 1);
+    world.core(1).replicator.campaign();
+    world.pass(500);
+    assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
+    link(&mut world, 3, KNOWS_LARGE_REMOVALS);
+    world.pass(1_000);
+    assert_eq!(levels(&mut world), [Settings::LARGE_REMOVALS; 3]);
 }
 
 #[test]

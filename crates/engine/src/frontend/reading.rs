@@ -17,6 +17,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ostler_tree::{Pin, State};
+use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, ErrorCode, Xid, Zxid};
 use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, reply_head};
 use ostler_wire::{OpCode, ReplyWriter, Request};
@@ -374,7 +375,7 @@ impl Frontend {
         } = begun;
         let (part_bytes, settings) = (self.part_bytes(), &self.settings);
         let has_room = self.unsent <= settings.unsent_limit / 2;
-        let buffer_bytes = if has_room { settings.unsent_limit / BUFFERS_IN_UNSENT } else { 0 };
+        let buffer_bytes = if has_room { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
         let view = state.view_at(pin).ok_or(Failure::Limit(super::NO_ROOM))?;
         let source =
             Source::new(view, state, settings, Requester { auth, skips_acl: *skips_acl }, outline, body);

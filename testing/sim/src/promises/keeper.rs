@@ -14,7 +14,6 @@ use super::{Verdict, broken};
 
 const BAD_ARGUMENTS: i32 = -8;
 const NO_NODE: i32 = -101;
-const THROTTLED_OP: i32 = -127;
 
 /// What a read shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,8 +181,6 @@ impl View {
     ) -> Result<Vec<(Kind, String)>, super::Broken> {
         let client = by.client;
         let shown = match answer {
-            // The znodes changed faster than they could be read.
-            Err(THROTTLED_OP) => return Ok(Vec::new()),
             Err(error) if is_multi => {
                 return broken!(View, "client {client} asks {reads:?} and is told {error}");
             }

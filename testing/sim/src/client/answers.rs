@@ -42,6 +42,11 @@ impl World {
             let event = ostler_wire::WatchEvent::decode(body)
                 .map_err(|error| format!("client {client} cannot read an event: {error}"))?;
             let change = (event.kind, event.path.into_owned());
+            let sets_watches = |sent: &Sent| matches!(sent.op, OpCode::SetWatches | OpCode::SetWatches2);
+            // While a long setWatches arrives, events show no zxid (invariant 7a).
+            let is_hidden = zxid <= 0 && !state.is_rearming && state.pending.iter().any(sets_watches);
+            let zxid =
+                if is_hidden { state.table.next_event(&judges.chronicle).unwrap_or(zxid) } else { zxid };
             return judges.watches.event(client, &mut state.table, zxid, change, &judges.chronicle);
         }
         if xid == Xid::SET_WATCHES {

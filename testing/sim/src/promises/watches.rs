@@ -145,6 +145,17 @@ impl Table {
         self.caught_up.clear();
     }
 
+    /// The transaction of the next event that is due, if there is one.
+    pub(crate) fn next_event(&mut self, chronicle: &Chronicle) -> Option<i64> {
+        for (&zxid, _) in chronicle.changes.range(self.seen + 1..) {
+            if !self.expected.is_empty() {
+                break;
+            }
+            self.look(zxid, chronicle);
+        }
+        self.expected.front().map(|expected| expected.zxid)
+    }
+
     /// Looks at the changes up to `zxid`.
     fn look(&mut self, zxid: i64, chronicle: &Chronicle) {
         if self.returning.is_some() || zxid <= self.seen {

@@ -210,5 +210,5 @@ fn remark(silent: &[(String, NoAnswer)]) -> String {
 }
 
 fn print(text: &str) -> Result<()> {
-    crate::terminal::print(&text).map_err(SessionError::Output)
+    crate::terminal::print(text).map_err(SessionError::Output)
 }

@@ -26,10 +26,10 @@ use crate::words::{Whitelist, Word};
 pub(crate) enum Need {
     /// Health and statistics, which probes and monitoring read without credentials.
     Nothing,
-    /// A command that shows connections or settings, or resets statistics, with its four-letter word if it has one.
+    /// A command that shows the server's state or settings, with its four-letter word if it has one.
     Report(Option<Word>),
-    /// A command that lists paths of znodes regardless of their ACLs.
-    Paths(Word),
+    /// A command that lists sessions, lists paths regardless of their ACLs, or changes the server's statistics or logging.
+    Restricted(Word),
     /// Reading or changing znodes, subject to their ACLs.
     Znodes,
     /// The super user or a user in `ostler.admins`.
@@ -46,6 +46,7 @@ pub(super) enum Denial {
     WrongScheme,
     Unverified,
     Remote,
+    NotWhitelisted,
     NotAdmin,
     NotSuper,
 }
@@ -69,7 +70,7 @@ pub(crate) fn admit(need: Need, request: &Request, facts: &Facts) -> Result<Who>
     let call = Call { parts: request.parts.clone(), client: request.client.clone(), body: Bytes::new() };
     let anonymous = Who::anonymous(&call, facts);
     // As in ZooKeeper, commands ignore credentials that they do not need. These may be meant for a proxy.
-    if matches!(need, Need::Report(_) | Need::Paths(_)) && anonymous.check(need, facts).is_ok() {
+    if matches!(need, Need::Report(_) | Need::Restricted(_)) && anonymous.check(need, facts).is_ok() {
         return Ok(anonymous);
     }
     let who = anonymous.with_login(&call, facts)?;
@@ -136,7 +137,7 @@ impl Policy {
         }
         self.check_connection(&who.client)?;
         // Client ports answer four-letter words without a login.
-        if matches!(need, Need::Report(Some(word)) | Need::Paths(word) if self.words.allows(word)) {
+        if matches!(need, Need::Report(Some(word)) | Need::Restricted(word) if self.words.allows(word)) {
             return Ok(());
         }
         let require = |is_met: bool, denial| if is_met { Ok(()) } else { Err(denial) };
@@ -145,8 +146,10 @@ impl Policy {
         let is_near = self.allows_anonymous || (who.client.is_local() && !who.is_proxied);
         match need {
             Need::Nothing | Need::Report(_) => Ok(()),
-            Need::Paths(_) | Need::Znodes if who.is_verified => Ok(()),
-            Need::Paths(_) => require(is_near, Denial::Remote),
+            Need::Restricted(_) if self.allows_anonymous || (is_near && who.is_direct) => Ok(()),
+            // A verified identity is not enough: any client can name itself in the ACL of a znode of its own.
+            Need::Restricted(_) => require(auth.is_admin(&who.identities), Denial::NotWhitelisted),
+            Need::Znodes if who.is_verified => Ok(()),
             Need::Znodes => {
                 let is_open = auth.required.is_empty() && reaches(&who.client, &self.plain);
                 require(is_open && who.is_direct, Denial::Unverified)?;
@@ -188,6 +191,9 @@ impl Denial {
             Denial::Remote => who.refusal(
                 "From another machine, znodes need a certificate, or a user that an ACL or a setting names. \
                  ostler.http.anonymousZnodes=true lifts this.",
+            ),
+            Denial::NotWhitelisted => who.refusal(
+                "Except at localhost, this command needs the super user, a user in ostler.admins, or its word in 4lw.commands.whitelist.",
             ),
             Denial::NotAdmin => {
                 who.refusal("Only the super user and those in the server's setting ostler.admins may see this.")

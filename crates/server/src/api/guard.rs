@@ -12,7 +12,8 @@ use super::error::{ApiError, Result};
 use crate::facts::Facts;
 
 /// Headers that proxies add.
-const PROXIES: [&str; 3] = ["forwarded", "via", "x-forwarded-for"];
+const PROXIES: [&str; 6] =
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// Refuses requests that pages of other sites have sent.
 pub(super) fn refuse_foreign_pages(headers: &HeaderMap) -> Result<()> {

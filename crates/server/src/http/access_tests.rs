@@ -129,7 +129,7 @@ fn reports(need: Need) -> bool {
 }
 
 fn commands(need: Need) -> bool {
-    matches!(need, Need::Report(_) | Need::Paths(_))
+    matches!(need, Need::Report(_) | Need::Restricted(_))
 }
 
 fn znodes(need: Need) -> bool {
@@ -174,12 +174,17 @@ async fn a_peer_that_reaches_no_client_port_gets_nothing_even_with_credentials()
 #[tokio::test]
 async fn in_a_new_ensemble_other_machines_need_a_verified_identity_for_znodes() {
     let world = plain("4lw.commands.whitelist=wchp");
-    let allowed = |need| reports(need) || need == Need::Paths(Word::Wchp);
-    for peer in [REMOTE, REMOTE.with(INVENTED), LOCAL.with(("via", "1.1 proxy"))] {
+    let allowed = |need| reports(need) || need == Need::Restricted(Word::Wchp);
+    for peer in [
+        REMOTE,
+        REMOTE.with(INVENTED),
+        LOCAL.with(("via", "1.1 proxy")),
+        LOCAL.with(("x-real-ip", "192.0.2.7")),
+    ] {
         world.expect(peer, allowed).await;
     }
     world.expect(LOCAL, znodes).await;
-    world.expect(REMOTE.certified(), znodes).await;
+    world.expect(REMOTE.certified(), |need| allowed(need) || need == Need::Znodes).await;
     world.expect(REMOTE.with(SUPER), |_| true).await;
     world.server.stop();
 }

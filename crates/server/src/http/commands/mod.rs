@@ -61,15 +61,15 @@ static COMMANDS: [Command; 28] = [
     report(&["configuration", "conf", "config"], Need::Report(Some(Word::Conf)), |facts, name, _| {
         answer(name, server::configuration(facts))
     }),
-    report(&["connection_stat_reset", "crst"], Need::Report(Some(Word::Crst)), |facts, name, _| {
+    report(&["connection_stat_reset", "crst"], Need::Restricted(Word::Crst), |facts, name, _| {
         facts.reset_connections();
         answer(name, Nothing {})
     }),
-    report(&["connections", "cons"], Need::Report(Some(Word::Cons)), |facts, name, _| {
+    report(&["connections", "cons"], Need::Restricted(Word::Cons), |facts, name, _| {
         answer(name, Connections::of(facts, Detail::Full))
     }),
     report(&["dirs"], Need::Report(Some(Word::Dirs)), |facts, name, _| answer(name, server::dirs(facts))),
-    report(&["dump"], Need::Paths(Word::Dump), |facts, name, _| answer(name, clients::dump(facts))),
+    report(&["dump"], Need::Restricted(Word::Dump), |facts, name, _| answer(name, clients::dump(facts))),
     idle(&["environment", "env", "envi"], Need::Report(Some(Word::Envi)), |_, name, _| {
         answer(name, server::environment())
     }),
@@ -99,7 +99,7 @@ static COMMANDS: [Command; 28] = [
     report(&["server_stats", "srvr"], Need::Nothing, |facts, name, _| {
         answer(name, server::server_stats(facts))
     }),
-    idle(&["set_trace_mask", "stmk"], Need::Report(Some(Word::Stmk)), |facts, name, mask| {
+    idle(&["set_trace_mask", "stmk"], Need::Restricted(Word::Stmk), |facts, name, mask| {
         match mask.map(str::parse) {
             Some(Ok(mask)) => {
                 facts.trace_mask.store(mask, Ordering::Relaxed);
@@ -111,7 +111,7 @@ static COMMANDS: [Command; 28] = [
         }
     }),
     Command { names: &["snapshot", "snap"], need: Need::Super, is_idle: false, work: Work::Snapshot },
-    report(&["stat_reset", "srst"], Need::Report(Some(Word::Srst)), |facts, name, _| {
+    report(&["stat_reset", "srst"], Need::Restricted(Word::Srst), |facts, name, _| {
         facts.reset_server();
         answer(name, Nothing {})
     }),
@@ -125,10 +125,10 @@ static COMMANDS: [Command; 28] = [
     report(&["watch_summary", "wchs"], Need::Nothing, |facts, name, _| {
         answer(name, clients::watch_summary(facts))
     }),
-    report(&["watches", "wchc"], Need::Paths(Word::Wchc), |facts, name, _| {
+    report(&["watches", "wchc"], Need::Restricted(Word::Wchc), |facts, name, _| {
         answer(name, clients::watches(facts))
     }),
-    report(&["watches_by_path", "wchp"], Need::Paths(Word::Wchp), |facts, name, _| {
+    report(&["watches_by_path", "wchp"], Need::Restricted(Word::Wchp), |facts, name, _| {
         answer(name, clients::watches_by_path(facts))
     }),
     idle(&["zabstate"], Need::Nothing, |facts, name, _| answer(name, ensemble::zabstate(facts))),

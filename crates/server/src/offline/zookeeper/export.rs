@@ -1,7 +1,7 @@
 //! `ostler export-zookeeper`: a snapshot that Apache ZooKeeper starts from.
 
 use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -79,7 +79,8 @@ fn write(state: &State, path: &Path, tell: Tell<'_>) -> io::Result<()> {
     // ZooKeeper counts its lists from 1.
     let number = |acl: u32| i64::from(acl) + 1;
     let acls = state.acl_lists().map(|(id, list)| (number(id), &list[..]));
-    let mut writer = SnapshotWriter::new(BufWriter::new(File::create(path)?), &sessions, acls)?;
+    let file = ostler_storage::private_file().write(true).create_new(true).open(path)?;
+    let mut writer = SnapshotWriter::new(BufWriter::new(file), &sessions, acls)?;
     let (mut written, all) = (0, state.node_count() as u64 - 1);
     state.show_stored(|znode| {
         if written % TELL_EVERY == 0 {

@@ -247,6 +247,8 @@ fn in_and_out_and_in_again_is_the_same() {
     assert_eq!(report.tree_digest_matches, Some(true));
     assert!(crate::check(&dir("first"), &dir("first")).good);
     let exported = export_zookeeper(&dir("first"), &dir("first"), &dir("out"), &mut quiet).unwrap();
+    let mode = std::os::unix::fs::MetadataExt::mode(&exported.snapshot.metadata().unwrap());
+    assert_eq!(mode & 0o007, 0, "other users cannot read it");
     assert_eq!((&exported.zxid, &exported.tree_digest), (&report.zxid, &report.tree_digest));
 
     let error = import(&dir("out"), &dir("second")).unwrap_err();

@@ -52,7 +52,7 @@ pub use frontend::{
 pub use held::BetweenSteps;
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
-pub use peer::{FrameError, PeerFrame, Report, TELLS_TIME, VERSION as PEER_VERSION};
+pub use peer::{FrameError, KNOWS_LARGE_REMOVALS, PeerFrame, Report, TELLS_TIME, VERSION as PEER_VERSION};
 pub use recorder::{ListedSession, Recorder, RecorderSettings, parse_session};
 pub use replay::{replay, replay_until, time_of};
 pub use replica::{FrontendRequests, Handshake, Replica, ReplicaSettings, SessionEnd};

@@ -26,7 +26,7 @@ pub(crate) const REPORTS_DISK: u16 = 5;
 /// Since this version servers can apply what the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES) allows.
 pub(crate) const KNOWS_CERTIFICATES: u16 = 4;
 /// The same for [`Settings::LARGE_REMOVALS`](ostler_tree::Settings::LARGE_REMOVALS).
-pub(crate) const KNOWS_LARGE_REMOVALS: u16 = 5;
+pub const KNOWS_LARGE_REMOVALS: u16 = 5;
 
 /// Layout of a frame: all there has ever been of each kind, but for reports.
 mod layout {

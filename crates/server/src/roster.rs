@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ostler_engine::{SharedState, TELLS_TIME};
+use ostler_engine::{KNOWS_LARGE_REMOVALS, SharedState, TELLS_TIME};
 use ostler_tree::{PendingChange, Settings, State};
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
@@ -169,9 +169,14 @@ fn quorum_addresses(spec: &ServerSpec) -> Vec<PeerAddress> {
     spec.addresses.iter().map(address).collect()
 }
 
-/// Whether the log has what no server can read that does not know [`TELLS_TIME`], or may have it any time.
-fn has_newer_entries(state: &State) -> bool {
-    state.witnessed_ms().is_some() || state.settings().feature_level >= Settings::CERTIFICATES
+/// The oldest version of the peer protocol whose servers can apply every entry that the log has, or may get at any time.
+fn oldest_version(state: &State) -> u16 {
+    match state.settings().feature_level {
+        Settings::LARGE_REMOVALS.. => KNOWS_LARGE_REMOVALS,
+        Settings::CERTIFICATES.. => TELLS_TIME,
+        _ if state.witnessed_ms().is_some() => TELLS_TIME,
+        _ => 0,
+    }
 }
 
 impl KnownServers for Roster {
@@ -179,7 +184,7 @@ impl KnownServers for Roster {
         let from = &hello.from;
         let shared = self.state.lock().clone();
         let Some(state) = shared else { return Ok(Standing::Unborn) };
-        if hello.versions.newest < TELLS_TIME && has_newer_entries(&state.read()) {
+        if hello.versions.newest < oldest_version(&state.read()) {
             let reason = format!(
                 "server {} ({}) cannot read the log of this ensemble, which has entries of a newer release; remedy: \
                  upgrade that server",
@@ -366,6 +371,14 @@ pub(crate) mod tests {
             };
             assert!(reason.starts_with("server 3 (ostler 0.1.0) cannot read the log"), "{reason}");
         }
+        let newest = SharedState::default();
+        newest.write().apply(
+            &Command::Configure(Settings { feature_level: Settings::LARGE_REMOVALS, ..settings }),
+            None,
+        );
+        roster.set_state(newest);
+        let is_admitted = |version| roster.standing(&hello(version)).is_ok();
+        assert_eq!([KNOWS_LARGE_REMOVALS - 1, KNOWS_LARGE_REMOVALS].map(is_admitted), [false, true]);
     }
 
     #[test]

@@ -112,6 +112,17 @@ impl Standing {
     }
 }
 
+/// Whether the leader may give a place to the unborn `server`, which says `introduction` of itself.
+///
+/// A take-over assigns a node to every voter. A voter without one was added to a cluster that began with other data, and if it has data of
+/// ZooKeeper, joining would discard that.
+pub fn may_join(server: ServerId, introduction: &str, state: &State) -> bool {
+    let membership = state.membership();
+    let member = membership.slot_of(server).and_then(|slot| membership.members.get(&slot));
+    let has_zookeeper_data = past::age(introduction).is_some() || past::has_unreadable(introduction);
+    !(has_zookeeper_data && member.is_some_and(|member| member.node.is_none() && member.spec.votes()))
+}
+
 /// The `server.N` lines of the voters, which empty servers compare with each other's, and `own`, where this server is.
 pub fn members_text(servers: &BTreeMap<ServerId, ServerSpec>, own: &ServerSpec) -> String {
     lines_text(VOTER, servers, own)

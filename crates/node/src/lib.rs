@@ -24,7 +24,9 @@ mod rounds;
 mod snapshots;
 mod turns;
 
-pub use birth::{Age, Birth, Caller, Nursery, Past, Standing, WORD, introduction, members_text, own_line};
+pub use birth::{
+    Age, Birth, Caller, Nursery, Past, Standing, WORD, introduction, may_join, members_text, own_line,
+};
 pub use founding::{founded, write_founding};
 pub use home::{Home, Host, Place, SECRET_FILE, Start, Unborn};
 pub use lost_data::{LostData, SetAside};

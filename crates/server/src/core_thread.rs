@@ -379,6 +379,8 @@ impl CoreThread {
             PeerEvent::Heard { hello, is_trusted, .. } => {
                 let from = &hello.from;
                 match (from.cluster_id, is_trusted) {
+                    (None, true)
+                        if !ostler_node::may_join(from.server_id, &from.members, &self.state.read()) => {}
                     (None, true) => self.core.unborn(from.server_id, NodeId(from.node_id), now),
                     (None, false) => self.core.stranger(from.server_id, now),
                     (Some(_), _) => {}

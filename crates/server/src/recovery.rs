@@ -55,6 +55,13 @@ pub enum RecoveryError {
          to go on with Ostler's, move `version-2` away", .0.display()
     )]
     ZooKeeperWentOn(PathBuf),
+    /// ZooKeeper's files were put beside data that did not come from them.
+    #[error(
+        "{} is data of ZooKeeper that is newer than this server's own data, and was never taken over. Remedy: stop all servers. \
+         To use ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; to keep Ostler's, move \
+         `version-2` away", .0.display()
+    )]
+    ZooKeeperDataAppeared(PathBuf),
     /// A server alone has lost what it wrote since it took ZooKeeper's data over.
     #[error(
         "the data that this server has written since it took over that of ZooKeeper is gone. Remedy: bring {SUBDIRECTORY} back, \

@@ -146,8 +146,13 @@ pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
     let path = config.data_dir.join(NOTE);
     let known = match fs::read_to_string(&path) {
         Ok(known) => known,
-        // The start before was interrupted.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return note(config),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            // Files that are older than the server's own data were read by an import, or by a start that was interrupted.
+            return match newer_than_own_data(config)? {
+                Some(file) => Err(RecoveryError::ZooKeeperDataAppeared(file)),
+                None => note(config),
+            };
+        }
         Err(error) => return Err(refused("read", &path)(error).into()),
     };
     let known: BTreeSet<String> = known.lines().map(str::to_owned).collect();
@@ -164,6 +169,19 @@ pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
         tracing::warn!("{error}");
     }
     Ok(())
+}
+
+/// A file of ZooKeeper that was written or copied here after the server's own data was created.
+fn newer_than_own_data(config: &DataConfig) -> Result<Option<PathBuf>, DiskError> {
+    // Copying can keep the time of modification, but not that of creation.
+    let time = |path: &Path| {
+        let metadata = fs::metadata(path).ok()?;
+        metadata.created().ok().max(metadata.modified().ok())
+    };
+    let Some(own) = time(&recovery::directories(config).0.join("identity")) else { return Ok(None) };
+    let (names, directories) = (files(config)?, directories(config));
+    let mut paths = directories.iter().flat_map(|dir| names.iter().map(|name| dir.join(name)));
+    Ok(paths.find(|path| time(path) > Some(own)))
 }
 
 /// Fences both directories, because either may be on a volume that a rollback does not bring back. One is enough to start.
@@ -287,6 +305,20 @@ pub(crate) mod tests {
         half.found(BTreeMap::new(), write).unwrap();
         drop(data_dir);
         assert_eq!(start(&config).unwrap(), age.zxid);
+    }
+
+    #[test]
+    fn files_of_zookeeper_that_appear_beside_the_servers_own_data_are_refused() {
+        let (root, config) = volume("stopped");
+        let (version_2, aside) = (root.path().join(VERSION_2), root.path().join("aside"));
+        fs::rename(&version_2, &aside).unwrap();
+        assert_eq!(start(&config).unwrap(), Zxid::ZERO);
+        fs::rename(&aside, &version_2).unwrap();
+        let log = File::create(version_2.join("log.ffff")).unwrap();
+        log.set_modified(std::time::SystemTime::now() + Duration::from_secs(1)).unwrap();
+        let refused = start(&config).unwrap_err();
+        assert!(matches!(refused, RecoveryError::ZooKeeperDataAppeared(_)), "{refused}");
+        assert!(!version_2.join(FENCE).exists());
     }
 
     #[test]

@@ -361,6 +361,11 @@ impl Nursery {
                  gives this one its place as soon as the old one is not connected. If most servers have lost their disks \
                  there is no leader; then see `ostler recover --help`"
             ),
+            _ if matches!(this, Past::ZooKeeper(_) | Past::Unreadable(_)) => format!(
+                "{this}, and the cluster (seen at {servers}) was not founded with server {me}, so joining it would discard that \
+                 data. To keep it, stop that cluster and remove everything named `ostler*` from its data directories. To discard \
+                 it, move `version-2` away here"
+            ),
             _ => format!(
                 "{this}, and the cluster (seen at {servers}) does not know server {me}: add it with reconfig. A single server \
                  also adds the servers of its server.N lines when it starts with reconfigEnabled=false"

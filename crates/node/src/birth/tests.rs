@@ -417,3 +417,25 @@ fn a_server_that_calls_itself_everywhere_is_a_member_as_the_others_know_it() {
 fn lines_that_name_a_host_are_taken_as_the_founder_has_them() {
     assert_eq!(founded_with(["a:1:9", "b:1:9"], ["a:1:8", "b:1:8"]), Some(servers(&LINES[..2])));
 }
+
+#[test]
+fn a_server_with_data_of_zookeeper_does_not_join_a_cluster_that_was_founded_without_it() {
+    let servers = servers(&LINES);
+    // Servers 1 and 2 have nodes, 3 and 4 were added later, and 5 is an observer.
+    let member = |(&id, spec): (&ServerId, &ServerSpec)| {
+        (id, Member { node: (id.get() <= 2).then(|| NodeId(id.get() as u64)), spec: spec.clone() })
+    };
+    let state = crate::founded(servers.iter().map(member).collect(), 7, 1);
+    let joins = |past: &Past| {
+        [2u8, 3, 5].map(|id| may_join(id.into(), &introduction(&servers, id.into(), past), &state))
+    };
+    for past in [Past::ZooKeeper(Age { epoch: 1, zxid: Zxid(9) }), Past::Unreadable("damaged".to_owned())] {
+        assert_eq!(joins(&past), [true, false, true]);
+        let mut nursery = unborn(3, &LINES, &past);
+        nursery.heard(caller(1, &LINES, Some(7), ""), Some(Standing::Unknown), BEGIN);
+        assert!(nursery.reason().contains("joining it would discard that data"), "{}", nursery.reason());
+    }
+    for past in [Past::New, Past::Lost("damaged".to_owned())] {
+        assert_eq!(joins(&past), [true; 3]);
+    }
+}

@@ -428,6 +428,14 @@ class OtherImages(Starts):
     def test_those_that_ask_for_what_is_the_case_are_accepted(self):
         self.served(ZOOKEEPER_CLIENT_PORT="2181", ZOOKEEPER_TICK_TIME="2000", ZOOKEEPER_SERVER_ID="1", KAFKA_HEAP_OPTS="-Xmx1g")
 
+    def test_redundant_ones_are_accepted(self):
+        words = {"ZOO_4LW_COMMANDS_WHITELIST": "*", "JAVA_OPTS": "-Dzookeeper.4lw.commands.whitelist=*"}
+        self.served(ZOO_MY_ID="1", ZOOKEEPER_ID="1", ZOOKEEPER_PORT_NUMBER="2181", ZOOKEEPER_IMAGE="zookeeper:3.9", **words)
+
+    def test_a_server_that_has_run_before_only_names_them(self):
+        self.files("data/ostler/identity")
+        self.assertIn("ZOOKEEPER_SERVERS configures another image", self.served(ZOOKEEPER_SERVERS="a:1:2;b:1:2")[1])
+
     def test_those_of_kubernetes_are_accepted(self):
         links = {
             "ZOOKEEPER_PORT": "tcp://10.0.0.1:2181",

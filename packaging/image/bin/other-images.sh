@@ -4,8 +4,8 @@
 # is_met NAME VALUE: whether the setting that CLIENT_PORT, TICK_TIME or the like names has that value anyway.
 is_met() {
     case $1 in
-    SERVER_ID | MY_ID | MYID) [ "$2" = "$(cat "$data/myid" 2>/dev/null)" ] && return 0 ;;
-    PORT) [ "$2" = "$(setting clientPort)" ] && return 0 ;;
+    SERVER_ID | MY_ID | MYID | ID) [ "$2" = "$(cat "$data/myid" 2>/dev/null)" ] && return 0 ;;
+    PORT | PORT_NUMBER) [ "$2" = "$(setting clientPort)" ] && return 0 ;;
     # These have no effect as settings either.
     INIT_LIMIT | SYNC_LIMIT) return 0 ;;
     esac
@@ -15,11 +15,16 @@ is_met() {
 # Whether a variable has properties for the server that it does not get from its own options.
 has_unread_properties() {
     settings_of_flags "$1" 2>/dev/null | grep -E '^(zookeeper\.|jute\.|java\.security\.auth\.login\.config=)' |
-        while IFS= read -r property; do grep -qxF -- "$property" "$file" || echo "$property"; done | grep -q .
+        while IFS= read -r property; do grep -qxF -e "$property" -e "${property#zookeeper.}" "$file" || echo "$property"; done | grep -q .
 }
 
+# A server that has run before keeps running, so that an upgrade does not stop it.
 refuse_variable() {
-    wrong "$1 configures another image of ZooKeeper, and is not supported. $2, or set ZOO_IGNORE=$1 to start without it"
+    if has_own_data; then
+        say "$1 configures another image of ZooKeeper, and has no effect. $2"
+    else
+        wrong "$1 configures another image of ZooKeeper, and is not supported. $2, or set ZOO_IGNORE=$1 to start without it"
+    fi
 }
 
 check_other_images() {
@@ -32,7 +37,7 @@ check_other_images() {
             continue
             ;;
         # For clients, for the build of an image or for the JVM.
-        *_VERSION | *_HOME | *_HOST | *_HOSTS | *_CONNECT | *_URL | *_HEAP_SIZE | *_LOG4J_* | *_LOG_LEVEL) continue ;;
+        *_VERSION | *_IMAGE | *_TAG | ZK_USER | *_HOME | *_HOST | *_HOSTS | *_CONNECT | *_URL | *_HEAP_SIZE | *_LOG4J_* | *_LOG_LEVEL) continue ;;
         ZOOKEEPER_* | ADDITIONAL_ZOOKEEPER_*) ;;
         # A script that sets ZOO_SERVERS may have read these itself.
         ZK_* | SERVERS | SERVER_COUNT | SERVER_ID | MYID) if is_set ZOO_SERVERS; then continue; fi ;;

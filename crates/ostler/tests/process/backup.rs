@@ -276,9 +276,10 @@ fn backups_are_reported_to_work_again_only_when_the_failed_step_succeeds() {
         }
     });
     assert!(!server.log().contains("backups work again"));
+    let before = s3.names();
     s3.set_mood(Mood::Well);
     server.wait_for_log("backups work again");
-    assert!(server.log().contains("removed old backups"));
+    assert!(before.iter().any(|name| !s3.has(name)), "a removal has succeeded");
 }
 
 #[test]

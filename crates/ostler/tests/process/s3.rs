@@ -101,6 +101,10 @@ impl S3 {
         self.state.lock().unwrap().objects.keys().any(|name| name.ends_with(ending))
     }
 
+    pub fn names(&self) -> Vec<String> {
+        self.state.lock().unwrap().objects.keys().cloned().collect()
+    }
+
     pub fn in_parts(&self) -> usize {
         self.state.lock().unwrap().in_parts
     }

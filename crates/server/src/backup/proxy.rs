@@ -38,8 +38,9 @@ impl Proxies {
             )),
         };
         let no = variable(NO).map_or("", |(list, _)| list);
-        let matcher =
-            Matcher::builder().http(url(HTTP)?).https(url(HTTPS)?).no(format!("{NEVER_PROXIED},{no}"));
+        // Go's programs accept `*.domain`, so such lists are common on Kubernetes. The matcher knows only `.domain`.
+        let direct = format!("{NEVER_PROXIED},{}", no.replace("*.", "."));
+        let matcher = Matcher::builder().http(url(HTTP)?).https(url(HTTPS)?).no(direct);
         let exempt = no.split(',').map(|entry| entry.trim().to_owned()).collect();
         Ok(Proxies { matcher: matcher.build(), exempt })
     }
@@ -71,6 +72,7 @@ mod tests {
             ("", "http://store/b", Some("plain:1")),
             ("", "https://store/b", Some("lower:3")),
             ("a, .example.test", "https://s3.example.test/b", None),
+            ("*.example.test", "https://s3.example.test/b", None),
             ("example.test", "https://otherexample.test/b", Some("lower:3")),
             ("10.0.0.0/8", "http://10.1.2.3:9000/b", None),
             ("store:9000", "http://store:9000/b", None),

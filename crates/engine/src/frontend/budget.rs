@@ -13,6 +13,8 @@ const SESSION_BYTES: u64 = 1 << 10;
 const SESSION_MARGIN: u64 = 1_000 * SESSION_BYTES;
 /// A connection may always watch so many paths of at most so many bytes, whatever other connections have taken.
 const GUARANTEED_WATCHES: (usize, usize) = (16, 256);
+/// Memory for the watches that one client may be about to restore, bytes: about a million of them.
+const RESTORED_WATCHES: u64 = 64 << 20;
 
 /// Limits one use of memory. The use is unlimited while memory is plentiful, and may grow by a margin once it is not.
 #[derive(Debug, Default)]
@@ -51,6 +53,11 @@ impl Frontend {
         self.watch_budget.admits(self.watches.bytes() as u64, path.len() as u64, headroom, margin)
             || self.watches.paths_of(id) < GUARANTEED_WATCHES.0 && path.len() <= GUARANTEED_WATCHES.1
             || self.watches.holds(id, path, WatcherKind::Any)
+    }
+
+    /// Whether memory is scarce enough that a client's further watches may be refused.
+    pub(super) fn may_refuse_watches(&self) -> bool {
+        self.settings.admission.headroom() < self.watches.bytes() as u64 / 2 + RESTORED_WATCHES
     }
 
     /// Whether this is a request for one watch, for which there is no memory. Such a request can be answered with an error. Other

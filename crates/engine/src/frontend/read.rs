@@ -7,6 +7,7 @@ use ostler_types::{ErrorCode, Perms, Stat, Xid};
 use ostler_wire::{ReplyWriter, Request};
 
 use super::records::{is_record, record_read};
+use super::set_watches::CATCH_UP_ZXID;
 use super::{ConnectionEnd, Frontend, NO_ROOM};
 use crate::watches::Modes;
 use crate::{ConnId, Millis};
@@ -143,6 +144,13 @@ impl Frontend {
                 self.watching_changed();
             }
             _ => unreachable!("only reads are served from the tree"),
+        }
+        // Clients restore their watches in batches, and a later one may be refused. With a zxid from this reply, the next attempt
+        // would name a state that the client has not seen for those watches, and their events would be lost.
+        let is_batch = matches!(request, Request::SetWatches(_) | Request::SetWatches2 { .. });
+        if is_batch && self.may_refuse_watches() {
+            ReplyWriter::begin(self.connections[id.0 as usize].output.bytes(), xid, CATCH_UP_ZXID, None);
+            return Ok(());
         }
         self.begin_reply(id, xid, state);
         Ok(())

@@ -41,6 +41,16 @@ fn watches_beyond_their_budget_are_refused_and_other_clients_keep_a_few() {
 }
 
 #[test]
+fn a_batch_of_restored_watches_shows_no_zxid_while_the_next_may_be_refused() {
+    let mut world = without_headroom(Options::default());
+    let peer = world.connect(0, 40_000).peer;
+    let batch = Request::SetWatches(SetWatches { exist: vec!["/a".into()], ..SetWatches::default() });
+    assert_eq!(world.call(peer, 1, &batch)[0].zxid, -1);
+    world.room.headroom.store(1 << 30, Relaxed);
+    assert!(world.call(peer, 2, &batch)[0].zxid > 0);
+}
+
+#[test]
 fn new_sessions_have_a_margin_and_existing_ones_may_always_return() {
     let mut world = without_headroom(Options::default());
     let mut sessions = Vec::new();

@@ -152,6 +152,8 @@ pub(crate) struct CoreThread {
     /// The receiver of the news that leadership was handed over, and the deadline.
     handing_over: Option<(Millis, SyncSender<()>)>,
     log_given_up: bool,
+    /// Snapshots in a row that were not completed.
+    failed_snapshots: u32,
     /// Server ids of the nodes heard from.
     servers: BTreeMap<NodeId, ServerId>,
     /// The links that the deciding core knows to be up, by node.
@@ -213,6 +215,7 @@ impl CoreThread {
             serving: Some(serving),
             handing_over: None,
             log_given_up: false,
+            failed_snapshots: 0,
             servers: BTreeMap::new(),
             links: BTreeMap::new(),
             quota_log: QuotaLog::default(),
@@ -305,6 +308,8 @@ impl CoreThread {
                 }
                 self.log.budget().snapshot_ended(offer.as_ref().map(|offer| offer.index.0), now);
                 self.log.wake();
+                self.failed_snapshots =
+                    if offer.is_some() { 0 } else { self.failed_snapshots.saturating_add(1) };
                 match offer {
                     Some(offer) => self.core.snapshot_written(offer),
                     None => self.core.snapshot_failed(),
@@ -535,7 +540,7 @@ impl CoreThread {
                 // From here on apply keeps old records until the walk has reached them.
                 let mut state = self.state.write();
                 let request = SnapshotRequest::begin(&mut state, (index, term), membership);
-                state.limit_stash(self.gate.memory().for_stash());
+                state.limit_stash(self.gate.memory().for_stash(self.failed_snapshots));
                 drop(state);
                 self.log.budget().snapshot_began(clock::now());
                 self.snapshot_written_for.append(&mut self.snapshot_askers);

@@ -101,8 +101,11 @@ impl Memory {
     }
 
     /// Memory for the old znodes that a snapshot keeps. Writes of this server's clients wait from half of it on.
-    pub(crate) fn for_stash(&self) -> u64 {
-        self.for_replay().saturating_mul(2)
+    ///
+    /// Writes through other servers do not wait, and could overflow every attempt while the log grows beyond what a restart can
+    /// replay. So the limit doubles with each of the `failures` in a row.
+    pub(crate) fn for_stash(&self, failures: u32) -> u64 {
+        self.for_replay().saturating_mul(2_u64.saturating_pow(failures.saturating_add(1)))
     }
 
     /// Memory that a restart will have for the log after the newest snapshot. It takes a few seconds to give that back, in which
@@ -231,6 +234,8 @@ mod tests {
         let memory = Memory::default();
         memory.set(Some(Room { limit: 128 * MIB, used: 114 * MIB, whose: Whose::Container }), Supply::Short);
         assert_eq!(memory.headroom(), 2 * MIB);
+        let stash = memory.for_stash(0);
+        assert_eq!([2, 100].map(|failures| memory.for_stash(failures)), [4 * stash, u64::MAX]);
         memory.set_elsewhere(Some(2.into()));
         assert!(memory.can_apply(MIB, 3 * MIB) && !memory.can_apply(MIB, 4 * MIB));
         memory.is_overdrawn.store(true, Ordering::Relaxed);

@@ -22,13 +22,15 @@ pub(crate) struct Member<'a> {
     config: &'a DataConfig,
     server: ServerId,
     waits_for: &'a WaitsFor,
+    /// The cluster of the data on the disk, if that is another server's.
+    foreign_data: Option<u64>,
     /// What it would found a cluster with, if that is not an empty tree.
     pub(crate) volume: Option<Box<Volume>>,
 }
 
 impl<'a> Member<'a> {
     pub(crate) fn new(config: &'a DataConfig, server: ServerId, waits_for: &'a WaitsFor) -> Member<'a> {
-        Member { config, server, waits_for, volume: None }
+        Member { config, server, waits_for, foreign_data: None, volume: None }
     }
 
     /// Looks what it has to go on from.
@@ -43,6 +45,9 @@ impl<'a> Member<'a> {
         identity: Identity,
         state: Option<Box<State>>,
     ) -> Result<Recovered, RecoveryError> {
+        if let Some(cluster_id) = self.foreign_data.filter(|&cluster_id| cluster_id != identity.cluster_id) {
+            return Err(RecoveryError::OtherEnsemble { dir: self.config.data_dir.clone(), cluster_id });
+        }
         let _no_import = end_imports(self.config, &unborn.place)?;
         recovery::home(self.config).begin_life(self, unborn, identity, state)
     }
@@ -93,7 +98,8 @@ impl Host for Member<'_> {
 
     fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, RecoveryError> {
         let recovered = recovery::recover(data_dir, fresh, self.config)?;
-        recovered.data.check_owner(self.server)?;
+        let cluster_id = recovered.data.identity.cluster_id;
+        recovered.data.check_owner(self.server).inspect_err(|_| self.foreign_data = Some(cluster_id))?;
         Ok(recovered)
     }
 
@@ -167,6 +173,27 @@ mod tests {
         let read = Member::new(config, 1.into(), &WaitsFor::default()).begin_life(unborn, identity, None)?;
         assert_eq!(read.data.identity, identity);
         Ok(identity)
+    }
+
+    #[test]
+    fn another_servers_data_is_set_aside_only_if_it_is_of_the_same_ensemble() {
+        for (cluster_id, is_set_aside) in [(7, true), (9, false)] {
+            let root = tempfile::tempdir().unwrap();
+            let (config, waits_for) = (config(&root), WaitsFor::default());
+            let spec = ostler_types::member::ServerSpec::parse("a:1:2").unwrap();
+            let owner = ostler_tree::Member { node: Some(ostler_types::NodeId(8)), spec };
+            let mut state = ostler_node::founded([(2.into(), owner)].into(), 7, 1);
+            let data_dir = recovery::open(&config).unwrap();
+            recovery::write_founding(&data_dir, Identity { cluster_id, node_id: 8 }, &mut state, &config)
+                .unwrap();
+            drop(data_dir);
+            let mut member = Member::new(&config, 1.into(), &waits_for);
+            let Start::Unborn(unborn) = member.start().unwrap() else { panic!("the data is server 2's") };
+            let identity = Identity { cluster_id: 7, node_id: unborn.node };
+            assert_eq!(member.begin_life(unborn, identity, None).is_ok(), is_set_aside);
+            let now = recovery::open(&config).unwrap().identity().unwrap().unwrap();
+            assert_eq!(now.node_id == 8, !is_set_aside);
+        }
     }
 
     /// A member with some entries, the first of which is damaged.

@@ -39,6 +39,12 @@ pub enum RecoveryError {
          lines: write them for all its servers; or, if the others are lost for ever, see `ostler recover --help`", .0.display()
     )]
     NoServerLines(PathBuf),
+    /// A volume of another ensemble is mounted by mistake.
+    #[error(
+        "{} has the data of another ensemble (cluster {cluster_id:016x}), which is left unchanged. Remedy: mount this server's \
+         own volume, or an empty one", dir.display()
+    )]
+    OtherEnsemble { dir: PathBuf, cluster_id: u64 },
     /// The files of ZooKeeper cannot be taken over.
     #[error("cannot take over the data of ZooKeeper: {0}")]
     TakeOver(Box<MigrationError>),

@@ -228,6 +228,9 @@ pub(crate) fn is_connection_loss(error: &Error) -> bool {
     }
 }
 
+/// A read that breaks every connection must fail in the end.
+const READ_ATTEMPTS: usize = 8;
+
 /// Sends a read at once, and again whenever its reply is lost. The client does not repeat a read that a later write has overtaken, and on a
 /// shared session any task may have sent such a write. The recipes do not depend on that order.
 pub(crate) fn retried<T, F: Future<Output = Result<T, Error>>>(
@@ -235,13 +238,14 @@ pub(crate) fn retried<T, F: Future<Output = Result<T, Error>>>(
 ) -> impl Future<Output = Result<T, Error>> {
     let mut reply = send();
     async move {
-        loop {
+        for _ in 1..READ_ATTEMPTS {
             match reply.await {
                 Err(Error::OutcomeUnknown { .. }) => {}
                 done => return done,
             }
             reply = send();
         }
+        reply.await
     }
 }
 

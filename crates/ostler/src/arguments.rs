@@ -156,7 +156,7 @@ pub(crate) struct ServeOptions {
     /// It is in the same data directory. Its files stay, and a fence keeps ZooKeeper from starting on them.
     #[arg(long)]
     pub(crate) take_over_zookeeper: bool,
-    /// ZooKeeper's dataLogDir, if this server keeps its own log in another directory.
+    /// ZooKeeper's dataLogDir, if it is not this server's.
     #[arg(long, value_name = "DIR")]
     pub(crate) take_over_log_dir: Option<PathBuf>,
     /// Stop, as at SIGTERM, when standard input ends.
@@ -164,7 +164,7 @@ pub(crate) struct ServeOptions {
     /// If it is a pipe, this is when the program that started this one is gone.
     #[arg(long)]
     pub(crate) stop_on_eof: bool,
-    /// Print the settings in use as JSON, with what is to be noted about them, and stop.
+    /// Print the settings in use as JSON, with notes, and stop.
     #[arg(long)]
     pub(crate) print_config: bool,
     /// How log lines look, on standard error.

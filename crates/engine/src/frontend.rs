@@ -356,6 +356,7 @@ impl Frontend {
             self.watching_changed();
         }
         self.close_stalled_readers(now);
+        self.evict_stalled_long_requests(now);
         if self.has_reading() {
             self.go_on_reading(now);
         }
@@ -841,7 +842,7 @@ impl Frontend {
         let connection = &self.connections[id.0 as usize];
         if self.is_early(id) {
             Some(Pause::Session)
-        } else if connection.output.len() > OUTPUT_HIGH_WATER {
+        } else if connection.output.len() > OUTPUT_HIGH_WATER || reading::is_backed_up(connection) {
             Some(Pause::Output)
         } else if self.has_much_unsent() {
             Some(Pause::SharedOutput)

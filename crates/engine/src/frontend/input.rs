@@ -15,7 +15,7 @@ use crate::{ConnId, ConnToken, Millis};
 /// The reservations of a frontend may take one part in so many of the headroom.
 const RESERVED_SHARE: u64 = 8;
 /// A client that sends nothing for so long in the middle of a request loses its connection if others wait for its reservation.
-const STALLED_MS: Millis = 1_000;
+pub(super) const STALLED_MS: Millis = 1_000;
 /// Interval of the check for such clients.
 const CHECK_MS: Millis = 100;
 

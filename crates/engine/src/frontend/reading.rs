@@ -44,6 +44,10 @@ const PARTS_IN_UNSENT: usize = 32;
 const BUFFERS_IN_UNSENT: usize = 16;
 /// Most replies that share the turns. Those that wait for their clients do not count.
 const MOST_ACTIVE: usize = 4;
+/// Most requests that are taken from a connection behind its long reply.
+const MOST_BEHIND: usize = 8;
+/// Old versions of znodes may take this fraction of the spare memory, if that is more than their fixed limit.
+const PINNED_IN_HEADROOM: u64 = 4;
 
 /// The long replies of a frontend. The request of each is the first deferred one of its connection.
 #[derive(Default)]
@@ -265,6 +269,15 @@ impl Frontend {
     /// Closes connections that have taken nothing of a long reply for a session timeout. A client that only sends pings
     /// would otherwise keep its pin and its reservation forever.
     pub(super) fn close_stalled_readers(&mut self, now: Millis) {
+        if now < self.next_report {
+            return;
+        }
+        // A socket is reported writable only when much of its buffer is free. A write shows that a slow client has made progress.
+        let tokens = self.readings.begun.iter().map(|begun| begun.reading.connection);
+        let is_blocked = |token: &ConnToken| {
+            self.is_open(*token) && self.connections[token.id.0 as usize].output.blocked_since.is_some()
+        };
+        tokens.filter(is_blocked).collect::<Vec<_>>().into_iter().for_each(|token| self.flush(token.id));
         let is_stalled = |token: &ConnToken| {
             self.is_open(*token) && {
                 let Connection { output, timeout_ms, .. } = &self.connections[token.id.0 as usize];
@@ -314,11 +327,12 @@ impl Frontend {
         }
         let id = reading.connection.id;
         self.set_read_watches(id, &reading.outline, &reading.body, state);
+        let pin = state.pin(self.pinned_limit());
         let connection = &mut self.connections[id.0 as usize];
         connection.output.hold_back();
         self.readings.begun.push_back(Begun {
             reading,
-            pin: state.pin(self.settings.read_memory.pinned_limit()),
+            pin,
             zxid: state.last_zxid(),
             auth: connection.auth.clone(),
             skips_acl: state.settings().skip_acl,
@@ -423,9 +437,23 @@ impl Frontend {
         Ok(Progress::More)
     }
 
+    fn pinned_limit(&self) -> usize {
+        let spare = match self.settings.admission.headroom() {
+            // Memory is not measured.
+            u64::MAX => 0,
+            headroom => usize::try_from(headroom / PINNED_IN_HEADROOM).unwrap_or(usize::MAX),
+        };
+        self.settings.read_memory.pinned_limit().max(spare)
+    }
+
     fn part_bytes(&self) -> usize {
         (self.settings.unsent_limit / PARTS_IN_UNSENT).clamp(PART_BYTES.0, PART_BYTES.1)
     }
+}
+
+/// Whether further requests must stay in the socket until a long reply is sent. They would use up the limit that all connections share.
+pub(super) fn is_backed_up(connection: &Connection) -> bool {
+    connection.deferred.len() > MOST_BEHIND && matches!(connection.deferred[0].what, Waiting::Reading(_))
 }
 
 /// Whether the client gets an error for a read beyond a limit. ClickHouse loses its session with its connection, and Ostler's

@@ -197,3 +197,51 @@ fn a_client_that_stalls_in_a_long_request_or_reply_is_closed_after_its_session_t
     assert_eq!(world.closed(sender), Some(ConnectionEnd::ReadTooLarge));
     assert_eq!(world.closed(reader), Some(ConnectionEnd::NotReading));
 }
+
+#[test]
+fn requests_behind_a_long_reply_stay_in_the_socket_and_are_answered_later() {
+    let (mut world, _) = with_children(20, 500_000);
+    let reader = world.connect(0, 40_000).peer;
+    world.takes(reader, 0);
+    world.ask_raw(reader, 1, MULTI_READ, &items(&each_child(20)));
+    world.settle();
+    for xid in 2..100 {
+        world.ask(reader, xid, &get("/p", false));
+        world.settle();
+    }
+    assert!(world.unread(reader) > 0);
+    world.takes(reader, usize::MAX);
+    world.advance(200);
+    assert!(world.frames(reader).iter().map(|frame| frame.xid).eq(1..100));
+}
+
+#[test]
+fn old_versions_may_use_spare_memory() {
+    let (mut world, writer) = with_children(20, 500_000);
+    world.room.headroom.store(100 << 20, std::sync::atomic::Ordering::Relaxed);
+    let reader = world.connect(0, 40_000).peer;
+    world.takes(reader, 0);
+    world.ask_raw(reader, 1, MULTI_READ, &items(&each_child(20)));
+    world.settle();
+    for child in 0..20 {
+        world.must(writer, &set(&format!("/p/{child}"), b"new"));
+    }
+    world.takes(reader, usize::MAX);
+    world.advance(200);
+    assert!(
+        data_of_results(&world.frames(reader)[0]).into_iter().eq((0..20).map(|child| vec![child; 500_000]))
+    );
+}
+
+#[test]
+fn a_client_that_stalls_inside_a_long_request_gives_way() {
+    let (mut world, _) = with_children(1, 10);
+    let [stalled, waiting] = [0, 1].map(|frontend| world.connect(frontend, 40_000).peer);
+    world.send(stalled, &[4 << 20, 1, MULTI_READ].map(i32::to_be_bytes).concat());
+    world.advance(3_000);
+    assert_eq!(world.closed(stalled), None, "no other request waits");
+    world.ask_raw(waiting, 1, MULTI_READ, &items(&vec![data(&format!("/{}", "x".repeat(1_000))); 1_100]));
+    world.advance(1_000);
+    assert_eq!(world.closed(stalled), Some(ConnectionEnd::Throttled));
+    assert_eq!(world.frames(waiting).len(), 1);
+}

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ostler_tree::State;
 use ostler_types::Xid;
@@ -13,6 +13,7 @@ use ostler_wire::{OpCode, RequestHeader, frame};
 use super::outline::Outline;
 use super::{Reading, recovers_from_errors};
 use crate::frontend::connection::{ConnectionEnd, Pause, Waiting};
+use crate::frontend::input::STALLED_MS;
 use crate::frontend::{Frontend, FrontendSettings};
 use crate::{ConnId, Millis};
 
@@ -22,13 +23,20 @@ pub struct ReadMemory {
     request_limit: usize,
     pinned_limit: usize,
     reserved: AtomicUsize,
+    /// Until this time a request counts as waiting for memory, on any frontend.
+    wanted_until: AtomicU64,
 }
 
 impl ReadMemory {
     /// `request_limit` is for all multiReads beyond `jute.maxbuffer` together, and so also for the longest one. `pinned_limit`
     /// is for the old versions of znodes that change while long replies are sent. Both are bytes.
     pub fn new(request_limit: usize, pinned_limit: usize) -> Arc<ReadMemory> {
-        Arc::new(ReadMemory { request_limit, pinned_limit, reserved: AtomicUsize::new(0) })
+        Arc::new(ReadMemory {
+            request_limit,
+            pinned_limit,
+            reserved: AtomicUsize::new(0),
+            wanted_until: AtomicU64::new(0),
+        })
     }
 
     pub(super) fn pinned_limit(&self) -> usize {
@@ -183,6 +191,21 @@ impl Frontend {
                 self.settle(&state, now);
             } else if !self.readings.arriving.contains(&(token, bytes)) {
                 self.readings.arriving.push((token, bytes));
+                self.settings.read_memory.wanted_until.store(now + STALLED_MS, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Closes connections that have fallen silent inside a long request, while another request waits for that memory.
+    pub(in crate::frontend) fn evict_stalled_long_requests(&mut self, now: Millis) {
+        if now < self.next_report || now >= self.settings.read_memory.wanted_until.load(Ordering::Relaxed) {
+            return;
+        }
+        for id in self.connection_ids() {
+            let connection = &self.connections[id.0 as usize];
+            let is_silent = now.saturating_sub(connection.last_heard) >= STALLED_MS;
+            if connection.arriving_read.is_some() && connection.paused.is_none() && is_silent {
+                self.close(id, ConnectionEnd::Throttled);
             }
         }
     }

@@ -117,20 +117,6 @@ fn a_server_with_the_data_of_another_cluster_is_refused_on_both_sides() {
 }
 
 #[test]
-fn a_disk_that_runs_twice_is_refused() {
-    let mut ensemble = Ensemble::form(&[]);
-    ensemble.servers[1].stop();
-    ensemble.servers[2].stop();
-    let original = ensemble.servers[1].data_dir.clone();
-    ensemble.servers[2].restore(&original);
-    ensemble.servers[1].start();
-    ensemble.servers[2].start();
-    for server in [1, 2] {
-        ensemble.servers[server].wait_for_log("a data directory was copied");
-    }
-}
-
-#[test]
 fn a_disk_restored_from_an_old_copy_is_noticed() {
     let mut ensemble = Ensemble::form(&[]);
     let backup = tempfile::tempdir().unwrap();

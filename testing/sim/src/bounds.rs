@@ -72,5 +72,7 @@ pub(crate) fn scale_thresholds(options: &Options) {
         let choices = [1, 2, 3, 8, usual.div_ceil(64), usual];
         Random::new(seed ^ (usual as u64) << 32).pick(&choices).min(usual)
     };
-    threshold::set_scale(options.is_tight.then_some((options.seed, shrunk)));
+    // Where each round takes a slow fsync, small rounds would delay expiries beyond what is promised.
+    let is_shrunk = options.is_tight && options.scenario.sync_us() == 0;
+    threshold::set_scale(is_shrunk.then_some((options.seed, shrunk)));
 }

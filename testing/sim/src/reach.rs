@@ -49,7 +49,7 @@ const FACTS: usize = 18;
 impl World {
     /// A server takes a step, or something happens that is no server's.
     pub(crate) fn reaches(&mut self, server: Option<usize>, step: &'static str) {
-        if self.options.pressure == 0 || self.is_calm {
+        if self.options.pressure == 0 || self.is_calm || self.is_between_steps() {
             return;
         }
         let (now, mut facts) = (self.now, 0);

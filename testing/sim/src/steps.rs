@@ -51,6 +51,14 @@ impl World {
         result
     }
 
+    /// Whether a core is in the middle of a long command, so that its status cannot be read.
+    pub(crate) fn is_between_steps(&self) -> bool {
+        self.servers
+            .iter()
+            .filter_map(|server| server.process.as_ref())
+            .any(|process| process.core.0.is_none())
+    }
+
     fn core_slot(&mut self, server: usize) -> &mut Option<Box<Core>> {
         &mut self.servers[server].process.as_mut().expect("it lives").core.0
     }

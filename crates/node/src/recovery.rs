@@ -332,7 +332,7 @@ mod tests {
             data.log_tail.entries = entries.to_vec();
             match data.check_owner(server.to_string().parse().unwrap()) {
                 Ok(()) => server,
-                Err(DataError::OtherServer { owner, .. }) => owner.get(),
+                Err(DataError::OtherServer { owner, .. }) if owner.get() != server => owner.get(),
                 Err(error) => panic!("{error}"),
             }
         };

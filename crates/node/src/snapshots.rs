@@ -222,7 +222,20 @@ mod tests {
         assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::More)));
         *state.write() = State::new();
         assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::GivenUp)));
-        assert!(store.list().unwrap().is_empty());
+        assert!(store.list().unwrap().is_empty() && !snapshot.has_overflowed());
+    }
+
+    #[test]
+    fn a_snapshot_whose_stash_overflows_is_given_up() {
+        let store = recover(&SimDisk::new(1)).unwrap();
+        let (state, mut snapshot) = begun();
+        state.write().limit_stash(0);
+        // This changes /zookeeper/config.
+        let spec = ostler_types::member::ServerSpec::parse("a:1:2").unwrap();
+        let members = [(1.into(), ostler_tree::Member { node: Some(NodeId(1)), spec })].into();
+        state.write().apply(&ostler_tree::Command::AdoptMembers { members }, None);
+        assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::GivenUp)));
+        assert!(snapshot.has_overflowed());
     }
 
     #[test]

@@ -437,5 +437,23 @@ fn a_server_with_data_of_zookeeper_does_not_join_a_cluster_that_was_founded_with
     }
     for past in [Past::New, Past::Lost("damaged".to_owned())] {
         assert_eq!(joins(&past), [true; 3]);
+        let mut nursery = unborn(3, &LINES, &past);
+        nursery.heard(caller(1, &LINES, Some(7), ""), Some(Standing::Unknown), BEGIN);
+        assert!(nursery.reason().contains("add it with reconfig"), "{}", nursery.reason());
+    }
+}
+
+#[test]
+fn the_founders_line_counts_against_a_wildcard_and_against_an_observer() {
+    for (lines, other, theirs) in [
+        (["a:1:9", "b:1:9", "c:1:9"], 2, ["a:1:9", "b:1:9", "0.0.0.0:1:9"]),
+        (["a:1:9", "b:1:9", "c:1:9:observer"], 3, ["a:1:9", "x:1:9", "c:1:9:observer"]),
+    ] {
+        let mut nursery = unborn(1, &lines, &Past::New);
+        for id in [2, 3] {
+            nursery.heard(caller(id, if id == other { &theirs } else { &lines }, None, ""), None, BEGIN);
+        }
+        let Some(Birth::Founded(_, members)) = found(&nursery) else { panic!("{}", nursery.reason()) };
+        assert!(members.values().map(|member| &member.spec).eq(servers(&lines).values()), "{members:?}");
     }
 }

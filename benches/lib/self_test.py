@@ -98,7 +98,7 @@ class WriteAlone(unittest.TestCase):
 
 class Workloads(unittest.TestCase):
     def test_names_are_unique_and_every_table_has_its_place(self):
-        document = (HERE.parent.parent / "docs" / "performance.md").read_text()
+        document = (HERE.parent.parent / "docs" / "manual" / "performance.md").read_text()
         for quick in (True, False):
             every = workloads.all_workloads(quick, 1)
             names = [workload.name for workload in every]

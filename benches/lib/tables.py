@@ -1,4 +1,4 @@
-"""The tables of docs/performance.md, made from results."""
+"""The tables of docs/manual/performance.md, made from results."""
 
 import re
 import statistics

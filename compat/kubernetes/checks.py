@@ -1,4 +1,4 @@
-"""Follows docs/kubernetes.md on the cluster of `run`, in a namespace with the pod security level "restricted".
+"""Follows docs/manual/kubernetes.md on the cluster of `run`, in a namespace with the pod security level "restricted".
 
 Each check continues with the state that the previous one has left.
 """
@@ -95,7 +95,7 @@ def back_up(value: str) -> str:
 
 def manifest(kind: str) -> str:
     """The YAML block of the manual that has this kind."""
-    blocks: list[str] = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs" / "kubernetes.md").read_text(), re.DOTALL)
+    blocks: list[str] = re.findall(r"```yaml\n(.*?)```", (REPOSITORY / "docs" / "manual" / "kubernetes.md").read_text(), re.DOTALL)
     [block] = [block for block in blocks if f"\nkind: {kind}\n" in block]
     return block
 

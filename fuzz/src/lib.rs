@@ -1,7 +1,7 @@
 //! What the fuzzer runs: one function per target, each taking arbitrary bytes. A function that returns has judged
 //! its input to be survived; one that panics, hangs or allocates without bound has found a bug.
 //!
-//! [docs/testing.md](../../docs/testing.md), "Fuzzing", says how to use it.
+//! [docs/internals/testing.md](../../docs/internals/testing.md), "Fuzzing", says how to use it.
 
 mod client_codec;
 mod commands;

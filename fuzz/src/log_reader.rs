@@ -14,7 +14,7 @@ const SECTOR: usize = 512;
 const END_MARK: u8 = 0xa5;
 
 /// One or two segment files. The first byte's bits say how each is made: bytes as they are, or records whose headers,
-/// checksums and padding are made right (`docs/log-and-snapshot.md`), with some bytes changed afterwards. The log is
+/// checksums and padding are made right (`docs/reference/log-and-snapshot.md`), with some bytes changed afterwards. The log is
 /// opened or refused; opened again after a power cut it must say the same.
 pub fn log_reader(data: &[u8]) {
     let mut pieces = Pieces(data);

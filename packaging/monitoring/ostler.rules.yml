@@ -1,5 +1,5 @@
 # Alerts for Prometheus. Jobs whose names begin with "ostler" are the ensembles, one job for each.
-# docs/monitoring.md tells how to load them; `promtool test rules ostler.rules.test.yml` tests them.
+# docs/manual/monitoring.md tells how to load them; `promtool test rules ostler.rules.test.yml` tests them.
 groups:
   - name: ostler
     rules:
@@ -53,7 +53,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A large share of all sessions is about to expire.
-          action: Look now at the network between the clients and the servers, and at the hosts of the clients. docs/troubleshooting.md has more.
+          action: Look now at the network between the clients and the servers, and at the hosts of the clients. docs/manual/troubleshooting.md has more.
       - alert: OstlerSessionsLost
         expr: sum by (job) (increase(ostler_sessions_ended_total{key="expired"}[5m])) > 100
         labels: {severity: warning}

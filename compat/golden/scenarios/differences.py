@@ -1,4 +1,4 @@
-"""Where Ostler differs on purpose (docs/compatibility.md).
+"""Where Ostler differs on purpose (docs/reference/compatibility.md).
 
 What Apache ZooKeeper does is recorded on lines marked @zookeeper; what Ostler does is written here by hand
 and goes to lines marked @ostler.

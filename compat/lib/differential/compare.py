@@ -22,7 +22,7 @@ class Difference:
 
 @dataclass(frozen=True)
 class Rule:
-    """A difference that docs/compatibility.md lists: `row` is how its line there begins."""
+    """A difference that docs/reference/compatibility.md lists: `row` is how its line there begins."""
 
     row: str
     # Whether it explains how the records of one step differ: (step, Apache ZooKeeper's lines, Ostler's lines).

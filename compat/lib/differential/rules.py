@@ -1,4 +1,4 @@
-"""The differences that docs/compatibility.md lists and that sequences can meet; each names its row there."""
+"""The differences that docs/reference/compatibility.md lists and that sequences can meet; each names its row there."""
 
 import re
 from itertools import zip_longest
@@ -123,6 +123,6 @@ RULES = [
 
 
 def check(document):
-    """A rule without its row in docs/compatibility.md would hide a bug."""
+    """A rule without its row in docs/reference/compatibility.md would hide a bug."""
     for rule in RULES:
-        assert f"\n| {rule.row}" in document, f"docs/compatibility.md has no row {rule.row!r}"
+        assert f"\n| {rule.row}" in document, f"docs/reference/compatibility.md has no row {rule.row!r}"

@@ -1,5 +1,5 @@
 //! `ostler bench`: how fast a server is, at what cost, and what its clients notice when something goes wrong. Works on
-//! anything that speaks ZooKeeper's client protocol. How to use it: `docs/benchmarking.md`.
+//! anything that speaks ZooKeeper's client protocol. How to use it: `benches/README.md`.
 
 mod args;
 mod bulk;

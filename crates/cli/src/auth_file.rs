@@ -54,7 +54,7 @@ impl fmt::Display for NotSuper {
         f.write_str(
             "A server without a configuration file that serves its own machine only keeps it in super.txt in its data \
              directory; the configuration of others names the super user with DigestAuthenticationProvider.superDigest \
-             (docs/operations.md)",
+             (docs/manual/operations.md)",
         )
     }
 }

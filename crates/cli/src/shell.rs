@@ -1,5 +1,5 @@
 //! `ostler shell`: znodes by hand and from scripts, on any server that speaks ZooKeeper's protocol, with zkCli's commands
-//! and more (`docs/shell.md`).
+//! and more (`docs/manual/shell.md`).
 //!
 //! `words` splits a line, `commands` has a file for each command, and a command acts on a `Session`. It
 //! prints through `output`; watches speak through `events`.

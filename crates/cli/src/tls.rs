@@ -1,4 +1,4 @@
-//! `ostler tls`: a private authority, and certificates for servers and clients that it signs. `docs/security.md` has the way from
+//! `ostler tls`: a private authority, and certificates for servers and clients that it signs. `docs/manual/security.md` has the way from
 //! there to an ensemble with TLS.
 
 mod args;

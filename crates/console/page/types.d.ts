@@ -1,4 +1,4 @@
-// What /api/v1 answers (docs/http-api.md), for the type checker alone.
+// What /api/v1 answers (docs/reference/http-api.md), for the type checker alone.
 
 export type Level = "ok" | "warning" | "critical";
 export type NoAnswer = { server: number | string; error: string };

@@ -1,4 +1,4 @@
-//! What servers answer about sessions (docs/protocol.md, "Records of sessions"), and the one life it makes together.
+//! What servers answer about sessions (docs/reference/protocol.md, "Records of sessions"), and the one life it makes together.
 
 use std::collections::BTreeMap;
 

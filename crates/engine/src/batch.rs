@@ -1,4 +1,4 @@
-//! Log entries: batches of commands with the time at which the leader proposed them (format: `docs/log-and-snapshot.md`).
+//! Log entries: batches of commands with the time at which the leader proposed them (format: `docs/reference/log-and-snapshot.md`).
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Commands as bytes, as they are in log entries (format: `docs/log-and-snapshot.md`).
+//! Commands as bytes, as they are in log entries (format: `docs/reference/log-and-snapshot.md`).
 //!
 //! A client's write holds the request's bytes as the client sent them.
 

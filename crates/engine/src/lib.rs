@@ -7,7 +7,7 @@
 //!   writes of this server's clients until they are applied, applies log entries to the state, and tells the frontends
 //!   what happened through their [`Inbox`]es.
 //!
-//! The order that clients see rests on one rule (`docs/semantics.md`, "Order"). The replica fills the inboxes while it
+//! The order that clients see rests on one rule (`docs/reference/semantics.md`, "Order"). The replica fills the inboxes while it
 //! holds the state's write lock. A frontend empties its inbox under the read lock before it reads anything. So every
 //! event up to the state that a read shows is already in the connection's output.
 //!

@@ -1,4 +1,4 @@
-//! What the cores of two servers say to each other, in bytes (format: `docs/peer-protocol.md`, "Messages").
+//! What the cores of two servers say to each other, in bytes (format: `docs/reference/peer-protocol.md`, "Messages").
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ostler_replication::{MessageError, PeerMessage};

@@ -2,7 +2,7 @@
 //! session ended.
 //!
 //! No decision reads it: neither apply nor a frontend does. So it is not replicated, and servers may know different
-//! things ([decision 8](../../../docs/decisions/0008-flight-recorder.md)). It records changes and never requests, so
+//! things ([decision 8](../../../docs/internals/decisions/0008-flight-recorder.md)). It records changes and never requests, so
 //! one lock for all threads is enough. A thread that needs the state's lock too takes that one first.
 //!
 //! Times are Unix milliseconds by this server's wall clock. The ends of sessions have the log's time.

@@ -11,8 +11,8 @@
 //!   one with the lowest server id of those that are there founds the cluster, and the others join when they come;
 //! * more than half of them have data of ZooKeeper: the one with the newest founds the cluster with that.
 //!
-//! Why a majority alone is not enough: `docs/decisions/0011-a-new-ensemble-needs-all-or-a-word.md`. Why it is with data of
-//! ZooKeeper: `docs/decisions/0015-the-newest-of-a-majority-founds.md`. While a server is there that has [lost](Past::Lost)
+//! Why a majority alone is not enough: `docs/internals/decisions/0011-bootstrap-needs-all-voters.md`. Why it is with data of
+//! ZooKeeper: `docs/internals/decisions/0015-newest-zookeeper-data-bootstraps.md`. While a server is there that has [lost](Past::Lost)
 //! data of Ostler, no cluster is founded.
 
 mod nursery;

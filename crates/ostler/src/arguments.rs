@@ -49,7 +49,7 @@ Exit status:
   2  wrong arguments or configuration; nothing was touched
   3  the data directory cannot be used: damaged, somebody else's, not writable
 
-Settings and their meaning: docs/settings.md";
+Settings and their meaning: docs/reference/settings.md";
 
 /// A coordination service that ZooKeeper's clients cannot tell from Apache ZooKeeper.
 ///
@@ -89,7 +89,7 @@ pub(crate) enum Command {
     /// Apache ZooKeeper may be 3.4 to 3.9. Reads the newest whole snapshot and the log after it, as the old server does
     /// when it starts, and changes nothing there. Znodes with their Stats, access control lists and quotas, sessions
     /// with their ephemerals, and the zxid go on: clients that come back within their timeouts notice a lost
-    /// connection, no more. docs/migration.md has the steps.
+    /// connection, no more. docs/manual/migration.md has the steps.
     ImportZookeeper(ImportZookeeper),
     /// Make a data directory for Apache ZooKeeper from that of a stopped server.
     ///
@@ -104,7 +104,7 @@ pub(crate) enum Command {
     Session(ostler_cli::session::SessionArgs),
     /// Let an ensemble have as many members as its StatefulSet has pods.
     ///
-    /// For the pods of the Helm chart, whose manifests have these commands. docs/kubernetes.md tells how they work together.
+    /// For the pods of the Helm chart, whose manifests have these commands. docs/manual/kubernetes.md tells how they work together.
     #[command(subcommand)]
     Kubernetes(ostler_cli::kubernetes::KubernetesCommand),
     Shell(Box<ostler_cli::shell::ShellArgs>),

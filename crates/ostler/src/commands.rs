@@ -14,7 +14,7 @@ use crate::arguments::{
 };
 use crate::{manual, snapshots};
 
-/// How the program ends. The numbers are documented in `--help` and `docs/operations.md`.
+/// How the program ends. The numbers are documented in `--help` and `docs/manual/operations.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Success = 0,

@@ -25,7 +25,7 @@ pub(crate) enum SnapshotCommand {
     /// The snapshot is one that `ostler snapshot save` has written, or a .snap file of a server. From a store that servers back up
     /// to, any moment can be brought back with --at. What came after it is lost, and clients may have seen that. So the zxid goes
     /// on beyond all that they can have seen, and sessions end: their clients are told that they expired, and read everything
-    /// anew. docs/operations.md has the steps for an ensemble.
+    /// anew. docs/manual/operations.md has the steps for an ensemble.
     ///
     /// Exit status 0: done; 3: the backup or the new directory cannot be used, and nothing was written.
     Restore(Restore),

@@ -235,12 +235,12 @@ fn every_dependency_has_its_line_in_dependencies_md() {
         .filter(|name| own_crate(name).is_none())
         .collect();
     let mut listed = BTreeSet::new();
-    for row in table_in("docs/dependencies.md", "dependencies") {
+    for row in table_in("docs/internals/dependencies.md", "dependencies") {
         assert_eq!(row.len(), 2, "{row:?}");
         assert!(!row[1].is_empty(), "{} has no reason", row[0]);
         listed.insert(row[0].trim_matches('`').to_owned());
     }
-    assert_eq!(listed, used, "docs/dependencies.md, the manifests");
+    assert_eq!(listed, used, "docs/internals/dependencies.md, the manifests");
 }
 
 #[test]
@@ -394,7 +394,7 @@ fn comments(text: &str) -> String {
 #[test]
 fn sections_that_comments_name_exist() {
     let documents =
-        [("protocol", "docs/protocol.md"), ("semantics", "docs/semantics.md"), ("design", "ARCHITECTURE.md")];
+        [("protocol", "docs/reference/protocol.md"), ("semantics", "docs/reference/semantics.md"), ("design", "ARCHITECTURE.md")];
     let mut found = 0;
     for (word, document) in documents {
         let landmarks = landmarks(document);

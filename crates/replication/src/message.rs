@@ -1,5 +1,5 @@
 //! What nodes say to each other about consensus, in bytes of our own: the library's protobuf never reads
-//! anything that came from a network (format: `docs/peer-protocol.md`, "Consensus messages").
+//! anything that came from a network (format: `docs/reference/peer-protocol.md`, "Consensus messages").
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ostler_types::{LogIndex, NodeId, Term};

@@ -1,7 +1,7 @@
 //! `quorum.auth.*`: the names and passwords by which ZooKeeper's servers log in to each other, as secrets between servers.
 //!
 //! ZooKeeper's servers log in by SASL DIGEST-MD5 and go on in plain text. Here both sides prove that they know the same name and password, and
-//! what they say is protected as with every secret (`docs/decisions/0012-servers-share-a-secret.md`).
+//! what they say is protected as with every secret (`docs/internals/decisions/0012-servers-share-a-secret.md`).
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

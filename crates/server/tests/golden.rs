@@ -136,7 +136,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// What is another in an ensemble, ZooKeeper's as Ostler's: `/zookeeper/config` has a transaction, members and version -1,
 /// and a reconfig is a question of rights.
 const OF_ONE_SERVER: [&str; 3] = ["builtin-tree", "reconfig-standalone", "super"];
-/// A ping is answered at once, so it can overtake a sync that waits for the other servers (docs/compatibility.md).
+/// A ping is answered at once, so it can overtake a sync that waits for the other servers (docs/reference/compatibility.md).
 const OVERTAKEN: &str = "ping-and-xids";
 
 /// Plays everything to one server of an ensemble: at most one ensemble for each set of settings, unless a scenario needs a

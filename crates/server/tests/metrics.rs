@@ -277,12 +277,12 @@ fn what_mntr_shows_is_there() {
     }
     assert!(exposition.value("open_file_descriptor_count") > 0.0);
 
-    let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md");
+    let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manual/monitoring.md");
     let document = std::fs::read_to_string(document).unwrap();
     for name in exposition.types.keys().filter(|name| name.starts_with("ostler_")) {
         assert!(
             document.contains(&format!("`{name}")),
-            "docs/monitoring.md, \"Metrics\", does not list {name}"
+            "docs/manual/monitoring.md, \"Metrics\", does not list {name}"
         );
     }
     server.stop();

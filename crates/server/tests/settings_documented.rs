@@ -1,4 +1,4 @@
-//! Every setting of ZooKeeper has a class, and `docs/settings.md` says which.
+//! Every setting of ZooKeeper has a class, and `docs/reference/settings.md` says which.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -117,19 +117,19 @@ fn generated() -> String {
 
 #[test]
 fn the_documentation_lists_every_setting() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/settings.md");
-    let document = fs::read_to_string(&path).expect("docs/settings.md is part of the repository");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
+    let document = fs::read_to_string(&path).expect("docs/reference/settings.md is part of the repository");
     let (before, rest) =
-        document.split_once(BEGIN).expect("docs/settings.md has the line that begins the generated part");
+        document.split_once(BEGIN).expect("docs/reference/settings.md has the line that begins the generated part");
     let (_, after) =
-        rest.split_once(END).expect("docs/settings.md has the line that ends the generated part");
+        rest.split_once(END).expect("docs/reference/settings.md has the line that ends the generated part");
     let expected = format!("{before}{}{after}", generated());
     if env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(&path, &expected).expect("docs/settings.md can be written");
+        fs::write(&path, &expected).expect("docs/reference/settings.md can be written");
     } else {
         assert!(
             document == expected,
-            "docs/settings.md is behind the table of settings: run `UPDATE_DOCS=1 cargo test -p ostler-server \
+            "docs/reference/settings.md is behind the table of settings: run `UPDATE_DOCS=1 cargo test -p ostler-server \
              --test settings_documented`"
         );
     }

@@ -11,7 +11,7 @@
 //!
 //! Whatever fails, acknowledged data are there at the next start, or the start is refused with file, offset and remedy.
 //! An interrupted last write is removed, and nothing else ever is. After a failed sync nothing more is written.
-//! `docs/log-and-snapshot.md` describes every byte.
+//! `docs/reference/log-and-snapshot.md` describes every byte.
 //!
 //! ```
 //! use std::path::Path;

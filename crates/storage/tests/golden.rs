@@ -103,7 +103,7 @@ fn v1_is_readable() {
     assert!(recovered.cut.is_none() && !data.completed_install);
 }
 
-/// Written from the description in `docs/log-and-snapshot.md`, by another program.
+/// Written from the description in `docs/reference/log-and-snapshot.md`, by another program.
 #[test]
 fn an_archived_log_of_v1_is_readable() {
     let file = std::fs::read(golden("v1").join("archived.log")).unwrap();

@@ -1,5 +1,5 @@
 //! Snapshots that are written while the state changes (invariant 16), and streams that must not be believed. The
-//! records are those of `docs/log-and-snapshot.md`.
+//! records are those of `docs/reference/log-and-snapshot.md`.
 
 mod commands;
 mod stream;

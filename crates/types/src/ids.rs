@@ -46,7 +46,7 @@ macro_rules! counter {
 
 hex_id! {
     /// ZooKeeper's transaction id: the epoch in the high 32 bits, a counter in the low 32. Printed in hex, as ZooKeeper
-    /// does. Apply assigns it; `docs/glossary.md` says how it differs from a log index.
+    /// does. Apply assigns it; `docs/internals/glossary.md` says how it differs from a log index.
     Zxid, i64
 }
 

@@ -1,8 +1,8 @@
 //! The types that all other crates share: identifiers, znode paths, ACLs, [`Stat`] and error codes. They can be parsed,
 //! printed and compared, and do nothing else.
 //!
-//! Comments name their sources: `protocol` is `docs/protocol.md`, on ZooKeeper's client protocol, and `semantics` is
-//! `docs/semantics.md`.
+//! Comments name their sources: `protocol` is `docs/reference/protocol.md`, on ZooKeeper's client protocol, and `semantics` is
+//! `docs/reference/semantics.md`.
 //!
 //! ```
 //! use ostler_types::{SessionId, Zxid, ZnodePath};

@@ -1,5 +1,5 @@
 //! Bugs that the simulator can put into servers and clients on purpose, to check that its judges notice
-//! (`docs/testing.md`).
+//! (`docs/internals/testing.md`).
 //!
 //! Only the simulator asks for the feature `planted`. Without it, [`Plants`] has no size and [`Plants::has`] is always
 //! `false`, so the compiler removes the bugs. With it, a state or client still has no bug unless it was given one.

@@ -39,7 +39,7 @@ pub struct ReplyHeader {
     /// The xid of the request, or [`Xid::NOTIFICATION`] for a watch event.
     pub xid: Xid,
     /// The last transaction that the server had applied; for an event, the one that caused it. 0 or -1 in the cases
-    /// that `docs/protocol.md` lists.
+    /// that `docs/reference/protocol.md` lists.
     pub zxid: Zxid,
     /// 0, or an error code; see [`ErrorCode::from_code`](ostler_types::ErrorCode::from_code).
     pub err: i32,

@@ -1,7 +1,7 @@
 //! ZooKeeper's client protocol: converts bytes to values and back, for clients and servers. There is no I/O here, and
 //! no rule of the server.
 //!
-//! `docs/protocol.md` describes the protocol, and the modules follow it: [`jute`] primitives, [`frame`]s, the
+//! `docs/reference/protocol.md` describes the protocol, and the modules follow it: [`jute`] primitives, [`frame`]s, the
 //! [`connect`] handshake, [`RequestHeader`] and [`ReplyHeader`], [`Request`] bodies, [`multi`], replies
 //! ([`ReplyWriter`] writes them, [`Response`] reads them), watch [`event`]s and writes [`in_doubt`]. [`keeper`] has
 //! the requests of ClickHouse Keeper, and [`put_back`] the way to bring back a subtree.

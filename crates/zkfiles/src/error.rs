@@ -17,7 +17,7 @@ pub enum FileError {
     /// The file has a version of the format that is not known here.
     #[error(
         "it has version {found} of the format, and known are {known}: a newer server has written it; what a client \
-         exports from that server can be imported (docs/migration.md, \"Through the protocol\")"
+         exports from that server can be imported (docs/manual/migration.md, \"Through the protocol\")"
     )]
     Version {
         /// The version of the file.

@@ -85,7 +85,7 @@ fn golden_exchanges(seeds: &mut Seeds, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Kind 5: position, no identities, opcode, body (`docs/log-and-snapshot.md`).
+/// Kind 5: position, no identities, opcode, body (`docs/reference/log-and-snapshot.md`).
 fn write_command(sequence: u64, op: i32, body: &[u8]) -> Vec<u8> {
     let session: i64 = 1 << 56 | 1 << 32 | 1;
     let mut out = vec![5];

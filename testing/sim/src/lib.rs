@@ -1,4 +1,4 @@
-//! Whole ensembles with their clients, on one thread and in virtual time, from one number (`docs/testing.md`, "The simulator").
+//! Whole ensembles with their clients, on one thread and in virtual time, from one number (`docs/internals/testing.md`, "The simulator").
 //!
 //! A simulated server has the parts of `ostler-server`: a [`Core`](ostler_engine::Core), frontends, a log, snapshots.
 //! They run on a disk that loses power ([`SimDisk`](ostler_storage::SimDisk)), a clock of their own and a network that

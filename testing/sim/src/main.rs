@@ -36,7 +36,7 @@ const DEFAULT_SEARCH: Duration = Duration::from_secs(60);
 ///
 /// Each seed is one run: servers and clients, things that go wrong, then a calm in which everything must become well
 /// again. A run that breaks a promise is printed with the line that repeats it, and a smaller one that fails alike.
-/// The exit code is 1 if a run failed and 2 if the arguments make no sense. docs/testing.md tells more under "The
+/// The exit code is 1 if a run failed and 2 if the arguments make no sense. docs/internals/testing.md tells more under "The
 /// simulator".
 #[derive(Clone, Debug, Parser)]
 struct Arguments {

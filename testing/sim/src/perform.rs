@@ -14,7 +14,7 @@ use crate::server::{Mail, Server, known, lease_us};
 use crate::world::{Event, World};
 use crate::{Micros, Plant, Scenario};
 
-/// The kind of a peer frame that carries clients' commands (`docs/peer-protocol.md`), and of a report to the leader.
+/// The kind of a peer frame that carries clients' commands (`docs/reference/peer-protocol.md`), and of a report to the leader.
 const FORWARD: u8 = 2;
 const REPORT: u8 = 4;
 /// A server that has run for so long has found the others.

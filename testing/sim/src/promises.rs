@@ -135,25 +135,25 @@ promises! {
     /// Znodes are dated with the time that most clocks show.
     Dates = "dates", "invariant 14";
     /// Only a server without a majority has read-only sessions.
-    ReadOnly = "read-only", "docs/semantics.md, read-only sessions";
+    ReadOnly = "read-only", "docs/reference/semantics.md, read-only sessions";
     /// The Rust client's states follow each other as documented.
-    ClientStates = "client-states", "docs/client.md, sessions and their states";
+    ClientStates = "client-states", "docs/manual/client.md, sessions and their states";
     /// Every request through the Rust client is answered once, in order, and with the truth.
-    ClientAnswers = "client-answers", "docs/client.md, when the connection ends";
+    ClientAnswers = "client-answers", "docs/manual/client.md, when the connection ends";
     /// The Rust client sends no write twice.
-    SentOnce = "sent-once", "docs/client.md, when the connection ends";
+    SentOnce = "sent-once", "docs/manual/client.md, when the connection ends";
     /// The Rust client's watches tell everything once, or say that something may be missing.
-    ClientWatches = "client-watches", "docs/client.md, watches";
+    ClientWatches = "client-watches", "docs/manual/client.md, watches";
     /// The Rust client says that its session is over when it is, and before others can see it.
-    ClientExpiry = "client-expiry", "docs/client.md, expiry by the client's own clock";
+    ClientExpiry = "client-expiry", "docs/manual/client.md, expiry by the client's own clock";
     /// A successor session has the watches and ephemerals that it reports.
-    Continuity = "continuity", "docs/client.md, a session's successor";
+    Continuity = "continuity", "docs/manual/client.md, a session's successor";
     /// A former holder of a lock writes nothing after the next holder.
-    Fencing = "fencing", "docs/recipes.md, fencing";
+    Fencing = "fencing", "docs/manual/recipes.md, fencing";
     /// Servers that nobody asks for anything hold nothing but their state, and what their clients' sessions need.
-    AtRest = "at-rest", "docs/semantics.md, limits and back-pressure";
+    AtRest = "at-rest", "docs/reference/semantics.md, limits and back-pressure";
     /// When a server is lost, another one takes writes soon.
-    Available = "available", "docs/operations.md, stops and failures";
+    Available = "available", "docs/manual/operations.md, stops and failures";
     /// When nothing goes wrong any more, everybody is served again soon.
     Recovery = "recovery", "invariant 6a, liveness";
 }

@@ -34,7 +34,7 @@ Exit status, that of the last command:
 Colours are for terminals; NO_COLOR=1 does without. The prompt keeps its history
 in $XDG_STATE_HOME/ostler/history, or in the file that OSTLER_HISTORY names
 (none if that is empty).
-More: docs/shell.md";
+More: docs/manual/shell.md";
 
 /// Read and change znodes, at a prompt or from a script
 ///

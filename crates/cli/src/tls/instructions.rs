@@ -55,7 +55,7 @@ pub(super) fn after_create(
             let _ = write!(
                 text,
                 "\nWith these, servers encrypt what they say to each other. They are for a new ensemble: one that runs gets them in the \
-                 steps of docs/security.md.\n\n  \
+                 steps of docs/manual/security.md.\n\n  \
                  sslQuorum=true\n  \
                  ssl.quorum.keyStore.location={PLACE}/{KEYS}\n  \
                  ssl.quorum.trustStore.location={PLACE}/{TRUST}\n  \
@@ -90,7 +90,7 @@ fn connecting(client: &CertificateSet, servers: &[CertificateSet]) -> String {
         "\nClients connect with the files in their directory, and ACLs know this one as x509:{}\n\n  \
          ostler shell {addresses} --client-configuration {}\n  \
          (cd {} && zkCli.sh -server {addresses} -client-configuration {CLIENT_CONFIGURATION})\n\n\
-         Java's own stores are there too, with their password in {JAVA_PASSWORD}. docs/security.md has the settings of other clients.\n",
+         Java's own stores are there too, with their password in {JAVA_PASSWORD}. docs/manual/security.md has the settings of other clients.\n",
         client.info.subject,
         quoted(&client.dir.join(CLIENT_CONFIGURATION).to_string_lossy()),
         quoted(&client.dir.to_string_lossy()),

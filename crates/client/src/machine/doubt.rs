@@ -1,5 +1,5 @@
 //! Writes in doubt: sent, but not answered when the connection ended. The next server may remember their outcome
-//! (docs/protocol.md, "Writes in doubt").
+//! (docs/reference/protocol.md, "Writes in doubt").
 //!
 //! On every connection the client first asks for the outcome of its earlier writes, and it sends no write before the
 //! answer. The first write then tells the server that the client knows these outcomes, and writes that were not carried

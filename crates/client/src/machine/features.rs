@@ -1,4 +1,4 @@
-//! Requests that only some servers understand (docs/protocol.md, "ClickHouse Keeper's requests").
+//! Requests that only some servers understand (docs/reference/protocol.md, "ClickHouse Keeper's requests").
 //!
 //! Before the first such request on a connection, the client asks the server for its features. If one is missing, the
 //! request fails unsent, and its caller uses ZooKeeper's requests instead. Apache ZooKeeper would close the

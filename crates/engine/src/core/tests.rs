@@ -608,7 +608,7 @@ fn what_was_passed_on_in_another_term_is_not_taken() {
     }
 }
 
-/// Node 2 is offered a snapshot by node 1 (`docs/peer-protocol.md`, "Consensus messages").
+/// Node 2 is offered a snapshot by node 1 (`docs/reference/peer-protocol.md`, "Consensus messages").
 fn offer(world: &mut World, index: u64) {
     let term = world.core(1).replicator.term();
     offer_in(world, term, (term, index));

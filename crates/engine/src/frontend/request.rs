@@ -85,7 +85,7 @@ fn kind(op: OpCode) -> Kind {
         OpCode::Ping => Kind::Ping,
         OpCode::Auth | OpCode::Sasl => Kind::Auth,
         // ZooKeeper takes the last two from clients, although only servers should send them. It then deletes without
-        // asking an ACL, or answers without a header (docs/compatibility.md).
+        // asking an ACL, or answers without a header (docs/reference/compatibility.md).
         OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession => Kind::Refused,
     }
 }

@@ -1,4 +1,4 @@
-//! Saves the recorder's contents, so that they outlive the server (`docs/log-and-snapshot.md`, "The record of
+//! Saves the recorder's contents, so that they outlive the server (`docs/reference/log-and-snapshot.md`, "The record of
 //! sessions").
 
 use ostler_tree::EndCause;

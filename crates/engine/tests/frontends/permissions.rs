@@ -1,4 +1,4 @@
-//! Every operation of ZooKeeper and of ClickHouse Keeper checks the permission that docs/semantics.md names. The matches in
+//! Every operation of ZooKeeper and of ClickHouse Keeper checks the permission that docs/reference/semantics.md names. The matches in
 //! [`zookeeper_cases`] and [`keeper_cases`] are exhaustive, so a new operation does not compile until it has its cases.
 
 use ostler_engine::CHILDREN_AT_ONCE;

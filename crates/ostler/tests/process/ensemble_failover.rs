@@ -1,5 +1,5 @@
 //! Servers killed, paused and restarted under load, with `ostler bench failover` as the judge. Many rounds of it:
-//! docs/testing.md.
+//! docs/internals/testing.md.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -108,7 +108,7 @@ impl Drop for Dev {
     }
 }
 
-/// See its documentation in docs/settings.md.
+/// See its documentation in docs/reference/settings.md.
 const VERSIONS: &str = "ostler.test.peerVersions";
 
 /// Long enough that a busy machine holds an election before connections must close.

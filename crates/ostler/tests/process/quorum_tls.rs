@@ -1,4 +1,4 @@
-//! TLS between servers, introduced on a running ensemble in the steps of docs/security.md.
+//! TLS between servers, introduced on a running ensemble in the steps of docs/manual/security.md.
 
 use std::fs;
 use std::time::Duration;

@@ -14,7 +14,7 @@ pub(super) type Result<T, E = ApiError> = std::result::Result<T, E>;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
-    /// One of those in docs/http-api.md, "Errors".
+    /// One of those in docs/reference/http-api.md, "Errors".
     pub(crate) code: &'static str,
     message: String,
     remedy: String,
@@ -46,7 +46,7 @@ impl ApiError {
 
     /// Something in the request is wrong.
     pub(super) fn bad_request(message: impl Display) -> ApiError {
-        let remedy = "See docs/http-api.md for what this request takes.";
+        let remedy = "See docs/reference/http-api.md for what this request takes.";
         ApiError::new(StatusCode::BAD_REQUEST, "bad_request", message.to_string(), remedy)
     }
 

@@ -1,4 +1,4 @@
-//! `/api/v1`: what the console and other programs see of an ensemble and change in it (docs/http-api.md).
+//! `/api/v1`: what the console and other programs see of an ensemble and change in it (docs/reference/http-api.md).
 //!
 //! ```text
 //!  request --> access (identities, rights) --> guard (no pages of other sites) --> a resource --> JSON
@@ -105,7 +105,7 @@ pub(crate) fn add(routes: &mut Routes) {
     }
     routes.add(None, &format!("{ROOT}*"), |request| {
         let message = format!("There is no {}.", request.path());
-        let remedy = "docs/http-api.md lists what there is.";
+        let remedy = "docs/reference/http-api.md lists what there is.";
         ready(ApiError::new(StatusCode::NOT_FOUND, "not_found", message, remedy).response())
     });
 }

@@ -8,7 +8,7 @@
 //!
 //! Every server with `ostler.backup.to` has both threads, and one of them works ([`duty`]). What the others see of the store
 //! tells them whether it does. Nobody needs to know what was done before: the names of the files say it. So a server takes over
-//! where the store ends, from its own log, which reaches back to its second newest snapshot. `docs/log-and-snapshot.md` describes the store.
+//! where the store ends, from its own log, which reaches back to its second newest snapshot. `docs/reference/log-and-snapshot.md` describes the store.
 //!
 //! Neither thread holds a lock while it waits for the store, so a slow store delays backups and nothing else.
 

@@ -159,7 +159,7 @@ impl Metrics {
         process::rows(self.started_unix_ms)
     }
 
-    /// All rows. A new figure is one more here; `docs/monitoring.md` lists our own.
+    /// All rows. A new figure is one more here; `docs/manual/monitoring.md` lists our own.
     ///
     /// collectd reads the first 4 KiB of `mntr` and wants the figures of ZooKeeper 3.4 there. Names with a znode's in
     /// them, which some agents cannot read, come last.

@@ -1,4 +1,4 @@
-//! Frames: how bytes are cut into messages on a connection between servers; see `docs/peer-protocol.md`.
+//! Frames: how bytes are cut into messages on a connection between servers; see `docs/reference/peer-protocol.md`.
 //!
 //! ```text
 //! 0  length   u32  of the payload, 1 to the connection's limit

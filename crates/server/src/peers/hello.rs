@@ -1,4 +1,4 @@
-//! The first message each way on a connection between servers; see `docs/peer-protocol.md`.
+//! The first message each way on a connection between servers; see `docs/reference/peer-protocol.md`.
 //!
 //! Both ways it is the eight bytes of [`MAGIC`] and one frame. The dialing server sends a [`Hello`]; the other one
 //! answers with a Hello of its own (an *answer*) or a [`Refusal`]. What comes before the texts has the same place in

@@ -3,7 +3,7 @@
 //! Each server dials every other one for what it *sends*; what it receives comes on connections that the others
 //! dialed. So a link has one direction, and losing it says exactly which frames are in doubt. Frames are opaque here.
 //! They arrive in the order sent, each at most once; a link that breaks takes what was under way with it.
-//! `docs/peer-protocol.md` describes every byte and what each refusal means.
+//! `docs/reference/peer-protocol.md` describes every byte and what each refusal means.
 //!
 //! * [`Peers`] is the handle; [`PeerEvent`] is everything it reports.
 //! * [`Myself`] says who this server is, [`KnownServers`] who the others are to it.

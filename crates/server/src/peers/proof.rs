@@ -1,5 +1,5 @@
 //! How two servers show each other that they know the secret, without telling it: the bytes behind the introductions, and
-//! the third message of a connection. `docs/peer-protocol.md`, "Proof", describes them.
+//! the third message of a connection. `docs/reference/peer-protocol.md`, "Proof", describes them.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The secret of an ensemble, in memory and in files. Reasons: `docs/decisions/0012-servers-share-a-secret.md`.
+//! The secret of an ensemble, in memory and in files. Reasons: `docs/internals/decisions/0012-servers-share-a-secret.md`.
 
 use std::fmt;
 use std::io::{self, Write};

@@ -2,7 +2,7 @@
 //!
 //! The rule is short: a server that has a secret talks only to servers that have shown it. A server that has none trusts
 //! everybody, as those of the first releases did, until another member brings it the secret of the ensemble. Reasons:
-//! `docs/decisions/0012-servers-share-a-secret.md`.
+//! `docs/internals/decisions/0012-servers-share-a-secret.md`.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -3,7 +3,7 @@
 //! Every function here turns facts into the text that goes to the socket, and does nothing else; gathering the
 //! facts, and resetting what `crst` and `srst` reset, is the caller's. Formats and key names are those of
 //! Apache ZooKeeper 3.9.5, recorded from it, but for [`path`](fn@path) and [`wcha`], which it does not have;
-//! `docs/monitoring.md` lists the differences, all deliberate.
+//! `docs/manual/monitoring.md` lists the differences, all deliberate.
 //!
 //! The order is: [`Word::from_bytes`] on a connection's first four bytes; [`Whitelist::allows`], or
 //! [`not_whitelisted`]; [`Word::needs_serving`] against [`NOT_SERVING`]; then [`Word::effect`] and the text; and

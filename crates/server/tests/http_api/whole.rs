@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::support::{SUPER, World};
 
-const DOCUMENTATION: &str = include_str!("../../../../docs/http-api.md");
+const DOCUMENTATION: &str = include_str!("../../../../docs/reference/http-api.md");
 
 /// The JSON that follows each request in the documentation.
 fn examples() -> BTreeMap<&'static str, Value> {

@@ -1,7 +1,7 @@
 //! The write-ahead log: everything that raft must remember, in segment files.
 //!
 //! [`Log::append`] writes any number of batches with one `pwrite` and at most one `fdatasync`. The bytes are
-//! described in `docs/log-and-snapshot.md`.
+//! described in `docs/reference/log-and-snapshot.md`.
 
 mod growth;
 mod reader;

@@ -1,4 +1,4 @@
-//! The bytes of a snapshot file; see `docs/log-and-snapshot.md`.
+//! The bytes of a snapshot file; see `docs/reference/log-and-snapshot.md`.
 //!
 //! ```text
 //! header   0  magic "OSTLRSNP"

@@ -4,7 +4,7 @@
 //! of any length. A write that changes one which the walk has not reached first puts the old record aside, and the walk
 //! writes that one. So the result is exactly the state at the moment when the walk began (invariant 16).
 //!
-//! A snapshot is a sequence of records; `docs/log-and-snapshot.md` describes them byte by byte.
+//! A snapshot is a sequence of records; `docs/reference/log-and-snapshot.md` describes them byte by byte.
 
 mod records;
 mod restore;

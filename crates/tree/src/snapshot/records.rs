@@ -1,4 +1,4 @@
-//! The records of a snapshot (`docs/log-and-snapshot.md`). Numbers are big-endian.
+//! The records of a snapshot (`docs/reference/log-and-snapshot.md`). Numbers are big-endian.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! A second opinion: the rules of `docs/semantics.md` over a sorted map from path to znode. It is slow, copies
+//! A second opinion: the rules of `docs/reference/semantics.md` over a sorted map from path to znode. It is slow, copies
 //! everything for a multi, and computes all counts anew. It shares nothing with the tree but the types of commands and
 //! answers.
 

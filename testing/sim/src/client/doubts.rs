@@ -1,4 +1,4 @@
-//! Some clients have their writes remembered (docs/protocol.md, "Writes in doubt"). For writes whose answers were lost,
+//! Some clients have their writes remembered (docs/reference/protocol.md, "Writes in doubt"). For writes whose answers were lost,
 //! they check the outcome that the servers report.
 
 use ostler_types::{SessionId, Stat, Xid, Zxid};

@@ -24,7 +24,7 @@ const CONNECT_TIMEOUT_US: Micros = 1_000_000;
 const LONGEST_PAUSE_US: Micros = 500_000;
 /// Commands are forwarded in groups of this size. A real queue has room for one, a small simulated one would not.
 const OVERSHOOT_BYTES: usize = 256 << 10;
-/// Of frames that may come twice: consensus and forwarded commands (`docs/peer-protocol.md`).
+/// Of frames that may come twice: consensus and forwarded commands (`docs/reference/peer-protocol.md`).
 const TWICE: [u8; 2] = [1, 2];
 
 /// A frame under way.

@@ -1,5 +1,5 @@
 //! No client reads, changes or hears of a znode without the permission, and no client is refused with it, on every
-//! server and connection (ZooKeeper: access control; `docs/semantics.md`, "ACLs").
+//! server and connection (ZooKeeper: access control; `docs/reference/semantics.md`, "ACLs").
 
 use ostler_types::AuthId;
 

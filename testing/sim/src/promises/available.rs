@@ -1,4 +1,4 @@
-//! After each kind of failure somebody takes writes again as soon as is promised (`docs/operations.md`, "Stops and failures, as clients see
+//! After each kind of failure somebody takes writes again as soon as is promised (`docs/manual/operations.md`, "Stops and failures, as clients see
 //! them").
 
 use super::{Verdict, broken};

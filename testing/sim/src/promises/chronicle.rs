@@ -1,5 +1,5 @@
 //! The log, read once more: the effect of every command, by a model that shares nothing with the servers but the
-//! documents (`docs/log-and-snapshot.md`, `docs/semantics.md`) and the codec of requests.
+//! documents (`docs/reference/log-and-snapshot.md`, `docs/reference/semantics.md`) and the codec of requests.
 //!
 //! An entry counts when the first server has applied it. Whether all servers apply the same entries is judged in
 //! [`history`](super::history); so this is the true history, and the answers to clients can be compared with it.

@@ -1,5 +1,5 @@
 //! Every request through the Rust client is answered once, in order, and with the truth: a write reported as done is done,
-//! and a write reported as not done never happens (`docs/client.md`, "When the connection ends", "Errors").
+//! and a write reported as not done never happens (`docs/manual/client.md`, "When the connection ends", "Errors").
 
 use std::collections::BTreeSet;
 

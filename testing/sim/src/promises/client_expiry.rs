@@ -1,6 +1,6 @@
 //! The Rust client says that its session has expired when a server has said so, or when no server can be asked and the
 //! session's time is over; and it says so before anybody can see the session gone, unless it stands still
-//! (`docs/client.md`, "Expiry by the client's own clock").
+//! (`docs/manual/client.md`, "Expiry by the client's own clock").
 
 use std::collections::{BTreeMap, BTreeSet};
 

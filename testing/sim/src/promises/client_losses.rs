@@ -1,5 +1,5 @@
 //! A request of the Rust client fails without a server's answer only for a good reason: its connection, or its
-//! session, was lost just now, or its program has ended it (`docs/client.md`, "When the connection ends", "Exactly once").
+//! session, was lost just now, or its program has ended it (`docs/manual/client.md`, "When the connection ends", "Exactly once").
 
 use std::collections::BTreeMap;
 

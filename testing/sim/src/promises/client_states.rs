@@ -1,4 +1,4 @@
-//! The states of the Rust client follow each other as documented, and so do its sessions (`docs/client.md`, "Sessions and
+//! The states of the Rust client follow each other as documented, and so do its sessions (`docs/manual/client.md`, "Sessions and
 //! their states").
 
 use std::collections::BTreeMap;

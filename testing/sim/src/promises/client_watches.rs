@@ -1,6 +1,6 @@
 //! A one-shot watch of the Rust client fires for the first change after the state that its user has seen, through all losses
 //! of connections and sessions, and before a later state is shown. A persistent watch tells every change once and in order, or
-//! says that something may be missing (`docs/client.md`, "Watches").
+//! says that something may be missing (`docs/manual/client.md`, "Watches").
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,5 +1,5 @@
 //! When the lock of `ostler-recipes` goes from one holder to the next, the first one writes nothing after the second, and does
-//! not even believe to hold it (`docs/recipes.md`, "What is promised", "Fencing").
+//! not even believe to hold it (`docs/manual/recipes.md`, "What is promised", "Fencing").
 
 use std::collections::BTreeMap;
 

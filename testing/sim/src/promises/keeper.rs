@@ -1,4 +1,4 @@
-//! All reads of a request of ClickHouse Keeper's clients show one state (`docs/protocol.md`, "ClickHouse Keeper's requests").
+//! All reads of a request of ClickHouse Keeper's clients show one state (`docs/reference/protocol.md`, "ClickHouse Keeper's requests").
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Reads consensus messages between servers as `docs/peer-protocol.md`, "Consensus messages", describes them, without
+//! Reads consensus messages between servers as `docs/reference/peer-protocol.md`, "Consensus messages", describes them, without
 //! the servers' code.
 
 /// The promise in a message. All messages without a promise are one kind.
@@ -56,7 +56,7 @@ impl PeerMessage {
 mod tests {
     use super::*;
 
-    /// A frame as `docs/peer-protocol.md` has it.
+    /// A frame as `docs/reference/peer-protocol.md` has it.
     fn frame(code: u8, flags: u8) -> Vec<u8> {
         let mut frame = vec![1, 1, 1, code, flags];
         // to, from, term, log term, index, commit, commit term, reject hint, requested snapshot.

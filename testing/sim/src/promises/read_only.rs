@@ -1,5 +1,5 @@
 //! Only a server without a majority serves read-only, and only clients that allow it. It answers every write with
-//! NOTREADONLY, and closes their connections when it is in touch with a majority again (`docs/semantics.md`, "Read-only
+//! NOTREADONLY, and closes their connections when it is in touch with a majority again (`docs/reference/semantics.md`, "Read-only
 //! sessions"). Read-only answers are judged like other reads, except for their age.
 
 use super::{Verdict, broken};

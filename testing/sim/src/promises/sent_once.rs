@@ -1,5 +1,5 @@
 //! The Rust client sends no write twice, unless the servers have told it that the write was not carried out
-//! (`docs/client.md`, "When the connection ends", "Exactly once").
+//! (`docs/manual/client.md`, "When the connection ends", "Exactly once").
 
 use std::collections::BTreeSet;
 

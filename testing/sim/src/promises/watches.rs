@@ -1,6 +1,6 @@
 //! An event comes exactly once for each watch, in the order of zxids, before anything that shows a later state, and is
 //! not lost when a client brings its watches to another connection (invariants 7 and 7a; ZooKeeper: watch guarantees;
-//! `docs/protocol.md`, "Watches").
+//! `docs/reference/protocol.md`, "Watches").
 
 mod held;
 mod removed;

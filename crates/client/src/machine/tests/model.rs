@@ -76,7 +76,7 @@ struct Connection {
     is_remembered: bool,
 }
 
-/// The server's record of a session's writes, as docs/protocol.md describes it.
+/// The server's record of a session's writes, as docs/reference/protocol.md describes it.
 #[derive(Debug, Default)]
 struct Memory {
     connections: u64,

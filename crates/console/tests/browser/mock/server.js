@@ -1,4 +1,4 @@
-// A server for the page alone: it answers as docs/http-api.md says, from data that it has made up.
+// A server for the page alone: it answers as docs/reference/http-api.md says, from data that it has made up.
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { SCENARIOS, history, lines, overview } from "./ensemble.js";

@@ -1,5 +1,5 @@
 //! All settings of ZooKeeper's and Ostler's own, and what Ostler does with each: one table, from
-//! which the reader of `zoo.cfg`, the start messages and the page `docs/settings.md` are made.
+//! which the reader of `zoo.cfg`, the start messages and the page `docs/reference/settings.md` are made.
 //!
 //! Names are ZooKeeper's, without the `zookeeper.` that its system properties begin with; a key is found with
 //! or without that prefix. A name that ends in `*` stands for every key beginning with what is before it.

@@ -24,7 +24,7 @@ fn zxid(count: i64) -> Zxid {
     Zxid((1 << 32) | count)
 }
 
-/// An entry with these commands, in the layout of `docs/log-and-snapshot.md`.
+/// An entry with these commands, in the layout of `docs/reference/log-and-snapshot.md`.
 fn entry(index: u64, commands: &[Vec<u8>]) -> Entry {
     let mut data = vec![1];
     data.extend_from_slice(&time(index).to_be_bytes());

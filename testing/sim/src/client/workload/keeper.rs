@@ -1,5 +1,5 @@
 //! Requests that ZooKeeper does not have. Some clients send them as ClickHouse's do: on each connection they first ask what the server
-//! can do (`docs/protocol.md`, "ClickHouse Keeper's requests"). The mix follows from [`KeeperOp::ALL`].
+//! can do (`docs/reference/protocol.md`, "ClickHouse Keeper's requests"). The mix follows from [`KeeperOp::ALL`].
 
 use ostler_types::{SessionId, Stat, Zxid};
 use ostler_wire::keeper::{

@@ -1,5 +1,5 @@
 //! Requests of the super user: what the servers know of sessions, the end of another client's session, and a subtree that is brought back
-//! (`docs/protocol.md`, from "Records of sessions" on).
+//! (`docs/reference/protocol.md`, from "Records of sessions" on).
 
 use ostler_types::{ErrorCode, NodeKind, Perms, SessionId};
 use ostler_wire::put_back::{self, Act, Step};

@@ -1,4 +1,4 @@
-//! Permissions (`docs/semantics.md`, "ACLs").
+//! Permissions (`docs/reference/semantics.md`, "ACLs").
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! ZooKeeper's digest of the tree (`docs/semantics.md`, "Tree digest").
+//! ZooKeeper's digest of the tree (`docs/reference/semantics.md`, "Tree digest").
 
 use super::znodes::{Lasts, Znode, Znodes};
 

@@ -1,4 +1,4 @@
-//! Log entries as `docs/log-and-snapshot.md` describes them, read without the code that writes them.
+//! Log entries as `docs/reference/log-and-snapshot.md` describes them, read without the code that writes them.
 
 use ostler_types::{AuthId, SessionId};
 

@@ -1,4 +1,4 @@
-//! Who belongs to the ensemble (`docs/semantics.md`, "reconfig"; `docs/log-and-snapshot.md`, "Membership entries").
+//! Who belongs to the ensemble (`docs/reference/semantics.md`, "reconfig"; `docs/reference/log-and-snapshot.md`, "Membership entries").
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

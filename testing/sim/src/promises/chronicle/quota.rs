@@ -1,4 +1,4 @@
-//! Quotas (`docs/semantics.md`, "Quotas"). Nothing is remembered of them but the znodes: which subtrees have limits is looked up each
+//! Quotas (`docs/reference/semantics.md`, "Quotas"). Nothing is remembered of them but the znodes: which subtrees have limits is looked up each
 //! time.
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Sessions (`docs/semantics.md`, "Sessions"; `docs/log-and-snapshot.md`, "4 session").
+//! Sessions (`docs/reference/semantics.md`, "Sessions"; `docs/reference/log-and-snapshot.md`, "4 session").
 
 use std::collections::VecDeque;
 
@@ -44,7 +44,7 @@ pub(crate) struct End {
     pub(crate) by_client: bool,
 }
 
-/// The low bits of an xid tell how many writes before it have no answer yet (`docs/protocol.md`, "Writes in doubt").
+/// The low bits of an xid tell how many writes before it have no answer yet (`docs/reference/protocol.md`, "Writes in doubt").
 const UNANSWERED: i32 = 0x3ff;
 
 impl Session {

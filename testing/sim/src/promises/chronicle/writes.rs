@@ -1,4 +1,4 @@
-//! What the writes of clients do, and how they are answered (`docs/semantics.md`, "Per-operation validation order").
+//! What the writes of clients do, and how they are answered (`docs/reference/semantics.md`, "Per-operation validation order").
 
 use std::cmp::Ordering;
 
@@ -49,7 +49,7 @@ struct Transaction<'t> {
     removable: usize,
 }
 
-/// Whether ZooKeeper allows the path (`docs/protocol.md`, "Paths").
+/// Whether ZooKeeper allows the path (`docs/reference/protocol.md`, "Paths").
 fn is_valid(path: &str) -> bool {
     let is_forbidden =
         |c: char| matches!(c, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..);

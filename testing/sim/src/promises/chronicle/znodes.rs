@@ -124,7 +124,7 @@ pub(super) fn parent_of(path: &str) -> Option<&str> {
 }
 
 impl Default for Znodes {
-    /// What a new server has (`docs/semantics.md`, "Built-in tree").
+    /// What a new server has (`docs/reference/semantics.md`, "Built-in tree").
     fn default() -> Self {
         let everybody: Rc<[Acl]> = open().into();
         let reads: Rc<[Acl]> = [Acl::new(Perms::READ, "world", "anyone")].into();

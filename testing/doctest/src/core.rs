@@ -1,17 +1,17 @@
-//! A client's decisions alone, for examples in which nothing is sent.
+//! The client's state machine without I/O, for examples that send nothing.
 
 use std::time::Duration;
 
 use ostler_client::Zxid;
 use ostler_client::machine::{Caller, Config, Machine};
 
-/// A caller that waits for an answer.
+/// A stub caller that waits for a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Somebody;
 
 impl Caller for Somebody {}
 
-/// The settings of a machine that knows nothing of writes in doubt.
+/// Returns a machine configuration that does not resolve writes in doubt.
 pub fn config() -> Config {
     Config {
         session_timeout: Duration::from_secs(30),
@@ -33,7 +33,7 @@ pub fn config() -> Config {
     }
 }
 
-/// A machine at its start. First it asks for the servers' addresses.
+/// Returns a new machine. Its first action is to request the server addresses.
 pub fn machine() -> Machine<Somebody> {
     Machine::new(config(), Duration::ZERO)
 }

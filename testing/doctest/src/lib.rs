@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 pub use core::{Somebody, config, machine};
 pub use trouble::Trouble;
 
-/// An example that takes longer waits for something that will not come.
+/// Timeout for one example.
 const LONGEST: Duration = Duration::from_secs(60);
 
 /// Runs an example with the connection string of a new, empty server.
@@ -42,26 +42,26 @@ pub fn with_users(example: impl AsyncFnOnce(&str) -> Result<(), Box<dyn Error>>)
     serve_users("Server { DigestLoginModule required user_ann=\"her password\"; };", example);
 }
 
-/// `users` is a JAAS file; nobody can log in if it is empty.
+/// `users` is the content of a JAAS file. If it is empty, SASL login is disabled.
 fn serve_users(users: &str, example: impl AsyncFnOnce(&str) -> Result<(), Box<dyn Error>>) {
-    let data_dir = tempfile::tempdir().expect("there is room for a directory");
+    let data_dir = tempfile::tempdir().expect("failed to create the data directory");
     let mut settings = format!(
         "dataDir={}\nadmin.enableServer=false\nclientPort=0\nclientPortAddress=127.0.0.1\nextendedTypesEnabled=true\npreAllocSize=1024\n",
         data_dir.path().display()
     );
     if !users.is_empty() {
         let file = data_dir.path().join("jaas.conf");
-        std::fs::write(&file, users).expect("there is room for a file");
+        std::fs::write(&file, users).expect("failed to write the JAAS file");
         settings += &format!("ostler.jaasFile={}\n", file.display());
     }
     let loaded = config::parse("zoo.cfg", settings.as_bytes(), &Overrides::default());
-    let server = Server::start(loaded.expect("the settings are right").config).expect("the server starts");
+    let server = Server::start(loaded.expect("invalid settings").config).expect("failed to start the server");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime
-        .expect("there is room for a runtime")
+        .expect("failed to create the runtime")
         .block_on(async { tokio::time::timeout(LONGEST, example(&server.address().to_string())).await });
     server.stop();
-    result.expect("the example ends").expect("the example succeeds");
+    result.expect("the example timed out").expect("the example failed");
 }
 
 /// Runs an example with a client of a new, empty server.
@@ -90,7 +90,7 @@ pub fn connection(
     });
 }
 
-/// Runs an example with a client that gets into trouble, and goes on in another session if its own has ended.
+/// Runs an example with fault injection. The client continues in a new session if its session expires.
 ///
 /// # Panics
 /// If the example fails.
@@ -99,7 +99,7 @@ pub fn trouble(example: impl AsyncFnOnce(Client, Trouble) -> Result<(), Box<dyn 
         let trouble = Trouble::default();
         let client = trouble.for_client(Options::new().successor(true)).connect(servers).await?;
         example(client.clone(), trouble).await?;
-        // It may have no connection now.
+        // The client may be disconnected at this point.
         let _ = client.close().await;
         Ok(())
     });

@@ -1,4 +1,4 @@
-//! Faults for examples that ask for them.
+//! Fault injection for documentation examples.
 
 use std::io;
 use std::net::Shutdown;
@@ -15,38 +15,38 @@ use tokio::net::TcpStream;
 /// Longer than any session's timeout, in seconds.
 const AN_HOUR: u64 = 3600;
 
-/// Cuts a client's connection, and has its session expire. Copies are one and the same.
+/// Injects connection loss and session expiry into a client. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Trouble {
-    /// The newest connection.
+    /// The most recent connection.
     newest: Arc<Mutex<Option<Cutter>>>,
-    /// Whether to cut it right after the next write.
+    /// Set when the connection is to be cut right after the next write.
     is_waiting: Arc<AtomicBool>,
-    /// By how much the client's clock is ahead, in seconds.
+    /// Offset added to the client's clock, in seconds.
     ahead: Arc<AtomicU64>,
 }
 
 impl Trouble {
-    /// Has it happen to a client with these options.
+    /// Installs the fault-injecting clock and transport in `options`.
     pub fn for_client(&self, options: Options) -> Options {
         options.transport(self.clone()).clock(self.clone())
     }
 
-    /// The connection is lost. A new one can be had at once.
+    /// Cuts the current connection. The client can reconnect immediately.
     pub fn cut(&self) {
-        if let Some(Cutter { socket, is_cut }) = self.newest.lock().expect("nobody panics with it").take() {
+        if let Some(Cutter { socket, is_cut }) = self.newest.lock().expect("lock poisoned").take() {
             is_cut.store(true, Ordering::Relaxed);
-            // This wakes who waits for the socket. An error means that the server was faster.
+            // Wakes the task that waits on the socket. An error means that the server closed it first.
             let _ = socket.shutdown(Shutdown::Both);
         }
     }
 
-    /// The connection is lost when the next request has been sent, and before its answer has come.
+    /// Cuts the connection after the next request is sent and before its reply is read.
     pub fn lose_next_answer(&self) {
         self.is_waiting.store(true, Ordering::Relaxed);
     }
 
-    /// The machine has been asleep for an hour: the session has expired, and the connection is lost.
+    /// Simulates a host that was suspended for an hour: the session expires and the connection is lost.
     pub fn oversleep(&self) {
         self.ahead.fetch_add(AN_HOUR, Ordering::Relaxed);
         self.cut();
@@ -67,7 +67,7 @@ impl Transport for Trouble {
                 let socket = TcpStream::connect((server.host.as_str(), server.port)).await?.into_std()?;
                 let is_cut = Arc::new(AtomicBool::new(false));
                 let cutter = Cutter { socket: socket.try_clone()?, is_cut: is_cut.clone() };
-                *trouble.newest.lock().expect("nobody panics with it") = Some(cutter);
+                *trouble.newest.lock().expect("lock poisoned") = Some(cutter);
                 Ok(Line { stream: TcpStream::from_std(socket)?, is_cut, trouble: trouble.clone() })
             };
             match connect.await {
@@ -78,7 +78,7 @@ impl Transport for Trouble {
     }
 }
 
-/// Cuts a connection.
+/// Handle for cutting a connection.
 #[derive(Debug)]
 struct Cutter {
     socket: std::net::TcpStream,
@@ -88,7 +88,7 @@ struct Cutter {
 /// A connection that may be cut.
 struct Line {
     stream: TcpStream,
-    /// Nothing is read then: the answer may have been faster.
+    /// Once set, reads are suppressed, because the reply may have arrived before the cut.
     is_cut: Arc<AtomicBool>,
     trouble: Trouble,
 }

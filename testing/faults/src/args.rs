@@ -8,83 +8,83 @@ use clap::{Parser, ValueEnum};
 use crate::client;
 use crate::fault::Kind;
 
-/// Runs an ensemble of real servers, lets clients work on it, breaks things, and judges what the clients saw.
+/// Runs an ensemble of real servers under client load, injects faults, and checks the client histories.
 ///
-/// It goes in rounds: clients work while faults come and go; then everything is healed, all servers must serve again
-/// and have the same tree, and the history of the round is judged. The seed decides the faults and what clients do;
-/// when things happen is up to the machine, so a seed does not repeat a run exactly.
+/// A run consists of rounds. In each round, clients send requests while faults are injected. Then all faults are
+/// healed, all servers must recover and hold the same tree, and the history of the round is checked. The seed
+/// determines the faults and the requests but not their timing, so a seed does not reproduce a run exactly.
 ///
-/// The status is 0 if every promise was kept, 1 if one was broken, 2 if the run could not be carried out.
+/// Exit status: 0 if all guarantees held, 1 if one was violated, 2 if the run could not be carried out.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "ostler-faults", version)]
 pub struct Arguments {
-    /// Servers, each a process
+    /// Number of server processes
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub servers: u8,
-    /// What faults and clients draw from
+    /// Random seed for faults and clients
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// How long things go wrong, in all
+    /// Total duration of fault injection
     #[arg(long, value_name = "MINUTES", default_value = "1.5", value_parser = minutes)]
     pub minutes: Duration,
-    /// Instead: until each kind of fault has come so often, every other time to the leader
+    /// Instead of --minutes: run until each fault kind was injected this many times, every other time on the leader
     #[arg(long, value_name = "TIMES", conflicts_with = "minutes", value_parser = clap::value_parser!(u64).range(1..))]
     pub each: Option<u64>,
-    /// Begin no further round after this long by the clock, and name the faults that --each still wants
+    /// Start no new round after this much wall-clock time, and list the faults that --each has not yet covered
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub at_most: Option<Duration>,
-    /// How long things go wrong in each round
+    /// Duration of fault injection in each round
     #[arg(long, value_name = "SECONDS", default_value = "20", value_parser = seconds)]
     pub round: Duration,
-    /// Kinds of faults [default: all that are possible here]
+    /// Fault kinds to inject [default: all that this machine supports]
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',')]
     pub faults: Vec<Kind>,
-    /// Workloads of the clients
+    /// Client workloads to run
     #[arg(long, value_name = "WORKLOAD,...", value_delimiter = ',', default_values_t = Workload::ALL)]
     pub workload: Vec<Workload>,
-    /// Clients of each workload
+    /// Number of clients per workload
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..100))]
     pub clients: u32,
-    /// What requests go through
+    /// Client library to use
     #[arg(long, value_name = "CLIENT", default_value_t = Through::Both, value_enum)]
     pub client: Through,
-    /// Session timeout that clients ask for, in milliseconds
+    /// Session timeout that clients request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 4_000, value_parser = clap::value_parser!(u64).range(1_000..=10_000))]
     pub session_timeout_ms: u64,
-    /// Give each server a network namespace and a small file system of its own, so that links and disks can fail too.
-    /// For root, or for anybody where user namespaces are allowed; nothing of it outlives this program
+    /// Give each server its own network namespace and a small file system, which enables network and disk faults.
+    /// Requires root or unprivileged user namespaces. Both are removed when this program exits
     #[arg(long)]
     pub netns: bool,
-    /// Server to run [default: `ostler` beside this program]
+    /// Server binary [default: `ostler` in the directory of this program]
     #[arg(long, value_name = "FILE")]
     pub binary: Option<PathBuf>,
-    /// One more line for each server's configuration
+    /// Add a setting to the configuration of each server
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub settings: Vec<String>,
-    /// Directory for everything, kept in any case [default: a new one, kept after a failure]
+    /// Working directory, always kept [default: a temporary directory, kept only after a failure]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// Print the report as JSON on standard output; the timeline goes to standard error either way
     #[arg(long)]
     pub json: bool,
-    /// This process is in its namespaces already.
+    /// Set when this process already runs in its namespaces.
     #[arg(long, hide = true)]
     pub inside: bool,
 }
 
-/// What requests go through.
+/// The client library that sends the requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Through {
     /// Ostler's own client, which shares its codec with the servers
     Own,
-    /// The crate `zookeeper-client`, made by others, with its own reconnecting and re-arming of watches
+    /// The third-party crate `zookeeper-client`, which reconnects and re-registers watches itself
     Stock,
-    /// The stock client in odd rounds, Ostler's in even ones, of which there are two at least unless --each is given
+    /// The stock client in odd rounds and Ostler's in even rounds; runs at least two rounds unless --each is given
     Both,
 }
 
 impl Through {
-    /// In turn, from round 0.
+    /// Returns the clients that rounds alternate between, starting with round 0.
     pub fn kinds(self) -> Vec<client::Kind> {
         match self {
             Through::Own => vec![client::Kind::Own],
@@ -94,25 +94,25 @@ impl Through {
     }
 }
 
-/// Workloads. Each has a judge of its own.
+/// The client workloads. Each has its own checker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Workload {
-    /// Znodes that are written, swapped by version, and read: linearizable
+    /// Writes, compare-and-set by version, and reads; checked for linearizability
     Register,
-    /// Znodes that come and go, and lists of them
+    /// Creates, deletes and lists znodes
     Set,
     /// Sequential znodes, each taken by one consumer
     Queue,
-    /// Ephemeral sequential znodes as a lock, with a fence for the holder's writes
+    /// A lock of ephemeral sequential znodes, with fencing of the holder's writes
     Lock,
     /// Ephemeral znodes that live exactly as long as their sessions
     Membership,
-    /// Watches on znodes that come, change and go
+    /// Watches on znodes that are created, changed and deleted
     Watch,
 }
 
 impl Workload {
-    /// Every one.
+    /// All workloads.
     pub const ALL: [Workload; 6] = [
         Workload::Register,
         Workload::Set,

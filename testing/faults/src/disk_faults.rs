@@ -1,4 +1,4 @@
-//! Faults that cost a server its data. Each function carries out one fault, checks the server's message, and applies
+//! Faults that destroy a server's data. Each function injects one fault, checks the server's log message, and applies
 //! the remedy.
 
 use std::path::PathBuf;
@@ -12,17 +12,17 @@ use crate::fault::Kind;
 use crate::server::{PAUSE, Server, flip};
 use crate::{Failure, Result};
 
-/// Exit status of a server that cannot write its log; or cannot use its data directory, and has no others to take
-/// everything from.
+/// Exit status of a server that cannot write its log, or that has an unusable data directory and no peers to resync
+/// from.
 const DATA_UNUSABLE: i32 = 3;
-/// Exit status of a server that another start helps.
+/// Exit status for a failure that a restart fixes.
 const FAILURE: i32 = 1;
-/// What a server says that cannot write its log.
+/// Log message of a server that cannot write its log.
 const CANNOT_WRITE: &str = "the log cannot be made durable";
-/// What a server says that takes everything from the others.
+/// Log message of a server that resyncs all data from its peers.
 const HEALS: &str = "the data of this server cannot be used";
 
-/// Ends a server whose disk is read-only, if it has not ended by itself, which it must do when it cannot write its log.
+/// Terminates a server whose disk is read-only, unless it has already exited, as it must when a log write fails.
 pub fn end_on_read_only_disk(server: &mut Server) -> Result<()> {
     match server.ended()? {
         Some(status)
@@ -30,19 +30,19 @@ pub fn end_on_read_only_disk(server: &mut Server) -> Result<()> {
         {
             Ok(())
         }
-        Some(status) => Err(broken(server, &format!("has a read-only disk and ended with {status}"))),
+        Some(status) => Err(broken(server, &format!("has a read-only disk and exited with {status}"))),
         None => server.kill(),
     }
 }
 
-/// Waits for the end of a server that was told to stop; it must go well.
+/// Waits for a server to exit after SIGTERM, and requires a clean exit.
 pub fn wait_for_stop(server: &mut Server) -> Result<()> {
     let started = Instant::now();
     match server.wait(RECOVERY)? {
         Some(status) if status.code() == Some(0) => Ok(()),
-        Some(status) => Err(broken(server, &format!("was told to stop and ended with {status}"))),
+        Some(status) => Err(broken(server, &format!("received SIGTERM and exited with {status}"))),
         None if !server.runs() => Ok(()),
-        None => Err(broken(server, &format!("was told to stop {:?} ago", started.elapsed()))),
+        None => Err(broken(server, &format!("is still running {:?} after SIGTERM", started.elapsed()))),
     }
 }
 
@@ -50,7 +50,7 @@ fn broken(server: &Server, what: &str) -> Failure {
     Failure::Broken(format!("server {} {what}:\n{}", server.id, server.last_words()))
 }
 
-/// Takes a server down in one way or the other.
+/// Stops or kills a server, chosen at random.
 fn take_down(server: &mut Server, rng: &mut fastrand::Rng) -> Result<()> {
     if rng.bool() {
         return server.kill();
@@ -59,7 +59,7 @@ fn take_down(server: &mut Server, rng: &mut fastrand::Rng) -> Result<()> {
     wait_for_stop(server)
 }
 
-/// Waits until a server has ended, or serves.
+/// Waits until a server exits or starts serving.
 fn wait_for_either(server: &mut Server) -> Result<Option<ExitStatus>> {
     let started = Instant::now();
     loop {
@@ -68,13 +68,13 @@ fn wait_for_either(server: &mut Server) -> Result<Option<ExitStatus>> {
             return Ok(status);
         }
         if started.elapsed() > RECOVERY {
-            return Err(broken(server, "neither serves nor ends"));
+            return Err(broken(server, "is neither serving nor has it exited"));
         }
         std::thread::sleep(PAUSE);
     }
 }
 
-/// Waits until a server has applied so many more transactions of one epoch: clients write all the time, and most of these
+/// Waits until a server has applied `count` more transactions in one epoch. Clients write continuously, so most of them
 /// have been acknowledged.
 fn wait_for_writes(server: &Server, count: u64) -> Result<()> {
     let started = Instant::now();
@@ -95,7 +95,7 @@ fn wait_for_writes(server: &Server, count: u64) -> Result<()> {
     }
 }
 
-/// A server whose disk is empty joins again.
+/// Wipes a server's data and lets the server rejoin.
 pub fn wipe(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> Result<()> {
     let server = &mut ensemble.servers[at];
     take_down(server, rng)?;
@@ -103,7 +103,7 @@ pub fn wipe(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> Resu
     server.start()
 }
 
-/// Puts back an old copy of a server's data. The leader must notice, and the next start takes everything from the others.
+/// Restores an old copy of a server's data. The leader must detect this, and the server resyncs at its next start.
 pub fn restore(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> Result<()> {
     let copy = ensemble.spare_dir();
     let server = &mut ensemble.servers[at];
@@ -120,8 +120,8 @@ pub fn restore(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
     start_behind(ensemble, at, term)
 }
 
-/// A server's disk acknowledges what it loses, and the machine loses its power. The leader must notice that the server's
-/// log has become shorter.
+/// Simulates a power failure on a disk that acknowledged writes without persisting them. The leader must detect that
+/// the server's log is shorter.
 pub fn lose_writes(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> Result<()> {
     let term = newest_term(&ensemble.servers[at]);
     ensemble.servers[at].control()?.begin(Kind::LostWrites, rng)?;
@@ -130,13 +130,13 @@ pub fn lose_writes(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) 
     let has_lost = ensemble.servers[at].control()?.end()?;
     waited?;
     if !has_lost {
-        return Err(Failure::Run("a server's log is written in a way that preload.c does not know".into()));
+        return Err(Failure::Run("preload.c does not intercept the server's log writes".into()));
     }
     start_behind(ensemble, at, term)
 }
 
-/// Starts a server whose log has lost its end since `term`. The leader must notice, and the next start takes everything from
-/// the others.
+/// Starts a server that lost the tail of its log since `term`. The leader must detect this, and the server resyncs at
+/// its next start.
 fn start_behind(ensemble: &mut Ensemble, at: usize, term: u64) -> Result<()> {
     let server = &mut ensemble.servers[at];
     let id = server.id;
@@ -152,24 +152,24 @@ fn start_behind(ensemble: &mut Ensemble, at: usize, term: u64) -> Result<()> {
                 return ensemble.servers[at].start();
             }
             Some(status) => {
-                return Err(broken(server, &format!("has lost the end of its log and ended with {status}")));
+                return Err(broken(server, &format!("lost its log tail and exited with {status}")));
             }
-            // What it has lost began in one segment and ended in another, which looks like damage.
+            // The lost range spans two segments, which the server treats as corruption.
             None if said(server, HEALS) => {
-                ensemble.timeline.say("it has taken everything from the others");
+                ensemble.timeline.say("the server resynced from its peers");
                 return Ok(());
             }
             None => {}
         }
         if newest_term(server) > term {
-            // A leader of a later term does not know the server's former log, and need not stop it. Nothing may be
-            // lost, though.
-            ensemble.timeline.say(format!("there is a new leader; server {id} goes on with what it has"));
+            // A leader of a later term has no record of the server's former log and need not stop the server. Still, no
+            // write may be lost.
+            ensemble.timeline.say(format!("leader changed; server {id} continues with its data"));
             ensemble.servers[at].kill()?;
             break;
         }
         if started.elapsed() > RECOVERY {
-            return Err(broken(server, "has lost the end of its log and goes on"));
+            return Err(broken(server, "lost its log tail and keeps running"));
         }
         std::thread::sleep(PAUSE);
     }
@@ -179,13 +179,13 @@ fn start_behind(ensemble: &mut Ensemble, at: usize, term: u64) -> Result<()> {
     server.start()
 }
 
-/// The term of the newest leader that a server has heard of.
+/// Returns the term of the latest leader that a server has logged.
 fn newest_term(server: &Server) -> u64 {
     let term = |line: &str| line.rsplit_once("term=")?.1.trim().parse().ok();
     server.log().lines().filter(|line| line.contains("there is a leader")).filter_map(term).max().unwrap_or(0)
 }
 
-/// All servers go back in time, which none of them can notice.
+/// Rolls all servers back to old copies of their data, which no server can detect.
 pub fn forget(ensemble: &mut Ensemble) -> Result<()> {
     let copy = |ensemble: &Ensemble, at: usize| ensemble.spare_dir().join(at.to_string());
     let all = 0..ensemble.servers.len();
@@ -208,22 +208,22 @@ pub fn forget(ensemble: &mut Ensemble) -> Result<()> {
     Ok(())
 }
 
-/// A place in a file of a server, and what there is.
+/// The file and byte to corrupt.
 struct Target {
     file: PathBuf,
     is_snapshot: bool,
     byte: u64,
 }
 
-/// Flips a bit. A server alone must refuse to start and name the damage, or start from undamaged files. One of several must
-/// serve again by itself.
+/// Flips a bit. A standalone server must refuse to start and report the corruption, or start from intact files. An
+/// ensemble member must recover by itself.
 pub fn corrupt(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> Result<()> {
     let alone = ensemble.servers.len() == 1;
     let timeline = ensemble.timeline.clone();
     let server = &mut ensemble.servers[at];
     take_down(server, rng)?;
     let Some(target) = choose(&server.check()?, alone, rng) else {
-        timeline.say("nothing there to damage yet");
+        timeline.say("no data to corrupt yet");
         return server.start();
     };
     let (bit, name) = (rng.u8(..8), target.file.file_name().unwrap_or_default().display().to_string());
@@ -233,12 +233,12 @@ pub fn corrupt(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
     let torn = !check["log"]["torn_tail"].is_null();
     let warns = check["warnings"].as_array().is_some_and(|warnings| !warnings.is_empty());
     if check["good"] == true && !torn && !warns {
-        // The zeros between two records mean nothing.
+        // Zero padding between records is not checked.
         if target.is_snapshot || before_flip != 0 {
-            let what = format!("has a flipped bit in byte {} of {name}, and check is content", target.byte);
+            let what = format!("has a flipped bit in byte {} of {name}, but check passes", target.byte);
             return Err(broken(server, &what));
         }
-        timeline.say("nothing depends on it");
+        timeline.say("the byte is unused");
         return server.start();
     }
     let before = server.log().len();
@@ -249,34 +249,34 @@ pub fn corrupt(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
         Some(status) => {
             let is_old = status.code() == Some(FAILURE) && said.contains("restoring an old copy");
             if !alone && is_old {
-                timeline.say("its log had lost its end, so that it starts again without it");
+                timeline.say("the log tail was lost; restarting the server without it");
                 return server.start();
             }
             if !alone || status.code() != Some(DATA_UNUSABLE) || !said.contains(&name) {
-                return Err(broken(server, &format!("has damage in {name} and ended with {status}")));
+                return Err(broken(server, &format!("has corruption in {name} and exited with {status}")));
             }
-            timeline.say(format!("it does not start: {}", last_error(&said)));
+            timeline.say(format!("the server refused to start: {}", last_error(&said)));
         }
         None if !alone && said.contains(HEALS) => {
-            timeline.say("it has taken everything from the others");
+            timeline.say("the server resynced from its peers");
             return Ok(());
         }
         None if target.is_snapshot => {
-            timeline.say("it goes on from another snapshot");
+            timeline.say("the server recovered from another snapshot");
             return Ok(());
         }
-        // Damage at the end of the log looks like an interrupted write, which the server cuts off. The leader has the
-        // lost entries.
+        // Corruption in the log tail is indistinguishable from a torn write, which the server truncates. The leader has
+        // the lost entries.
         None if torn && !alone => {
-            timeline.say("it starts without the end of its log");
+            timeline.say("the server started without its log tail");
             server.kill()?;
         }
-        None => return Err(broken(server, &format!("has damage in {name} and goes on"))),
+        None => return Err(broken(server, &format!("has corruption in {name} and keeps running"))),
     }
     if alone {
-        // A log that was cut has lost what followed.
+        // Truncating the log loses the entries after the corruption.
         if torn {
-            return Err(broken(server, &format!("took the damage in {name} for a torn end")));
+            return Err(broken(server, &format!("mistook the corruption in {name} for a torn write")));
         }
         timeline.say("the bit is flipped back");
         flip(&target.file, target.byte, bit)?;
@@ -287,7 +287,7 @@ pub fn corrupt(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
     server.start()
 }
 
-/// A byte of a snapshot or of the log. A server alone has nobody to make up for the end of its log.
+/// Picks a byte of a snapshot or the log. A standalone server has no peer to recover its log tail from.
 fn choose(check: &Value, alone: bool, rng: &mut fastrand::Rng) -> Option<Target> {
     let mut targets = Vec::new();
     for segment in check["log"]["segments"].as_array()? {

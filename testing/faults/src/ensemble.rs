@@ -1,4 +1,4 @@
-//! All servers.
+//! The ensemble under test.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -16,37 +16,37 @@ use crate::server::{PAUSE, Server};
 use crate::timeline::Timeline;
 use crate::{Failure, Result};
 
-/// How long servers may take until they serve, once nothing is wrong any more.
+/// Timeout for servers to recover after all faults are healed.
 pub const RECOVERY: Duration = Duration::from_secs(60);
-/// Space of each server's own file system.
+/// Size of each server's file system.
 const DISK: &str = "size=32m";
 
 /// Client, quorum and election port in namespaces.
 pub const PORTS: [u16; 3] = [2181, 2888, 3888];
 
-/// So small that snapshots and new segments happen all the time.
+/// Small limits, so that snapshots and segment rollovers are frequent.
 const SETTINGS: &str = "tickTime=500\nsnapCount=2000\npreAllocSize=256\nautopurge.purgeInterval=1\n\
                         maxClientCnxns=0\n4lw.commands.whitelist=*\nadmin.enableServer=false\n";
 
-/// The servers, their network if they have one of their own, and their directory.
+/// The servers, their private network if any, and their directory.
 pub struct Ensemble {
     pub servers: Vec<Server>,
     pub network: Option<Network>,
-    /// Links that are bad at the moment.
+    /// Proxies of the currently degraded links.
     pub proxies: Option<Proxies>,
     pub timeline: Timeline,
     dir: PathBuf,
-    /// Where each server is, as behind `server.N=`.
+    /// Addresses of each server, in the format of `server.N=`.
     places: Vec<String>,
     isolated: bool,
-    /// Theirs until the end, if they have no namespaces.
+    /// Ports reserved for the whole run when namespaces are not used.
     _reserved: Option<Ports>,
-    /// In files that must outlive the servers.
+    /// The preload library, whose files must outlive the servers.
     _library: Option<Library>,
 }
 
 impl Ensemble {
-    /// Makes directories, networks and configurations, and starts all servers.
+    /// Creates directories, networks and configurations, and starts all servers.
     pub fn form(
         arguments: &Arguments,
         binary: &Path,
@@ -109,39 +109,39 @@ impl Ensemble {
         Ok(ensemble)
     }
 
-    /// Where clients connect.
+    /// Returns the client addresses.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         self.servers.iter().map(|server| server.address).collect()
     }
 
-    /// Fewest servers that can decide.
+    /// Returns the quorum size.
     pub fn majority(&self) -> usize {
         self.servers.len() / 2 + 1
     }
 
-    /// Where to keep something for the time of a fault.
+    /// Returns a scratch directory for use during a fault.
     pub fn spare_dir(&self) -> PathBuf {
         self.file_of("copy")
     }
 
-    /// A file of the run's.
+    /// Returns the path of a file in the run's directory.
     pub fn file_of(&self, name: &str) -> PathBuf {
         self.dir.join(name)
     }
 
-    /// Addresses of the server at this position, as behind `server.N=`.
+    /// Returns the addresses of the server at index `at`, in the format of `server.N=`.
     pub fn place(&self, at: usize) -> &str {
         &self.places[at]
     }
 
-    /// The position of the server that leads, if one says so.
+    /// Returns the index of the server that reports being leader, if any.
     pub fn leader(&self) -> Option<usize> {
         self.servers.iter().position(|server| {
             server.runs() && !server.is_paused() && server.mode().is_some_and(|mode| mode != "follower")
         })
     }
 
-    /// A server that runs and should, must.
+    /// Checks that no server has exited unexpectedly.
     ///
     /// # Errors
     /// [`Failure::Broken`]
@@ -149,20 +149,20 @@ impl Ensemble {
         (0..self.servers.len()).try_for_each(|at| self.stands(at))
     }
 
-    /// As [`nobody_fell`](Self::nobody_fell), of one.
+    /// Like [`nobody_fell`](Self::nobody_fell), for one server.
     pub fn stands(&mut self, at: usize) -> Result<()> {
         let server = &mut self.servers[at];
         match server.ended()? {
             None => Ok(()),
             Some(status) => Err(Failure::Broken(format!(
-                "server {} ended by itself ({status}):\n{}",
+                "server {} exited unexpectedly ({status}):\n{}",
                 server.id,
                 server.last_words()
             ))),
         }
     }
 
-    /// Waits until all servers that run serve and one of them leads. How long that took.
+    /// Waits until all running servers are serving and one is leader. Returns the elapsed time.
     ///
     /// # Errors
     /// [`Failure::Broken`] if they do not within [`RECOVERY`].
@@ -182,14 +182,14 @@ impl Ensemble {
                     .map(|server| format!("\n--- server {}\n{}", server.id, server.last_words()))
                     .collect();
                 return Err(Failure::Broken(format!(
-                    "nothing is wrong any more, but after {RECOVERY:?} servers are {modes:?}{words}"
+                    "no recovery {RECOVERY:?} after healing all faults: servers are {modes:?}{words}"
                 )));
             }
             std::thread::sleep(PAUSE);
         }
     }
 
-    /// Saves the files of file systems that end with this run.
+    /// Copies the data out of file systems that disappear with this run.
     pub fn keep_data(&self) {
         if !self.isolated {
             return;
@@ -206,10 +206,10 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         for server in &mut self.servers {
-            // It fails only if it has ended.
+            // Fails only if the process has already exited.
             let _ = server.kill();
             if self.isolated {
-                // The end of the namespace would unmount it too, but only after the directory is to be removed.
+                // Destroying the namespace would also unmount it, but too late for removing the directory.
                 let _ = run("umount", &["--lazy", &server.data().display().to_string()]);
             }
         }

@@ -1,4 +1,4 @@
-//! Kinds of faults, their targets, and the way to undo each.
+//! Fault kinds, their targets, and how each is injected and healed.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use crate::reconfig;
 pub enum Kind {
     /// kill -9 of one server
     Kill,
-    /// kill -9 of so many that no majority is left, or of all
+    /// kill -9 of a majority, or of all servers
     KillMany,
     /// SIGTERM of one server
     Stop,
@@ -27,52 +27,52 @@ pub enum Kind {
     Pause,
     /// SIGSTOP of one server for longer than a session's timeout
     LongPause,
-    /// SIGSTOP of so many that no majority is left, or of all
+    /// SIGSTOP of a majority, or of all servers
     PauseMany,
-    /// One server's link taken down, to servers and clients (--netns)
+    /// One server disconnected from servers and clients (--netns)
     Unplug,
-    /// Two groups of servers that do not hear each other; clients reach both (--netns)
+    /// Partition of the servers into two groups; clients reach both (--netns)
     Split,
-    /// One server is not heard by some or all others, or does not hear them (--netns)
+    /// One-way partition between one server and some or all others (--netns)
     OneWay,
-    /// Two servers do not hear each other, everybody else hears both (--netns)
+    /// Partition between two servers; all others reach both (--netns)
     Pair,
-    /// The links between one server and all others slow and lossy (--netns)
+    /// Latency and packet loss between one server and all others (--netns)
     Slow,
-    /// 300 ms from one server to all others, or from each to each (--netns)
+    /// 300 ms latency from one server to all others, or between all servers (--netns)
     Far,
-    /// The connections between one server and all others stay open and carry nothing more, new ones do; sometimes the
-    /// server has started again, and the others have not heard of it (--netns)
+    /// Half-open connections between one server and all others; new connections work. Sometimes the server restarts
+    /// unnoticed by its peers (--netns)
     HalfOpen,
-    /// The file system of one server full, or of all (--netns)
+    /// Full file system on one server, or on all (--netns)
     DiskFull,
-    /// Each sync of one server's disk, or of all, takes long or does not end
+    /// Slow or hanging fsync on one server, or on all
     SlowDisk,
-    /// The file system of one server read-only, as after an error of the disk
+    /// Read-only file system on one server, as after a disk error
     ReadOnly,
-    /// One server's disk acknowledges the log's writes and syncs, and has lost them when the power fails
+    /// One server's disk acknowledges log writes and syncs, then loses them in a power failure
     LostWrites,
-    /// The wall clock of one server, or of all, back by minutes or days
+    /// Wall clock of one server, or of all, set back by minutes or days
     ClockBack,
-    /// The wall clock of one server, or of all, ahead by days or years
+    /// Wall clock of one server, or of all, set ahead by days or years
     ClockAhead,
-    /// Either of them, for less than a fifth of a second
+    /// Wall clock set back or ahead for less than 200 ms
     ClockJump,
-    /// One server taken out of the ensemble by reconfig, and back in
+    /// One server removed by reconfig and added again
     Reconfig,
     /// A bit flipped in a log segment or a snapshot of a server that is down
     Corrupt,
-    /// A server that comes back without its data
+    /// One server restarted without its data
     Wipe,
-    /// A server that comes back with an old copy of its data
+    /// One server restarted with an old copy of its data
     Restore,
-    /// All servers come back with old copies. Acknowledged writes are lost, and the judges must notice. Only if asked
-    /// for
+    /// All servers restarted with old copies. Loses acknowledged writes, which the checkers must detect. Not injected
+    /// by default
     Forget,
 }
 
 impl Kind {
-    /// Why it cannot be done with these means, if so.
+    /// Returns the reason this fault is unsupported with `means`, if any.
     pub fn obstacle(self, means: &Means) -> Option<String> {
         let (least, isolated) = match self {
             Kind::Unplug | Kind::DiskFull => (1, true),
@@ -83,9 +83,9 @@ impl Kind {
             _ => (1, false),
         };
         if means.servers < least {
-            Some(format!("it takes {least} servers"))
+            Some(format!("requires {least} servers"))
         } else if isolated && !means.isolated {
-            Some("it takes --netns".into())
+            Some("requires --netns".into())
         } else if self.is_preloaded() {
             means.no_library.clone()
         } else {
@@ -93,7 +93,7 @@ impl Kind {
         }
     }
 
-    /// Whether a library in the servers does it.
+    /// Whether the preload library injects this fault.
     pub fn is_preloaded(self) -> bool {
         matches!(self, Kind::SlowDisk | Kind::ReadOnly | Kind::LostWrites) || self.is_of_clock()
     }
@@ -102,66 +102,66 @@ impl Kind {
         matches!(self, Kind::ClockBack | Kind::ClockAhead | Kind::ClockJump)
     }
 
-    /// Whether it is done to links. All of these are undone at once.
+    /// Whether this is a network fault. All network faults are healed together.
     fn is_of_network(self) -> bool {
         matches!(self, Kind::Unplug | Kind::Split | Kind::OneWay | Kind::Pair) || self.is_of_proxy()
     }
 
-    /// Whether data between servers takes a way through this program.
+    /// Whether this fault routes peer traffic through a proxy in this program.
     fn is_of_proxy(self) -> bool {
         matches!(self, Kind::Slow | Kind::Far | Kind::HalfOpen)
     }
 
-    /// Whether a server may end by itself.
+    /// Whether the affected server is allowed to exit.
     pub fn may_end(self) -> bool {
         matches!(self, Kind::Stop | Kind::ReadOnly)
     }
 
-    /// Whether a server can bear it.
+    /// Whether the ensemble is expected to tolerate this fault.
     pub fn is_fair(self) -> bool {
         self != Kind::Forget
     }
 
-    /// Whether a server loses data by it. No other server may have a fault then, or more data is lost than a majority
-    /// can make up for.
+    /// Whether this fault destroys a server's data. No other server may have a fault at the same time, or more data is
+    /// lost than a majority can recover.
     pub fn loses_data(self) -> bool {
         matches!(self, Kind::Corrupt | Kind::Wipe | Kind::Restore | Kind::LostWrites | Kind::Forget)
     }
 
-    /// Whether all servers must serve before it begins.
+    /// Whether all servers must be serving before this fault is injected.
     pub fn needs_all(self) -> bool {
         self.loses_data() || self == Kind::Reconfig
     }
 
-    /// Whether other faults may come before this one is undone.
+    /// Whether other faults may be injected before this one is healed.
     pub fn may_overlap(self) -> bool {
         !self.needs_all() && !matches!(self, Kind::KillMany | Kind::PauseMany)
     }
 
-    /// Its name on the command line.
+    /// Returns the name used on the command line.
     pub fn name(self) -> String {
         let value = self.to_possible_value().expect("every kind has a name");
         value.get_name().to_owned()
     }
 }
 
-/// What there is to do faults with.
+/// The fault injection capabilities of this run.
 #[derive(Debug)]
 pub struct Means {
     pub servers: usize,
-    /// Namespaces.
+    /// Whether the servers run in namespaces.
     pub isolated: bool,
-    /// Why the servers load no library of ours, if so.
+    /// The reason the preload library is unavailable, if it is.
     pub no_library: Option<String>,
 }
 
-/// A fault that has begun.
+/// An injected fault that is not yet healed.
 #[derive(Debug)]
 pub struct Active {
     pub kind: Kind,
-    /// The positions of the servers that it is done to.
+    /// Indexes of the affected servers.
     pub servers: BTreeSet<usize>,
-    /// When it is to be undone.
+    /// Time at which the fault is healed.
     pub until: Instant,
 }
 
@@ -174,7 +174,7 @@ pub enum Whom {
     Other,
 }
 
-/// Begins a fault. `None` if this kind is not possible beside the present faults.
+/// Injects a fault. Returns `None` if it conflicts with the active faults.
 pub fn begin(
     kind: Kind,
     ensemble: &mut Ensemble,
@@ -196,7 +196,7 @@ pub fn begin(
         },
     };
     let (servers, hold) = extent(kind, ensemble, &all, one, leader, session_timeout, rng);
-    // Two faults of one server, or of the network, would undo each other.
+    // Two faults on the same server, or two network faults, would heal each other.
     let twice = kind.is_of_network() && active.iter().any(|fault| fault.kind.is_of_network());
     if twice || !servers.is_disjoint(&busy) {
         return Ok(None);
@@ -225,7 +225,7 @@ pub fn begin(
     Ok(Some(Active { kind, servers, until: Instant::now() + hold }))
 }
 
-/// The servers that a fault is done to, `one` or more of `all`, and how long it lasts.
+/// Chooses the affected servers (`one`, or more of `all`) and the duration of a fault.
 fn extent(
     kind: Kind,
     ensemble: &Ensemble,
@@ -261,7 +261,7 @@ fn extent(
         Kind::Unplug | Kind::OneWay | Kind::Slow | Kind::HalfOpen | Kind::ReadOnly => {
             (BTreeSet::from([one]), millis(500..7_000, rng))
         }
-        // Elections take several ways there and back.
+        // An election takes several round trips.
         Kind::Far => (one_or_all(rng), millis(3_000..10_000, rng)),
         Kind::Pair => {
             let other =
@@ -275,14 +275,14 @@ fn extent(
         }
         Kind::Corrupt | Kind::Wipe => (BTreeSet::from([one]), Duration::ZERO),
         Kind::Forget => (all.clone(), Duration::ZERO),
-        // The leader is who notices.
+        // Only the leader can detect these faults.
         Kind::Restore | Kind::LostWrites => {
             (BTreeSet::from([leader.map_or(one, |leader| (leader + 1) % all.len())]), Duration::ZERO)
         }
     }
 }
 
-/// Does it; says more about how.
+/// Applies a fault and returns details for the timeline.
 fn inflict(
     kind: Kind,
     ensemble: &mut Ensemble,
@@ -293,7 +293,7 @@ fn inflict(
         |ensemble: &Ensemble| -> Vec<u8> { servers.iter().map(|&at| ensemble.servers[at].id).collect() };
     match kind {
         Kind::Kill | Kind::KillMany => {
-            // All of them before the first has been waited for.
+            // Signal all servers before waiting for any.
             servers.iter().for_each(|&at| ensemble.servers[at].pause());
             for &at in servers {
                 ensemble.servers[at].kill()?;
@@ -327,13 +327,13 @@ fn inflict(
             return cut_network(kind, network, &ids, rng);
         }
         Kind::Corrupt | Kind::Wipe | Kind::Restore | Kind::LostWrites | Kind::Forget => {
-            unreachable!("done elsewhere")
+            unreachable!("handled by the caller")
         }
     }
     Ok(String::new())
 }
 
-/// Makes links between servers bad by proxies; says how bad.
+/// Degrades peer links with proxies and returns details for the timeline.
 fn lead_through_proxies(
     kind: Kind,
     ensemble: &mut Ensemble,
@@ -370,10 +370,10 @@ fn lead_through_proxies(
         ensemble.servers[at].kill()?;
         ensemble.servers[at].start()?;
     }
-    Ok(", killed and started again,".into())
+    Ok(", killed and restarted,".into())
 }
 
-/// Cuts links of the servers `ids`; says which.
+/// Cuts links of the servers `ids` and returns details for the timeline.
 fn cut_network(kind: Kind, network: &mut Network, ids: &[u8], rng: &mut fastrand::Rng) -> Result<String> {
     let others: Vec<u8> = network.others(ids[0]).collect();
     match kind {
@@ -385,7 +385,7 @@ fn cut_network(kind: Kind, network: &mut Network, ids: &[u8], rng: &mut fastrand
                 let (from, to) = if deaf { (other, ids[0]) } else { (ids[0], other) };
                 network.cut(from, to)?;
             }
-            let how = if deaf { "does not hear" } else { "is not heard by" };
+            let how = if deaf { "receives nothing from" } else { "cannot send to" };
             return Ok(format!(" {how} {:?}", &others[..count]));
         }
         Kind::Split | Kind::Pair => {
@@ -403,12 +403,12 @@ fn cut_network(kind: Kind, network: &mut Network, ids: &[u8], rng: &mut fastrand
             }
             return Ok(format!(": {group:?} | {beyond:?}"));
         }
-        _ => unreachable!("not of the network"),
+        _ => unreachable!("not a network fault"),
     }
     Ok(String::new())
 }
 
-/// Undoes it. Returns whether any server met it.
+/// Heals a fault. Returns whether it affected any server.
 pub fn end(fault: &Active, ensemble: &mut Ensemble) -> Result<bool> {
     ensemble.timeline.say(format!("{}: undone", fault.kind.name()));
     match fault.kind {

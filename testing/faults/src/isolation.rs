@@ -1,5 +1,5 @@
-//! Namespaces of this run's own: networks, and mounted file systems. They belong to this process and the servers, so
-//! the kernel removes them with the last of these, however that ends.
+//! Private network and mount namespaces for a run. Only this process and the servers use them, so the kernel removes
+//! them when the last process exits, for any reason.
 
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -12,7 +12,7 @@ const WAYS: [&[&str]; 2] = [&["--mount", "--net"], &["--map-root-user", "--mount
 /// A command that must work inside the namespaces.
 const PROBE: &str = "mount -t tmpfs none /run && mkdir /run/netns && ip netns add probe";
 
-/// Runs this program again in its own namespaces. Returns only if that cannot be done, with the reason.
+/// Re-executes this program in its own namespaces. Returns only on failure.
 pub fn enter() -> Failure {
     let mut reasons = Vec::new();
     for way in WAYS {
@@ -20,7 +20,7 @@ pub fn enter() -> Failure {
             Ok(output) if output.status.success() => {
                 let program = match std::env::current_exe() {
                     Ok(program) => program,
-                    Err(error) => return Failure::Run(format!("where this program is: {error}")),
+                    Err(error) => return Failure::Run(format!("failed to locate this program: {error}")),
                 };
                 let mut command = Command::new("unshare");
                 command.args(way).arg(program).args(std::env::args_os().skip(1)).arg("--inside");
@@ -33,13 +33,13 @@ pub fn enter() -> Failure {
     Failure::NoNamespaces(reasons.join("; "))
 }
 
-/// In the new namespaces: a place for the names of the servers' ones.
+/// Creates the directory for the servers' named namespaces. Call inside the new namespaces.
 pub fn prepare() -> Result<()> {
     run("mount", &["-t", "tmpfs", "none", "/run"])?;
     std::fs::create_dir_all("/run/netns").map_err(|error| Failure::Run(format!("/run/netns: {error}")))
 }
 
-/// Runs a program to its end, which must go well.
+/// Runs a program and requires it to succeed.
 pub fn run(program: &str, arguments: &[&str]) -> Result<()> {
     let output = Command::new(program).args(arguments).output();
     let output: io::Result<_> = output;

@@ -1,4 +1,4 @@
-//! Runs the clients on a thread of their own, and has their histories judged after each round.
+//! Runs the clients on a dedicated thread and checks their histories after each round.
 
 use std::cell::{Cell, RefCell};
 use std::fs;
@@ -24,7 +24,7 @@ use crate::trees::{self, Tree};
 use crate::workload::{Judged, lock, membership, queue, register, set, watch};
 use crate::{Failure, Result};
 
-/// Below this everything happens.
+/// Parent znode of all workloads.
 const ROOT: &str = "/faults";
 
 /// The workloads, and the servers' addresses.
@@ -32,14 +32,14 @@ const ROOT: &str = "/faults";
 pub struct Load {
     pub addresses: Vec<SocketAddr>,
     pub workloads: Vec<Workload>,
-    /// Clients of each workload.
+    /// Number of clients per workload.
     pub clients: u32,
     pub session_timeout: Duration,
     pub seed: u64,
-    /// The clients' implementations. With more than one, rounds take turns.
+    /// The client implementations, alternating by round.
     pub through: Vec<Kind>,
     pub timeline: Timeline,
-    /// Where histories go in which a promise was broken.
+    /// Directory for the histories of failed rounds.
     pub dir: PathBuf,
 }
 
@@ -48,16 +48,16 @@ pub struct Load {
 pub struct Round {
     pub counts: Counts,
     pub violations: Vec<String>,
-    /// Facts held against promises, by workload.
+    /// Number of observations checked, by workload.
     pub checked: Vec<(Workload, u64)>,
     pub undecided: u64,
     pub znodes: u64,
 }
 
-/// News of a round.
+/// Progress of a round, sent by the client thread.
 #[derive(Debug)]
 pub enum News {
-    /// Clients have begun.
+    /// The clients have started.
     Begun,
     Judged(Box<Result<Round>>),
 }
@@ -76,7 +76,7 @@ struct Histories {
 type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
 impl Load {
-    /// Runs a round on a thread of its own, until `over` is set and all is judged. Faults must be healed by then.
+    /// Runs a round on a new thread until `over` is set, then checks it. Faults must be healed before `over` is set.
     pub fn begin(&self, number: u64, over: Arc<AtomicBool>) -> mpsc::Receiver<News> {
         let (news, receiver) = mpsc::channel();
         let load = self.clone();
@@ -86,7 +86,7 @@ impl Load {
                 Ok(runtime) => runtime.block_on(load.round(number, over, &news)),
                 Err(error) => Err(Failure::Run(format!("no runtime for clients: {error}"))),
             };
-            // Nobody listens only if the run was given up.
+            // The receiver is gone only if the run was aborted.
             let _ = news.send(News::Judged(Box::new(judged)));
         });
         receiver
@@ -117,7 +117,7 @@ impl Load {
         let rng = fastrand::Rng::with_seed(self.seed ^ number << 32);
         tasks.push(Box::pin(make_noise(Session::new(&world, rng), &noise)));
         let _ = news.send(News::Begun);
-        // The histories up to here are judged in any case.
+        // The histories so far are checked even on failure.
         let finished = finish(&world, tasks).await;
         let tree = trees::compare(&self.addresses).await?;
         let mut round = Round { counts: world.counts.get(), ..Round::default() };
@@ -180,14 +180,14 @@ impl Load {
     /// Creates the parents of the clients' znodes.
     async fn prepare(&self, root: &str) -> Result<()> {
         let client = trees::connect(self.addresses[0]).await?;
-        let create =
-            async |path: &str| match client.create(path, b"", &open_acl(), CreateMode::Persistent).await {
-                Ok(_) => Ok(()),
-                Err(error) if path == ROOT && error.code() == Some(ErrorCode::NodeExists) => Ok(()),
-                Err(error) => {
-                    Err(Failure::Broken(format!("cannot create {path} when nothing is wrong: {error}")))
-                }
-            };
+        let create = async |path: &str| match client
+            .create(path, b"", &open_acl(), CreateMode::Persistent)
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(error) if path == ROOT && error.code() == Some(ErrorCode::NodeExists) => Ok(()),
+            Err(error) => Err(Failure::Broken(format!("cannot create {path} with no fault active: {error}"))),
+        };
         create(ROOT).await?;
         create(root).await?;
         for workload in &self.workloads {
@@ -201,7 +201,7 @@ impl Load {
         // Every server must have these znodes before the clients begin.
         for &address in &self.addresses {
             let client = trees::connect(address).await?;
-            let told = |error| Failure::Broken(format!("{address} when nothing is wrong: {error}"));
+            let told = |error| Failure::Broken(format!("{address} with no fault active: {error}"));
             client.sync("/").await.map_err(told)?;
             client.close().await.map_err(told)?;
         }
@@ -211,12 +211,11 @@ impl Load {
     async fn clean_up(&self, root: &str) -> Result<()> {
         let client = trees::connect(self.addresses[0]).await?;
         let removed = subtree::remove(&client, root).await;
-        removed
-            .map_err(|error| Failure::Broken(format!("cannot clean up when nothing is wrong: {error}")))?;
+        removed.map_err(|error| Failure::Broken(format!("cannot clean up with no fault active: {error}")))?;
         client.close().await.map_err(|error| Failure::Broken(format!("cannot close a session: {error}")))
     }
 
-    /// Saves the history of a round with a broken promise.
+    /// Saves the histories of a round that violated a guarantee.
     fn keep(&self, number: u64, histories: &Histories, tree: &Tree) {
         let file = |name: &str| self.dir.join(format!("round-{number}-{name}.jsonl"));
         let keep = |name: &str, lines: String| {
@@ -254,7 +253,7 @@ impl Histories {
     }
 }
 
-/// Runs all clients to their end, which must come once the round is over.
+/// Runs all clients to completion. They must finish once the round is over.
 async fn finish(world: &World, tasks: Vec<Task<'_>>) -> Result<()> {
     let count = tasks.len();
     let done = Cell::new(0);
@@ -275,13 +274,13 @@ async fn finish(world: &World, tasks: Vec<Task<'_>>) -> Result<()> {
     tokio::select! {
         () = all => Ok(()),
         () = too_long => Err(Failure::Broken(format!(
-            "nothing is wrong any more, but after {RECOVERY:?} {} of {count} clients have no answer or no session",
+            "{RECOVERY:?} after healing all faults, {} of {count} clients have no reply or no session",
             count - done.get()
         ))),
     }
 }
 
-/// Waits for all of them. They are a few dozen: whenever one is woken, all are looked at.
+/// Waits for all tasks. There are only a few dozen, so every wake-up polls all of them.
 async fn join_all(tasks: Vec<Task<'_>>) {
     let mut waiting: Vec<Task<'_>> = tasks;
     std::future::poll_fn(move |context| {
@@ -291,7 +290,7 @@ async fn join_all(tasks: Vec<Task<'_>>) {
     .await;
 }
 
-/// Larger values, so that logs and snapshots fill while others work.
+/// Writes large values in the background to fill logs and snapshots.
 async fn make_noise(mut session: Session<'_>, root: &str) {
     while !session.world.is_over() {
         let path = format!("{root}/{}", session.rng.u8(..40));
@@ -310,7 +309,7 @@ async fn make_noise(mut session: Session<'_>, root: &str) {
     session.close().await;
 }
 
-/// One line of JSON for each.
+/// Serializes `all` as JSON lines.
 fn lines<T: Serialize>(all: &[T]) -> String {
     all.iter().map(|one| serde_json::to_string(one).unwrap_or_default() + "\n").collect()
 }

@@ -25,19 +25,19 @@ use clap::Parser;
 
 use crate::args::Arguments;
 
-/// Why a run ended without its verdict.
+/// The reason a run ended early.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
-    /// A server broke a promise.
+    /// A server violated a guarantee.
     #[error("{0}")]
     Broken(String),
-    /// The run could not be carried out; that says nothing about the servers.
+    /// The harness failed. This implies nothing about the servers.
     #[error("{0}")]
     Run(String),
-    /// This user may not have what --netns needs.
+    /// The user lacks the privileges for --netns.
     #[error("no network namespaces here ({0}); --netns needs root, or user namespaces, and iproute2")]
     NoNamespaces(String),
-    /// The user has had enough.
+    /// The user interrupted the run.
     #[error("interrupted")]
     Interrupted,
 }

@@ -1,4 +1,4 @@
-//! A network namespace per server, on a bridge where this program and its clients are, and links that fail.
+//! One network namespace per server, joined by a bridge to this program and its clients, with link faults.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -6,22 +6,22 @@ use std::process::Command;
 use crate::Result;
 use crate::isolation::run;
 
-/// The servers' network. All of it is in this process's own namespace.
+/// The servers' network, contained in this process's private namespace.
 #[derive(Debug)]
 pub struct Network {
     servers: u8,
     /// Links that are down, by server.
     down: BTreeSet<u8>,
-    /// Directions in which nothing arrives.
+    /// Directions in which all packets are dropped.
     cut: BTreeSet<(u8, u8)>,
 }
 
-/// Nobody has this address. Packets to it are lost on the bridge, as on a wire.
+/// An unassigned MAC address. The bridge silently drops packets sent to it.
 const NOBODY: &str = "02:00:00:00:00:ff";
 const PREFIX: &str = "10.77.0";
 
 impl Network {
-    /// Makes it. Namespaces are entered already.
+    /// Creates the network. The process must already be in its namespaces.
     pub fn make(servers: u8) -> Result<Network> {
         run("ip", &["link", "set", "lo", "up"])?;
         run("ip", &["link", "add", "bridge", "type", "bridge"])?;
@@ -40,20 +40,20 @@ impl Network {
         Ok(Network { servers, down: BTreeSet::new(), cut: BTreeSet::new() })
     }
 
-    /// Runs what follows in a server's namespace, as the same process.
+    /// Returns a command prefix that executes a program in a server's namespace, without forking.
     pub fn inside(server: u8) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &namespace(server)]);
         command
     }
 
-    /// Pulls the server's plug: nothing goes in or out, to servers or clients.
+    /// Disconnects a server from all servers and clients.
     pub fn unplug(&mut self, server: u8) -> Result<()> {
         self.down.insert(server);
         run("ip", &["link", "set", &link(server), "down"])
     }
 
-    /// Nothing that `from` sends to `to` arrives any more. What `to` sends does, and clients reach both.
+    /// Drops all packets from `from` to `to`. The reverse direction and client traffic are unaffected.
     pub fn cut(&mut self, from: u8, to: u8) -> Result<()> {
         self.cut.insert((from, to));
         let (name, to) = (namespace(from), address(to));
@@ -63,7 +63,7 @@ impl Network {
         )
     }
 
-    /// Undoes everything.
+    /// Heals all network faults.
     pub fn heal(&mut self) -> Result<()> {
         while let Some(server) = self.down.pop_first() {
             run("ip", &["link", "set", &link(server), "up"])?;
@@ -75,7 +75,7 @@ impl Network {
         Ok(())
     }
 
-    /// All servers but this one.
+    /// Returns all servers except `server`.
     pub fn others(&self, server: u8) -> impl Iterator<Item = u8> + use<> {
         (1..=self.servers).filter(move |other| *other != server)
     }

@@ -1,5 +1,5 @@
-/* Loaded into a server before the system's library (LD_PRELOAD). The server's disk and wall clock misbehave as the control file
- * says, whose fields preload.rs writes. Other calls go straight to the kernel. */
+/* Preloaded into a server (LD_PRELOAD). Injects the disk and wall-clock faults set in the control file,
+ * whose fields preload.rs writes. Other calls go straight to the kernel. */
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -18,15 +18,15 @@
 /* In the order of `Field` in preload.rs. */
 struct control {
     _Atomic int64_t loaded;
-    /* Calls that something was wrong with. */
+    /* Number of calls affected by a fault. */
     _Atomic int64_t met;
-    /* The wall clock is ahead by this. */
+    /* Offset added to the wall clock. */
     _Atomic int64_t clock_ms;
-    /* A sync takes this much longer. */
+    /* Delay added to each sync. */
     _Atomic int64_t sync_ms;
-    /* Nothing can be written. */
+    /* All writes fail with EROFS. */
     _Atomic int64_t read_only;
-    /* What is written to the log is acknowledged and lost. */
+    /* Log writes are acknowledged and discarded. */
     _Atomic int64_t loses;
 };
 
@@ -66,7 +66,7 @@ static int refused(void) {
 static int sync_file(long call, int file) {
     if (refused()) return -1;
     if (control && control->sync_ms) control->met++;
-    /* In steps: a disk that hangs must go on when the fault is undone. */
+    /* Sleep in steps, so that a hung sync resumes when the fault is healed. */
     for (int64_t waited = 0; control && waited < control->sync_ms; waited += 5) {
         struct timespec step = {0, 5000000};
         nanosleep(&step, NULL);

@@ -1,5 +1,5 @@
-//! Disks and wall clocks that misbehave on command. Each server loads a library in C (`preload.c`) before the system's,
-//! which changes what some calls do. That takes no rights, and a C compiler, which is there where Rust links programs.
+//! Disk and wall-clock faults. Each server preloads a C library (`preload.c`) that intercepts some libc calls. This
+//! needs no privileges, only the C compiler that Rust already uses for linking.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -18,7 +18,7 @@ pub struct Library {
 }
 
 impl Library {
-    /// Builds it, and tries it on the server's program.
+    /// Builds the library and verifies that the server binary loads it.
     ///
     /// # Errors
     /// The reason why there are no such faults here.
@@ -40,7 +40,7 @@ impl Library {
         probe.arg("--version").envs(control.environment()).stdout(Stdio::null()).stderr(Stdio::null());
         match probe.status() {
             Ok(_) if control.get(Field::Loaded) == Ok(1) => Ok(library),
-            Ok(_) => Err("the server's program loads no libraries".into()),
+            Ok(_) => Err("the server binary ignores LD_PRELOAD".into()),
             Err(error) => Err(format!("{}: {error}", binary.display())),
         }
     }
@@ -49,7 +49,7 @@ impl Library {
         self.dir.path().join("preload.so")
     }
 
-    /// What a process is told by, with nothing wrong yet.
+    /// Creates the control file for one process, with no fault active.
     pub fn control(&self, name: &str) -> Result<Control> {
         let path = self.dir.path().join(name);
         let file = File::options().read(true).write(true).create_new(true).open(&path);
@@ -70,10 +70,10 @@ enum Field {
     Loses,
 }
 
-/// Bytes of the control file.
+/// Size of the control file in bytes.
 const CONTROL: u64 = 6 * 8;
 
-/// What is wrong with the disk and the clock of one server, now and after it has started again.
+/// Controls the disk and clock faults of one server. Faults persist across restarts.
 #[derive(Debug)]
 pub struct Control {
     library: PathBuf,
@@ -81,18 +81,18 @@ pub struct Control {
     file: File,
 }
 
-/// Longer than any fault: a sync that does not end.
+/// Sync delay that outlasts any fault, to simulate a hung disk.
 const HANGS_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
 impl Control {
-    /// The environment of a process that is to obey.
+    /// Returns the environment variables that put a process under this control.
     pub fn environment(&self) -> [(&'static str, &Path); 2] {
         [("LD_PRELOAD", &self.library), ("OSTLER_FAULTS_CONTROL", &self.path)]
     }
 
-    /// Begins a fault of the disk or the clock. Says how bad it is.
+    /// Injects a disk or clock fault and returns details for the timeline.
     pub fn begin(&self, kind: Kind, rng: &mut fastrand::Rng) -> Result<String> {
         self.set(Field::Met, 0)?;
         let back = |rng: &mut fastrand::Rng| -rng.i64(MINUTE_MS..30 * DAY_MS);
@@ -102,7 +102,7 @@ impl Control {
                 let ms = if rng.bool() { rng.i64(5..500) } else { HANGS_MS };
                 self.set(Field::SyncMs, ms)?;
                 return Ok(if ms == HANGS_MS {
-                    ", no sync ends".into()
+                    ", every sync hangs".into()
                 } else {
                     format!(", each sync takes {ms} ms more")
                 });
@@ -119,14 +119,14 @@ impl Control {
             Kind::ClockAhead => ahead(rng),
             Kind::ClockJump if rng.bool() => back(rng),
             Kind::ClockJump => ahead(rng),
-            _ => unreachable!("not of the disk or the clock"),
+            _ => unreachable!("not a disk or clock fault"),
         };
         self.set(Field::ClockMs, clock)?;
         let where_to = if clock < 0 { "back" } else { "ahead" };
         Ok(format!(", {:.1} days {where_to}", clock.abs() as f64 / DAY_MS as f64))
     }
 
-    /// Undoes it. Returns whether a call met it.
+    /// Heals the fault. Returns whether it affected any call.
     pub fn end(&self) -> Result<bool> {
         for field in [Field::ClockMs, Field::SyncMs, Field::ReadOnly, Field::Loses] {
             self.set(field, 0)?;
@@ -150,7 +150,7 @@ impl Control {
 mod tests {
     use super::*;
 
-    /// Runs a program of the system under a fault. Returns its output, if it succeeds, and whether it met the fault.
+    /// Runs a system program under a fault. Returns its output on success, and whether the fault affected it.
     fn under(kind: Kind, program: &str, arguments: &[&str]) -> (Option<String>, bool) {
         let library = Library::build(Path::new(program)).unwrap();
         let control = library.control("test").unwrap();

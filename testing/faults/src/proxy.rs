@@ -1,7 +1,7 @@
-//! Slow, lossy and half-open links between servers. In each server's namespace this program listens under the other
-//! servers' addresses, and passes their data on with a delay. The kernel's own means for this (netem) are not everywhere.
+//! Slow, lossy and half-open links between servers. In each server's namespace, this program listens on the other
+//! servers' addresses and forwards the traffic with a delay. The kernel's netem is not available everywhere.
 //!
-//! TCP repairs losses. So a simulated loss is a pause for the time of a retransmission, and then all data arrives.
+//! TCP retransmits lost packets, so a loss is simulated as a pause of one retransmission timeout.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -19,30 +19,30 @@ use crate::isolation::run;
 use crate::network::{address, namespace};
 use crate::{Failure, Result};
 
-/// How bad a link is.
+/// Latency and loss of a degraded link.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quality {
-    /// Every piece is late by this.
+    /// Base delay of every chunk.
     pub delay: Duration,
-    /// And by up to this.
+    /// Maximum additional delay (jitter).
     pub varies: Duration,
-    /// Of a hundred pieces so many are lost at first.
+    /// Percentage of chunks that need a retransmission.
     pub loss: u8,
 }
 
-/// Time until a lost piece is sent again: Linux's smallest retransmission timeout.
+/// Delay of a lost chunk: Linux's minimum retransmission timeout.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
-/// Pieces under way in one direction of a connection.
+/// Maximum chunks in flight in one direction of a connection.
 const UNDER_WAY: usize = 256;
 const POLL: Duration = Duration::from_millis(5);
-/// How long servers may take to connect again.
+/// Timeout for servers to reconnect.
 const CONNECTING: Duration = Duration::from_secs(5);
 
-/// Links that are bad until this is [undone](Self::undo).
+/// Links that stay degraded until [`undo`](Self::undo) is called.
 #[derive(Debug)]
 pub struct Proxies {
     shared: Arc<Shared>,
-    /// Pairs of servers. Data from the first to the second is late.
+    /// Pairs of servers. Traffic from the first to the second is delayed.
     directions: Vec<(u8, u8)>,
     listening: Vec<JoinHandle<()>>,
 }
@@ -51,11 +51,11 @@ pub struct Proxies {
 struct Shared {
     quality: Quality,
     over: AtomicBool,
-    /// Connections so far.
+    /// Number of connections made so far.
     made: AtomicUsize,
-    /// Connections before this one carry nothing more.
+    /// Connections with a lower number are half-open and forward nothing.
     forgotten: AtomicUsize,
-    /// To be ended with it.
+    /// Sockets to shut down when the fault is healed.
     sockets: Mutex<Vec<TcpStream>>,
 }
 
@@ -66,7 +66,7 @@ impl Shared {
 }
 
 impl Proxies {
-    /// Makes the links between the servers of each pair bad. Connections between them break once.
+    /// Degrades the link of each pair of servers. Their existing connections are closed.
     pub fn begin(pairs: &[(u8, u8)], quality: Quality, seed: u64) -> Result<Proxies> {
         let shared = Shared {
             quality,
@@ -91,7 +91,7 @@ impl Proxies {
         Ok(links)
     }
 
-    /// Waits until servers have made so many connections again, but not long: other faults may keep them from it.
+    /// Waits briefly for `count` reconnections. Other faults may prevent them.
     pub fn wait_for_connections(&self, count: usize) {
         let started = Instant::now();
         while self.shared.made.load(Ordering::Relaxed) < count && started.elapsed() < CONNECTING {
@@ -99,19 +99,19 @@ impl Proxies {
         }
     }
 
-    /// Connections stay open, but carry nothing more, and neither end hears when the other one is gone. New ones work.
+    /// Makes existing connections half-open: they forward neither data nor a close. New connections work.
     pub fn forget_connections(&self) {
         self.shared.forgotten.store(self.shared.made.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
-    /// Ends the connections and lets servers reach each other again.
+    /// Closes the proxied connections and restores the direct links.
     pub fn undo(&mut self) -> Result<()> {
         self.shared.over.store(true, Ordering::Relaxed);
         for listening in self.listening.drain(..) {
             listening.join().map_err(|_| Failure::Run("a proxy panicked".into()))?;
         }
-        for socket in self.shared.sockets.lock().expect("nobody panics while holding it").drain(..) {
-            // Fails if it has ended.
+        for socket in self.shared.sockets.lock().expect("lock poisoned").drain(..) {
+            // Fails if the socket is already closed.
             let _ = socket.shutdown(Shutdown::Both);
         }
         while let Some((inside, to)) = self.directions.pop() {
@@ -121,15 +121,15 @@ impl Proxies {
     }
 }
 
-/// Gives a server's namespace the address of another server, or takes it away.
+/// Adds another server's address to a server's namespace, or removes it.
 fn local_address(what: &str, inside: u8, of: u8) -> Result<()> {
     let address = format!("{}/32", address(of));
     run("ip", &["-n", &namespace(inside), "address", what, &address, "dev", "lo"])
 }
 
-/// Listens in a server's namespace under the address of another one.
+/// Listens in the namespace of server `inside` on the address of server `of`.
 fn listen(inside: u8, of: u8) -> io::Result<TcpListener> {
-    // A thread of its own moves into the namespace, and ends.
+    // Use a short-lived thread to enter the namespace.
     let thread = std::thread::spawn(move || {
         let namespace = File::open(format!("/run/netns/{}", namespace(inside)))?;
         move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
@@ -145,7 +145,7 @@ fn accept(listener: &TcpListener, to: u8, shared: &Arc<Shared>, mut rng: fastran
         match listener.accept() {
             Ok((near, _)) => {
                 let (shared, rng) = (shared.clone(), rng.fork());
-                // If the other one cannot be reached the connection ends, as it would without this.
+                // If the target is unreachable, the connection closes, as it would without the proxy.
                 std::thread::spawn(move || connect(near, to, &shared, rng));
             }
             Err(_) => std::thread::sleep(POLL),
@@ -157,7 +157,7 @@ fn connect(near: TcpStream, to: u8, shared: &Arc<Shared>, mut rng: fastrand::Rng
     near.set_nonblocking(false)?;
     let far = TcpStream::connect((address(to), PORTS[1]))?;
     {
-        let mut sockets = shared.sockets.lock().expect("nobody panics while holding it");
+        let mut sockets = shared.sockets.lock().expect("lock poisoned");
         sockets.extend([near.try_clone()?, far.try_clone()?]);
     }
     let connection = shared.made.fetch_add(1, Ordering::Relaxed);
@@ -165,16 +165,16 @@ fn connect(near: TcpStream, to: u8, shared: &Arc<Shared>, mut rng: fastrand::Rng
         to.set_nodelay(true)?;
         carry(from, to, connection, shared, rng.fork());
     }
-    // It may have been over before they were noted.
+    // The fault may have been healed before the sockets were registered.
     if shared.over.load(Ordering::Relaxed) {
-        for socket in shared.sockets.lock().expect("nobody panics while holding it").iter() {
+        for socket in shared.sockets.lock().expect("lock poisoned").iter() {
             let _ = socket.shutdown(Shutdown::Both);
         }
     }
     Ok(())
 }
 
-/// Carries one direction of a connection, in order and late, until it ends.
+/// Forwards one direction of a connection, in order and delayed, until it closes.
 fn carry(
     mut from: TcpStream,
     mut to: TcpStream,

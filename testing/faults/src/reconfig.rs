@@ -1,4 +1,4 @@
-//! Servers that are taken out of the ensemble and back in while clients work, with the commands an operator has.
+//! Removes and re-adds servers under load, using the operator's commands.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -8,26 +8,26 @@ use crate::ensemble::{Ensemble, RECOVERY};
 use crate::server::PAUSE;
 use crate::{Failure, Result};
 
-/// The user who may change the membership, as a file for `--auth-file`.
+/// Credentials of the user who may change the membership, in the format of `--auth-file`.
 const SUPER_USER: &str = "super:secret\n";
 /// See [`SUPER_USER`].
 pub const SETTINGS: &str = "reconfigEnabled=true\n\
                             DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
 
-/// Takes the server at this position out. It runs on, and serves nobody.
+/// Removes the server at index `at`. It keeps running but serves no clients.
 pub fn remove(ensemble: &Ensemble, at: usize) -> Result<()> {
     let id = ensemble.servers[at].id;
     change(ensemble, at, &["--remove", &id.to_string()], false)
 }
 
-/// Takes it in again, with the data it has.
+/// Adds the server again, with its existing data.
 pub fn add(ensemble: &Ensemble, at: usize) -> Result<()> {
     let server = &ensemble.servers[at];
     change(ensemble, at, &["--add", &format!("{}={}", server.id, ensemble.place(at))], true)
 }
 
-/// Asks another server for a change, and repeats that until the change is made. Other faults are healed, but some
-/// servers may not have noticed yet, and a lost connection says nothing about the change.
+/// Requests a change through another server and retries until it takes effect. Other faults are healed, but some
+/// servers may not have recovered yet, and a lost connection leaves the outcome unknown.
 ///
 /// # Errors
 /// [`Failure::Broken`] if it cannot be made.
@@ -52,7 +52,7 @@ fn change(ensemble: &Ensemble, at: usize, arguments: &[&str], is_to_be: bool) ->
                     Ok(members) if members.contains(&id) == is_to_be => members,
                     _ if started.elapsed() > RECOVERY => {
                         return Err(Failure::Broken(format!(
-                            "nothing is wrong, but after {RECOVERY:?} reconfig {} is refused: {refused}",
+                            "no fault is active, but after {RECOVERY:?} reconfig {} is refused: {refused}",
                             arguments.join(" ")
                         )));
                     }

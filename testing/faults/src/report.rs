@@ -14,43 +14,43 @@ pub struct Report {
     pub servers: u8,
     pub netns: bool,
     pub rounds: u64,
-    /// Rounds by the client that requests went through.
+    /// Number of rounds per client implementation.
     pub rounds_of: BTreeMap<String, u64>,
-    /// Somebody ended it early.
+    /// Set when the user interrupted the run.
     pub interrupted: bool,
-    /// In all, in seconds.
+    /// Total duration in seconds.
     pub seconds: f64,
-    /// How often each kind of fault came.
+    /// Number of injections per fault kind.
     pub faults: BTreeMap<String, u64>,
-    /// Kinds of faults that were asked for and had no time.
+    /// Requested fault kinds that were skipped for lack of time.
     pub left_out: Vec<String>,
-    /// How requests and sessions ended.
+    /// Outcomes of requests and sessions.
     pub clients: Counts,
-    /// Facts held against promises, by workload.
+    /// Number of observations checked, by workload.
     pub checked: BTreeMap<String, u64>,
-    /// Histories too long to be decided.
+    /// Number of histories too long to check.
     pub undecided: u64,
-    /// Longest time from the last healing of a round until all servers served, in seconds.
+    /// Longest time from healing a round's last fault until all servers were serving, in seconds.
     pub longest_recovery: f64,
-    /// Promises broken.
+    /// Violated guarantees.
     pub broken: Vec<String>,
-    /// Where everything is kept, if it is.
+    /// Directory of the run, if it was kept.
     pub kept_in: Option<String>,
     /// Events of the run with their times.
     pub timeline: Vec<String>,
 }
 
 impl Report {
-    /// Reasons for which a run is not good.
+    /// Returns the reasons the run is inconclusive.
     pub fn doubts(&self) -> Vec<String> {
         let mut doubts = Vec::new();
         for (workload, checked) in &self.checked {
             if *checked == 0 {
-                doubts.push(format!("{workload}: nothing was judged"));
+                doubts.push(format!("{workload}: nothing was checked"));
             }
         }
         if self.faults.is_empty() {
-            doubts.push("nothing went wrong: the run was too short".into());
+            doubts.push("no fault was injected: the run was too short".into());
         }
         if self.undecided * 20 > self.rounds {
             doubts.push(format!("{} histories in {} rounds were not decided", self.undecided, self.rounds));
@@ -81,13 +81,13 @@ impl fmt::Display for Report {
         writeln!(f, "judged:   {}; {} undecided", list(&self.checked), self.undecided)?;
         writeln!(f, "recovery: at most {:.1} s", self.longest_recovery)?;
         if self.broken.is_empty() && self.interrupted {
-            return writeln!(f, "verdict:  none: interrupted; nothing was broken in {rounds} rounds");
+            return writeln!(f, "verdict:  none: interrupted; no violations in {rounds} rounds");
         }
         if self.broken.is_empty() {
             if !self.left_out.is_empty() {
                 writeln!(f, "left out: faults {}", self.left_out.join(", "))?;
             }
-            return writeln!(f, "verdict:  every promise was kept");
+            return writeln!(f, "verdict:  all guarantees held");
         }
         writeln!(f, "verdict:  BROKEN")?;
         for broken in &self.broken {
@@ -95,10 +95,10 @@ impl fmt::Display for Report {
         }
         if let Some(dir) = &self.kept_in {
             writeln!(f, "Kept in {dir}:")?;
-            writeln!(f, "  timeline.txt               what happened when")?;
-            writeln!(f, "  server-N/server.log        what each server said")?;
-            writeln!(f, "  server-N/data*             what each server had (`ostler check DIR`)")?;
-            writeln!(f, "  round-N-WORKLOAD.jsonl     what clients asked and were answered, times in ns")?;
+            writeln!(f, "  timeline.txt               events with timestamps")?;
+            writeln!(f, "  server-N/server.log        log of each server")?;
+            writeln!(f, "  server-N/data*             data of each server (`ostler check DIR`)")?;
+            writeln!(f, "  round-N-WORKLOAD.jsonl     client requests and replies, times in ns")?;
         }
         Ok(())
     }

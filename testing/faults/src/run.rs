@@ -1,4 +1,4 @@
-//! A run: rounds of faults under load, each healed and judged.
+//! The main loop: rounds of faults under load, each followed by healing and checking.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::report::Report;
 use crate::timeline::Timeline;
 use crate::{Failure, Result, isolation};
 
-/// How long the judgement of a round may take.
+/// Timeout for checking a round.
 const JUDGEMENT: Duration = Duration::from_secs(300);
-/// Most faults that no server meets.
+/// Maximum number of faults that affect no server.
 const MOST_UNMET: u32 = 20;
-/// Pause between two looks at the time.
+/// Poll interval of the fault loop.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Carries it out.
+/// Runs all rounds and returns the report.
 pub fn run(arguments: &Arguments) -> Result<Report> {
     let binary = binary(arguments)?;
     let library = Library::build(&binary);
@@ -100,7 +100,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
     Ok(report)
 }
 
-/// What goes wrong.
+/// Returns the fault kinds to inject.
 fn kinds(arguments: &Arguments, means: &Means) -> Result<Vec<Kind>> {
     if arguments.faults.is_empty() {
         let fair = Kind::value_variants().iter().copied().filter(|kind| kind.is_fair());
@@ -114,7 +114,7 @@ fn kinds(arguments: &Arguments, means: &Means) -> Result<Vec<Kind>> {
     Ok(arguments.faults.clone())
 }
 
-/// The server to run.
+/// Returns the path of the server binary.
 fn binary(arguments: &Arguments) -> Result<PathBuf> {
     let beside = || Some(std::env::current_exe().ok()?.parent()?.join("ostler"));
     let binary = arguments.binary.clone().or_else(beside).unwrap_or_default();
@@ -127,7 +127,7 @@ fn binary(arguments: &Arguments) -> Result<PathBuf> {
     }
 }
 
-/// Where everything is, and what removes it in the end.
+/// Returns the working directory and, if it is temporary, the guard that removes it.
 fn directory(arguments: &Arguments) -> Result<(PathBuf, Option<tempfile::TempDir>)> {
     let told = |error| Failure::Run(format!("no directory: {error}"));
     match &arguments.dir {
@@ -148,10 +148,10 @@ fn directory(arguments: &Arguments) -> Result<(PathBuf, Option<tempfile::TempDir
 struct Run<'a> {
     arguments: &'a Arguments,
     kinds: Vec<Kind>,
-    /// Kinds that have not come since all had come. Each comes once before any comes again.
+    /// Kinds not yet injected in this cycle. Every kind is injected once before any repeats.
     bag: Vec<Kind>,
     rng: fastrand::Rng,
-    /// Faults that no server met.
+    /// Number of faults that affected no server.
     unmet: u32,
     interrupted: Arc<AtomicBool>,
     report: Report,
@@ -195,12 +195,12 @@ impl Run<'_> {
         }
     }
 
-    /// Whether every kind of fault has come so often.
+    /// Whether every fault kind was injected at least `times` times.
     fn has_come(&self, times: u64) -> bool {
         self.rarer_than(times).next().is_none()
     }
 
-    /// The kinds of faults that have come less often.
+    /// Returns the fault kinds injected fewer than `times` times.
     fn rarer_than(&self, times: u64) -> impl Iterator<Item = String> {
         let count = |kind: &Kind| self.report.faults.get(&kind.name()).copied().unwrap_or(0);
         self.kinds.iter().filter(move |kind| count(kind) < times).map(|kind| kind.name())
@@ -212,29 +212,29 @@ impl Run<'_> {
         match news.recv_timeout(RECOVERY) {
             Ok(News::Begun) => {}
             Ok(News::Judged(judged)) => return judged.map(|_| ()),
-            Err(_) => return Err(Failure::Broken("clients cannot begin although nothing is wrong".into())),
+            Err(_) => return Err(Failure::Broken("clients failed to start with no fault active".into())),
         }
         let mut active = Vec::new();
         let disturbed = self.disturb(ensemble, &mut active);
-        // Also after a failure or a Ctrl-C, so that clients come to an end.
+        // Heal after a failure or Ctrl-C too, so that the clients can finish.
         for fault in active.drain(..) {
             self.end_one(&fault, ensemble)?;
         }
         disturbed?;
         let recovery = ensemble.wait_until_all_serve()?;
-        ensemble.timeline.say(format!("all serve after {:.1} s", recovery.as_secs_f64()));
+        ensemble.timeline.say(format!("all servers recovered after {:.1} s", recovery.as_secs_f64()));
         over.store(true, Ordering::Relaxed);
         let round = match news.recv_timeout(JUDGEMENT) {
             Ok(News::Judged(judged)) => (*judged)?,
             Ok(News::Begun) | Err(_) => {
-                return Err(Failure::Broken(format!("no judgement after {JUDGEMENT:?}")));
+                return Err(Failure::Broken(format!("checking timed out after {JUDGEMENT:?}")));
             }
         };
-        // A server must not end between the rounds either.
+        // Servers must not exit between rounds either.
         ensemble.nobody_fell()?;
         let checked: u64 = round.checked.iter().map(|(_, count)| count).sum();
         ensemble.timeline.say(format!(
-            "judged: {} requests answered, {checked} facts, {} znodes on every server",
+            "checked: {} requests answered, {checked} observations, {} znodes on every server",
             round.counts.answered, round.znodes
         ));
         let report = &mut self.report;
@@ -250,7 +250,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Lets things go wrong for the time of a round, and until the last fault has had its time.
+    /// Injects faults for the duration of a round, and until the last fault has run its course.
     fn disturb(&mut self, ensemble: &mut Ensemble, active: &mut Vec<Active>) -> Result<()> {
         let started = Instant::now();
         let mut next = Instant::now() + self.gap();
@@ -276,7 +276,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Begins the next fault, if the present faults leave room for it.
+    /// Injects the next fault, unless it conflicts with the active ones.
     fn begin_one(&mut self, ensemble: &mut Ensemble, active: &mut Vec<Active>) -> Result<()> {
         if self.bag.is_empty() {
             self.bag.clone_from(&self.kinds);
@@ -306,13 +306,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Undoes a fault. One that no server met, because it was short or nobody could write, does not count.
+    /// Heals a fault. A fault that affected no server, because it was short or writes were blocked, is not counted.
     fn end_one(&mut self, fault: &Active, ensemble: &mut Ensemble) -> Result<()> {
         if fault::end(fault, ensemble)? {
             return Ok(());
         }
         let name = fault.kind.name();
-        ensemble.timeline.say(format!("{name}: no server had met it"));
+        ensemble.timeline.say(format!("{name}: no server was affected"));
         self.unmet += 1;
         if self.unmet > MOST_UNMET {
             return Err(Failure::Run(format!("{name}: servers use other calls than those in preload.c")));
@@ -328,7 +328,7 @@ impl Run<'_> {
         Duration::from_millis(self.rng.u64(100..2_500))
     }
 
-    /// Servers that were told to stop may end; no other.
+    /// Checks that no server has exited, except those whose active fault allows it.
     fn nobody_fell_but(&self, ensemble: &mut Ensemble, active: &[Active]) -> Result<()> {
         let stopping =
             |at: usize| active.iter().any(|fault| fault.kind.may_end() && fault.servers.contains(&at));

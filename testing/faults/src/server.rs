@@ -1,4 +1,4 @@
-//! One server: its directory, and its process if it runs.
+//! A server under test: its directory and, while it runs, its process.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -13,11 +13,11 @@ use crate::network::Network;
 use crate::preload::Control;
 use crate::{Failure, Result};
 
-/// How long a four-letter word may take while faults go on: a paused server takes it and never answers.
+/// Timeout for a four-letter word during faults. A paused server accepts the connection but never replies.
 const WORD: Duration = Duration::from_millis(500);
-/// How long it may take when nothing is wrong but that the machine is busy.
+/// Timeout for a four-letter word when no fault is active but the machine may be busy.
 const PATIENT_WORD: Duration = Duration::from_secs(5);
-/// Pause between two looks at something that is waited for.
+/// Poll interval for waits.
 pub const PAUSE: Duration = Duration::from_millis(20);
 
 /// A server, running or not.
@@ -29,7 +29,7 @@ pub struct Server {
     binary: PathBuf,
     /// Whether it runs in a namespace of its own.
     isolated: bool,
-    /// What its disk and its clock obey, if they do.
+    /// Control of disk and clock faults, if the preload library is used.
     control: Option<Control>,
     child: Option<Child>,
     /// Stopped by SIGSTOP.
@@ -37,7 +37,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// A server that has never run. Its directory and configuration are made.
+    /// Creates the directory and configuration of a new server.
     pub fn new(
         home: PathBuf,
         id: u8,
@@ -59,7 +59,7 @@ impl Server {
         self.name()
     }
 
-    /// Writes its number.
+    /// Writes the server id file.
     fn name(&self) -> Result<()> {
         let myid = self.data().join("myid");
         file(&myid, fs::write(&myid, format!("{}\n", self.id)))
@@ -69,7 +69,7 @@ impl Server {
         self.home.join("data")
     }
 
-    /// Where Ostler's own files are.
+    /// Returns the directory of Ostler's own files.
     fn files(&self) -> PathBuf {
         self.data().join("ostler")
     }
@@ -82,33 +82,33 @@ impl Server {
         self.home.join("server.log")
     }
 
-    /// Everything it has logged.
+    /// Returns the server's entire log output.
     pub fn log(&self) -> String {
-        // Nothing before it first runs.
+        // The file does not exist before the first start.
         let bytes = fs::read(self.log_file()).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// The end of its log.
+    /// Returns the last lines of the server's log output.
     pub fn last_words(&self) -> String {
         let log = self.log();
         let lines: Vec<_> = log.lines().collect();
         lines[lines.len().saturating_sub(8)..].join("\n")
     }
 
-    /// Starts it; it may not serve for a long time.
+    /// Starts the process without waiting for it to serve.
     pub fn start(&mut self) -> Result<()> {
         let log = || file(&self.log_file(), File::options().append(true).create(true).open(self.log_file()));
         let mut command = if self.isolated { Network::inside(self.id) } else { Command::new("setpriv") };
         if self.isolated {
             command.arg("setpriv");
         }
-        // However this program ends, also while a server is paused, its servers end with it.
+        // Kill the servers, even paused ones, whenever this program exits.
         command.args(["--pdeathsig", "KILL"]).arg(&self.binary);
         command.arg("serve").arg("--stop-on-eof").arg(self.config()).env_remove("OSTLER_LOG");
         command.stdin(Stdio::piped()).stdout(log()?).stderr(log()?);
         command.envs(self.control.iter().flat_map(Control::environment));
-        // Ctrl-C is for this program.
+        // Keep Ctrl-C from reaching the server.
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let child = command.spawn().map_err(|error| Failure::Run(format!("setpriv or ip: {error}")))?;
         self.child = Some(child);
@@ -125,7 +125,7 @@ impl Server {
 
     fn signal(&self, signal: Signal) {
         if let Some(child) = &self.child {
-            // It fails if the process has just ended, which is noticed elsewhere.
+            // Fails if the process has just exited, which is detected elsewhere.
             let _ = kill_process(Pid::from_child(child), signal);
         }
     }
@@ -154,7 +154,7 @@ impl Server {
         self.signal(Signal::TERM);
     }
 
-    /// How it ended, if it has.
+    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         let Some(child) = &mut self.child else { return Ok(None) };
         let status = file(&self.home, child.try_wait())?;
@@ -165,7 +165,7 @@ impl Server {
         Ok(status)
     }
 
-    /// Waits for its end; nothing if it does not come.
+    /// Waits for the process to exit. Returns `None` on timeout.
     pub fn wait(&mut self, limit: Duration) -> Result<Option<ExitStatus>> {
         let started = Instant::now();
         loop {
@@ -177,22 +177,22 @@ impl Server {
         }
     }
 
-    /// `leader`, `follower`, `standalone`; nothing if it does not serve or does not answer.
+    /// Returns `leader`, `follower` or `standalone`, or `None` if the server is not serving or does not reply.
     pub fn mode(&self) -> Option<String> {
         self.srvr("Mode: ", WORD)
     }
 
-    /// As [`mode`](Self::mode), of a server that nothing is wrong with.
+    /// Like [`mode`](Self::mode), with the longer timeout for a healthy server.
     pub fn mode_at_rest(&self) -> Option<String> {
         self.srvr("Mode: ", PATIENT_WORD)
     }
 
-    /// Of the last transaction that it has applied; nothing if it does not serve or does not answer.
+    /// Returns the last applied zxid, or `None` if the server is not serving or does not reply.
     pub fn zxid(&self) -> Option<u64> {
         u64::from_str_radix(&self.srvr("Zxid: 0x", WORD)?, 16).ok()
     }
 
-    /// The value behind `label` in the server's answer to `srvr`, if that comes within `limit`.
+    /// Returns the value after `label` in the reply to `srvr`, or `None` after `limit`.
     fn srvr(&self, label: &str, limit: Duration) -> Option<String> {
         let ask = || -> std::io::Result<String> {
             let mut socket = TcpStream::connect_timeout(&self.address, limit)?;
@@ -206,14 +206,14 @@ impl Server {
         answer.lines().find_map(|line| line.strip_prefix(label)).map(str::to_owned)
     }
 
-    /// What its disk and its clock obey.
+    /// Returns the control for disk and clock faults.
     pub fn control(&self) -> Result<&Control> {
-        self.control.as_ref().ok_or_else(|| Failure::Run("the servers load no library of ours".into()))
+        self.control.as_ref().ok_or_else(|| Failure::Run("the preload library is not loaded".into()))
     }
 
     // --- its disk ---
 
-    /// Removes everything but its number.
+    /// Removes all data except the server id.
     pub fn wipe(&self) -> Result<()> {
         file(&self.files(), fs::remove_dir_all(self.files()))
     }
@@ -231,12 +231,12 @@ impl Server {
         file(from, copy_files(from, &self.files()))
     }
 
-    /// One of the program's other commands, run beside it.
+    /// Returns a command for running a subcommand of the server binary.
     pub fn command(&self) -> Command {
         Command::new(&self.binary)
     }
 
-    /// What `ostler check` says of its files.
+    /// Returns the output of `ostler check` for the server's files.
     pub fn check(&self) -> Result<serde_json::Value> {
         let output = self.command().args(["check", "--json"]).arg(self.data()).output();
         let output = file(&self.binary, output)?;
@@ -246,7 +246,7 @@ impl Server {
         })
     }
 
-    /// Takes all the space of its file system.
+    /// Fills the server's file system.
     pub fn fill_disk(&self) -> Result<()> {
         let ballast = self.ballast();
         let mut file_ = file(&ballast, File::create(&ballast))?;
@@ -259,7 +259,7 @@ impl Server {
         Ok(())
     }
 
-    /// Gives it back.
+    /// Frees the space taken by `fill_disk`.
     pub fn empty_disk(&self) -> Result<()> {
         file(&self.ballast(), fs::remove_file(self.ballast()))
     }
@@ -271,12 +271,12 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Fails only if it has ended.
+        // Fails only if the process has already exited.
         let _ = self.kill();
     }
 }
 
-/// Flips one bit of a file; the byte before that.
+/// Flips one bit of a file and returns the original byte.
 pub fn flip(path: &Path, byte: u64, bit: u8) -> Result<u8> {
     let mut bytes = file(path, fs::read(path))?;
     let at = usize::try_from(byte).expect("a file that is in memory");
@@ -296,7 +296,7 @@ pub fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Says which file it was.
+/// Adds the path to an I/O error.
 fn file<T>(path: &Path, result: std::io::Result<T>) -> Result<T> {
     result.map_err(|error| Failure::Run(format!("{}: {error}", path.display())))
 }

@@ -1,4 +1,4 @@
-//! A session that moves from server to server, as stock clients do it, and the outcomes of its requests.
+//! A session that fails over between servers like a stock client, and the outcomes of its requests.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -11,21 +11,21 @@ use ostler_types::{ErrorCode, SessionId, Zxid};
 use crate::client::{Client, ConnectError, Error, Event, Kind, Options, Resume, Watch};
 use crate::timeline::Timeline;
 
-/// What all clients of a round share.
+/// State shared by all clients of a round.
 pub struct World {
     pub addresses: Vec<SocketAddr>,
-    /// What requests go through.
+    /// The client implementation.
     pub client: Kind,
     pub timeline: Timeline,
     pub session_timeout: Duration,
-    /// Set when clients are to come to an end.
+    /// Set when the clients should finish.
     pub over: Arc<AtomicBool>,
-    /// Promises broken.
+    /// Violated guarantees.
     pub violations: RefCell<Vec<String>>,
     pub counts: Cell<Counts>,
 }
 
-/// How requests and sessions ended.
+/// Counts of request and session outcomes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Counts {
     pub answered: u64,
@@ -71,13 +71,13 @@ impl World {
 /// A request's outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer<T> {
-    /// Carried out.
+    /// The request was applied.
     Done(T),
-    /// Not carried out, says the server.
+    /// The server rejected the request.
     Refused(ErrorCode),
-    /// Not carried out: it was never sent.
+    /// The request was never sent.
     NotSent,
-    /// Carried out, or not, or yet to be.
+    /// The request may have been applied, or may still be.
     Unknown,
 }
 
@@ -85,10 +85,10 @@ pub enum Answer<T> {
 #[derive(Debug)]
 pub struct Call<T> {
     pub answer: Answer<T>,
-    /// When it was asked and answered, in nanoseconds of the timeline.
+    /// Times of invocation and reply, in nanoseconds on the timeline.
     pub invoked: u64,
     pub returned: u64,
-    /// The session that asked.
+    /// The session that sent the request.
     pub session: SessionId,
 }
 
@@ -99,11 +99,11 @@ pub struct Expired {
     pub at: u64,
 }
 
-/// News of a session's watches, in the order in which the client was told.
+/// A change to a session's watches, in the order the client received it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
     Event(Event),
-    /// Watches that had not fired are gone with the session, or with a client that gave the session up.
+    /// Pending watches were lost because the session expired or the client abandoned it.
     WatchesGone,
 }
 
@@ -112,12 +112,12 @@ pub struct Session<'a> {
     pub rng: fastrand::Rng,
     connection: Option<Client>,
     resume: Option<Resume>,
-    /// Asks for linearizable reads, rather than for a sync before each.
+    /// Whether to request linearizable reads instead of a sync before each read.
     strong: bool,
-    /// Outlives its connections where the client would otherwise end it.
+    /// Whether the session stays open when the client would otherwise close it with the connection.
     detached: bool,
     last_zxid: Zxid,
-    /// When the newest request that was answered was asked: the servers have heard of this session since.
+    /// Invocation time of the last answered request. The servers have seen the session alive since then.
     heard: u64,
     pub last_expired: Option<Expired>,
     /// Watches that have not fired.
@@ -125,7 +125,7 @@ pub struct Session<'a> {
     news: Vec<News>,
 }
 
-/// How long to wait before another server is tried.
+/// Delay before trying another server.
 const RETRY: std::ops::Range<u64> = 5..60;
 
 impl<'a> Session<'a> {
@@ -146,12 +146,12 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// The session may vanish without being closed.
+    /// Allows the session to be abandoned without being closed.
     pub fn that_may_vanish(self) -> Session<'a> {
         Session { detached: true, ..self }
     }
 
-    /// Comes by a connection with this session, or with a new one if it has expired. Tries for as long as it takes.
+    /// Reconnects this session, or opens a new one if it has expired. Retries indefinitely.
     async fn connect(&mut self) {
         while self.connection.is_none() {
             let mut addresses = self.world.addresses.clone();
@@ -203,19 +203,19 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Loses the connection, not the session.
+    /// Drops the connection and leaves the session open.
     pub async fn drop_connection(&mut self) {
         self.hear(true);
         if let Some(client) = &self.connection {
             client.disconnect().await;
             self.last_zxid = self.last_zxid.max(client.last_zxid());
         }
-        // Events until the end.
+        // Collect the remaining events.
         self.hear(true);
         self.connection = None;
     }
 
-    /// Asks for something.
+    /// Sends a request and returns its outcome.
     pub async fn call<T>(&mut self, request: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> Call<T> {
         self.connect().await;
         let client = self.connection.as_ref().expect("just connected");
@@ -231,7 +231,7 @@ impl<'a> Session<'a> {
             Err(Error::Unknown) => Answer::Unknown,
             Err(Error::Refused(code)) => Answer::Refused(code),
             Err(Error::Nonsense(what)) => {
-                self.world.violate(format!("session {session} was answered nonsense: {what}"));
+                self.world.violate(format!("session {session} received an invalid reply: {what}"));
                 Answer::Unknown
             }
         };
@@ -244,7 +244,7 @@ impl<'a> Session<'a> {
         if is_lost && is_spent {
             self.drop_connection().await;
         } else if is_lost {
-            // The client finds another server itself.
+            // The client fails over by itself.
             self.world.count(|counts| counts.moves += 1);
         } else {
             self.heard = self.heard.max(invoked);
@@ -255,7 +255,7 @@ impl<'a> Session<'a> {
             Answer::Unknown => counts.unknown += 1,
         });
         if matches!(answer, Answer::Refused(ErrorCode::ThrottledOp)) {
-            // As asked: a full disk is not filled faster by it.
+            // Back off, so that retries do not add load to a full disk.
             self.rest(5..25).await;
         }
         Call { answer, invoked, returned, session }
@@ -263,17 +263,17 @@ impl<'a> Session<'a> {
 
     // --- watches ---
 
-    /// Remembers that the request just answered left a watch.
+    /// Records the watch that the last request set.
     pub fn waits_for(&mut self, watch: Watch) {
         self.standing.push(watch);
     }
 
-    /// News of watches since the last call.
+    /// Returns the watch updates since the last call.
     pub fn news(&mut self) -> Vec<News> {
         std::mem::take(&mut self.news)
     }
 
-    /// Takes note of events that came before the last answer, or of all.
+    /// Records the events that preceded the last reply, or all events if `all` is set.
     pub fn hear(&mut self, all: bool) {
         for event in self.connection.iter().flat_map(|client| client.events(all)) {
             if let Some(at) = self.standing.iter().position(|watch| watch.is_met_by(&event)) {
@@ -290,7 +290,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// A read that sees everything that was answered before it.
+    /// Performs a read that reflects every previously acknowledged write.
     pub async fn read<T>(&mut self, read: impl AsyncFnOnce(&Client) -> Result<T, Error>) -> Call<T> {
         let strong = self.strong;
         self.call(async move |client| {
@@ -303,13 +303,13 @@ impl<'a> Session<'a> {
         .await
     }
 
-    /// A moment of rest.
+    /// Sleeps for a random time in `millis`.
     pub async fn rest(&mut self, millis: std::ops::Range<u64>) {
         let pause = Duration::from_millis(self.rng.u64(millis));
         tokio::time::sleep(pause).await;
     }
 
-    /// Ends the session. Returns the session and the time of the answer, if there was one.
+    /// Closes the session. Returns the session and the time of the reply, if one arrived.
     pub async fn close(&mut self) -> Option<Expired> {
         let call = self.call(async |client| client.close().await).await;
         self.connection = None;

@@ -1,9 +1,9 @@
-//! Events of the run with their times, for people, and the clock of all histories.
+//! The timestamped event log of a run, and the clock for all histories.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// Says each thing on standard error as it happens, and keeps it for the report. Clones are the same one.
+/// Prints each event to standard error and keeps it for the report. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Timeline {
     started: Instant,
@@ -16,9 +16,9 @@ impl Timeline {
         Timeline { started: Instant::now(), said: Arc::default() }
     }
 
-    /// Time since the start, in nanoseconds: what histories are in.
+    /// Returns the nanoseconds since the start, the time base of all histories.
     pub fn now(&self) -> u64 {
-        // 584 years.
+        // Overflows after 584 years.
         self.started.elapsed().as_nanos() as u64
     }
 
@@ -26,15 +26,15 @@ impl Timeline {
         self.started.elapsed()
     }
 
-    /// Says something.
+    /// Logs an event.
     pub fn say(&self, what: impl AsRef<str>) {
         let line = format!("{:>9.3} {}", self.started.elapsed().as_secs_f64(), what.as_ref());
         eprintln!("{line}");
-        self.said.lock().expect("nobody panics while saying something").push(line);
+        self.said.lock().expect("lock poisoned").push(line);
     }
 
-    /// Everything that was said.
+    /// Returns all logged events.
     pub fn lines(&self) -> Vec<String> {
-        self.said.lock().expect("nobody panics while saying something").clone()
+        self.said.lock().expect("lock poisoned").clone()
     }
 }

@@ -1,4 +1,4 @@
-//! The trees of all servers, read by clients.
+//! Reads and compares the trees of all servers.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -16,8 +16,8 @@ pub type Tree = Subtree;
 /// Pause between two comparisons.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The tree that all servers have. Sessions of vanished clients may end while the tree is read, so the servers get time
-/// to agree.
+/// Returns the tree once it is identical on all servers. Retries, because abandoned sessions may expire during the
+/// reads.
 ///
 /// # Errors
 /// [`Failure::Broken`] if they still differ after [`RECOVERY`], or cannot be read.
@@ -40,10 +40,10 @@ pub async fn compare(addresses: &[SocketAddr]) -> Result<Tree> {
     }
 }
 
-/// Everything that one server has, after a sync.
+/// Reads one server's tree after a sync.
 async fn read(address: SocketAddr) -> Result<Tree> {
     let client = connect(address).await?;
-    let told = |error: Error| Failure::Broken(format!("cannot read what {address} has: {error}"));
+    let told = |error: Error| Failure::Broken(format!("cannot read the tree of {address}: {error}"));
     client.sync("/").await.map_err(told)?;
     let tree = subtree::read(&client, "/").await.map_err(told)?;
     client.close().await.map_err(told)?;
@@ -57,7 +57,7 @@ pub async fn connect(address: SocketAddr) -> Result<Client> {
         match Client::connect(address, &ConnectOptions::default()).await {
             Ok((client, _events)) => return Ok(client),
             Err(error) if started.elapsed() > RECOVERY => {
-                return Err(Failure::Broken(format!("{address} takes no client: {error}")));
+                return Err(Failure::Broken(format!("cannot connect to {address}: {error}")));
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }

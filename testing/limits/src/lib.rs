@@ -1,4 +1,4 @@
-//! What a server must do with a write before it answers, and nothing more: put it into a file, or have another server do so.
+//! The minimum work before a write can be acknowledged: persisting it in a local file or on another server.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -8,12 +8,12 @@ use std::path::Path;
 
 use ostler_storage::CACHED_PIECE;
 
-/// As a segment of Ostler's log.
+/// Size of a segment of Ostler's log.
 pub const FILE_BYTES: u64 = 64 << 20;
 const READ_BYTES: usize = 1 << 20;
 const LENGTH_BYTES: usize = 4;
 
-/// A file that has its length from the beginning, as a segment of Ostler's log. Full, it is written from the start again.
+/// A preallocated file, like a segment of Ostler's log. Writing wraps around when it is full.
 pub struct DurableFile {
     file: File,
     length: u64,
@@ -23,7 +23,7 @@ pub struct DurableFile {
 impl DurableFile {
     pub fn create(path: &Path, length: u64) -> io::Result<DurableFile> {
         let mut file = File::create(path)?;
-        // In pieces, as Ostler does: the kernel has less to do for each later write.
+        // Write in chunks, as Ostler does, which makes later writes cheaper for the kernel.
         vec![0; length as usize].chunks(CACHED_PIECE).try_for_each(|piece| file.write_all(piece))?;
         file.sync_all()?;
         Ok(DurableFile { file, length, at: 0 })
@@ -40,7 +40,7 @@ impl DurableFile {
     }
 }
 
-/// The connection to a second server, which is in [`serve`].
+/// A connection to a replica that runs [`serve`].
 pub struct Second {
     stream: TcpStream,
     out: Vec<u8>,
@@ -62,7 +62,7 @@ impl Second {
         self.stream.write_all(&self.out)
     }
 
-    /// Waits until it is no more than so many writes behind.
+    /// Waits until the replica lags by at most `behind` writes.
     fn wait(&mut self, behind: usize) -> io::Result<()> {
         while self.unanswered > behind {
             self.stream.read_exact(&mut [0; LENGTH_BYTES])?;
@@ -72,7 +72,7 @@ impl Second {
     }
 }
 
-/// Writes what comes from [`Second`] into the file, and then returns its length, until the other end closes.
+/// Persists each write from a [`Second`] and acknowledges it with its length, until the connection closes.
 pub fn serve(mut stream: TcpStream, file: &mut DurableFile) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::with_capacity(READ_BYTES, stream.try_clone()?);
@@ -88,12 +88,12 @@ pub fn serve(mut stream: TcpStream, file: &mut DurableFile) -> io::Result<()> {
     Ok(())
 }
 
-/// Where requests must be before they are answered.
+/// The destinations that must persist requests before they are answered.
 #[derive(Default)]
 pub struct Places {
     pub file: Option<DurableFile>,
     pub second: Option<Second>,
-    /// A majority does not need it, so it may be one write behind.
+    /// Not needed for a majority, so it may lag by one write.
     pub third: Option<Second>,
 }
 
@@ -127,7 +127,7 @@ mod tests {
         let server = std::thread::spawn(move || serve(listener.accept().unwrap().0, &mut file).unwrap());
         let mut places =
             Places { file: Some(DurableFile::create(&own, 8).unwrap()), second: Some(second), third: None };
-        // The third has no room behind the others.
+        // The third write does not fit and wraps around.
         for (bytes, expected) in [("abc", b"abc\0\0\0\0\0"), ("de", b"abcde\0\0\0"), ("wxyz", b"wxyze\0\0\0")]
         {
             places.write(bytes.as_bytes()).unwrap();

@@ -1,6 +1,6 @@
-//! Searches further than the tests do, with all rules: `cargo run -p ostler-model --release --example deep`.
+//! Searches larger bounds than the tests, with all rules: `cargo run -p ostler-model --release --example deep`.
 //!
-//! Takes some minutes and 5 GiB of memory. Words as arguments choose the searches whose names contain them all.
+//! Takes several minutes and 5 GiB of memory. Arguments select the searches whose names contain all of them.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use ostler_model::forwarding::{self, Bounds, Forwarding};
 use ostler_model::lease::{self, Lease};
 use ostler_model::{Model, Verdict, search};
 
-/// No search visits more states.
+/// Maximum number of states per search.
 const LIMIT: usize = 30_000_000;
 
 const CALM: Bounds = Bounds::CALM;

@@ -1,10 +1,10 @@
 //! Runs of one server, their boot numbers, and the sessions they create (invariant 5b).
 //!
 //! A server creates sessions in its *lane*: createSession commands numbered from 1 under a *boot* number, which it
-//! takes when it starts and registers in the log. A session's id is made of both, so that it is never used twice. The
-//! registration carries a *nonce*, drawn at random by each run, because a server that starts again may know less than
-//! the log. Messages of its last run may still be under way, or be committed but not applied here. So a boot number
-//! alone does not say which run has registered it.
+//! picks at startup and registers in the log. A session id combines both, so it is never reused. The registration
+//! carries a random *nonce* per run, because a restarted server may lag behind the log: messages of its previous run
+//! may still be in flight, or committed but not yet applied locally. A boot number alone therefore does not identify
+//! the run that registered it.
 //!
 //! One server runs several times in a row. Messages of a run survive it on an old link. Each run has a client or two
 //! that ask for a session; the leader is abstract, as in [`forwarding`](crate::forwarding).
@@ -14,7 +14,7 @@ use std::fmt;
 use crate::list::List;
 use crate::search::Model;
 
-/// How apply judges the place of a createSession in the lane.
+/// The check that apply makes on a createSession's number in the lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     /// Only last + 1 of the registered boot: the rule.
@@ -30,13 +30,13 @@ pub enum Place {
 /// The rules, each of which can be switched off.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// A run takes only a registration with its own nonce for its own.
+    /// A run recognizes its registration only by its own nonce.
     pub nonce: bool,
     /// A run sends createSession only after its registration was applied.
     pub registers_first: bool,
-    /// Which place a createSession must have.
+    /// The check on a createSession's number.
     pub place: Place,
-    /// A run whose boot number another one has registered takes a larger one.
+    /// A run retries with a larger boot number if another run has registered its number.
     pub tries_again: bool,
 }
 
@@ -46,35 +46,35 @@ impl Rules {
         Rules { nonce: true, registers_first: true, place: Place::NextOfRegisteredBoot, tries_again: true };
 }
 
-/// How far to look.
+/// Bounds of the search.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// Starts of the server after the first.
+    /// Number of server restarts.
     pub restarts: u8,
-    /// Sessions that clients ask each run for.
+    /// Number of session requests per run.
     pub requests: u8,
     pub leader_changes: u8,
-    /// Sessions that end.
+    /// Number of sessions that are closed.
     pub ends: u8,
 }
 
 /// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct Boots {
-    /// Which rules are kept.
+    /// The enabled rules.
     pub rules: Rules,
-    /// How far to look.
+    /// Bounds of the search.
     pub bounds: Bounds,
 }
 
 /// Properties that must hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Property {
-    /// A session id is made only once.
+    /// A session id is never reused.
     IdsAreNew,
     /// A client gets the session that its own request created.
     OwnSession,
-    /// A client gets a session that still lives, as far as its server can know.
+    /// A session that has ended is never revived.
     DeadStaysDead,
 }
 
@@ -82,13 +82,13 @@ impl fmt::Display for Property {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Property::IdsAreNew => "two requests made a session of the same id",
-            Property::OwnSession => "a client was given the session of another one",
-            Property::DeadStaysDead => "an ended session lives again",
+            Property::OwnSession => "a client was given another client's session",
+            Property::DeadStaysDead => "an ended session was revived",
         })
     }
 }
 
-/// One thing that can happen.
+/// A state transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A client asks for a session.
@@ -97,9 +97,9 @@ pub enum Action {
     Reforward,
     /// The server applies the next entry.
     Apply,
-    /// The server stops and starts again, and has to apply its log again.
+    /// The server restarts and has to replay its log.
     Restart {
-        /// How many entries its snapshot covers.
+        /// Number of entries that its snapshot covers.
         applied: u8,
     },
     /// The leader appends the next command from the server.
@@ -111,14 +111,14 @@ pub enum Action {
     /// The next entry is committed.
     Commit,
     ChangeLeader {
-        /// How many uncommitted entries the new leader has.
+        /// Number of uncommitted entries that the new leader has.
         surviving: u8,
     },
     /// The oldest living session ends.
     End,
 }
 
-/// A command in the log or on its way.
+/// A command in the log or in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 enum Command {
     #[default]
@@ -154,7 +154,7 @@ struct Replicated {
 }
 
 impl Replicated {
-    /// Applies a command and says whether it had an effect, and which session it made.
+    /// Applies a command. Returns whether it had an effect, and the session it created, if any.
     fn apply(&mut self, command: Command, rules: &Rules) -> (bool, Option<Session>) {
         match command {
             Command::Nothing => (false, None),
@@ -190,7 +190,7 @@ impl Replicated {
     }
 }
 
-/// The server's present run.
+/// The server's current run.
 #[derive(Clone, Copy, Hash, Default)]
 struct Run {
     /// Its count of starts, which stands for its nonce.
@@ -198,17 +198,17 @@ struct Run {
     boot: u8,
     registered: bool,
     applied: u8,
-    /// Requests that wait, and the numbers they have in the lane.
+    /// Pending requests with their numbers in the lane.
     waiting: List<(u8, u8), 4>,
-    /// Numbers given.
+    /// Count of lane numbers assigned.
     numbered: u8,
-    /// Requests that came.
+    /// Number of requests received.
     asked: u8,
     link: List<Command, 8>,
     must_forward: bool,
 }
 
-/// Everything at one moment.
+/// The complete state of the model.
 #[derive(Clone, Copy, Hash, Default)]
 pub struct State {
     log: List<Command, 24>,
@@ -239,7 +239,7 @@ impl State {
 }
 
 impl Run {
-    /// A new run. It takes the boot number after the newest one that it knows.
+    /// Starts a run with the boot number after the highest known one.
     fn start(nonce: u8, applied: u8, known_boot: u8) -> Run {
         Run { nonce, boot: known_boot + 1, applied, must_forward: true, ..Run::default() }
     }
@@ -375,14 +375,14 @@ impl Model for Boots {
             Action::Ask => {
                 format!("client {} asks run {} for a session", state.requests + 1, state.run.nonce)
             }
-            Action::Reforward => format!("run {} forwards everything it waits for", state.run.nonce),
+            Action::Reforward => format!("run {} forwards all pending commands", state.run.nonce),
             Action::Apply => {
                 let command = state.log[usize::from(state.run.applied)];
                 format!("run {} applies {}", state.run.nonce, in_words(command))
             }
             Action::Restart { applied } => {
                 format!(
-                    "the server starts again, as run {}, having applied {applied} entries",
+                    "the server restarts as run {}, having applied {applied} entries",
                     state.run.nonce + 1
                 )
             }
@@ -390,7 +390,7 @@ impl Model for Boots {
             Action::ProposeLate => {
                 format!("the leader gets {} late and appends it", in_words(state.old_link[0]))
             }
-            Action::LoseOldLink => "what was on old links is lost".to_owned(),
+            Action::LoseOldLink => "messages on old links are lost".to_owned(),
             Action::Commit => {
                 format!("{} is committed", in_words(state.log[usize::from(state.committed)]))
             }
@@ -414,7 +414,7 @@ fn in_words(command: Command) -> String {
     }
 }
 
-/// The present run applies its next entry and sees whether it concerns itself.
+/// Applies the next entry in the current run and handles it if it belongs to this run.
 fn apply(state: &mut State, rules: &Rules) -> Result<(), Property> {
     let command = state.log[usize::from(state.run.applied)];
     let mut replicated = state.replicated_at(state.run.applied, rules);

@@ -1,4 +1,4 @@
-//! Where a zxid's epoch comes from (invariant 10a).
+//! Derivation of a zxid's epoch (invariant 10a).
 //!
 //! Two servers apply the same log: transactions, each of which takes a zxid, and the openings of terms, which take
 //! none. One of them has been there from the beginning. The other restores a snapshot of the first at any moment
@@ -15,7 +15,7 @@ const COUNTER_BITS: u32 = 2;
 /// The epoch that begins with the first entry of a newer term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Epoch {
-    /// The epoch of the last zxid, and one: the rule.
+    /// The epoch of the last zxid plus one: the rule.
     NextOfZxid,
     /// Raft's term.
     Term,
@@ -26,7 +26,7 @@ pub enum Epoch {
 /// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct Zxids {
-    /// Where the epoch comes from.
+    /// The rule that derives the epoch.
     pub epoch: Epoch,
     /// Whether a snapshot holds the last applied term (16).
     pub snapshot_holds_term: bool,
@@ -52,25 +52,25 @@ impl fmt::Display for Property {
     }
 }
 
-/// One thing that can happen.
+/// A state transition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// The next entry is a transaction.
     Transaction,
-    /// The next entry opens a term, larger by this.
+    /// The next entry opens a new term, larger by this amount.
     NewTerm(u8),
     /// The second server restores a snapshot that the first wrote just now.
     Restore,
 }
 
-/// What apply knows about zxids.
+/// The zxid state of one server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Server {
     zxid: u32,
     last_term: u8,
 }
 
-/// The log, as far as it matters, and the two servers.
+/// The relevant part of the log, and the two servers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct State {
     entries: u8,
@@ -151,7 +151,7 @@ impl Model for Zxids {
         false
     }
 
-    /// Nobody ever waits here.
+    /// Always true: this model has no pending requests.
     fn is_settled(&self, _: &State) -> bool {
         true
     }

@@ -1,4 +1,4 @@
-//! How long a server may serve a session, and when the leader may expire it (invariants 8a to 8d).
+//! The serving lease and session expiry (invariants 8a to 8d).
 //!
 //! One server has the session's client. It sends the leader numbered reports; the leader confirms its leadership
 //! with a quorum round and acknowledges them; the send time of the newest acknowledged report is the server's
@@ -7,8 +7,8 @@
 //! log from the server. The server's workers may stall while its core goes on reporting. The client is alive: while
 //! its connection is open it never is silent for as long as T. Once the connection is closed, it stays away.
 //!
-//! Time goes in steps, in each of which everything happens once, and has no end: only how long ago things happened
-//! counts, so the states are finite. [`TIMEOUT`], [`LEASE`] and [`ELECTION`] are in the proportions of the design.
+//! Time advances in steps, in each of which every component acts once. Only the age of events matters, so the state
+//! space is finite. [`TIMEOUT`], [`LEASE`] and [`ELECTION`] have the proportions of the design.
 
 use std::fmt;
 
@@ -17,15 +17,14 @@ use crate::search::Model;
 
 /// T: the session's timeout, in steps.
 pub const TIMEOUT: i8 = 6;
-/// H: how long a contact lasts, T/3 (8b).
+/// H: the duration of a lease, T/3 (8b).
 pub const LEASE: i8 = 2;
-/// After so many steps without the leader its quorum elects another one; after twice as many it steps down.
+/// Steps without the leader after which its quorum elects another. The leader steps down after twice as many.
 pub const ELECTION: i8 = 2;
 
 /// Times are counted from the present step.
 const NOW: i8 = 0;
-/// Times longer ago make no difference, and count as this. It is more than T + T/3, and than any other time that is
-/// compared.
+/// Older times are clamped to this value. Its age exceeds T + T/3 and every other duration that is compared.
 const LONG_AGO: i8 = -12;
 
 /// Events that count as a server's contact.
@@ -62,7 +61,7 @@ pub struct Rules {
     pub interrupted: Interrupted,
     /// A new leader grants T + T/3, not T (8c).
     pub new_leader_grants_more: bool,
-    /// While reports come, silence is measured up to heard-through, not to now (8d).
+    /// While reports arrive, silence is measured up to heard-through, not to now (8d).
     pub silence_to_heard_through: bool,
     /// Before a server closes connections because its lease is over, it reads the requests that have arrived on them
     /// (8d).
@@ -82,7 +81,7 @@ impl Rules {
     };
 }
 
-/// How far to look.
+/// Bounds of the search.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// Whether the client may be silent for up to T - 1, or always sends.
@@ -98,9 +97,9 @@ pub struct Bounds {
 /// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct Lease {
-    /// Which rules are kept.
+    /// The enabled rules.
     pub rules: Rules,
-    /// How far to look.
+    /// Bounds of the search.
     pub bounds: Bounds,
 }
 
@@ -111,8 +110,8 @@ pub enum Property {
     ExpiredIsNotServed,
     /// A session whose client was heard within T, by a server that had a lease, is not expired.
     HeardIsNotExpired,
-    /// A session is not expired while its server does not listen, if the client has sent something within T and the
-    /// server's reports were never interrupted.
+    /// A session is not expired while its server is stalled, if the client has sent a request within T and the server's
+    /// reports were never interrupted.
     StallIsNotSilence,
     /// A read misses no write acknowledged more than H ago.
     NoStalerThanLease,
@@ -123,30 +122,30 @@ impl fmt::Display for Property {
         f.write_str(match self {
             Property::ExpiredIsNotServed => "a session was expired while its server still served it",
             Property::HeardIsNotExpired => "a session was expired less than T after its client was heard",
-            Property::StallIsNotSilence => "a session was expired because its server did not listen",
+            Property::StallIsNotSilence => "a session was expired because its server was stalled",
             Property::NoStalerThanLease => "a read missed a write acknowledged more than H before",
         })
     }
 }
 
-/// What works in one step.
+/// The behaviour of each component in one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Action {
     /// The client sends something.
     client_sends: bool,
     /// The server's workers read their sockets.
     workers_poll: bool,
-    /// Which of the reports under way reach the leader.
+    /// The in-flight reports that reach the leader.
     reports_arrive: Arrive,
     /// Acknowledgements and other messages reach the server.
     acknowledgement_arrives: bool,
-    /// Whether the leader stays.
+    /// The leader's fate in this step.
     leader: Leader,
     /// The log reaches the server, which applies all of it.
     log_arrives: bool,
 }
 
-/// Which of the reports under way reach the leader in a step.
+/// The in-flight reports that reach the leader in a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Arrive {
     All,
@@ -154,18 +153,18 @@ enum Arrive {
     None,
 }
 
-/// Whether the leader stays, in one step.
+/// The leader's fate in one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Leader {
-    /// It reaches its quorum.
+    /// The leader reaches its quorum.
     Confirmed,
-    /// It does not.
+    /// The leader is partitioned from its quorum.
     CutOff,
-    /// Its process ends, which its quorum notices at once.
+    /// The leader's process exits, which its quorum detects immediately.
     Dies,
 }
 
-/// A report on its way.
+/// A report in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 struct Report {
     sent: i8,
@@ -180,14 +179,14 @@ struct Acknowledged {
     commit: i8,
 }
 
-/// Everything at one moment. Times are in steps before [`NOW`], so negative.
+/// The complete state of the model. Times are in steps relative to [`NOW`], so they are negative.
 #[derive(Clone, Copy, Hash)]
 pub struct State {
     // The client and its server.
     last_sent: i8,
     unread: bool,
     last_heard: i8,
-    /// When it last heard the client while it served it.
+    /// Last time the server received from the client while serving it.
     last_answered: i8,
     heard_through: i8,
     serves: bool,
@@ -286,7 +285,7 @@ impl Model for Lease {
         false
     }
 
-    /// Nobody waits in this model, because time always goes on.
+    /// Always true: time always advances, so this model cannot hang.
     fn is_settled(&self, _: &State) -> bool {
         true
     }
@@ -304,14 +303,14 @@ impl Model for Lease {
         say(action.leader == Leader::CutOff, "the leader does not reach its quorum");
         say(action.leader == Leader::Dies && state.leads, "the leader dies, another is elected at once");
         say(action.reports_arrive == Arrive::None, "no report arrives");
-        say(action.reports_arrive == Arrive::Oldest, "of the reports under way only the oldest arrives");
+        say(action.reports_arrive == Arrive::Oldest, "of the reports in flight only the oldest arrives");
         say(!action.acknowledgement_arrives, "nothing from the leader reaches the server");
         if words.is_empty() { "everything works".to_owned() } else { words.join(", ") }
     }
 }
 
 impl State {
-    /// Everything is one step longer ago.
+    /// Ages all timestamps by one step.
     fn time_passes(&mut self) {
         let older = |time: &mut i8| *time = (*time - 1).max(LONG_AGO);
         for time in [
@@ -342,7 +341,7 @@ impl State {
         }
     }
 
-    /// Forgets what cannot matter any more, so that states that differ in nothing else are one.
+    /// Clears fields that no longer matter, so that equivalent states are merged.
     fn forget(&mut self) {
         if !self.leads {
             self.reports.truncate(0);
@@ -367,7 +366,7 @@ impl State {
         }
     }
 
-    /// The leader, and whether the old leader can commit in this step.
+    /// Advances the leader's state. Returns whether the old leader can commit in this step.
     fn leaders(&mut self, leader: Leader) -> bool {
         if leader == Leader::Dies && self.leads {
             self.leads = false;
@@ -387,9 +386,9 @@ impl State {
         quorum
     }
 
-    /// The lease is judged, the client heard and answered, the next report sent.
+    /// Checks the lease, serves the client, and sends the next report.
     fn client_and_server(&mut self, action: Action, rules: &Rules, reads: bool) -> Result<(), Property> {
-        // The connection is closed when the lease is over, and the session does not come back here.
+        // The connection closes when the lease expires, and the session does not reconnect to this server.
         self.serves &= NOW - self.contact <= LEASE;
         if !self.serves {
             // It is closed as soon as its worker runs.
@@ -425,11 +424,11 @@ impl State {
 impl Lease {
     /// Reports go to the leader, acknowledgements and the log to the server.
     fn reports(&self, state: &mut State, action: Action, quorum: bool) {
-        // More than two under way would say nothing new: the newest one matters, and how late it is.
+        // More than two reports in flight add no behaviour: only the newest one and its delay matter.
         if state.reports.len() == 2 {
             state.reports.remove(0);
         }
-        // They go on after the connection is closed.
+        // Reports continue after the connection is closed.
         let (touch, heard_through) = (state.last_heard, state.heard_through);
         state.reports.push(Report { sent: NOW, touch, heard_through });
         let mut newest = None;
@@ -485,7 +484,7 @@ impl Lease {
                 Interrupted::WithoutGrace => state.last_report + TIMEOUT,
             },
             None if self.rules.silence_to_heard_through => {
-                // Expired once a report says that all of T was silent.
+                // Expire once a report shows silence for all of T.
                 if state.reported_through - state.touch >= TIMEOUT { NOW } else { i8::MAX }
             }
             None => state.touch + TIMEOUT,
@@ -510,7 +509,7 @@ impl Lease {
 }
 
 impl State {
-    /// Whether the server's reports have stopped coming, as the leader sees it.
+    /// Whether the leader has stopped receiving the server's reports.
     fn is_interrupted(&self) -> bool {
         NOW - self.last_report_came > 1
     }

@@ -1,11 +1,10 @@
 //! The session rules of Ostler as small models, searched exhaustively.
 //!
-//! Sessions are hard because their rules meet: a write is forwarded again while its duplicate is still on an old link,
-//! an expiry is decided just before the client comes back, a server starts again while its earlier messages are still
-//! under way. Each model here is a world small enough to visit *every* order in which such things can happen. The rules
-//! of the design (`ARCHITECTURE.md`, "Invariants") are switches: with all of them nothing breaks; without one of them
-//! [`search()`] finds the shortest run in which something does. To learn the purpose of a rule, switch it off and read
-//! that run:
+//! Session rules interact: a write is forwarded again while its duplicate is still on an old link, an expiry is decided
+//! just before the client reconnects, a server restarts while its earlier messages are in flight. Each model is small
+//! enough to explore *every* interleaving. The rules of the design (`ARCHITECTURE.md`, "Invariants") are switches: with
+//! all of them every property holds; without one, [`search()`] finds the shortest counterexample. To learn the purpose
+//! of a rule, switch it off and read the trace:
 //!
 //! ```
 //! use ostler_model::forwarding::{Bounds, Forwarding, Property, Rules};
@@ -26,7 +25,7 @@
 //! | [`epoch`] | 10a | zxids on two servers, one of which restores a snapshot |
 //!
 //! `Rules` is a struct of switches. `Bounds` limits the number of faults of each kind. `Property` lists the properties
-//! that must hold. Besides, nobody may hang: from every state a settled one must be reachable without another fault.
+//! that must hold. Liveness is checked too: from every state a settled one must be reachable without another fault.
 //! The tests search small bounds; `cargo run -p ostler-model --release --example deep` larger ones.
 //!
 //! Not modelled: several sessions, watches, changes of membership, drifting clocks, the in-doubt record (5d).

@@ -3,7 +3,7 @@
 use std::hash::{Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 
-/// At most `N` items, in order. A model's bounds say how many there can be; more is a mistake in the model.
+/// At most `N` items, in order. A model's bounds limit the length, so overflow is a bug in the model.
 #[derive(Clone, Copy)]
 pub(crate) struct List<T, const N: usize> {
     length: u8,
@@ -27,7 +27,7 @@ impl<T: Copy + Default, const N: usize> List<T, N> {
         self.length += 1;
     }
 
-    /// Takes out the item at `at`; what follows moves up.
+    /// Removes the item at `at` and shifts the later items down.
     ///
     /// # Panics
     /// If there is no such item.
@@ -45,7 +45,7 @@ impl<T: Copy + Default, const N: usize> List<T, N> {
         }
     }
 
-    /// Keeps the items that `keep` likes.
+    /// Keeps the items for which `keep` returns true.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {
         for at in (0..self.len()).rev() {
             if !keep(&self[at]) {

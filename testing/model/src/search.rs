@@ -1,59 +1,59 @@
-//! Breadth-first search through everything a model can do.
+//! Breadth-first search of a model's state space.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt::{self, Debug, Display};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
-/// A small world: its first state, the possible actions, and the properties that must hold.
+/// A finite model: its initial state, the possible actions, and the properties that must hold.
 pub trait Model {
     /// The facts on which possible actions and properties depend.
     type State: Clone + Hash;
-    /// One thing that can happen in a state.
+    /// A state transition.
     type Action: Copy;
-    /// A property that must hold. [`Display`] describes its breach.
+    /// A property that must hold. [`Display`] describes its violation.
     type Property: Copy + Eq + Debug + Display;
 
-    /// Where every run begins.
+    /// Returns the initial state.
     fn initial(&self) -> Self::State;
 
-    /// Adds everything that can happen in `state`.
+    /// Appends all actions enabled in `state`.
     fn actions(&self, state: &Self::State, actions: &mut Vec<Self::Action>);
 
-    /// What `state` becomes.
+    /// Returns the state after `action`.
     ///
     /// # Errors
     /// The property that `action` breaks.
     fn step(&self, state: &Self::State, action: Self::Action) -> Result<Self::State, Self::Property>;
 
-    /// Whether `action` is a failure of the environment, which nobody may have to wait for.
+    /// Whether `action` is a fault. Progress must never depend on a fault.
     fn is_fault(&self, action: Self::Action) -> bool;
 
-    /// Whether nobody waits for anything. From every state such a state must be reachable without another fault:
-    /// else somebody hangs.
+    /// Whether no request is outstanding. A settled state must be reachable from every state without another fault;
+    /// otherwise the model hangs.
     fn is_settled(&self, state: &Self::State) -> bool;
 
-    /// `action` in words, for a trace.
+    /// Describes `action` for a trace.
     fn describe(&self, state: &Self::State, action: Self::Action) -> String;
 }
 
-/// How a search ended.
+/// The outcome of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict<P> {
-    /// Every reachable state was visited; nothing is broken and nobody hangs.
+    /// Every reachable state was visited, with no violation and no hang.
     Holds,
     /// The property is broken by the last step of the trace.
     Breaks(P),
-    /// At the end of the trace somebody waits, and will for ever although nothing fails any more.
+    /// After the trace, a request stays outstanding forever even without further faults.
     Hangs,
-    /// The limit of states was reached before anything broke. Hangs were not looked for.
+    /// The state limit was reached without a violation. Hangs were not checked.
     Unfinished,
 }
 
 /// The result of a search.
 #[derive(Clone, Debug)]
 pub struct Report<P> {
-    /// How it ended.
+    /// The outcome.
     pub verdict: Verdict<P>,
     /// States visited.
     pub states: usize,
@@ -61,12 +61,12 @@ pub struct Report<P> {
     pub transitions: usize,
     /// Steps of the longest run that leads to a new state.
     pub depth: usize,
-    /// A shortest run that shows the verdict, in words; empty unless something is broken.
+    /// A shortest counterexample, one line per step. Empty if there is none.
     pub trace: Vec<String>,
 }
 
 impl<P: Copy + Eq + Debug + Display> Report<P> {
-    /// Demands that nothing is broken.
+    /// Asserts that all properties hold.
     ///
     /// # Panics
     /// With the trace, if something is, or if the search did not finish.
@@ -74,7 +74,7 @@ impl<P: Copy + Eq + Debug + Display> Report<P> {
         assert!(self.verdict == Verdict::Holds, "{self}");
     }
 
-    /// Demands that `property` is broken.
+    /// Asserts that `property` is violated.
     ///
     /// # Panics
     /// If nothing is broken, or something else.
@@ -82,12 +82,12 @@ impl<P: Copy + Eq + Debug + Display> Report<P> {
         assert!(self.verdict == Verdict::Breaks(property), "expected {property:?}: {self}");
     }
 
-    /// Demands that the search has found a run in which a client or server waits for ever.
+    /// Asserts that the search found a run in which a client or server waits forever.
     ///
     /// # Panics
-    /// If nobody can, or something else is broken.
+    /// If there is no such run, or a property is violated.
     pub fn assert_hangs(&self) {
-        assert!(self.verdict == Verdict::Hangs, "expected that somebody hangs: {self}");
+        assert!(self.verdict == Verdict::Hangs, "expected a hang: {self}");
     }
 }
 
@@ -96,8 +96,8 @@ impl<P: Display> Display for Report<P> {
         match &self.verdict {
             Verdict::Holds => write!(f, "holds")?,
             Verdict::Breaks(property) => write!(f, "broken in {} steps: {property}", self.trace.len())?,
-            Verdict::Hangs => write!(f, "after {} steps somebody waits for ever", self.trace.len())?,
-            Verdict::Unfinished => write!(f, "nothing broken so far, not finished")?,
+            Verdict::Hangs => write!(f, "hangs after {} steps", self.trace.len())?,
+            Verdict::Unfinished => write!(f, "no violation so far, not finished")?,
         }
         write!(f, " ({} states, {} transitions, depth {})", self.states, self.transitions, self.depth)?;
         for (at, step) in self.trace.iter().enumerate() {
@@ -107,7 +107,7 @@ impl<P: Display> Display for Report<P> {
     }
 }
 
-/// How a state was first reached.
+/// The transition that first reached a state.
 #[derive(Clone, Copy)]
 struct Origin {
     parent: u32,
@@ -182,9 +182,10 @@ pub fn search<M: Model>(model: &M, limit: usize) -> Report<M::Property> {
     report
 }
 
-/// The first state from which no settled one can be reached. Afterwards `hopeful` tells from which ones it can.
+/// Returns the first state from which no settled state is reachable. Afterwards `hopeful` marks the states from which
+/// one is.
 fn first_hung(hopeful: &mut [bool], ways_on: &[(u32, u32)]) -> Option<usize> {
-    // Most ways lead to later states, so going backwards needs few rounds.
+    // Most edges lead to later states, so iterating backwards converges in few passes.
     let mut changed = true;
     while changed {
         changed = false;
@@ -198,7 +199,7 @@ fn first_hung(hopeful: &mut [bool], ways_on: &[(u32, u32)]) -> Option<usize> {
     hopeful.iter().position(|hopeful| !hopeful)
 }
 
-/// The run that ends with `last`, in words.
+/// Describes the run that ends with `last`.
 fn trace<M: Model>(model: &M, origins: &[Origin], last: Origin) -> Vec<String> {
     let mut way = vec![last];
     while let Some(&Origin { parent, .. }) = way.last()
@@ -226,7 +227,7 @@ fn number<N: TryFrom<usize>>(count: usize) -> N {
 
 type Fingerprint = (u64, u64);
 
-/// Two states with the same fingerprint are taken for one.
+/// Hashes a state. States with the same fingerprint are treated as equal.
 pub(crate) fn fingerprint(state: &impl Hash) -> Fingerprint {
     let mut hasher = Mixer(0x6a09_e667_f3bc_c908_bb67_ae85_84ca_a73b);
     state.hash(&mut hasher);
@@ -288,7 +289,7 @@ impl Hasher for FirstHalf {
 mod tests {
     use super::*;
 
-    /// Somebody walks from 0 and wants to be at 9. A fault throws them into a pit.
+    /// A walk from 0 to 9. A fault moves the walker into a pit.
     struct Walk {
         pit: Option<u8>,
         wall: Option<u8>,

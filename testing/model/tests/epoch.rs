@@ -1,4 +1,4 @@
-//! Where a zxid's epoch comes from (invariant 10a).
+//! Derivation of a zxid's epoch (invariant 10a).
 
 use ostler_model::epoch::{Epoch, Property, Zxids};
 use ostler_model::{Report, search};

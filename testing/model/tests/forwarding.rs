@@ -1,9 +1,9 @@
-//! Writes on their way (invariants 5 and 6): with all rules nothing breaks, without any of them something does.
+//! Write forwarding (invariants 5 and 6): all properties hold with all rules, and each rule is necessary.
 
 use ostler_model::forwarding::{AtSnapshot, Bounds, Forwarding, Judge, Property, Rules};
 use ostler_model::{Report, search};
 
-/// No test looks at more states.
+/// Maximum number of states per test.
 const LIMIT: usize = 3_000_000;
 
 const CALM: Bounds = Bounds::CALM;
@@ -191,7 +191,7 @@ fn identities_read_again_are_not_those_of_the_write() {
 fn waiting_across_a_snapshot_hangs() {
     let rules = Rules { at_snapshot: AtSnapshot::KeepWaiting, ..Rules::ALL };
     hangs(rules, Bounds { writes: 1, snapshots: 1, ..CALM });
-    // With a second write the answer comes, to the wrong one.
+    // With a second write, a reply arrives but matches the wrong request.
     breaks(rules, Bounds { snapshots: 1, ..CALM }, Property::RepliesInOrder);
 }
 

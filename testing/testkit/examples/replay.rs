@@ -1,4 +1,4 @@
-//! Plays golden exchanges to a running server and says which differ.
+//! Replays golden exchanges against a running server and reports the differences.
 //!
 //!     cargo run -p ostler-testkit --example replay -- [--zookeeper] HOST:PORT FILE...
 //!
@@ -19,14 +19,14 @@ fn main() -> ExitCode {
         }
         _ => Side::Ostler,
     };
-    let [address, files @ ..] = arguments.as_slice() else { return usage("which server?") };
+    let [address, files @ ..] = arguments.as_slice() else { return usage("missing server address") };
     let address = match address.to_socket_addrs().map(|mut addresses| addresses.next()) {
         Ok(Some(address)) => address,
         Ok(None) => return usage(&format!("{address} has no address")),
         Err(error) => return usage(&format!("{address}: {error}")),
     };
     if files.is_empty() {
-        return usage("which files?");
+        return usage("missing scenario files");
     }
     let mut total = Report::default();
     let mut failures = 0;

@@ -1,21 +1,21 @@
-//! Cases of a benchmark, measured two ways by one program: by the clock, with divan, and by counting instructions.
+//! Benchmark cases that one program measures in two ways: wall-clock time with divan, and instruction counts.
 //!
-//! The counting is callgrind's, and `benches/instructions` drives it: `PROGRAM --cases` lists the names,
-//! `PROGRAM --count NAME TIMES` runs one case that often inside [`measured`], the only function callgrind looks at.
+//! `benches/instructions` counts with callgrind: `PROGRAM --cases` lists the names, and `PROGRAM --count NAME TIMES`
+//! runs one case TIMES times inside [`measured`], the only function that callgrind instruments.
 
-/// Runs before the measurement, so that buffers and maps have grown and lazy values exist.
+/// Number of warm-up runs, which grow buffers and maps and initialize lazy values.
 const WARM_UP: u32 = 64;
 
 /// A case: its name, and a function that makes the measured closure.
 #[derive(Clone, Copy)]
 pub struct Case {
-    /// `what of-which`, unique within the program.
+    /// Name of the form `operation variant`, unique within the program.
     pub name: &'static str,
     /// Makes the measured closure. Each call of it does the same work.
     pub prepare: fn() -> Box<dyn FnMut()>,
 }
 
-/// Serves `benches/instructions`, which asks by arguments on the command line. Returns whether there were any.
+/// Handles the command-line arguments of `benches/instructions`. Returns whether there were any.
 ///
 /// # Panics
 /// If there is no such case.
@@ -32,7 +32,7 @@ pub fn counted(cases: &[Case]) -> bool {
             for _ in 0..WARM_UP {
                 run();
             }
-            measured(&mut *run, times.parse().expect("how often is a number"));
+            measured(&mut *run, times.parse().expect("TIMES must be a number"));
         }
         _ => return false,
     }
@@ -48,7 +48,7 @@ pub fn prepared(cases: &[Case], name: &str) -> Box<dyn FnMut()> {
     (case.unwrap_or_else(|| panic!("there is no case {name:?}")).prepare)()
 }
 
-/// Runs `run` so many times.
+/// Calls `run` `times` times.
 #[inline(never)]
 pub fn measured(run: &mut dyn FnMut(), times: u32) {
     for _ in 0..times {

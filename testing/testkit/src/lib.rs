@@ -1,8 +1,8 @@
 //! Tools that the tests of several crates share. Nothing here is part of the server.
 //!
-//! [`golden`] plays exchanges recorded from Apache ZooKeeper to a running server and compares every byte of the
-//! answers. [`linearizability`] judges histories of concurrent operations. [`ports`] are reserved for servers that come
-//! and go. [`cases`] is the frame of the crates' benchmarks.
+//! [`golden`] replays exchanges recorded from Apache ZooKeeper against a running server and compares every byte of the
+//! replies. [`linearizability`] checks histories of concurrent operations. [`ports`] reserves ports for servers that
+//! restart. [`cases`] is the harness of the crates' benchmarks.
 
 pub mod cases;
 pub mod golden;

@@ -1,9 +1,9 @@
-//! Whether a history of concurrent operations could have happened one after the other.
+//! A linearizability checker for histories of concurrent operations.
 //!
-//! The search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memory of Lowe ("Testing
-//! for linearizability", 2017): depth first over the orders that real time allows, remembering which sets of
-//! operations led to which state. Not `stateright`'s tester, which has no such memory: an operation whose outcome is
-//! unknown stays in flight to the end, and a few dozen of them are more orders than it can try.
+//! Uses the search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memoization of Lowe
+//! ("Testing for linearizability", 2017): depth first over the orders that real time allows, caching which sets of
+//! operations led to which state. `stateright`'s tester has no memoization: an operation with an unknown outcome stays
+//! in flight to the end, and a few dozen of them give more orders than it can try.
 //!
 //! ```
 //! use ostler_testkit::linearizability::{Model, Operation, Verdict, check};
@@ -36,7 +36,7 @@
 use std::collections::HashSet;
 use std::hash::Hash;
 
-/// The behaviour of the object without concurrency.
+/// The sequential specification of the object.
 pub trait Model {
     /// The state between operations.
     type State: Clone + Eq + Hash;
@@ -45,11 +45,11 @@ pub trait Model {
     /// An answer.
     type Output;
 
-    /// Before the first operation.
+    /// Returns the state before the first operation.
     fn initial(&self) -> Self::State;
 
-    /// The state after an operation that was answered `output`, or whose answer nobody knows; nothing if it cannot
-    /// have been answered so in `state`.
+    /// Returns the state after an operation with the reply `output` (`None` if unknown), or `None` if that reply is
+    /// impossible in `state`.
     fn step(
         &self,
         state: &Self::State,
@@ -75,12 +75,12 @@ pub struct Operation<I, O> {
 pub enum Verdict {
     /// There is an order that explains every answer.
     Possible,
-    /// There is none.
+    /// No order explains every answer.
     Impossible {
-        /// Most answers that any order explains.
+        /// The largest number of answers that any order explains.
         explained: usize,
     },
-    /// The search was given up.
+    /// The search reached its state limit.
     Undecided,
 }
 
@@ -110,7 +110,7 @@ struct Step<S> {
     taken: Option<usize>,
 }
 
-/// Looks for an order, in at most `max_states` states.
+/// Searches for a valid order, visiting at most `max_states` states.
 pub fn check<M: Model>(model: &M, history: &[Operation<M::Input, M::Output>], max_states: usize) -> Verdict {
     let mut order: Vec<_> = history.iter().collect();
     order.sort_by_key(|operation| operation.invoked);
@@ -118,7 +118,7 @@ pub fn check<M: Model>(model: &M, history: &[Operation<M::Input, M::Output>], ma
 
     let mut done = Done::new(order.len());
     let mut seen = HashSet::new();
-    // Answers explained by the operations that are done, and the most there ever were.
+    // Answers explained by the current prefix, and the maximum so far.
     let (mut explained, mut most) = (0, 0);
     let state = model.initial();
     let mut steps = vec![Step { candidates: candidates(&order, &done), state, taken: None }];
@@ -182,11 +182,11 @@ mod tests {
     enum Input {
         Read,
         Write(u32),
-        /// If the version is the first.
+        /// Compare-and-set: expected version, new value.
         Swap(u32, u32),
     }
 
-    /// Value and version after it; nothing if the version was another one.
+    /// The resulting value and version, or `None` on a version mismatch.
     type Output = Option<(u32, u32)>;
 
     impl Model for Register {
@@ -213,7 +213,7 @@ mod tests {
 
     use Input::{Read, Swap, Write};
 
-    /// Asked, when, and when answered what.
+    /// Input, invocation time, and the time and value of the reply.
     type Case = (Input, u64, Option<(u64, Output)>);
 
     fn judge(history: &[Case]) -> Verdict {
@@ -245,7 +245,7 @@ mod tests {
         possible(&[]);
         possible(&[(Write(1), 0, ok(10, 1, 1)), (Read, 5, ok(6, 0, 0)), (Read, 7, ok(8, 1, 1))]);
         possible(&[(Write(1), 0, ok(10, 1, 2)), (Write(2), 0, ok(10, 2, 1)), (Read, 11, ok(12, 1, 2))]);
-        // Touching counts as overlapping: clocks are that coarse.
+        // Equal timestamps count as overlapping, because clocks are coarse.
         possible(&[(Write(1), 0, ok(10, 1, 1)), (Read, 10, ok(11, 0, 0))]);
     }
 

@@ -1,8 +1,7 @@
-//! Loopback ports for servers that a test starts, stops and starts again.
+//! Loopback ports for servers that a test starts, stops and restarts.
 //!
-//! A port that the kernel chose for a listener that is closed again may be anybody's the moment after: the kernel gives
-//! the same range to outgoing connections, and other tests ask at the same time. These are below that range, and
-//! reserved among all tests of this machine.
+//! A kernel-assigned port can be taken as soon as its listener closes, by an outgoing connection or by another test.
+//! These ports are below the ephemeral range and are reserved across all tests on the machine.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
@@ -12,21 +11,21 @@ use std::ops::{Deref, Range};
 /// Above the ports of well-known services, and below the range that Linux uses for outgoing connections.
 const RANGE: Range<u16> = 10_240..32_000;
 
-/// TCP ports of 127.0.0.1 that nobody listened on and that no other [`Ports`] has, until it is dropped.
+/// Free TCP ports of 127.0.0.1, reserved against other [`Ports`] until this value is dropped.
 #[derive(Debug)]
 pub struct Ports {
     ports: Vec<u16>,
-    /// Nobody speaks UDP here: who holds a UDP port has reserved the TCP port of the same number, and the kernel takes
-    /// the reservation back from a test that is killed.
+    /// Holding a UDP port reserves the TCP port of the same number. The tests use no UDP otherwise, and the kernel
+    /// releases the reservation if a test is killed.
     _reservations: Vec<UdpSocket>,
 }
 
 impl Ports {
-    /// Reserves `count` ports, looking from a random one on.
+    /// Reserves `count` ports, starting the search at a random port.
     ///
     /// # Errors
     ///
-    /// `AddrNotAvailable`: there are not so many.
+    /// `AddrNotAvailable` if fewer than `count` ports are free.
     pub fn reserve(count: usize) -> io::Result<Ports> {
         let width = RANGE.end - RANGE.start;
         let first = (RandomState::new().build_hasher().finish() % u64::from(width)) as u16;

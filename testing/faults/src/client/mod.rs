@@ -1,5 +1,5 @@
-//! The two clients: Ostler's own, and one that others made. Both report the outcome of a request in the same types, so
-//! that judges need not know which client it was.
+//! A common interface to Ostler's client and a third-party client. Both report outcomes in the same types, so the
+//! checkers are independent of the client.
 
 mod own;
 mod stock;
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use ostler_types::{CreateMode, ErrorCode, EventType, SessionId, Stat, Zxid};
 
-/// The maker of a client.
+/// A client implementation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Ostler's.
+    /// Ostler's client.
     Own,
     /// The crate `zookeeper-client`.
     Stock,
@@ -27,33 +27,33 @@ impl std::fmt::Display for Kind {
     }
 }
 
-/// Why a request has no result.
+/// The reason a request has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
-    /// Not carried out, says the server.
+    /// The server rejected the request.
     Refused(ErrorCode),
-    /// Not carried out: it was never sent.
+    /// The request was never sent.
     NotSent,
-    /// Carried out, or not, or yet to be.
+    /// The request may have been applied, or may still be.
     Unknown,
-    /// The server's answer makes no sense.
+    /// The server's reply is invalid for this request.
     Nonsense(String),
 }
 
-/// The reason why there is no session.
+/// The reason a session could not be opened or resumed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConnectError {
-    /// A server says that the session to take up has expired.
+    /// A server reported that the session to resume has expired.
     Expired,
-    /// Nobody can say; to be tried again.
+    /// No server gave a definite reply. The caller should retry.
     NotYet,
 }
 
-/// A session that can be taken up on another connection.
+/// Credentials for resuming a session on another connection.
 #[derive(Clone, Debug)]
 pub struct Resume {
     pub id: SessionId,
-    /// Granted by the server.
+    /// Session timeout negotiated with the server.
     pub timeout: Duration,
     secret: Secret,
 }
@@ -64,35 +64,35 @@ enum Secret {
     Stock(zookeeper_client::SessionInfo),
 }
 
-/// How to connect.
+/// Connection options.
 pub struct Options<'a> {
     pub kind: Kind,
-    /// In the order in which they are to be tried.
+    /// Server addresses, tried in order.
     pub addresses: &'a [SocketAddr],
     pub session_timeout: Duration,
-    /// Whether to ask for linearizable reads.
+    /// Whether to request linearizable reads.
     pub linearizable: bool,
     pub resume: Option<&'a Resume>,
-    /// Newest transaction seen by the session to take up.
+    /// Last zxid seen by the session to resume.
     pub last_zxid: Zxid,
-    /// Whether the session is to outlive the connection that is let go.
+    /// Whether the session stays open when the connection is dropped.
     pub detached: bool,
-    /// The session's watches, to be set again.
+    /// The session's watches, to be registered again.
     pub standing: &'a [Watch],
 }
 
-/// Which watch of a znode.
+/// The type of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub enum WatchKind {
-    /// From exists on a znode that is there.
+    /// Set by exists on an existing znode.
     Data,
-    /// From exists on a znode that is not.
+    /// Set by exists on a missing znode.
     Exist,
-    /// From getChildren.
+    /// Set by getChildren.
     Child,
 }
 
-/// A registration that has not been answered by an event.
+/// A registered watch that has not fired yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
     pub path: String,
@@ -100,29 +100,29 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Whether `event` ends this registration.
+    /// Whether `event` triggers this watch.
     pub fn is_met_by(&self, event: &Event) -> bool {
         let is_of_children = event.kind == EventType::NodeChildrenChanged;
         self.path == event.path && (self.kind == WatchKind::Child) == is_of_children
     }
 }
 
-/// A watch fired.
+/// A watch event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     pub path: String,
     pub kind: EventType,
-    /// The transaction that fired it; unknown if it was found when the watch was armed again.
+    /// The triggering transaction. `None` if the change was detected when the watch was registered again.
     pub zxid: Option<Zxid>,
 }
 
-/// A session on its connections.
+/// A session of either client implementation.
 pub enum Client {
     Own(own::Connection),
     Stock(stock::Connection),
 }
 
-/// Passes a request to the client, whichever it is.
+/// Dispatches a request to the underlying client.
 macro_rules! ask {
     ($client:expr, $operation:ident($($argument:expr),*)) => {
         match $client {
@@ -135,8 +135,8 @@ macro_rules! ask {
 type Result<T> = std::result::Result<T, Error>;
 
 impl Client {
-    /// Resumes a session or opens one, on the first server that can do it. Sets the watches again if the client does
-    /// not do so by itself. Tries for a limited time.
+    /// Resumes or opens a session on the first available server, with a timeout. Registers the watches again unless the
+    /// client does so itself.
     pub async fn connect(options: &Options<'_>) -> std::result::Result<Client, ConnectError> {
         match options.kind {
             Kind::Own => own::Connection::connect(options).await.map(Client::Own),
@@ -151,7 +151,7 @@ impl Client {
         }
     }
 
-    /// Id and password, to resume the session.
+    /// Returns the id and password needed to resume the session.
     pub fn resume(&self) -> Resume {
         match self {
             Client::Own(client) => client.resume(),
@@ -159,7 +159,7 @@ impl Client {
         }
     }
 
-    /// Newest transaction that a reply has shown, as far as the client tells.
+    /// Returns the highest zxid seen in a reply, if the client exposes it.
     pub fn last_zxid(&self) -> Zxid {
         match self {
             Client::Own(client) => client.last_zxid(),
@@ -167,7 +167,7 @@ impl Client {
         }
     }
 
-    /// Whether it is of no more use after a request that was not answered: another one must be made.
+    /// Whether the client is unusable after an unanswered request and must be replaced.
     pub fn is_spent(&self) -> bool {
         match self {
             Client::Own(_) => true,
@@ -175,12 +175,12 @@ impl Client {
         }
     }
 
-    /// Whether the session's watches live on when it is taken up by another one of these.
+    /// Whether the session's watches survive when a new `Client` resumes the session.
     pub fn passes_watches_on(&self) -> bool {
         matches!(self, Client::Own(_))
     }
 
-    /// Events that arrived before the last reply; all of them with `all`.
+    /// Returns the events that arrived before the last reply, or all events if `all` is set.
     pub fn events(&self, all: bool) -> Vec<Event> {
         match self {
             Client::Own(client) => client.events(all),
@@ -188,7 +188,7 @@ impl Client {
         }
     }
 
-    /// Lets the connection go, not the session.
+    /// Drops the connection and leaves the session open.
     pub async fn disconnect(&self) {
         match self {
             Client::Own(client) => client.disconnect().await,
@@ -196,7 +196,7 @@ impl Client {
         }
     }
 
-    /// Ends the session.
+    /// Closes the session.
     pub async fn close(&self) -> Result<()> {
         ask!(self, close())
     }
@@ -205,7 +205,7 @@ impl Client {
         ask!(self, sync())
     }
 
-    /// The path, which for a sequential mode has a number added.
+    /// Creates a znode and returns its path, including the suffix in sequential modes.
     pub async fn create(&self, path: &str, data: &[u8], mode: CreateMode) -> Result<String> {
         ask!(self, create(path, data, mode))
     }
@@ -222,7 +222,7 @@ impl Client {
         ask!(self, get_data(path))
     }
 
-    /// The write needs this version of the znode; -1 stands for any.
+    /// Sets the data if the znode has `version`; -1 matches any version.
     pub async fn set_data(&self, path: &str, data: &[u8], version: i32) -> Result<Stat> {
         ask!(self, set_data(path, data, version))
     }
@@ -231,7 +231,7 @@ impl Client {
         ask!(self, get_children(path, watch))
     }
 
-    /// A multi: sets the data of one znode if another one is there, with version 0. The new version.
+    /// Sets the data of `path` in a multi that checks that `condition` exists at version 0. Returns the new version.
     pub async fn set_data_if(&self, condition: &str, path: &str, data: &[u8]) -> Result<i32> {
         ask!(self, set_data_if(condition, path, data))
     }

@@ -14,14 +14,14 @@ use super::{ConnectError, Error, Event, Options, Result, Resume, Secret, WatchKi
 pub struct Connection {
     client: Client,
     arriving: RefCell<UnboundedReceiver<ostler_client::connection::Event>>,
-    /// Events that have arrived, perhaps after the last reply.
+    /// Received events, possibly including some that followed the last reply.
     events: RefCell<VecDeque<ostler_client::connection::Event>>,
-    /// Position of the last reply among replies and events, if it matters.
+    /// Position of the last reply in the stream of replies and events, if the order matters.
     last_reply: Cell<Option<u64>>,
 }
 
 impl Connection {
-    /// Tries one server.
+    /// Connects to the first address.
     pub async fn connect(options: &Options<'_>) -> std::result::Result<Connection, ConnectError> {
         let timeout = options.session_timeout;
         let resume = options.resume.map(|resume| match &resume.secret {
@@ -58,8 +58,8 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Arms the session's watches again, as stock clients do. If that fails the connection is lost, which the next
-    /// request shows; events that came before are kept, so nothing is told twice.
+    /// Registers the session's watches again, as stock clients do. On failure the connection is lost, which the next
+    /// request detects. Earlier events are kept, so none is delivered twice.
     async fn arm(&self, options: &Options<'_>) {
         let paths = |kind: WatchKind| {
             let of_kind = options.standing.iter().filter(|watch| watch.kind == kind);
@@ -111,8 +111,8 @@ impl Connection {
         .collect()
     }
 
-    /// The position of an event that says that the znode was created. The reply that it is not there does not tell its
-    /// own position, but it was before that; whether other events were before it is not known, and they are taken as if.
+    /// Returns the position of a NodeCreated event for `path`. A NoNode reply carries no position, but must precede
+    /// that event. Other earlier events are assumed to precede the reply.
     fn created(&self, path: &str) -> Option<u64> {
         self.take_arriving();
         let events = self.events.borrow();
@@ -128,7 +128,7 @@ impl Connection {
         self.client.close().await.map_err(told)
     }
 
-    /// A request for which the order of its answer and of events matters.
+    /// Sends a request whose reply must be ordered relative to events.
     async fn read(&self, request: Request<'_>) -> Result<Response> {
         self.last_reply.set(None);
         let reply = self.client.call(&request).await.map_err(told)?;
@@ -194,7 +194,7 @@ fn nonsense(response: &Response) -> Error {
     Error::Nonsense(format!("a read was answered with {response:?}"))
 }
 
-/// The request's outcome.
+/// Converts a client error to a request outcome.
 fn told(error: OwnError) -> Error {
     match error {
         OwnError::NotSent(_) => Error::NotSent,

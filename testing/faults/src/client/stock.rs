@@ -1,4 +1,4 @@
-//! The crate `zookeeper-client`: a session that reconnects to any server and sets its watches again by itself.
+//! Adapter for the crate `zookeeper-client`, which reconnects to any server and re-registers watches itself.
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use super::{ConnectError, Error, Event, Options, Result, Resume, Secret};
 type Watcher = Pin<Box<dyn Future<Output = zk::WatchedEvent>>>;
 
 pub struct Connection {
-    /// Nothing once it is let go: the crate ends a session, or a connection, when its last handle is dropped.
+    /// `None` after disconnecting: the crate closes a session or connection when its last handle is dropped.
     client: RefCell<Option<zk::Client>>,
     session: zk::SessionInfo,
     timeout: Duration,
@@ -22,12 +22,12 @@ pub struct Connection {
     detached: bool,
     cluster: String,
     watchers: RefCell<Vec<Watcher>>,
-    /// The watch that the last request left: its event comes after that request's answer.
+    /// The watch set by the last request. Its event follows the reply to that request.
     newest: RefCell<Option<Watcher>>,
 }
 
 impl Connection {
-    /// Tries all servers, for about as long as the session lasts.
+    /// Tries all servers for about one session timeout.
     pub async fn connect(options: &Options<'_>) -> std::result::Result<Connection, ConnectError> {
         let addresses: Vec<String> = options.addresses.iter().map(ToString::to_string).collect();
         let cluster = addresses.join(",");
@@ -42,13 +42,13 @@ impl Connection {
             connector = connector.with_session(info(resume));
         }
         let client = connector.connect(&cluster).await.map_err(|error| match error {
-            // Without a session to take up this is not the answer to anything.
+            // SessionExpired is meaningful only when resuming a session.
             zk::Error::SessionExpired if options.resume.is_some() => ConnectError::Expired,
             _ => ConnectError::NotYet,
         })?;
         if options.resume.is_some() && client.sync("/").await.is_err() {
-            // The state seen on earlier connections must be seen on this one too. This client does not tell the server
-            // how far it has seen; its documentation says to send a sync.
+            // This connection must see the state seen on earlier ones. The crate does not send its last zxid to the
+            // server; its documentation recommends a sync instead.
             return Err(ConnectError::NotYet);
         }
         Ok(Connection {
@@ -63,7 +63,7 @@ impl Connection {
         })
     }
 
-    /// A handle. Requests are sent in the order in which they are made of it.
+    /// Returns a client handle. Requests are sent in call order.
     fn client(&self) -> Result<zk::Client> {
         self.client.borrow().clone().ok_or(Error::NotSent)
     }
@@ -77,8 +77,8 @@ impl Connection {
         Resume { id: self.session(), timeout: self.timeout, secret }
     }
 
-    /// Whether it has given its session up, or believes that it has ended: it does so too after an answer that says that
-    /// the session has moved, or when nobody answered for 7/5 of the timeout. So only a server that is asked again knows.
+    /// Whether the crate considers the session terminated. It also does so after SessionMoved, or after 7/5 of the
+    /// timeout without a reply, so only a server can confirm an expiry.
     pub fn is_spent(&self) -> bool {
         self.state.peek_state().is_terminated()
     }
@@ -123,7 +123,7 @@ impl Connection {
         }
     }
 
-    /// That it is done nobody tells, but the client comes to an end in good order only then.
+    /// Closes the session. The crate reports no result, but reaches its closed state only on success.
     pub async fn close(&self) -> Result<()> {
         self.watchers.borrow_mut().clear();
         self.newest.take();
@@ -131,7 +131,7 @@ impl Connection {
         drop(gone);
         let mut end = self.ended().await;
         if self.detached && end == zk::SessionState::Closed {
-            // This client cannot close a detached session. Another client takes the session up and closes it.
+            // The crate cannot close a detached session, so a second client resumes the session and closes it.
             let connector = zk::Client::connector().with_session_timeout(self.timeout);
             let again = connector.with_session(self.session.clone()).connect(&self.cluster).await;
             let client = again.map_err(told)?;
@@ -217,7 +217,7 @@ impl Connection {
     }
 }
 
-/// Waits until the last handle that was dropped has had its effect, or the client has given up.
+/// Waits until dropping the last handle has taken effect, or the client has given up.
 async fn ended(mut state: zk::StateWatcher) -> zk::SessionState {
     let mut now = state.state();
     while !now.is_terminated() {
@@ -249,8 +249,8 @@ fn stat(stat: zk::Stat) -> Stat {
     }
 }
 
-/// The request's outcome. The crate does not tell a request that it never sent from one whose answer was lost, nor
-/// whose answer it was that the session has expired: the outcome is unknown then.
+/// Converts a client error to a request outcome. The crate does not distinguish an unsent request from a lost reply, or
+/// show which request SessionExpired belongs to, so these outcomes are unknown.
 fn told(error: zk::Error) -> Error {
     use zk::Error as Zk;
     let code = match error {
@@ -277,7 +277,7 @@ fn told(error: zk::Error) -> Error {
         | Zk::ClientClosed
         | Zk::Timeout
         | Zk::NoHosts
-        // An error of the socket, or too long a silence.
+        // A socket error or a timeout.
         | Zk::Custom(_) => return Error::Unknown,
         other => return Error::Nonsense(other.to_string()),
     };

@@ -1,9 +1,8 @@
 //! The lock recipe. Clients create ephemeral sequential znodes; the lowest holds the lock, and its number is the
 //! fencing token. The holder writes to a resource, in a multi that checks that its znode is there.
 //!
-//! Promised: the resource never sees a token after a higher one, so a client that has lost the lock or its session
-//! writes nothing; each write is applied once; the resource's versions are in the order in which writes were asked for
-//! and answered.
+//! Guarantees: the resource never sees a token after a higher one, so a client that lost the lock or its session cannot
+//! write; each write is applied once; the resource's versions respect the real-time order of the writes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,13 +21,13 @@ pub struct Write {
     /// The value written, which is unique.
     pub value: String,
     pub invoked: u64,
-    /// When it was answered, and the resource's version after it; nothing if the outcome is unknown.
+    /// Reply time and resulting version of the resource, or `None` if the outcome is unknown.
     pub returned: Option<(u64, i32)>,
 }
 
 pub type History = RefCell<Vec<Write>>;
 
-/// Where the holder writes.
+/// Returns the path of the znode that the lock protects.
 pub fn resource(root: &str) -> String {
     format!("{root}-resource")
 }
@@ -52,7 +51,8 @@ pub async fn work(mut session: Session<'_>, root: &str, worker: u32, history: &H
         let Some((name, token)) = wait_for_turn(&mut session, root, &prefix).await else { continue };
         hold(&mut session, root, worker, &name, token, history).await;
         let path = format!("{root}/{name}");
-        // If this fails, the session's end does it, or nobody gets the lock any more, which the round's end shows.
+        // If the delete fails, closing the session releases the lock. Otherwise the lock is stuck, which the end of the
+        // round detects.
         while matches!(
             session.call(async |client| client.delete(&path).await).await.answer,
             Answer::Unknown | Answer::NotSent | Answer::Refused(ErrorCode::ThrottledOp)
@@ -64,7 +64,8 @@ pub async fn work(mut session: Session<'_>, root: &str, worker: u32, history: &H
     session.close().await;
 }
 
-/// Waits until the znode of this attempt is the lowest; its name and token. Nothing if there is none.
+/// Waits until this attempt's znode is the lowest and returns its name and token, or `None` if the znode does not
+/// exist.
 async fn wait_for_turn(session: &mut Session<'_>, root: &str, prefix: &str) -> Option<(String, u64)> {
     loop {
         let call = session.read(async |client| client.get_children(root, false).await).await;
@@ -87,7 +88,7 @@ fn token(name: &str) -> Option<u64> {
     name.rsplit('-').next()?.parse().ok()
 }
 
-/// Writes with a token, until that has been enough or the lock is lost.
+/// Writes with a token a number of times, or until the lock is lost.
 async fn hold(session: &mut Session<'_>, root: &str, worker: u32, name: &str, token: u64, history: &History) {
     let (own, resource) = (format!("{root}/{name}"), resource(root));
     for write in 0..session.rng.u32(1..6) {
@@ -107,7 +108,7 @@ async fn hold(session: &mut Session<'_>, root: &str, worker: u32, name: &str, to
     }
 }
 
-/// Judges a round by its history and the final tree.
+/// Checks the history of a round against the final tree.
 pub fn judge(history: &[Write], tree: &Tree, root: &str) -> Judged {
     let mut judged = Judged::default();
     let mut answered: BTreeMap<i32, &Write> = BTreeMap::new();
@@ -150,7 +151,7 @@ pub fn judge(history: &[Write], tree: &Tree, root: &str) -> Judged {
                 .violation(format!("lock: a token after a higher one: {:?} and then {:?}", pair[0], pair[1]));
         }
     }
-    // Walked backwards: no later version was answered before an earlier one was asked for.
+    // Iterate backwards: no later version may be acknowledged before an earlier one was requested.
     let mut earliest_answer = u64::MAX;
     for write in in_order.iter().rev() {
         if earliest_answer < write.invoked {
@@ -185,7 +186,7 @@ mod tests {
             write(3, "d", 16, Some((19, 4))),
         ];
         assert!(judged(&good, "d", 4).is_empty());
-        // The holder of 1, paused, writes when 2 has begun.
+        // The paused holder of token 1 writes after token 2 was used.
         let bad = [good[0].clone(), good[2].clone(), write(1, "b", 6, Some((20, 4)))];
         assert!(judged(&bad, "b", 4).iter().any(|what| what.contains("a token after a higher one")));
     }

@@ -1,8 +1,7 @@
-//! Sessions that come, go and vanish, each with an ephemeral znode, and clients that list these znodes.
+//! Sessions that are opened, closed and abandoned, each with an ephemeral znode, and clients that list these znodes.
 //!
-//! Promised: the znode is there from its acknowledged creation until the session ends, seen through any server; it is
-//! gone when its session was reported expired, or was closed. No session expires before its timeout (see
-//! [`Session`]).
+//! Guarantees: the znode is visible on every server from its acknowledged creation until the session ends; it is gone
+//! once the session is closed or reported expired. No session expires before its timeout (see [`Session`]).
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,17 +13,17 @@ use super::Judged;
 use crate::session::{Answer, Expired, Session};
 use crate::trees::{Tree, children};
 
-/// A member, as far as it knows itself.
+/// A member's own record of its lifetime.
 #[derive(Clone, Debug, Serialize)]
 pub struct Member {
     pub name: String,
-    /// When its znode was asked for.
+    /// Time at which the create was sent.
     pub invoked: u64,
     /// When its creation was acknowledged.
     pub created: Option<u64>,
-    /// When the newest request of its session that was answered was asked.
+    /// Invocation time of the session's last answered request.
     pub alive: u64,
-    /// When its session was reported expired, or its end acknowledged.
+    /// Time at which the session was reported expired or its close was acknowledged.
     pub ended: Option<u64>,
 }
 
@@ -43,7 +42,7 @@ pub struct History {
     pub looks: Vec<Look>,
 }
 
-/// Is a member, again and again, until the round is over.
+/// Joins and leaves repeatedly until the round is over.
 pub async fn be_member(session: Session<'_>, root: &str, worker: u32, history: &RefCell<History>) {
     let mut session = session.that_may_vanish();
     let world = session.world;
@@ -85,13 +84,13 @@ pub async fn be_member(session: Session<'_>, root: &str, worker: u32, history: &
     session.close().await;
 }
 
-/// Shows that the session is alive; whether it is.
+/// Sends a request to keep the session alive. Returns whether the session is still alive.
 async fn stay(session: &mut Session<'_>, me: SessionId, member: &mut Member) -> bool {
     let call = session.call(async |client| client.exists("/", false).await).await;
     note(session, me, member, call.session, matches!(call.answer, Answer::Done(_)).then_some(call.invoked))
 }
 
-/// Remembers that a request of session `asked` was answered, or that the member's has ended; whether it goes on.
+/// Records a reply to session `asked`, or the end of the member's session. Returns whether the membership continues.
 fn note(
     session: &Session<'_>,
     me: SessionId,
@@ -107,7 +106,7 @@ fn note(
     false
 }
 
-/// Is silent for longer than the timeout, and then checks whether the session has expired.
+/// Stays silent for longer than the timeout, then checks whether the session has expired.
 async fn vanish(session: &mut Session<'_>, me: SessionId, member: &mut Member) {
     session.drop_connection().await;
     let timeout = session.world.session_timeout.as_millis() as u64;
@@ -115,7 +114,7 @@ async fn vanish(session: &mut Session<'_>, me: SessionId, member: &mut Member) {
     stay(session, me, member).await;
 }
 
-/// Deletes the znode; from its acknowledgement on it counts as ended.
+/// Deletes the znode. The membership ends when the delete is acknowledged.
 async fn remove(session: &mut Session<'_>, path: &str, me: SessionId, member: &mut Member) {
     let call = session.call(async |client| client.delete(path).await).await;
     match call.answer {
@@ -143,7 +142,7 @@ pub async fn look(mut session: Session<'_>, root: &str, history: &RefCell<Histor
     session.close().await;
 }
 
-/// Judges a round by its history and the final tree.
+/// Checks the history of a round against the final tree.
 pub fn judge(history: &History, tree: &Tree, root: &str) -> Judged {
     let mut judged = Judged::default();
     let signs = history.members.iter().map(|member| member.ended.unwrap_or(0).max(member.alive));
@@ -201,7 +200,7 @@ mod tests {
             judged(&member, &[(1, false), (6, false), (11, true), (26, true), (40, false), (60, false)])
                 .is_empty()
         );
-        // Between the last sign of life and the reported end it may be either.
+        // Between the last reply and the reported end, both results are valid.
         assert!(judged(&member, &[(45, true)]).is_empty());
         assert!(judged(&member, &[(20, false)])[0].contains("is alive and not there"));
         assert!(judged(&member, &[(60, true)])[0].contains("has ended and is there"));

@@ -1,5 +1,5 @@
-//! Workloads, a module each: the clients' requests, the history of a round, and the judge. Judges see only histories
-//! and the final tree, and share no code with the servers.
+//! The workloads, one module each with its requests, history and checker. Checkers see only the histories and the final
+//! tree, and share no code with the servers.
 
 pub mod lock;
 pub mod membership;
@@ -12,18 +12,18 @@ use ostler_types::ErrorCode;
 
 use crate::session::World;
 
-/// The verdict of a judge.
+/// The result of a checker.
 #[derive(Debug, Default)]
 pub struct Judged {
-    /// Promises that were broken.
+    /// Violated guarantees.
     pub violations: Vec<String>,
-    /// Facts that were held against a promise. A judge that saw none has judged nothing.
+    /// Number of observations checked. Zero makes the result inconclusive.
     pub checked: u64,
-    /// Histories too long to be decided.
+    /// Number of histories too long to check.
     pub undecided: u64,
 }
 
-/// Violations of one judge that are told; more say nothing new.
+/// Maximum number of violations reported per checker.
 const TOLD: usize = 10;
 
 impl Judged {
@@ -34,11 +34,11 @@ impl Judged {
     }
 }
 
-/// Refusals that any request may meet: they say that it was not carried out.
+/// Records a violation unless `code` is an error that any request may receive without being applied.
 fn expected(world: &World, code: ErrorCode) {
     let known = [ErrorCode::ThrottledOp, ErrorCode::SessionExpired, ErrorCode::SessionMoved];
     if !known.contains(&code) {
-        world.violate(format!("a request was refused with {code:?}, which nothing explains"));
+        world.violate(format!("a request was refused with the unexpected error {code:?}"));
     }
 }
 
@@ -48,7 +48,7 @@ mod tests {
 
     use crate::trees::Tree;
 
-    /// Znodes of a path, data and version.
+    /// Builds a tree from (path, data, version) tuples.
     pub fn tree(znodes: &[(&str, &str, i32)]) -> Tree {
         let stat = |version| Stat { version, ..Stat::default() };
         let znode = |&(path, data, version): &(&str, &str, i32)| {

@@ -1,7 +1,7 @@
 //! Sequential znodes that producers create, and consumers delete in order.
 //!
-//! Promised: an item is in the queue once, also if its producer never heard so; it is taken once; nothing acknowledged
-//! is lost; names grow in the order of creation.
+//! Guarantees: an item is enqueued once, even if its producer got no reply; it is dequeued once; no acknowledged item
+//! is lost; names increase in creation order.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,15 +15,15 @@ use crate::trees::{Tree, children};
 
 #[derive(Clone, Debug, Serialize)]
 pub enum Request {
-    /// An item was put in. An answer has its time and the item's name.
+    /// An enqueue. `returned` holds the reply time and the item's name.
     Put { item: String, invoked: u64, returned: Option<(u64, String)> },
-    /// An item was read and deleted; whether it is known that this was done.
+    /// A dequeue: the item was read and a delete was sent.
     Taken { item: String, name: String, acknowledged: bool },
 }
 
 pub type History = RefCell<Vec<Request>>;
 
-/// Works until the round is over: puts and takes in turn.
+/// Alternates between enqueuing and dequeuing until the round is over.
 pub async fn work(mut session: Session<'_>, root: &str, worker: u32, history: &History) {
     let world = session.world;
     let path = format!("{root}/q-");
@@ -62,7 +62,7 @@ async fn take(session: &mut Session<'_>, root: &str, history: &History) {
     let call = session.call(async |client| client.get_children(root, false).await).await;
     let Answer::Done((mut names, _)) = call.answer else { return };
     names.sort();
-    // The first, or one of the first where others are at it too.
+    // Pick one of the first few items, since other consumers compete for them.
     let first = names.len().min(3);
     let Some(name) = (first > 0).then(|| names.swap_remove(session.rng.usize(..first))) else { return };
     let path = format!("{root}/{name}");
@@ -80,7 +80,7 @@ async fn take(session: &mut Session<'_>, root: &str, history: &History) {
     history.borrow_mut().push(Request::Taken { item, name, acknowledged });
 }
 
-/// Judges a round by its history and the final tree.
+/// Checks the history of a round against the final tree.
 pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
     let mut judged = Judged::default();
     let left: Vec<(&str, &str)> = children(tree, root).map(|(name, item, _)| (name, item)).collect();
@@ -132,7 +132,7 @@ pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
             judged.violation(format!("queue: {item}, put in as {name}, is lost"));
         }
     }
-    // Names grow: the largest of those answered before is smaller than any asked for after.
+    // Names increase: each must exceed all names acknowledged before its create was sent.
     let mut by_return = answered.clone();
     by_return.sort_by_key(|(_, returned, _)| *returned);
     answered.sort();

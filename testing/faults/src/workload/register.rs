@@ -1,8 +1,8 @@
 //! Znodes that are created, written, swapped by version and read.
 //!
-//! Promised: all of it is linearizable (semantics, "Order"; reads after a sync or on a session that asked for
-//! linearizable reads), each write is applied once, also if its client never heard of it, and a plain read of a client
-//! never shows less than that client has seen, nor anything that was not there at some time before.
+//! Guarantees: all operations are linearizable (semantics, "Order"; reads after a sync or on a session with
+//! linearizable reads); each write is applied once, even if its client got no reply; a plain read never returns an
+//! older state than its client has seen, or a state that never existed.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,11 +16,11 @@ use crate::client::{Client, Error};
 use crate::session::{Answer, Session};
 use crate::trees::{Tree, children};
 
-/// A key is used for this long, in nanoseconds: outcomes that stay unknown do not add up.
+/// Lifetime of a key in nanoseconds. Rotating keys keeps unknown outcomes from accumulating.
 const WINDOW: u64 = 4_000_000_000;
-/// Keys at a time.
+/// Number of keys in use at a time.
 const KEYS: u64 = 2;
-/// States that are searched for a key's history.
+/// Maximum number of states to search for one key's history.
 const MAX_STATES: usize = 3_000_000;
 
 /// The request.
@@ -28,17 +28,17 @@ const MAX_STATES: usize = 3_000_000;
 pub enum Input {
     Create(u64),
     Write(u64),
-    /// If the version is the first.
+    /// Compare-and-set: expected version, new value.
     Swap(i32, u64),
     Read,
-    /// Without a sync.
+    /// A read without a sync.
     PlainRead,
 }
 
 /// The answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Output {
-    /// The version now.
+    /// The new version.
     Written(i32),
     /// Value and version.
     Value(u64, i32),
@@ -130,7 +130,7 @@ pub async fn work(mut session: Session<'_>, root: &str, worker: u32, history: &H
 async fn read(client: &Client, path: &str) -> Result<Output, Error> {
     let (data, stat) = client.get_data(path).await?;
     let value = String::from_utf8(data).ok().and_then(|text| text.parse().ok());
-    // Data that is no number was never written by a client.
+    // Clients write only numbers, so other data maps to a value that none wrote.
     Ok(Output::Value(value.unwrap_or(u64::MAX), stat.version))
 }
 
@@ -174,7 +174,7 @@ struct Versions {
 }
 
 impl Versions {
-    /// Takes note of all but plain reads.
+    /// Records any request except a plain read.
     fn learn(&mut self, request: &Request) {
         let output = request.returned.map(|(_, output)| output);
         match (request.input, output) {
@@ -189,16 +189,16 @@ impl Versions {
         }
     }
 
-    /// Where they contradict each other, the history is not linearizable.
+    /// Records that `version` has `value`. Conflicting pairs imply a history that is not linearizable.
     fn pair(&mut self, value: u64, version: i32) {
         self.values.entry(version).or_insert(value);
         self.versions.entry(value).or_insert(version);
     }
 
-    /// Why a plain read that returned at `returned` cannot have seen this, or `None`.
+    /// Returns the reason a plain read that returned at `returned` cannot have seen this state, if any.
     fn doubt(&mut self, value: u64, version: i32, returned: u64) -> Option<String> {
         let Some(writer) = self.writers.get(&value) else {
-            return Some("nobody wrote that".into());
+            return Some("no client wrote that value".into());
         };
         if writer.invoked > returned {
             return Some("it was written later".into());
@@ -216,7 +216,7 @@ impl Versions {
     }
 }
 
-/// Judges a round by its history and the final tree.
+/// Checks the history of a round against the final tree.
 pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
     let mut judged = Judged::default();
     let mut keys: BTreeMap<u64, Vec<Operation<Input, Output>>> = BTreeMap::new();
@@ -239,7 +239,7 @@ pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
         let shown = match request.returned {
             Some((_, Output::Written(version) | Output::Value(_, version))) => Some(version),
             Some((_, Output::NoNode)) => Some(-1),
-            // Some version, which it does not say.
+            // The key exists at an unknown version.
             Some((_, Output::NodeExists | Output::BadVersion)) => Some((*seen).max(0)),
             None => None,
         };
@@ -340,7 +340,7 @@ mod tests {
             let history = [request(0, Input::Create(1), 0, created), none(reader)];
             assert_eq!(judge(&history, &tree(1, 0), "/r").violations.is_empty(), good, "{history:?}");
         }
-        // A refusal tells that it is there.
+        // The error code proves that the key exists.
         for (input, output) in
             [(Input::Create(2), Output::NodeExists), (Input::Swap(3, 2), Output::BadVersion)]
         {
@@ -369,7 +369,7 @@ mod tests {
             (2, 1, true),
             (4, 2, true),
             (5, 3, true),
-            // Nobody wrote it.
+            // Never written.
             (9, 1, false),
             (9, 2, false),
             (u64::MAX, 7, false),

@@ -1,7 +1,7 @@
 //! Znodes of unique names that are created and deleted, and lists of all of them.
 //!
-//! Promised: every list shows the elements that were created before it and not deleted. It shows no deleted element,
-//! and none comes back.
+//! Guarantees: every list contains the elements created before it and not deleted. It contains no deleted element, and
+//! deleted elements never reappear.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use super::Judged;
 use crate::session::{Answer, Session};
 use crate::trees::{Tree, children};
 
-/// States that are searched for one element.
+/// Maximum number of states to search for one element.
 const MAX_STATES: usize = 100_000;
 
 /// The operation on an element.
@@ -27,9 +27,9 @@ pub enum Input {
 
 #[derive(Clone, Debug, Serialize)]
 pub enum Request {
-    /// Created or deleted; whether that was done, if it is known.
+    /// A create or delete. `returned` holds the reply time and whether the change was applied.
     Change { element: String, input: Input, invoked: u64, returned: Option<(u64, bool)> },
-    /// Everything that is there.
+    /// A listing of all elements.
     List { invoked: u64, returned: u64, elements: BTreeSet<String> },
 }
 
@@ -113,7 +113,7 @@ impl Model for Element {
     }
 }
 
-/// Judges a round by its history and the final tree.
+/// Checks the history of a round against the final tree.
 pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
     let mut judged = Judged::default();
     let mut elements: BTreeMap<&str, Vec<Operation<Input, bool>>> = BTreeMap::new();
@@ -160,7 +160,7 @@ pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
             Verdict::Impossible { .. } => {
                 let changes: Vec<_> =
                     operations.iter().filter(|operation| operation.input != Input::IsThere).collect();
-                judged.violation(format!("set: {element} is there when it must not be, or not: {changes:?}"));
+                judged.violation(format!("set: {element} is unexpectedly present or missing: {changes:?}"));
             }
             Verdict::Undecided => judged.undecided += 1,
         }
@@ -209,7 +209,7 @@ mod tests {
             let history = [vec![added.clone()], lists.to_vec()].concat();
             assert_eq!(is_good(&history, &["a"]), good);
         }
-        // Sent once, and the server says that it is there: it was carried out twice.
+        // NodeExists for a create that was sent once means that it was applied twice.
         assert!(!is_good(&[change(Input::Add, 0, Some((5, false)))], &["a"]));
         assert!(!is_good(&[list(1, &["b"])], &["b"]), "nobody asked for it");
         assert!(!is_good(&[list(1, &["a"]), change(Input::Add, 10, None)], &["a"]), "not yet");

@@ -1,8 +1,8 @@
-//! Znodes that come, change and go, and clients that leave one-shot watches on them and on their parent.
+//! Znodes that are created, changed and deleted, and clients that set one-shot watches on them and on their parent.
 //!
-//! Promised (semantics, "Order"): a watch fires once, for the first change after the state that its client saw when it
-//! set the watch; its event comes before the client sees that change or a later one; it is not lost when the session
-//! goes to another server, where the client arms it again.
+//! Guarantees (semantics, "Order"): a watch fires once, for the first change after the state its client saw when
+//! setting it; the event arrives before the client sees that change or a later one; the watch survives failover to
+//! another server, where the client registers it again.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,20 +14,20 @@ use super::Judged;
 use crate::client::{self, Client, Event, Watch, WatchKind};
 use crate::session::{Answer, News, Session};
 
-/// Znodes below the parent.
+/// Number of znodes below the parent.
 const ZNODES: u64 = 5;
 
 /// The state of a znode, or of the parent's children, that a client saw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Seen {
     Absent,
-    /// The transactions that created it and changed it last, and its version.
+    /// The znode exists, with these creation and modification zxids and this version.
     There {
         created: i64,
         changed: i64,
         version: i32,
     },
-    /// The transaction that changed the children last, and how often they were changed.
+    /// The zxid of the last change to the children, and the number of such changes.
     Children {
         changed: i64,
         version: i32,
@@ -37,10 +37,10 @@ pub enum Seen {
 /// An observation of a client, in the order of its history.
 #[derive(Clone, Debug, Serialize)]
 pub enum Entry {
-    /// It looked, and left a watch or not. Whether that was after a sync.
+    /// A read. `left` is set if it registered a watch, `synced` if it followed a sync.
     Looked { path: String, seen: Seen, left: bool, synced: bool, at: u64 },
-    /// An event. Its transaction, if it was told, and the kind of event as a number. If it is not `certain` it may also
-    /// have come just after the look that follows.
+    /// An event, with its zxid if known and its numeric type. Unless `certain`, it may have arrived just after the next
+    /// read.
     Event { path: String, kind: i32, zxid: Option<i64>, certain: bool },
     /// The watches that had not fired are gone.
     WatchesGone,
@@ -65,7 +65,7 @@ pub async fn work(mut session: Session<'_>, root: &str, worker: u32, history: &H
             }
             5..=7 => change(&mut session, &path, true).await,
             8 => change(&mut session, &path, false).await,
-            // Events come without being asked for.
+            // Events arrive without a request.
             _ => session.hear(true),
         }
         note(&mut session, &mut log, &mut standing, true);
@@ -101,7 +101,7 @@ async fn change(session: &mut Session<'_>, path: &str, is_to_be: bool) {
     }
 }
 
-/// Looks at a znode or at the children of the root, and leaves a watch if `leave`.
+/// Reads a znode or the children of the root, and sets a watch if `leave`.
 async fn look(
     session: &mut Session<'_>,
     root: &str,
@@ -119,7 +119,7 @@ async fn look(
         Ok(client.exists(path, leave).await?.map_or(Seen::Absent, |stat| Seen::of(&stat)))
     };
     let call = if synced { session.read(ask).await } else { session.call(ask).await };
-    // The stock client does not tell in which order an answer and an event came that it read together.
+    // The stock client does not expose the order of a reply and an event that it read together.
     note(session, log, standing, session.world.client == client::Kind::Own);
     match call.answer {
         Answer::Done(seen) => {
@@ -134,7 +134,7 @@ async fn look(
     }
 }
 
-/// Notes the events of watches.
+/// Records watch events.
 fn note(session: &mut Session<'_>, log: &mut Vec<Entry>, standing: &mut Vec<String>, certain: bool) {
     for news in session.news() {
         match news {
@@ -164,7 +164,7 @@ impl Seen {
         }
     }
 
-    /// The last transaction that this shows.
+    /// Returns the last zxid reflected in this state.
     fn zxid(self) -> Option<i64> {
         match self {
             Seen::Absent => None,
@@ -172,7 +172,7 @@ impl Seen {
         }
     }
 
-    /// Whether a watch that was left when this was seen can fire so.
+    /// Whether a watch set in this state can fire with event type `kind`.
     fn explains(self, kind: i32) -> bool {
         let possible: &[EventType] = match self {
             Seen::Absent => &[EventType::NodeCreated],
@@ -182,8 +182,7 @@ impl Seen {
         possible.iter().any(|&event| event as i32 == kind)
     }
 
-    /// The reason why an event's transaction cannot have been the first change after this state, if the client then saw
-    /// `next`.
+    /// Returns the reason the event cannot be the first change after this state, given that the client then saw `next`.
     fn contradiction(self, kind: i32, zxid: Option<i64>, next: Seen) -> Option<&'static str> {
         if self == next && self != Seen::Absent {
             return Some("nothing has changed");
@@ -211,16 +210,16 @@ impl Seen {
     }
 }
 
-/// A watch that has fired, until its client has looked again.
+/// A watch that has fired, kept until its client's next read.
 struct Fired {
     seen: Seen,
     kind: i32,
     zxid: Option<i64>,
-    /// The next look may have been before the event.
+    /// Set if the next read may have preceded the event.
     loose: bool,
 }
 
-/// Judges a round by what its clients were told.
+/// Checks the reads and events that the clients of a round received.
 pub fn judge(history: &BTreeMap<u32, Vec<Entry>>) -> Judged {
     let mut judged = Judged::default();
     for (worker, log) in history {
@@ -242,7 +241,7 @@ pub fn judge(history: &BTreeMap<u32, Vec<Entry>>) -> Judged {
                     let was_before =
                         fired.get(path.as_str()).is_some_and(|fired| fired.loose && fired.seen == *seen);
                     fired.values_mut().for_each(|fired| fired.loose = false);
-                    // Without a sync another server may answer that lags behind the event.
+                    // Without a sync, the reply may come from a server that lags behind the event.
                     if let (true, false, Some(Fired { seen: before, kind, zxid, .. })) =
                         (*synced, was_before, fired.get(path.as_str()))
                     {

@@ -1,14 +1,14 @@
-//! What reading could cost at least: a server that finds the same frames, on the same loop with the same batching as
-//! Ostler's I/O workers, and answers each with as many bytes as a getData has, knowing nothing.
+//! Lower bound for the cost of reads: a server with the same framing, event loop and batching as Ostler's I/O workers.
+//! It keeps no state and answers each request with a reply the size of a getData response.
 //!
 //! ```text
 //! cargo run --release -p ostler-limits --bin echo -- 127.0.0.1:2281
 //! ostler bench throughput --server 127.0.0.1:2281 --mix get
 //! ```
 //!
-//! Of the protocol there is what `ostler bench` needs: a session for everybody, the xid of each request in its reply, and
-//! for every operation a reply of its form. Znodes whose path is shorter than 16 bytes are missing, so that the load
-//! believes that nothing is left from another.
+//! Implements only the parts of the protocol that `ostler bench` needs: every session is accepted, replies echo the
+//! xid, and each operation gets a well-formed reply. Znodes with paths shorter than 16 bytes are reported missing, so
+//! that the benchmark finds no leftovers from an earlier run.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -26,33 +26,33 @@ use ostler_wire::frame::{DEFAULT_MAX_BUFFER, LENGTH_BYTES, Scan, scan};
 use ostler_wire::{ConnectRequest, ConnectResponse, Limits, OpCode, ReplyWriter, Request, RequestHeader};
 
 const WAKE: Token = Token(usize::MAX);
-/// As in Ostler's worker: bytes read from one socket, readiness events taken, and sockets read in a turn.
+/// As in Ostler's worker: bytes per socket read, readiness events per poll, and sockets read per iteration.
 const READ_BYTES: usize = 64 << 10;
 const EVENTS: usize = 4 << 10;
 const READS_PER_TURN: usize = 128;
-/// Unsent output past which a connection is not read from.
+/// Amount of unsent output at which reading from a connection pauses.
 const OUTPUT_HIGH_WATER: usize = 1 << 20;
-/// The shortest path of a znode that is there, bytes.
+/// Minimum path length of an existing znode, in bytes.
 const SHORTEST_PATH: i32 = 16;
 
-/// Answers what `ostler bench throughput` asks, and does nothing else.
+/// A stub server that only answers the requests of `ostler bench throughput`.
 #[derive(Parser)]
 struct Arguments {
-    /// Where to listen.
+    /// Address to listen on.
     address: SocketAddr,
-    /// Bytes of each znode's data.
+    /// Size of each znode's data in bytes.
     #[arg(long, default_value_t = 100)]
     value_bytes: usize,
-    /// Threads that serve connections; as many as there are processors, but no more than 8, if nothing is said.
+    /// Number of worker threads [default: the number of processors, at most 8].
     #[arg(long, conflicts_with_all = ["file", "second"])]
     workers: Option<usize>,
-    /// Answer requests when they are durable in this file, which is made; on one thread.
+    /// Create this file and reply only after requests are durable in it. Uses one thread.
     #[arg(long)]
     file: Option<PathBuf>,
-    /// Answer requests when the program `second` at this address has made them durable; on one thread.
+    /// Reply only after the program `second` at this address has made requests durable. Uses one thread.
     #[arg(long)]
     second: Option<SocketAddr>,
-    /// Send requests to another program `second` too, which may be one write behind.
+    /// Also send requests to another instance of `second`, which may lag by one write.
     #[arg(long, requires = "second")]
     third: Option<SocketAddr>,
 }
@@ -88,19 +88,19 @@ fn main() -> std::io::Result<()> {
         }
         waker.wake()?;
     }
-    Err(std::io::Error::other("a worker has ended"))
+    Err(std::io::Error::other("a worker thread exited"))
 }
 
 struct Connection {
     stream: TcpStream,
-    /// An edge was seen and the socket has not been read empty since.
+    /// Set from a readiness event until the socket is drained.
     is_readable: bool,
-    /// The peer has ended its side, which shows once.
+    /// Set when the peer has closed its side, which is reported only once.
     is_read_closed: bool,
     is_connected: bool,
-    /// It is closed when its output is written.
+    /// Set when the connection is to be closed after its output is flushed.
     is_closing: bool,
-    /// The beginning of a frame.
+    /// An incomplete frame.
     partial: Vec<u8>,
     out: Vec<u8>,
     sent: usize,
@@ -110,13 +110,13 @@ struct Worker {
     poll: Poll,
     accepted: Receiver<std::net::TcpStream>,
     connections: Vec<Option<Connection>>,
-    /// Places of connections that have ended.
+    /// Slots of closed connections.
     free: Vec<usize>,
     /// Connections with something to read.
     ready: VecDeque<usize>,
     value: Vec<u8>,
     places: Places,
-    /// What this turn has read, and the connections that have answers to it.
+    /// Requests read in this iteration, and the connections with replies to them.
     requests: Vec<u8>,
     answered: Vec<usize>,
 }
@@ -164,9 +164,7 @@ impl Worker {
                 self.read(slot, &mut scratch);
             }
             if !self.answered.is_empty() {
-                self.places
-                    .write(&self.requests)
-                    .expect("nothing can be measured without the disk or the other server");
+                self.places.write(&self.requests).expect("failed to write to the disk or the other server");
                 self.requests.clear();
                 while let Some(slot) = self.answered.pop() {
                     self.flush(slot);
@@ -217,7 +215,7 @@ impl Worker {
 
     fn read(&mut self, slot: usize, scratch: &mut [u8]) {
         let Some(Some(connection)) = self.connections.get_mut(slot) else { return };
-        // The edge stays noted; writing goes on first.
+        // Keep the readable flag and flush output first.
         if connection.out.len() - connection.sent > OUTPUT_HIGH_WATER {
             return;
         }
@@ -225,7 +223,7 @@ impl Worker {
             Ok(0) => self.end(slot),
             Ok(count) => {
                 if count < scratch.len() && !connection.is_read_closed {
-                    // A short read of a stream socket has emptied it.
+                    // A short read means that the socket is drained.
                     connection.is_readable = false;
                 } else {
                     self.ready.push_back(slot);
@@ -273,7 +271,7 @@ impl Worker {
     }
 }
 
-/// The client does not speak the protocol.
+/// A protocol violation by the client.
 struct Violation;
 
 impl Connection {
@@ -291,7 +289,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Answers the whole frames in `bytes`; returns how many bytes those are.
+    /// Answers the complete frames in `bytes` and returns the number of bytes consumed.
     fn answer_all(&mut self, bytes: &[u8], value: &[u8]) -> Result<usize, Violation> {
         let mut used = 0;
         loop {
@@ -349,7 +347,7 @@ impl Connection {
             },
             OpCode::Ping | OpCode::Delete => {}
             OpCode::CloseSession => self.is_closing = true,
-            // No load of reads and simple writes asks for more.
+            // Workloads of reads and simple writes use no other operation.
             _ => return Err(Violation),
         }
         Ok(())

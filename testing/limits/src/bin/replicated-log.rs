@@ -1,13 +1,13 @@
-//! The least cost of writing: the replicated log alone. Three processes have Ostler's consensus and log, and frames
-//! between them as between servers. There are no clients, no sessions and no tree.
+//! Lower bound for the cost of writes: the replicated log alone. Three processes run Ostler's consensus, log and peer
+//! framing, without clients, sessions or a tree.
 //!
 //! ```text
 //! cargo run --release -p ostler-limits --bin replicated-log -- --outstanding 1,256,4096
 //! ```
 //!
-//! The leader makes the commands itself, and keeps a fixed number under way. When commands are committed, as many new
-//! ones enter the log together, in one entry, as with a server's core. Each process has the threads of a server that
-//! writing needs: one for decisions, one for the log, and those of the links.
+//! The leader generates the commands and keeps a fixed number in flight. Committed commands are replaced by new ones,
+//! batched into one entry as in a server's core. Each process runs the threads of a server's write path: consensus, log
+//! and peer links.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read, Write};
@@ -25,49 +25,49 @@ use ostler_replication::{Nodes, Output, PeerMessage, Recovered, Replicator, Sett
 use ostler_storage::{Batch, DataDir, Entry, ExpectIdentity, HardState, Identity, Log, LogOptions, RealDisk};
 use ostler_types::NodeId;
 
-/// A server's raft clock.
+/// Raft tick interval, as in the server.
 const TICK: Duration = Duration::from_millis(50);
-/// The node that leads.
+/// Id of the leader.
 const LEADER: u64 = 1;
 const NODES: [u64; 3] = [1, 2, 3];
-/// As the server's core and log thread have them.
+/// The same limits as in the server's core and log thread.
 const MAX_EVENTS_PER_TURN: usize = 4096;
 const MAX_APPEND_BYTES: usize = 8 << 20;
-/// As the server's links have them.
+/// The same limits as in the server's peer links.
 const FRAME_HEADER: usize = 8;
 const MAX_FRAME_BYTES: usize = (64 << 20) + (64 << 10);
 const WRITE_BYTES: usize = 256 << 10;
-/// With more segments than this, old ones are used again, as after a snapshot.
+/// Number of segments above which old ones are recycled, as after a snapshot.
 const SEGMENTS: usize = 4;
-/// Entries that always stay in the log.
+/// Number of entries always kept in the log.
 const KEEP_ENTRIES: u64 = 1024;
-/// Largest entry, bytes; the rest waits for the next.
+/// Maximum entry size in bytes. Remaining commands go into the next entry.
 const MAX_ENTRY_BYTES: usize = 1 << 20;
-/// User and system time in `/proc/PID/stat` are in units of so many microseconds on every Linux of today.
+/// Unit of user and system time in `/proc/PID/stat` on current Linux, in microseconds.
 const CPU_TICK_US: u64 = 10_000;
 
 /// Measures three processes that replicate a log and do nothing else.
 #[derive(Parser)]
 struct Arguments {
-    /// Commands under way at a time; each in a run of its own.
+    /// Numbers of commands in flight; each is measured in a separate run.
     #[arg(long, value_delimiter = ',', default_value = "1,256,4096", value_parser = clap::value_parser!(u32).range(1..))]
     outstanding: Vec<u32>,
-    /// How long to measure.
+    /// Duration of the measurement in seconds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: u64,
-    /// How long to run before that, seconds.
+    /// Duration of the warm-up in seconds.
     #[arg(long, default_value_t = 1)]
     warmup: u64,
-    /// Bytes of a command; a setData of 100 bytes has about so many in the log.
+    /// Command size in bytes. The default matches a logged setData of 100 bytes.
     #[arg(long, default_value_t = 176, value_parser = clap::value_parser!(u32).range(1..=65536))]
     command_bytes: u32,
     /// Ports on 127.0.0.1, one per process.
     #[arg(long, value_delimiter = ',', default_value = "2381,2382,2383")]
     ports: Vec<u16>,
-    /// Where the logs are, in a directory that is removed afterwards; on the disk that is to be measured.
+    /// Directory on the disk to measure. The logs go into a temporary subdirectory.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Be one of the processes.
+    /// Run as this node.
     #[arg(long, hide = true, value_parser = clap::value_parser!(u64).range(1..=3))]
     node: Option<u64>,
 }
@@ -77,7 +77,7 @@ type Failure = Box<dyn std::error::Error>;
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.ports.len() != NODES.len() {
-        eprintln!("--ports: there are three processes");
+        eprintln!("--ports: exactly three ports are required");
         return ExitCode::from(2);
     }
     let done = match arguments.node {
@@ -93,7 +93,7 @@ fn main() -> ExitCode {
 
 // --- the measurement ---
 
-/// Processes that end with this.
+/// Child processes that are killed on drop.
 struct Processes(Vec<Child>);
 
 impl Drop for Processes {
@@ -118,7 +118,7 @@ fn measure(arguments: &Arguments) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Operations per second, and microseconds of all processes for each.
+/// Returns operations per second, and the CPU microseconds per operation of all processes together.
 fn measure_one(arguments: &Arguments, outstanding: u32) -> Result<(f64, f64), Failure> {
     let directory = tempfile::tempdir_in(&arguments.dir)?;
     let ports: Vec<String> = arguments.ports.iter().map(u16::to_string).collect();
@@ -140,7 +140,7 @@ fn measure_one(arguments: &Arguments, outstanding: u32) -> Result<(f64, f64), Fa
     }
     let leader = processes.0.last_mut().and_then(|child| child.stdout.take()).ok_or("no output")?;
     let mut lines = BufReader::new(leader).lines();
-    let mut next = || lines.next().ok_or("the leader has ended")?.map_err(Failure::from);
+    let mut next = || lines.next().ok_or("the leader exited")?.map_err(Failure::from);
     let cpu_us =
         |processes: &Processes| processes.0.iter().map(|child| cpu_us(child.id())).sum::<Result<u64, _>>();
     next()?;
@@ -165,18 +165,18 @@ fn cpu_us(pid: u32) -> Result<u64, Failure> {
 enum Event {
     Message(PeerMessage),
     Persisted(u64),
-    /// A link or the log has ended, with why.
+    /// A link or the log failed, with the reason.
     Broken(String),
 }
 
-/// A round for the log.
+/// A batch of work for the log thread.
 struct Round {
     number: u64,
     batch: Batch,
     then_send: Vec<PeerMessage>,
 }
 
-/// The sending ends of the links, by node id less one; none to itself.
+/// Senders of the links, indexed by node id minus one. `None` for this node.
 type Links = Vec<Option<Sender<Bytes>>>;
 
 fn be_node(arguments: &Arguments, node: u64) -> Result<(), Failure> {
@@ -221,7 +221,7 @@ fn spawn(
     let events = events.clone();
     thread::spawn(move || {
         if let Err(error) = work(&events) {
-            // Without the thread that decides the process ends anyway.
+            // If the consensus thread is gone, the process is exiting anyway.
             let _ = events.send(Event::Broken(format!("{what}: {error}")));
         }
     });
@@ -233,7 +233,7 @@ fn open_log(dir: &Path, node: u64) -> Result<Log, Failure> {
     Ok(data_dir.recover(identity, LogOptions::default())?.log)
 }
 
-/// One write and at most one fsync for all rounds that wait; then what depended on them.
+/// Persists all queued rounds with one write and at most one fsync, then releases the work that depended on them.
 fn write_log(
     mut log: Log,
     rounds: &Receiver<Round>,
@@ -260,7 +260,7 @@ fn write_log(
     Ok(())
 }
 
-/// Queues messages. A link that has ended has said so.
+/// Queues messages. A failed link has already reported its error.
 fn post(links: &Links, messages: Vec<PeerMessage>) {
     for message in messages {
         if let Some(Some(link)) = links.get(message.to().0 as usize - 1) {
@@ -271,7 +271,7 @@ fn post(links: &Links, messages: Vec<PeerMessage>) {
     }
 }
 
-/// Writes what waits, as much as possible at once.
+/// Sends queued frames in batches that are as large as possible.
 fn send(port: u16, frames: &Receiver<Bytes>) -> Result<(), Failure> {
     let started = Instant::now();
     let mut stream = loop {
@@ -310,29 +310,29 @@ fn receive(stream: TcpStream, events: &Sender<Event>) -> Result<(), Failure> {
         let length = [l0, l1, l2, l3];
         let bytes = u32::from_le_bytes(length) as usize;
         if bytes > MAX_FRAME_BYTES {
-            return Err("a frame that is too long".into());
+            return Err("frame too long".into());
         }
         let mut payload = Vec::new();
         if stream.by_ref().take(bytes as u64).read_to_end(&mut payload)? != bytes {
-            return Err("a frame that is cut".into());
+            return Err("truncated frame".into());
         }
         if crc32c::crc32c_append(crc32c::crc32c(&length), &payload) != u32::from_le_bytes(checksum) {
-            return Err("a frame that was changed on its way".into());
+            return Err("frame checksum mismatch".into());
         }
         events.send(Event::Message(PeerMessage::decode(payload.into())?))?;
     }
     Ok(())
 }
 
-/// The commands of the leader.
+/// The leader's load generator.
 struct Load {
-    /// Commands that are not under way.
+    /// Number of commands that may still be proposed.
     free: usize,
     command_bytes: usize,
     warmup: Duration,
     seconds: Duration,
     committed: u64,
-    /// Time when the leader began to lead; time when the measurement began, and the commands committed by then.
+    /// Time at which this node became leader; start of the measurement, with the commands committed by then.
     led: Option<Instant>,
     began: Option<(Instant, u64)>,
     commands: Bytes,
@@ -353,11 +353,11 @@ impl Load {
         }
     }
 
-    /// Everything that can be under way, in as few entries as there may be.
+    /// Proposes commands up to the in-flight limit, in as few entries as possible.
     fn propose(&mut self, replicator: &mut Replicator) {
         while self.free > 0 {
             let count = self.free.min(self.commands.len() / self.command_bytes);
-            // Copied, as commands are once on their way into an entry.
+            // Copy once, as the server does when it builds an entry.
             let entry = Bytes::copy_from_slice(&self.commands[..count * self.command_bytes]);
             if replicator.propose(vec![entry]).is_err() {
                 return;
@@ -371,7 +371,7 @@ impl Load {
         self.committed += (bytes / self.command_bytes) as u64;
     }
 
-    /// Says when the measurement begins and, when it ends, how much was committed.
+    /// Reports the start of the measurement and, at its end, the number of committed commands.
     fn tell(&mut self, now: Instant) {
         let led = *self.led.get_or_insert(now);
         match self.began {
@@ -392,7 +392,7 @@ struct Node {
     replicator: Replicator,
     links: Arc<Links>,
     rounds: Sender<Round>,
-    /// The last round the log was given, and the last that is durable.
+    /// The last round sent to the log, and the last durable one.
     sent: u64,
     persisted: u64,
     load: Option<Load>,
@@ -419,7 +419,7 @@ impl Node {
             while let Some(output) = self.replicator.poll() {
                 self.perform(output)?;
             }
-            // Committed commands have made room for new ones.
+            // Committed commands free capacity for new ones.
             if self.load.as_ref().is_some_and(|load| load.free > 0 && self.replicator.is_leader()) {
                 continue;
             }

@@ -1,4 +1,5 @@
-//! The second of two servers: it makes durable what `echo --second` sends, says so, and ends with that.
+//! A minimal replica: persists and acknowledges the data that `echo --second` sends, and exits when the connection
+//! closes.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -6,12 +7,12 @@ use std::path::PathBuf;
 use clap::Parser;
 use ostler_limits::{DurableFile, FILE_BYTES, serve};
 
-/// Makes durable what one `echo --second` sends.
+/// Persists the data that one `echo --second` sends.
 #[derive(Parser)]
 struct Arguments {
-    /// Where to listen.
+    /// Address to listen on.
     address: SocketAddr,
-    /// A new file, on the disk that is to be measured.
+    /// File to create on the disk to measure.
     #[arg(long)]
     file: PathBuf,
 }

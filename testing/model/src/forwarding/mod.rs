@@ -1,17 +1,17 @@
-//! A session's writes on their way through servers, links and leaders (invariants 5 and 6).
+//! Forwarding of a session's writes through servers, links and leaders (invariants 5 and 6).
 //!
-//! One client keeps up to a few writes in flight on a connection to one of two servers, and reconnects to either when
-//! it loses that connection. Servers forward the client's requests to the leader, which is abstract: it appends them to
-//! the log, in any order of the two links. Entries commit in order, and each server applies committed ones in order,
-//! when it likes. A client is answered by the server that has its connection.
+//! One client keeps a few writes in flight on a connection to one of two servers, and reconnects to either when it
+//! loses the connection. Servers forward requests to an abstract leader, which appends them to the log in any
+//! interleaving of the two links. Entries commit in order, and each server applies them in order at its own pace. The
+//! server that holds the connection sends the reply.
 //!
-//! What can go wrong, each as often as the [`Bounds`] say: the client loses its connection and the server does not
-//! notice (*half-open*); the leader changes, and any number of uncommitted entries survives; a link breaks, and its
-//! messages may still arrive, late and in part; the leader drops a forwarded command; a server crashes; a server
-//! installs a snapshot instead of applying entries; the leader expires the session.
+//! Faults, each limited by [`Bounds`]: the client loses its connection and the server does not notice (*half-open*);
+//! the leader changes, and any number of uncommitted entries survives; a link breaks, and its messages may still
+//! arrive, late and in part; the leader drops a forwarded command; a server crashes; a server installs a snapshot
+//! instead of applying entries; the leader expires the session.
 //!
-//! Each field of [`Rules`] is one rule of the design. With all of them nothing breaks; without any of them
-//! something does, which `tests/forwarding.rs` shows one by one.
+//! Each field of [`Rules`] is one rule of the design. With all rules, every property holds. `tests/forwarding.rs` shows
+//! that removing any one rule violates a property.
 
 mod state;
 mod words;
@@ -22,25 +22,25 @@ use std::fmt;
 pub use state::State;
 pub use world::Action;
 
-/// How a write's sequence number is judged when it is applied.
+/// The check that apply makes on a write's sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judge {
     /// Only last + 1 of the current generation applies: the rule.
     ExactlyNext,
     /// Any larger number applies, as if there were no gaps.
     AnyLarger,
-    /// Numbers are not looked at.
+    /// Sequence numbers are ignored.
     Everything,
 }
 
 /// Treatment of the clients' connections when a server installs a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AtSnapshot {
-    /// It closes them first: the rule.
+    /// The server closes them first: the rule.
     Close,
-    /// It keeps them and goes on waiting for outcomes.
+    /// The server keeps them and continues to wait for outcomes.
     KeepWaiting,
-    /// It keeps them, and answers the writes that the snapshot's last sequence shows to be applied.
+    /// The server keeps them and answers the writes that the snapshot's last sequence shows as applied.
     AnswerIfSeen,
 }
 
@@ -63,9 +63,9 @@ pub struct Rules {
     pub late_connect_requests_are_discarded: bool,
     /// A change of (leader, term) makes a server forward everything pending again (6a).
     pub leader_change_reforwards: bool,
-    /// So does a broken link (6a).
+    /// A broken link makes a server forward all pending commands again (6a).
     pub broken_link_reforwards: bool,
-    /// A leader that drops a numbered request says so (6a).
+    /// A leader that drops a numbered request sends a refusal (6a).
     pub drops_are_refusals: bool,
     /// A refusal makes the server forward everything pending again (6a).
     pub refusal_reforwards: bool,
@@ -77,7 +77,7 @@ pub struct Rules {
     pub identities_are_captured: bool,
     /// Treatment of connections at a snapshot (6b).
     pub at_snapshot: AtSnapshot,
-    /// lastZxidSeen is judged after the attach was applied, not before (5c).
+    /// lastZxidSeen is validated after the attach is applied, not before (5c).
     pub zxid_judged_after_attach: bool,
 }
 
@@ -134,7 +134,7 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// Two writes, and nothing goes wrong.
+    /// Two writes and no faults.
     pub const CALM: Bounds = Bounds {
         writes: 2,
         closes: false,
@@ -171,7 +171,7 @@ pub enum Property {
     KnownOutcomesOnly,
     /// An answered write stays in the log.
     AcknowledgedStays,
-    /// A session that ended stays dead.
+    /// A session that has ended is never revived.
     DeadStaysDead,
     /// An expiry ends no session that was attached after the decision.
     NoWrongKill,
@@ -179,7 +179,7 @@ pub enum Property {
     NotThrownOutByItself,
     /// A client's newest connection is closed because of an older one's attach at most once for each one lost.
     OneReconnectMore,
-    /// A client is turned away only if its zxid is really from elsewhere.
+    /// A client is rejected only if its zxid really belongs to another history.
     NotTurnedAway,
 }
 
@@ -198,11 +198,11 @@ impl fmt::Display for Property {
                 "a request was answered by a server that does not know its outcome"
             }
             Property::AcknowledgedStays => "an answered write is not in the log",
-            Property::DeadStaysDead => "an ended session lives again",
+            Property::DeadStaysDead => "an ended session was revived",
             Property::NoWrongKill => "an expiry killed a session that was attached after it was decided",
             Property::NotThrownOutByItself => "a client's connection was closed because of its own attach",
             Property::OneReconnectMore => "a lost connection cost more than one further reconnect",
-            Property::NotTurnedAway => "a client was turned away for a zxid that its ensemble had given it",
+            Property::NotTurnedAway => "a client was rejected for a zxid that its ensemble had given it",
         })
     }
 }
@@ -210,8 +210,8 @@ impl fmt::Display for Property {
 /// The model: [`search`](crate::search()) it.
 #[derive(Clone, Copy, Debug)]
 pub struct Forwarding {
-    /// Which rules are kept.
+    /// The enabled rules.
     pub rules: Rules,
-    /// How far to look.
+    /// Bounds of the search.
     pub bounds: Bounds,
 }

@@ -6,15 +6,15 @@ use crate::list::List;
 /// One of the client's writes, from 1. The client never repeats one. A write without an answer stays in doubt.
 pub(super) type Write = u8;
 
-/// A command in the log, or on its way to it.
+/// A command in the log or in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) enum Command {
-    /// An empty place of a list. Never sent.
+    /// Filler for unused list slots. Never sent.
     #[default]
     Nothing,
     /// Create the session for this connection of the client.
     Create { server: u8, connection: u8 },
-    /// Make this connection the session's.
+    /// Attach the session to this connection.
     Attach { server: u8, connection: u8, seen_generation: u8 },
     /// A write, with its number and the identities it is made under.
     Write { generation: u8, sequence: u8, write: Write, identities: u8, closes: bool },
@@ -22,14 +22,14 @@ pub(super) enum Command {
     Expire { generation: u8 },
 }
 
-/// What applying a command came to.
+/// The result of applying a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It had its effect.
+    /// The command took effect.
     Done,
     /// There is no such session any more.
     NoSession,
-    /// It is void: a duplicate, a gap, of another generation.
+    /// The command is ignored: a duplicate, after a gap, or of another generation.
     Void,
 }
 
@@ -37,17 +37,17 @@ pub(super) enum Outcome {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Session {
     pub(super) lives: bool,
-    /// How many sessions the first server's lane has created.
+    /// Number of sessions created in the first server's lane.
     pub(super) lane: u8,
     pub(super) generation: u8,
     /// Last applied sequence of that generation.
     pub(super) sequence: u8,
-    /// The client's connection that owns the session. Only properties look at it.
+    /// The client connection that owns the session. Used only to check properties.
     pub(super) connection: u8,
 }
 
 impl Session {
-    /// Applies one command, on every server alike.
+    /// Applies one command, identically on every server.
     pub(super) fn apply(&mut self, command: Command, rules: &Rules) -> Outcome {
         match command {
             Command::Nothing => Outcome::Void,
@@ -103,7 +103,7 @@ pub(super) struct Pending {
     pub(super) identities: u8,
 }
 
-/// Something a client has sent on a connection.
+/// A request that the client has sent on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) enum Request {
     #[default]
@@ -120,13 +120,13 @@ pub(super) struct Connection {
     pub(super) creates: bool,
     /// Whether its ConnectRequest has been handled.
     pub(super) handled: bool,
-    /// The generation seen then.
+    /// The generation seen when the ConnectRequest was handled.
     pub(super) seen_generation: u8,
     /// Its generation, 0 until its attach is applied.
     pub(super) generation: u8,
-    /// How many writes it has numbered.
+    /// Number of writes assigned a sequence number.
     pub(super) numbered: u8,
-    /// How many identities it has added.
+    /// Number of identities added.
     pub(super) identities: u8,
     pub(super) received: List<Request, 6>,
     pub(super) pending: List<Pending, 4>,
@@ -144,9 +144,9 @@ pub(super) struct Server {
     /// Entries of [`State::log`] that it has applied.
     pub(super) applied: u8,
     pub(super) connections: List<Connection, 4>,
-    /// Commands on their way to the leader.
+    /// Commands in flight to the leader.
     pub(super) link: List<Command, 8>,
-    /// Commands that were on their way when the link broke or the leader changed. They may still arrive.
+    /// Commands that were in flight when the link broke or the leader changed. They may still arrive.
     pub(super) old_link: List<Command, 8>,
     /// Whether everything pending has to be forwarded again before anything else is.
     pub(super) must_reforward: bool,
@@ -161,43 +161,43 @@ pub(super) enum Phase {
     Connected,
     /// It has no connection and is going to open one.
     Disconnected,
-    /// It knows that its session has ended.
+    /// The client has learned that its session has ended.
     Ended,
 }
 
-/// The client. Some fields are for properties alone.
+/// The client. Some fields are used only to check properties.
 #[derive(Clone, Copy, Hash, Default)]
 pub(super) struct Client {
     pub(super) phase: Phase,
     /// Its newest connection.
     pub(super) connection: u8,
     pub(super) has_session: bool,
-    /// How many writes it has sent.
+    /// Number of writes sent.
     pub(super) sent: u8,
     /// The writes that were answered, as bits.
     pub(super) answered: u8,
-    /// How many identities it has added.
+    /// Number of identities added.
     pub(super) identities: u8,
-    /// How many entries of [`State::log`] the newest state covers that it has seen.
+    /// Number of entries of [`State::log`] covered by the newest state the client has seen.
     pub(super) seen: u8,
-    /// On which connection each write was sent.
+    /// The connection on which each write was sent.
     pub(super) sent_on: [u8; 5],
-    /// Under how many identities.
+    /// The number of identities when each write was sent.
     pub(super) sent_under: [u8; 5],
 }
 
-/// The client's writes in the committed log. Only properties look at this.
+/// The client's writes in the committed log. Used only to check properties.
 #[derive(Clone, Copy, Hash, Default)]
 pub(super) struct History {
     /// The applied writes, as bits.
     pub(super) applied: u8,
     pub(super) newest: Write,
     pub(super) ended: bool,
-    /// How often an attach has cost the client its newest connection.
+    /// Number of times an attach closed the client's newest connection.
     pub(super) thrown_out: u8,
 }
 
-/// How often things have gone wrong so far.
+/// Counts of the faults so far.
 #[derive(Clone, Copy, Hash, Default)]
 pub(super) struct Faults {
     pub(super) connection_losses: u8,
@@ -209,14 +209,14 @@ pub(super) struct Faults {
     pub(super) expiries: u8,
 }
 
-/// Everything at one moment.
+/// The complete state of the model.
 #[derive(Clone, Copy, Hash, Default)]
 pub struct State {
     /// The session before the first entry of `log`.
     pub(super) base: Session,
     /// The entries that not every server has applied. Older ones are in `base`.
     pub(super) log: List<Command, 20>,
-    /// How many of them are committed.
+    /// Number of committed entries in `log`.
     pub(super) committed: u8,
     pub(super) servers: [Server; 2],
     pub(super) client: Client,
@@ -234,7 +234,7 @@ impl State {
         session
     }
 
-    /// Forgets what every server has applied, so that histories with the same present are the same state.
+    /// Drops the entries that every server has applied, so that equivalent histories map to one state.
     pub(super) fn compact(&mut self, rules: &Rules) {
         let applied = self.servers.iter().map(|server| server.applied);
         let done = applied.fold(self.committed, u8::min);

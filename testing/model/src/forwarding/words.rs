@@ -58,7 +58,7 @@ pub(super) fn describe(model: &Forwarding, state: &State, action: Action) -> Str
             format!("server {server} applies {}{effect}", command_in_words(command))
         }
         Action::InstallSnapshot(server) => format!("server {server} installs a snapshot"),
-        Action::Crash(server) => format!("server {server} crashes and starts again"),
+        Action::Crash(server) => format!("server {server} crashes and restarts"),
         Action::Propose(server) => {
             format!("the leader appends {} from server {server}", command_in_words(of(server).link[0]))
         }
@@ -69,12 +69,12 @@ pub(super) fn describe(model: &Forwarding, state: &State, action: Action) -> Str
                 command_in_words(of(server).link[0])
             )
         }
-        Action::BreakLink(server) => format!("the link of server {server} breaks; what was on it is delayed"),
+        Action::BreakLink(server) => format!("the link of server {server} breaks; its messages are delayed"),
         Action::ProposeLate(server) => format!(
             "the leader gets {} late, from the old link of server {server}, and appends it",
             command_in_words(of(server).old_link[0])
         ),
-        Action::LoseOldLink(server) => format!("what was on the old link of server {server} is lost"),
+        Action::LoseOldLink(server) => format!("messages on the old link of server {server} are lost"),
         Action::Commit => {
             format!("{} is committed", command_in_words(state.log[usize::from(state.committed)]))
         }

@@ -4,7 +4,7 @@ use super::state::{Client, Command, Connection, Outcome, Pending, Phase, Request
 use super::{AtSnapshot, Bounds, Forwarding, Property, Rules};
 use crate::search::Model;
 
-/// One thing that can happen. Servers and their connections are numbered from 0.
+/// A state transition. Servers and their connections are numbered from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// The client sends its next write.
@@ -31,7 +31,7 @@ pub enum Action {
     Crash(u8),
     /// The leader appends the next command from a server's link.
     Propose(u8),
-    /// The leader drops it.
+    /// The leader drops the next command from a server's link.
     Drop(u8),
     /// A server's link to the leader breaks.
     BreakLink(u8),
@@ -42,19 +42,19 @@ pub enum Action {
     /// The next entry is committed.
     Commit,
     ChangeLeader {
-        /// How many uncommitted entries the new leader has.
+        /// Number of uncommitted entries that the new leader has.
         surviving: u8,
     },
     /// The leader proposes to expire the session.
     Expire,
 }
 
-/// Why a connection is closed while its client uses it.
+/// The reason a connection in use is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// Its session lives on: the client may connect again.
+    /// The session stays open, so the client may reconnect.
     Connection,
-    /// Its session is over, and the client is told.
+    /// The session has ended, and the client is notified.
     Session,
 }
 
@@ -101,7 +101,7 @@ impl Model for Forwarding {
         )
     }
 
-    /// Whether the client has an answer to everything it waits for on its newest connection.
+    /// Whether the client has no outstanding request on its newest connection.
     fn is_settled(&self, state: &State) -> bool {
         let client = &state.client;
         let answered = |write: u8| {
@@ -151,7 +151,7 @@ impl Forwarding {
                 actions.push(Action::Handle { server: at, connection: which });
             }
             if connection.is_attached() && !connection.received.is_empty() {
-                // A refusal is answered in its turn, so nothing may be pending before it.
+                // Refusals are sent in request order, so no earlier request may be pending.
                 let must_wait = self.refuses(connection.received[0]) && !connection.pending.is_empty();
                 if !must_wait {
                     actions.push(Action::Read { server: at, connection: which });
@@ -207,7 +207,7 @@ impl Forwarding {
         }
     }
 
-    /// Whether a server answers `request` with an error without asking anybody.
+    /// Whether a server rejects `request` locally, without forwarding it.
     pub(super) fn refuses(&self, request: Request) -> bool {
         self.bounds.first_is_refused && request == Request::Write(1)
     }
@@ -227,7 +227,7 @@ impl Client {
 }
 
 impl Connection {
-    /// The command that introduces the connection.
+    /// Returns the create or attach command for this connection.
     fn introduction(&self, server: u8) -> Command {
         let (connection, seen_generation) = (self.number, self.seen_generation);
         if self.creates {
@@ -240,14 +240,14 @@ impl Connection {
 
 impl Server {
     fn forward(&mut self, command: Command) {
-        // Otherwise it goes with everything else.
+        // Otherwise the command is sent with the next re-forward.
         if !self.must_reforward {
             self.link.push(command);
         }
     }
 }
 
-/// A state on its way to the next one.
+/// A state during a transition.
 struct World<'a> {
     state: State,
     rules: &'a Rules,
@@ -405,7 +405,7 @@ impl World<'_> {
                     connection.numbered += 1;
                 }
                 let number = connection.number;
-                // Nothing else will become of it.
+                // A refused write is never applied, so count it as done.
                 self.state.history.applied |= 1 << 1;
                 if self.state.client.uses(number) {
                     self.state.client.answered |= 1 << 1;
@@ -506,7 +506,7 @@ impl World<'_> {
         }
     }
 
-    /// Closes the connections of older generations. The attach of connection `by` is what made them old.
+    /// Closes the connections of older generations, which the attach of connection `by` superseded.
     fn close_moved(&mut self, at: u8, by: u8, generation: u8) -> Result<(), Property> {
         let moved = |has: &Connection| has.is_attached() && has.generation < generation;
         let connections = self.server(at).connections;
@@ -520,7 +520,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A write is applied: the client that waits for it here is answered.
+    /// Answers the local client that waits for an applied write.
     fn written(&mut self, at: u8, generation: u8, sequence: u8, write: Write) -> Result<(), Property> {
         let mut connections = self.server(at).connections.iter_mut();
         let Some(connection) = connections.find(|has| has.generation == generation) else { return Ok(()) };

@@ -15,7 +15,7 @@ pub(crate) enum Chunk {
     SessionId(String),
     /// A session password, bound to a name when first received.
     Password(String),
-    /// A zxid this far from the scenario's base.
+    /// A zxid, as an offset from the scenario's base.
     Zxid(i64),
     /// The time of a transaction, bound when first received.
     Time(String),
@@ -100,7 +100,7 @@ impl Bindings {
         Ok(())
     }
 
-    /// `Err` holds the expected value in place of `field`.
+    /// Compares one field. `Err` holds the expected value.
     fn compare_field(&mut self, chunk: &Chunk, field: &[u8]) -> Result<(), String> {
         match chunk {
             Chunk::Literal(literal) => fits(literal == field, || hex(literal)),
@@ -174,9 +174,9 @@ fn is_permutation(elements: &[Vec<u8>], mut field: &[u8]) -> bool {
 /// The first field of a frame that differs from the recorded one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mismatch {
-    /// Which chunk of the line, counted from 1.
+    /// Index of the chunk in the line, from 1.
     pub field: usize,
-    /// Where it begins in the frame, in bytes, the length prefix included.
+    /// Byte offset of the field in the frame, including the length prefix.
     pub offset: usize,
     /// The expected value, in words or hexadecimal digits.
     pub expected: String,

@@ -1,4 +1,4 @@
-//! Playing a scenario to a server.
+//! Replays a scenario against a server.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,14 +10,14 @@ use super::Side;
 use super::pattern::{Bindings, Chunk, Mismatch, hex};
 use super::scenario::{Action, ParseError, Scenario, Step};
 
-/// How long a missing answer is waited for. Longer than anything a scenario waits for on purpose: a session
-/// of 4 s expires within 6 s on Apache ZooKeeper.
+/// Timeout for a reply. Longer than any deliberate wait in a scenario: a session of 4 s expires within 6 s on Apache
+/// ZooKeeper.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The longest frame taken from a server, in bytes; the longest recorded one has less than 1 KiB.
+/// Maximum size of a received frame in bytes. The longest recorded frame is under 1 KiB.
 const MAX_FRAME_LEN: u32 = 1 << 20;
 
-/// Plays a scenario to the server at `address`, expecting what Ostler answers.
+/// Replays a scenario against the server at `address`, expecting Ostler's replies.
 ///
 /// # Errors
 /// See [`Failure`].
@@ -49,7 +49,7 @@ pub struct Report {
     pub sends: usize,
     /// Replies, events and handshake answers that were as recorded.
     pub frames_compared: usize,
-    /// Connections the server ended where it should.
+    /// Connections that the server closed as expected.
     pub closed: usize,
 }
 
@@ -61,12 +61,12 @@ impl std::ops::AddAssign for Report {
     }
 }
 
-/// Why a scenario did not play to its end.
+/// The reason a replay failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Failure {
-    /// The file is not in the format.
+    /// The scenario file cannot be parsed.
     Unreadable(ParseError),
-    /// The server did something else.
+    /// The server deviated from the recording.
     Step(Box<StepFailure>),
 }
 
@@ -86,24 +86,24 @@ pub struct StepFailure {
 /// Differences between a server and the recording.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reason {
-    /// It answered something else.
+    /// The server sent a different frame.
     Different {
         /// The first field that differs.
         mismatch: Mismatch,
         /// The whole frame as hexadecimal digits.
         frame: String,
     },
-    /// It closed the connection instead of answering.
+    /// The server closed the connection instead of replying.
     Closed,
-    /// It neither answered nor closed the connection for a minute.
+    /// The server neither replied nor closed the connection for a minute.
     Silent,
-    /// It answered although it should have closed the connection. This is the beginning of its answer.
+    /// The server replied instead of closing the connection. Holds the start of the reply.
     StillOpen(String),
     /// A frame announced a length that is negative or over 1 MiB.
     Length(u32),
     /// The socket failed.
     Io(String),
-    /// The scenario itself makes no sense, such as sending on a connection that is not open.
+    /// The scenario is invalid, for example because it sends on a connection that is not open.
     Scenario(String),
 }
 
@@ -124,7 +124,7 @@ impl fmt::Display for Reason {
         match self {
             Reason::Different { mismatch, frame } => write!(f, "{mismatch}\n  the whole frame: {frame}"),
             Reason::Closed => write!(f, "the server closed the connection instead of answering"),
-            Reason::Silent => write!(f, "nothing came within {} s", ANSWER_TIMEOUT.as_secs()),
+            Reason::Silent => write!(f, "no reply within {} s", ANSWER_TIMEOUT.as_secs()),
             Reason::StillOpen(bytes) => write!(f, "expected the end of the connection, received {bytes}"),
             Reason::Length(length) => write!(f, "a frame announces {length:#x} bytes"),
             Reason::Io(error) => write!(f, "{error}"),
@@ -188,7 +188,7 @@ impl Player {
     }
 }
 
-/// A server may close the connection during the write. The next line of the scenario judges that.
+/// Sends `bytes`. The server may close the connection during the write; the scenario's next line checks that.
 fn send(stream: &mut TcpStream, bytes: &[u8]) -> Result<(), Reason> {
     match stream.write_all(bytes) {
         Err(error) if is_end(error.kind()) => Ok(()),
@@ -244,7 +244,7 @@ mod tests {
 
     use super::*;
 
-    /// A peer. It accepts one connection for each script.
+    /// One step of a scripted mock server.
     enum Act {
         Read(usize),
         Write(Vec<u8>),
@@ -260,7 +260,7 @@ mod tests {
                 for act in script {
                     match act {
                         Act::Read(count) => stream.read_exact(&mut vec![0; count]).unwrap(),
-                        // The player hangs up as soon as something is wrong.
+                        // The player disconnects at the first mismatch.
                         Act::Write(bytes) if stream.write_all(&bytes).is_err() => break,
                         Act::Write(_) => {}
                     }
@@ -304,7 +304,7 @@ A! closed
     #[test]
     fn any_byte_flipped_outside_the_masks_fails() {
         let (first, second) = answers();
-        // Not the first length: both would wait for each other. The second one stands for it.
+        // Skip the first length prefix, where a flip would deadlock both sides. The second one covers that case.
         for index in (4..8).chain(8 + 8 + 16..first.len() - 8) {
             let mut flipped = first.clone();
             flipped[index] ^= 0x40;

@@ -1,4 +1,4 @@
-//! Checks the recorded files themselves, without a server: every byte of them that is not masked counts.
+//! Checks the recorded files without a server: every unmasked byte must affect the comparison.
 
 use std::path::Path;
 
@@ -56,7 +56,7 @@ fn every_byte_outside_the_masks_counts() {
                 assert_eq!(compared, Ok(()), "{name} line {}", step.line);
                 let mut offset = 0;
                 for chunk in chunks {
-                    // The value of a mask is free only at its first place.
+                    // A mask accepts any value only at its first occurrence.
                     let free = matches!(chunk, Chunk::SessionId(_) | Chunk::Password(_) | Chunk::Time(_));
                     let free = free && before.render(std::slice::from_ref(chunk)).is_err();
                     let first_zxid =

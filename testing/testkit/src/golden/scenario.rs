@@ -1,4 +1,4 @@
-//! Reading scenario files.
+//! Parser for scenario files.
 
 use std::fmt;
 
@@ -26,12 +26,12 @@ pub struct Setting {
     pub value: String,
 }
 
-/// One line that does something.
+/// An executable line of a scenario.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Step {
     /// Line number in the file, from 1.
     pub(crate) line: usize,
-    /// The only side it holds for.
+    /// The side that this step is restricted to, if any.
     pub(crate) side: Option<Side>,
     /// The connection's name.
     pub(crate) connection: String,
@@ -126,7 +126,7 @@ fn connection(name: &str) -> Result<&str, String> {
     Err(format!("a connection's name is letters and digits, not {name:?}"))
 }
 
-/// A received frame must be as long as its own first four bytes say.
+/// Checks that a received frame matches its four-byte length prefix.
 fn check_length(chunks: &[Chunk]) -> Result<(), String> {
     let Some(Chunk::Literal(prefix)) = chunks.first() else {
         return Err("a received frame begins with its length".to_owned());

@@ -1,4 +1,4 @@
-//! Probes of an ensemble's servers, and what the admin HTTP servers tell of it.
+//! Health probes and admin HTTP commands on an ensemble.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,10 +8,10 @@ use serde_json::Value;
 use crate::member_servers::Ensemble;
 use crate::server::{PATIENCE, wait_for};
 
-/// Any free port.
+/// Enables the admin server on any free port.
 const ADMIN: &str = "admin.enableServer=true\nadmin.serverPort=0";
 
-/// Status and body of a reply.
+/// Sends a GET request and returns the status and body.
 fn get(ensemble: &Ensemble, id: u8, path: &str) -> (u16, String) {
     let mut address = None;
     wait_for("the HTTP port", || {
@@ -37,7 +37,7 @@ fn a_server_without_a_majority_is_alive_and_not_ready() {
     for id in [1, 2, 3] {
         ensemble.configure(id, &members, ADMIN);
     }
-    // Alone it does not get beyond its start.
+    // A server without a quorum does not finish starting.
     ensemble.start(1);
     assert_eq!(get(&ensemble, 1, "/livez").0, 200);
     assert_eq!(get(&ensemble, 1, "/readyz").0, 503);
@@ -69,7 +69,7 @@ fn a_server_without_a_majority_is_alive_and_not_ready() {
     wait_for("the loss of the majority", || get(&ensemble, left, "/readyz").0 == 503);
     assert_eq!(get(&ensemble, left, "/livez").0, 200);
     assert_eq!(get(&ensemble, left, "/health?exclude=majority").0, 200);
-    // What charts look for in the answer of a server that is alive.
+    // Helm charts match this text in their liveness probes.
     let (status, ruok) = get(&ensemble, left, "/commands/ruok");
     assert!(status == 200 && ruok.contains("ruok") && ruok.contains("not currently serving"), "{ruok}");
 }

@@ -1,4 +1,4 @@
-//! Backups that servers make by themselves, and what can be brought back from them.
+//! Automatic backups, and recovery from them.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,19 +22,19 @@ async fn write(client: &Client, numbers: std::ops::Range<u32>) {
     }
 }
 
-/// The numbers of the writes that can be brought back from the archived log behind a snapshot.
+/// Returns the numbers of the writes in the archived log after index `after`.
 fn archived(store: &Store, contents: &Contents, after: u64) -> BTreeSet<u32> {
     let mut found = BTreeSet::new();
     for (index, entry) in (after + 1..).zip(store.entries(contents, after + 1)) {
         let entry = entry.unwrap();
-        assert_eq!(entry.index, index, "there is no hole");
+        assert_eq!(entry.index, index, "gap in the archived log");
         let data = String::from_utf8_lossy(&entry.data).into_owned();
         found.extend(data.split("/load-").skip(1).map(|rest| rest[..8].parse::<u32>().unwrap()));
     }
     found
 }
 
-/// The only cluster in the store, if there is a good snapshot of it.
+/// Returns the contents of the store's only cluster, if it has a valid snapshot.
 fn contents(store: &Store) -> Option<Contents> {
     let cluster = store.clusters().unwrap().into_iter().next()?;
     let contents = store.contents(cluster).unwrap();
@@ -58,7 +58,7 @@ fn the_store_has_every_write_although_the_leader_and_the_writer_of_backups_are_k
     block_on(async {
         let client = ensemble.client(through).await;
         write(&client, 0..400).await;
-        // First the one that writes backups: the first follower.
+        // Kill the backup writer first, which is the first follower.
         let writer = *alive.iter().find(|&&id| id != leader).unwrap();
         ensemble.kill(writer);
         write(&client, 400..800).await;
@@ -109,7 +109,7 @@ fn what_is_missing_after_a_long_outage_of_the_store_is_noticed_and_made_up_for_b
     block_on(async {
         let client = server.client().await;
         for number in 0..300 {
-            // Several segments of the log, and snapshots that let them go.
+            // Write several log segments, and enough snapshots to purge them.
             let data = vec![b'x'; 3_000];
             let path = format!("/lost-{number}");
             client.create(&path, &data, &open_acl(), CreateMode::Persistent).await.unwrap();
@@ -128,7 +128,7 @@ fn what_is_missing_after_a_long_outage_of_the_store_is_noticed_and_made_up_for_b
         let contents = contents(&store).unwrap();
         archived(&store, &contents, contents.snapshots[1].index)
     };
-    wait_for("what came later", || found() == (0..100).collect());
+    wait_for("the later writes", || found() == (0..100).collect());
     assert_eq!(contents(&store).unwrap().holes().len(), 1);
 }
 
@@ -156,12 +156,12 @@ fn a_server_that_was_started_from_an_old_copy_of_its_data_does_not_mix_two_histo
     assert_eq!(found(), Some((0..100).collect()));
 }
 
-/// A server whose store is in a bucket.
+/// Starts a server that backs up to an S3 bucket.
 fn serve(dir: &Path, s3: &S3, settings: &str) -> Server {
     serve_with(dir, s3, settings, &[])
 }
 
-/// As [`serve`], with variables that override those of the store.
+/// Like [`serve`], with overrides for the store's environment variables.
 fn serve_with(dir: &Path, s3: &S3, settings: &str, variables: &[(&str, &str)]) -> Server {
     let settings =
         format!("ostler.backup.to=s3://bucket/some/prefix\nostler.backup.logSeconds=1\n{settings}");
@@ -217,7 +217,7 @@ fn a_large_snapshot_goes_to_a_bucket_in_parts_and_old_ones_are_removed() {
     block_on(async {
         let client = server.client().await;
         for number in 0..20 {
-            // What cannot be compressed.
+            // Incompressible data.
             let data: Vec<u8> = std::iter::repeat_with(&mut next).take(900_000).collect();
             client.create(&format!("/{number}"), &data, &open_acl(), CreateMode::Persistent).await.unwrap();
         }

@@ -1,4 +1,4 @@
-//! `ostler bench` on a server of its own. The tests check that it measures the right things, not the figures.
+//! `ostler bench` against a test server. The tests check that the right metrics are reported, not their values.
 
 use std::net::TcpStream;
 use std::process::Stdio;
@@ -9,12 +9,12 @@ use serde_json::Value;
 
 use crate::server::{PATIENCE, Server, command, run, text};
 
-/// Runs `ostler bench` with these arguments; its report.
+/// Runs `ostler bench` and returns its report.
 #[track_caller]
 fn bench(arguments: &[&str]) -> Value {
     let output = run(&[&["bench"], arguments, &["--json"]].concat());
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    // 4: the machine was too busy to tell.
+    // Status 4 means that the machine was too busy for a valid measurement.
     assert!(matches!(output.status.code(), Some(0 | 4)), "{}{report:#}", text(&output.stderr));
     assert_eq!(
         report["verdict"]["valid"] == Value::Bool(false),

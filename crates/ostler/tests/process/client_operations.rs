@@ -1,5 +1,5 @@
-//! Every operation of `ostler_client::Client` against a server: one of ours, or any other that speaks the protocol, whose
-//! address is in `OSTLER_TEST_SERVER`. That one may need `extendedTypesEnabled` and `reconfigEnabled`.
+//! Every operation of `ostler_client::Client`, against Ostler or against the compatible server at `OSTLER_TEST_SERVER`.
+//! An external server may need `extendedTypesEnabled` and `reconfigEnabled`.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::server::{Server, block_on};
 
 struct Fixture {
     address: String,
-    /// Every test has a znode of its own for a root.
+    /// Root znode of this test.
     root: String,
     _server: Option<(Server, tempfile::TempDir)>,
 }
@@ -115,7 +115,7 @@ fn identities() {
         let identities = client.who_am_i().await.unwrap();
         let mut users: Vec<&str> =
             identities.iter().filter(|id| id.scheme == "digest").map(|id| id.id.as_str()).collect();
-        // Apache ZooKeeper lists them in no order.
+        // Apache ZooKeeper lists them in arbitrary order.
         users.sort_unstable();
         assert_eq!(users, ["first", "second"]);
         let options = CreateOptions::new(CreateMode::Persistent).acl(vec![Acl::new(Perms::ALL, "auth", "")]);
@@ -124,7 +124,7 @@ fn identities() {
         assert_eq!(acl.len(), 2);
         let other = fixture.client().await;
         assert_eq!(other.get_data("/mine").await.unwrap_err().code(), Some(ErrorCode::NoAuth));
-        // A scheme that does not exist: the end.
+        // An unknown scheme is a fatal error.
         let refused = Options::new().identity("none", b"").connect(&fixture.address).await;
         assert!(refused.unwrap_err().to_string().contains("refused"));
         let ended = other.add_auth("none", b"").await;
@@ -205,7 +205,7 @@ fn one_shot_watches() {
         let event = children.await.unwrap();
         assert_eq!((event.kind, event.path.as_str()), (EventType::NodeChildrenChanged, "/a"));
 
-        // The server forgets dropped watches too, and keeps the others.
+        // The server removes dropped watches too, and keeps the others.
         let (_, _, first) = client.get_data_and_watch("/a").await.unwrap();
         let (_, _, second) = client.get_data_and_watch("/a").await.unwrap();
         drop(first);
@@ -321,7 +321,7 @@ fn mistakes_stay_here() {
             matches!(answers[..], [Ok(Some(_)), Ok(Some(_)), Err(Error::Busy { limit: 2 })]),
             "{answers:?}"
         );
-        // A chroot that does not exist is no mistake of the client's: its root is just missing.
+        // A missing chroot is not a client-side error: the root simply does not exist.
         let lost = Options::new().connect(&format!("{}/nowhere", fixture.address)).await.unwrap();
         assert_eq!(lost.get_data("/").await.unwrap_err().code(), Some(ErrorCode::NoNode));
     });
@@ -339,7 +339,7 @@ fn the_configuration() {
             members: Members::Difference { joining: None, leaving: Some("99") },
             config_version: Some(i64::MAX),
         };
-        // What exactly is wrong with it depends on the server's configuration.
+        // The exact error depends on the server's configuration.
         let refused = client.reconfig(&change).await.unwrap_err();
         assert_eq!(refused.outcome(), Outcome::NotCarriedOut, "{refused:?}");
         assert!(refused.code().is_some(), "{refused:?}");

@@ -21,7 +21,7 @@ async fn wait_for_state(client: &Client, state: State) {
     client.status().wait_for(|status| status.state == state).await.unwrap();
 }
 
-/// Tries until it is known to be there.
+/// Retries the create until the znode is known to exist.
 async fn create(client: &Client, path: &str) {
     loop {
         match client.create(path, b"", CreateMode::Persistent).await {
@@ -45,7 +45,7 @@ fn a_session_outlives_its_servers() {
         client.create("/t/mine", b"", CreateMode::Ephemeral).await.unwrap();
         let mut all = client.add_watch("/t", AddWatchMode::PersistentRecursive).await.unwrap();
 
-        // Writes go on all the time, from another task that shares the session.
+        // Another task writes continuously in the same session.
         let outcomes = Arc::new(Mutex::new(Vec::new()));
         let writer = tokio::spawn({
             let (client, outcomes) = (client.clone(), outcomes.clone());
@@ -71,7 +71,7 @@ fn a_session_outlives_its_servers() {
             let event = fired.await.unwrap();
             assert_eq!((event.kind, event.path), (EventType::NodeCreated, format!("/t/round-{round}")));
             ensemble.start(killed);
-            // Without standing in the way of the client's own task.
+            // Poll without blocking the client's task.
             while !ensemble.mode(killed).is_some_and(|mode| MODES.contains(&mode.as_str())) {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
@@ -107,7 +107,7 @@ fn a_session_outlives_its_servers() {
                 Watched::Event(_) => {}
             }
         }
-        assert_eq!(missed, 6, "told of every gap");
+        assert_eq!(missed, 6, "every gap is reported");
         client.close().await.unwrap();
     });
 }
@@ -138,7 +138,7 @@ fn an_expired_session_has_a_successor() {
         let (_, changed) = client.exists_and_watch("/lost").await.unwrap();
         let mut config = client.add_watch("/", AddWatchMode::PersistentRecursive).await.unwrap();
         let pinned = client.pin();
-        // Hundreds share it; each is told once.
+        // Hundreds of tasks share the client, and each is notified once.
         let told: Vec<_> = (0..200)
             .map(|_| {
                 let client = client.clone();
@@ -158,7 +158,7 @@ fn an_expired_session_has_a_successor() {
         assert_eq!((second.number, second.id == first.id), (1, false));
         let (data, stat) = client.get_data("/kept").await.unwrap();
         assert_eq!((data.as_slice(), stat.ephemeral_owner), (&b"here"[..], second.id));
-        // The old session is closed: nothing of it is left, and the watch has found out.
+        // The old session is closed: its ephemerals are deleted, and the watch reports that.
         assert_eq!(client.exists("/lost").await.unwrap(), None);
         assert_eq!(changed.await.unwrap().kind, EventType::NodeDeleted);
         assert_eq!(config.next().await, Some(Watched::Missed));
@@ -188,7 +188,7 @@ fn without_a_successor_the_end_is_the_end() {
         let (_, watch) = client.exists_and_watch("/a").await.unwrap();
         ensemble.kill(1);
         wait_for_state(&client, State::Disconnected).await;
-        // It waits for a connection, and then for the end.
+        // The request waits for a connection and fails when the session expires.
         let waiting = client.exists("/");
         assert!(matches!(waiting.await, Err(Error::SessionEnded(_))));
         assert!(watch.await.unwrap_err().session.is_some());

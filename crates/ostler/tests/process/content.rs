@@ -1,4 +1,4 @@
-//! Everything in a tree, to be compared, and snapshots that keep it.
+//! Tree dumps for comparisons, and tests of snapshots, quotas and memory bounds.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,7 +9,7 @@ use ostler_wire::Request;
 
 use crate::server::{Server, block_on, wait_for};
 
-/// Path to data and Stat of every znode below the root, ZooKeeper's own included.
+/// Returns the data and Stat of every znode by path, including those below `/zookeeper`.
 pub async fn dump(client: &Client) -> BTreeMap<String, (Option<Vec<u8>>, Stat)> {
     let mut all = BTreeMap::new();
     let mut left = vec!["/".to_owned()];
@@ -65,7 +65,7 @@ fn snapshots_are_taken_under_load_and_what_they_cover_is_purged() {
                 reply.await.unwrap();
             }
             server.wait_for_log("snapshot written");
-            // The log goes when there is a second snapshot to make up for it.
+            // The log is purged only once a second snapshot covers it.
             if round > 0 {
                 let first = ours.join(format!("{:016x}.wal", 1));
                 wait_for("the log to be purged", || !first.exists());
@@ -89,13 +89,13 @@ fn a_damaged_snapshot_is_made_up_for_by_the_one_before_it() {
         let before = block_on(async {
             let client = server.client().await;
             client.create("/a", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
-            // So many that the log cannot still be there from its beginning.
+            // Write until the first log segment has been purged.
             while files(&ours, ".snap").len() < 4 || ours.join(format!("{:016x}.wal", 1)).exists() {
                 client.set_data("/a", &[b'x'; 1_000], -1).await.unwrap();
             }
             dump(&client).await
         });
-        // Once by a stop, once by a crash that comes in the middle of anything.
+        // Test both a clean stop and a crash at an arbitrary point.
         if settings.contains("autopurge") {
             server.kill();
         } else {
@@ -162,12 +162,12 @@ fn memory_stays_bounded_under_hostile_input() {
     for i in 0..60 {
         let mut stream = std::net::TcpStream::connect(server.address).unwrap();
         stream.set_write_timeout(Some(std::time::Duration::from_millis(200))).unwrap();
-        // Each of these may be refused halfway, or not be taken any more.
+        // Each write may fail because the server has closed the connection or stopped reading.
         let _ = stream.write_all(&hello);
         let junk = match i % 3 {
-            // Lengths of two gigabytes.
+            // A length prefix of 2 GB.
             0 => [&i32::MAX.to_be_bytes()[..], &[0; 1 << 16]].concat(),
-            // Reads whose answers nobody takes.
+            // Reads whose replies the client never consumes.
             1 => (0..200)
                 .flat_map(|xid| {
                     let mut bytes = vec![];
@@ -176,7 +176,7 @@ fn memory_stays_bounded_under_hostile_input() {
                     bytes
                 })
                 .collect(),
-            // Writes by the hundred megabyte, behind a read.
+            // Large writes queued behind a read.
             _ => (0..40)
                 .flat_map(|xid| {
                     let mut bytes = vec![];

@@ -1,4 +1,4 @@
-//! More clients than file descriptors: new ones are refused, and those there are go on writing.
+//! More clients than file descriptors: new connections are refused, and existing clients can still write.
 
 use std::io::ErrorKind;
 use std::net::TcpStream;
@@ -8,7 +8,7 @@ use ostler_types::{CreateMode, open_acl};
 
 use crate::server::{Server, block_on, wait_for, write_config};
 
-/// Whether the server has hung up.
+/// Whether the server has closed the connection.
 fn is_closed(stream: &TcpStream) -> bool {
     stream.peek(&mut [0]).map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |_| true)
 }
@@ -17,7 +17,7 @@ fn is_closed(stream: &TcpStream) -> bool {
 fn clients_never_take_the_descriptors_that_the_log_needs() {
     let dir = tempfile::tempdir().unwrap();
     let config = write_config(dir.path(), "preAllocSize=64");
-    // As under systemd: the soft limit is too low for anything, and the hard one is what counts.
+    // As under systemd: the soft limit is too low, so the server must raise it to the hard limit.
     let script = format!(
         "ulimit -Sn 20 && ulimit -Hn 200 && exec {} serve {}",
         env!("CARGO_BIN_EXE_ostler"),

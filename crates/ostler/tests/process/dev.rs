@@ -1,4 +1,4 @@
-//! `ostler dev`: servers as processes of their own, looked after and never left behind.
+//! `ostler dev`: supervises server processes and never leaves them running.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -26,7 +26,7 @@ impl Dev {
         Dev { child, news }
     }
 
-    /// The next line it prints.
+    /// Returns the next line of output.
     fn news(&mut self) -> Value {
         let mut line = String::new();
         self.news.read_line(&mut line).unwrap();
@@ -40,7 +40,7 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // Its servers follow: the pipes to them end.
+        // The servers exit when their standard input closes.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

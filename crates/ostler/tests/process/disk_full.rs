@@ -1,4 +1,5 @@
-//! A real file system without space: writes are refused, everything else goes on, and space makes it well again.
+//! A real file system that is full: writes are refused, other requests are served, and the server recovers once space
+//! is freed.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,8 +10,8 @@ use ostler_wire::Request;
 
 use crate::server::{PATIENCE, Server, block_on, run, text, write_config};
 
-/// A server whose data directory is a file system of a few MiB, in a mount namespace of its own; nothing if this
-/// user may not make one.
+/// Starts a server on a file system of a few MiB in its own mount namespace. Returns `None` without the privileges for
+/// that.
 fn start_on_small_disk(dir: &Path, mount: &Path, settings: &str) -> Option<Server> {
     start_on_disk(dir, mount, settings, 4 << 20, "true")
 }
@@ -28,7 +29,7 @@ fn start_on_disk(dir: &Path, mount: &Path, settings: &str, bytes: u64, prepare: 
     Some(Server::spawn(Command::new("unshare").args([namespace, "sh", "-c", &script])))
 }
 
-/// How `unshare` makes a mount namespace: as root, or as anybody where user namespaces are allowed.
+/// Returns the `unshare` option that creates a mount namespace, as root or through a user namespace.
 pub fn mount_namespace(mount: &Path) -> Option<&'static str> {
     ["-m", "-rm"].into_iter().find(|how| {
         let probe = format!("mount -t tmpfs none {}", mount.display());
@@ -64,7 +65,7 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
             match client.set_data("/kept", &vec![b'x'; 20_000], -1).await {
                 Ok(_) => {
                     written += 1;
-                    // Half of the segment is full. Until the next one is found to have no room, all may write.
+                    // Half of the segment is used. Writes succeed until preallocating the next segment fails.
                     if written == 14 {
                         server.wait_for_log("cannot prepare the next log segment");
                     }
@@ -75,7 +76,7 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
             assert!(written < 1_000, "the disk never fills");
         }
         let version = client.exists("/kept", true).await.unwrap().unwrap().version;
-        // Refused, not executed, in every form.
+        // Every kind of write is refused without being applied.
         for _ in 0..20 {
             let refused = client.create("/never", b"", &acl, CreateMode::Persistent).await;
             assert_eq!(refused.unwrap_err().code(), Some(ErrorCode::ThrottledOp));
@@ -89,7 +90,7 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
             told.contains("writes are refused: the disk of dataLogDir is full; free some space"),
             "{told}"
         );
-        // Deletes are allowed for a while, to make room.
+        // Deletes are allowed for a while, to free space.
         let cleaner = server.client().await;
         cleaner.delete("/waste", -1).await.unwrap();
         while let Err(error) = cleaner.delete("/waste", -1).await {
@@ -99,7 +100,7 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
                 _ => panic!("{error}"),
             }
         }
-        // New sessions would use up the reserve for existing ones, which can still return.
+        // New sessions are refused, to keep the reserve for existing sessions that reconnect.
         assert!(Client::connect(server.address, &ConnectOptions::default()).await.is_err());
         server.wait_for_log("the log has no room and only sessions that return are taken");
         let (back, _) = server.connect(4_000, Some(other)).await;
@@ -108,7 +109,7 @@ fn a_full_disk_refuses_writes_and_nothing_else_until_there_is_space() {
         back.close().await.unwrap();
         server.wait_for_log("is full");
 
-        // Space again: no restart, and the same session goes on.
+        // Once space is freed, the same session continues without a server restart.
         std::fs::remove_file(&ballast).unwrap();
         while let Err(error) = client.set_data("/kept", b"again", -1).await {
             assert_eq!(error.code(), Some(ErrorCode::ThrottledOp), "{error}");
@@ -136,7 +137,7 @@ fn old_snapshots_never_fill_the_disk() {
         let client = server.client().await;
         let mut noise = 7u64;
         for number in 0..600 {
-            // It does not compress.
+            // Incompressible data.
             let data: Vec<u8> = std::iter::repeat_with(|| {
                 noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 (noise >> 56) as u8
@@ -175,7 +176,7 @@ fn a_write_that_was_let_in_waits_for_space_and_holds_up_neither_reads_nor_the_en
         let large = Request::SetData { path: "/a".into(), data: Some(&[b'x'; 500_000]), version: -1 };
         fill(&ballast);
         let waiting = writer.start(&large).await;
-        // A ping is answered at once. So after this answer the server has read the request before it.
+        // Pings are answered immediately, so this reply shows that the server has read the preceding request.
         writer.ping().await.unwrap();
         server.wait_for_log("is full");
         for _ in 0..10 {
@@ -243,7 +244,7 @@ fn a_disk_that_the_log_has_filled_recovers_and_never_stays_full() {
     server.stop();
 }
 
-/// Takes all the space there is.
+/// Fills the file system.
 pub fn fill(file: &Path) {
     use std::io::Write;
     let mut file = std::fs::File::create(file).unwrap();

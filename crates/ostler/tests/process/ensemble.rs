@@ -14,10 +14,10 @@ use serde_json::Value;
 use crate::disk_full::mount_namespace;
 use crate::server::{PATIENCE, command, wait_for};
 
-/// Made by `ostler dev`; each server a child of the test. All are killed with it.
+/// Configured by `ostler dev`. Each server is a child process of the test and is killed on drop.
 pub struct Ensemble {
     pub servers: Vec<Member>,
-    /// Removed at the end.
+    /// Removed on drop.
     _dir: Option<tempfile::TempDir>,
 }
 
@@ -29,14 +29,13 @@ pub struct Member {
     config_file: PathBuf,
     pub log_file: PathBuf,
     child: Option<Child>,
-    /// How `unshare` gives it a file system of a few MiB for its data, which goes when it ends.
+    /// The `unshare` option that gives the server a temporary file system of a few MiB, if it uses one.
     small_disk: Option<&'static str>,
 }
 
-/// A plan for `servers` servers in `dir`, with its data directories empty.
+/// Configures `servers` servers in `dir`, with empty data directories.
 fn plan(dir: &Path, servers: u8, settings: &[&str]) -> Vec<Member> {
-    // `ostler dev` writes its plan and is stopped before the servers have formed an ensemble, or while they do. Their
-    // data is removed.
+    // Stop `ostler dev` as soon as it has written the configuration, and remove any data that its servers created.
     let mut dev = command();
     dev.args(["dev", "--json", "--servers", &servers.to_string(), "--dir"]).arg(dir);
     for setting in settings {
@@ -67,7 +66,7 @@ fn plan(dir: &Path, servers: u8, settings: &[&str]) -> Vec<Member> {
 }
 
 impl Ensemble {
-    /// Three servers that serve.
+    /// Starts three servers and waits until they serve.
     pub fn form(settings: &[&str]) -> Ensemble {
         let dir = tempfile::tempdir().unwrap();
         let mut ensemble = Ensemble { servers: plan(dir.path(), 3, settings), _dir: Some(dir) };
@@ -76,7 +75,7 @@ impl Ensemble {
         ensemble
     }
 
-    /// Three servers that serve, each with a file system of a few MiB; nothing if this user may not make one.
+    /// Starts three servers, each on a file system of a few MiB. Returns `None` without the privileges for that.
     pub fn form_on_small_disks(settings: &[&str]) -> Option<Ensemble> {
         let dir = tempfile::tempdir().unwrap();
         let mut servers = plan(dir.path(), 3, settings);
@@ -88,7 +87,7 @@ impl Ensemble {
         Some(ensemble)
     }
 
-    /// Waits until all servers that run serve and one of them leads; which one.
+    /// Waits until all running servers are serving and one is leader. Returns the leader's index.
     #[track_caller]
     pub fn wait_until_all_serve(&self) -> usize {
         let started = Instant::now();
@@ -110,7 +109,7 @@ impl Ensemble {
         }
     }
 
-    /// A server that does not lead.
+    /// Returns the index of a follower.
     pub fn follower(&self) -> usize {
         (self.wait_until_all_serve() + 1) % self.servers.len()
     }
@@ -139,7 +138,7 @@ impl Member {
         self.child = Some(serve.spawn().unwrap());
     }
 
-    /// A file on its small disk that can take all the space.
+    /// Returns the path of the file used to fill the server's small disk.
     pub fn ballast(&self) -> PathBuf {
         let root = format!("/proc/{}/root", self.child.as_ref().unwrap().id());
         PathBuf::from(root + self.data_dir.join("ballast").to_str().unwrap())
@@ -160,22 +159,22 @@ impl Member {
         child.wait().unwrap();
     }
 
-    /// SIGTERM and the end, which must go well.
+    /// Sends SIGTERM and requires a clean exit.
     #[track_caller]
     pub fn stop(&mut self) {
         self.signal(Signal::TERM);
         assert_eq!(self.wait().code(), Some(0), "{}", self.log());
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
-        // Held until then: at the end of its input it would stop.
+        // Keep standard input open, because the server stops when it closes.
         let _input = child.stdin.take();
         child.wait().unwrap()
     }
 
-    /// What a supervisor does, until it serves.
+    /// Restarts the server, as a supervisor would, until it serves.
     #[track_caller]
     pub fn start_until_it_serves(&mut self) {
         let started = Instant::now();
@@ -193,7 +192,7 @@ impl Member {
         }
     }
 
-    /// Everything it has logged since it was made.
+    /// Returns the log output of all runs of this server.
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log_file).unwrap_or_default()
     }
@@ -207,31 +206,31 @@ impl Member {
         }
     }
 
-    /// Empties its disk: only its number is left.
+    /// Removes all data except `myid`.
     pub fn wipe(&self) {
         fs::remove_dir_all(&self.data_dir).unwrap();
         fs::create_dir(&self.data_dir).unwrap();
         fs::write(self.data_dir.join("myid"), format!("{}\n", self.id)).unwrap();
     }
 
-    /// A copy of what another disk holds, or held; only its number stays.
+    /// Replaces the data with a copy from `from`, keeping `myid`.
     pub fn restore(&self, from: &Path) {
         self.wipe();
         copy_files(&from.join("ostler"), &self.data_dir.join("ostler"));
     }
 
-    /// Saves what its disk holds.
+    /// Copies the server's data to `to`.
     pub fn back_up(&self, to: &Path) {
         copy_files(&self.data_dir.join("ostler"), &to.join("ostler"));
     }
 
-    /// `leader`, `follower`, or none if it does not serve.
+    /// Returns `leader` or `follower`, or `None` if the server is not serving.
     pub fn mode(&self) -> Option<String> {
         let answer = self.ask("srvr");
         answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
     }
 
-    /// The answer to a four-letter word; empty if it cannot be asked.
+    /// Returns the reply to a four-letter word, or an empty string if the server is unreachable.
     pub fn ask(&self, word: &str) -> String {
         let ask = || -> std::io::Result<String> {
             let mut socket = TcpStream::connect(&self.address)?;
@@ -249,7 +248,7 @@ impl Member {
         self.connect(30_000, None).await
     }
 
-    /// Tries until the server takes the session.
+    /// Retries until the server accepts the session.
     pub async fn connect(&self, timeout_ms: u64, resume: Option<Session>) -> Client {
         let session_timeout = Duration::from_millis(timeout_ms);
         self.connect_with(&ConnectOptions { session_timeout, resume, ..ConnectOptions::default() }).await
@@ -287,7 +286,7 @@ impl Member {
 impl Drop for Member {
     fn drop(&mut self) {
         if let Some(child) = &mut self.child {
-            // Fails if it has ended, which is as good.
+            // Fails harmlessly if the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -1,4 +1,4 @@
-//! Promises to clients of an ensemble, on each of its servers.
+//! Client guarantees on every server of an ensemble.
 
 use std::time::{Duration, Instant};
 
@@ -60,15 +60,15 @@ fn a_session_moves_to_another_server_with_its_ephemerals() {
     });
 }
 
-/// Without a majority nobody can know whether a client has moved on: its write waits for a while, and then the
-/// connection closes. No session expires, however long it takes.
+/// Without a quorum, a server cannot determine whether a session has moved: the write waits for a while, and then the
+/// connection closes. No session expires, however long the outage lasts.
 #[test]
 fn without_a_majority_connections_close_and_sessions_live_on() {
     let mut ensemble = Ensemble::form(&["tickTime=500"]);
     let timeout = Duration::from_millis(3_000);
     block_on(async {
         let left = &ensemble.servers[0];
-        // Without heartbeats: it is not to be the one that gives up.
+        // Disable heartbeats, so that the server closes the connection and not the client.
         let options =
             ConnectOptions { session_timeout: timeout, keep_alive: false, ..ConnectOptions::default() };
         let client = left.connect_with(&options).await;
@@ -79,10 +79,10 @@ fn without_a_majority_connections_close_and_sessions_live_on() {
             ensemble.servers[other].kill();
         }
         let lost = client.create("/parked", b"", &open_acl(), CreateMode::Persistent).await;
-        assert!(lost.is_err(), "nobody can have committed it");
+        assert!(lost.is_err(), "a write cannot commit without a quorum");
         assert!(matches!(client.ended().await, LossCause::ClosedByServer));
 
-        // For several timeouts it is turned away, and never told that its session is gone.
+        // For several timeouts the client is refused, but never with a session expiry.
         let left = &ensemble.servers[0];
         let turned_away = Instant::now();
         while turned_away.elapsed() < 3 * timeout {

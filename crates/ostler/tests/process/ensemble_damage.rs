@@ -1,4 +1,4 @@
-//! Members whose files are damaged while they are down: they take everything from the others, if these have it.
+//! Members whose files are corrupted while they are down resync from peers that have the data.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use crate::ensemble::{Ensemble, Member};
 use crate::ensemble_disks::{compare, write};
 use crate::server::block_on;
 
-/// So small that there are several segments, and snapshots.
+/// Small limits, so that there are several segments and snapshots.
 const SETTINGS: [&str; 3] = ["preAllocSize=64", "snapCount=200", "autopurge.purgeInterval=1"];
 
 fn flip(file: &Path, at: usize) {
@@ -16,7 +16,7 @@ fn flip(file: &Path, at: usize) {
     std::fs::write(file, bytes).unwrap();
 }
 
-/// An ensemble with something in it, and one that does not run any more.
+/// Returns an ensemble with data, and the index of a stopped member.
 fn with_one_down() -> (Ensemble, usize) {
     let mut ensemble = Ensemble::form(&SETTINGS);
     let down = ensemble.follower();
@@ -30,8 +30,8 @@ fn with_one_down() -> (Ensemble, usize) {
     (ensemble, down)
 }
 
-/// Flips a bit in the first record of a segment, whose payload is longer than this. The segment is not the newest: what follows
-/// proves that it was durable.
+/// Flips a bit in the payload of a segment's first record. The segment is not the newest, so later records prove that
+/// the record was durable.
 fn damage(member: &Member) -> PathBuf {
     let segments = files(&member.data_dir.join("ostler"), ".wal");
     let segment = segments[segments.len() - 2].clone();
@@ -86,7 +86,7 @@ fn a_restart_loop_ends_well_whichever_file_is_damaged() {
         for damage in damages {
             let candidates = files(&ensemble.servers[down].data_dir.join("ostler"), suffix);
             let chosen = if is_newest { candidates.last() } else { candidates.first() };
-            // The secret may not have been brought again yet.
+            // The secret may not have been fetched again yet.
             let Some(file) = chosen else { continue };
             damage(file);
             round += 1;
@@ -104,7 +104,7 @@ fn a_restart_loop_ends_well_whichever_file_is_damaged() {
     block_on(compare(&ensemble.servers));
 }
 
-/// Whatever has happened to them, they must not serve an empty tree. What is only unreadable for a while comes back.
+/// Corrupt members must never serve an empty tree. Data that was only temporarily unreadable is recovered.
 #[test]
 fn damaged_members_alone_do_not_begin_empty() {
     let (mut ensemble, down) = with_one_down();
@@ -113,7 +113,7 @@ fn damaged_members_alone_do_not_begin_empty() {
         ensemble.servers[at].kill();
     }
     let damaged: Vec<PathBuf> = ensemble.servers.iter().map(damage).collect();
-    // Again after a restart, and with the word of somebody who has not seen the data.
+    // The same holds after a restart, and when an operator wrongly requests a new ensemble.
     for _ in 0..2 {
         for member in &mut ensemble.servers {
             std::fs::write(member.data_dir.join("new-ensemble"), "").unwrap();
@@ -156,14 +156,14 @@ fn a_member_with_a_damaged_snapshot_starts_from_the_one_before() {
     });
 }
 
-/// Two go down under a client of the third, which waits for them or for another connection, and come back.
+/// Two servers are killed and restarted while a client of the third waits or reconnects.
 #[test]
 fn what_was_acknowledged_before_two_of_three_were_killed_is_there_when_they_are_back() {
     let (mut ensemble, down) = with_one_down();
     let other = (down + 1) % 3;
     ensemble.servers[other].kill();
     let left = (down + 2) % 3;
-    // Alone it decides nothing.
+    // A single server cannot commit.
     ensemble.servers[left].wait_for_log("there is no leader: writes wait for the next one");
     for at in [down, other] {
         ensemble.servers[at].start();

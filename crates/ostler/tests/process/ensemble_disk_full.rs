@@ -1,4 +1,4 @@
-//! One server of three without space: the others go on, and nothing that was acknowledged is lost.
+//! One of three servers is out of disk space: the others continue, and no acknowledged write is lost.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -11,11 +11,11 @@ use crate::ensemble::{Ensemble, Member};
 use crate::ensemble_disks::compare;
 use crate::server::{block_on, wait_for};
 
-/// Small segments: a disk is found to be full when the next one is needed.
+/// Small segments, because a full disk is detected when the next segment is needed.
 const SETTINGS: [&str; 3] = ["preAllocSize=256", "snapCount=100000", "tickTime=500"];
 const VALUE: [u8; 10_000] = [b'x'; 10_000];
 
-/// Writes until `enough`; all of it must be done. The version after it.
+/// Writes until `enough` returns true, and returns the final version. Every write must succeed.
 async fn write_until(client: &Client, mut enough: impl FnMut() -> bool) -> i32 {
     let mut version = 0;
     for _ in 0..10_000 {
@@ -24,10 +24,10 @@ async fn write_until(client: &Client, mut enough: impl FnMut() -> bool) -> i32 {
         }
         version = client.set_data("/kept", &VALUE, -1).await.unwrap().version;
     }
-    panic!("10000 writes, and it has not come to this");
+    panic!("condition not met after 10000 writes");
 }
 
-/// Writes more, makes room on the server at `full`, and checks that it takes writes and has the same data as the
+/// Writes more, frees space on the server at `full`, and checks that it accepts writes and has the same data as the
 /// others.
 async fn go_on_and_make_room(ensemble: &Ensemble, full: usize, client: Client) {
     let mut left = 100;
@@ -65,7 +65,7 @@ fn a_leader_without_space_hands_over_and_nobody_elses_clients_notice() {
         let version = write_until(&client, hands_over).await;
         ensemble.servers[full].wait_for_log("the disk of dataLogDir is full: writes are refused");
 
-        // The others have a leader, and go on.
+        // The others elect a leader and continue.
         let started = client.exists("/kept", false).await.unwrap().unwrap().version;
         assert_eq!(started, version);
         go_on_and_make_room(&ensemble, full, client).await;
@@ -78,7 +78,7 @@ fn a_follower_without_space_refuses_its_clients_writes_and_catches_up() {
         eprintln!("SKIPPED: {NOT_ALLOWED}");
         return;
     };
-    // Of one look: on a busy machine the next one may find another leader.
+    // Query the leader only once, because on a busy machine it may change.
     let leader = ensemble.wait_until_all_serve();
     let full = (leader + 1) % 3;
     block_on(async {
@@ -88,7 +88,7 @@ fn a_follower_without_space_refuses_its_clients_writes_and_catches_up() {
         fill(&ensemble.servers[full].ballast());
         let is_full = || ensemble.servers[full].log().contains("is full: writes are refused");
         write_until(&client, is_full).await;
-        // Refused, not executed; or this connection ends, because the server does not hear of commits.
+        // Either the write is refused, or the connection closes because the server receives no commits.
         match own.create("/never", b"", &open_acl(), CreateMode::Persistent).await {
             Err(Error::Server(ErrorCode::ThrottledOp) | Error::NotSent(_)) => {}
             other => panic!("{other:?}"),

@@ -1,4 +1,4 @@
-//! Disks of an ensemble that are wiped, mixed up, copied or restored from a backup, and servers that come back late.
+//! Disks that are wiped, swapped, copied or restored from a backup, and servers that rejoin late.
 
 use ostler_client::connection::Client;
 use ostler_types::{CreateMode, open_acl};
@@ -20,7 +20,7 @@ pub async fn write(client: &Client, name: &str, count: usize) {
     }
 }
 
-/// All servers that run have the same.
+/// Asserts that all running servers have the same tree.
 pub async fn compare(servers: &[Member]) {
     let mut all = Vec::new();
     for server in servers.iter().filter(|server| server.runs()) {
@@ -45,7 +45,7 @@ fn a_server_whose_disk_was_wiped_is_replaced_and_catches_up() {
     ensemble.servers[wiped].wipe();
     ensemble.servers[wiped].start();
     ensemble.wait_until_all_serve();
-    // It votes: a majority of three does without any other one.
+    // The replaced server votes, so the ensemble tolerates the loss of another one.
     let other = (wiped + 1) % 3;
     ensemble.servers[wiped].wait_for_log("voters=3 learners=0");
     ensemble.servers[other].kill();
@@ -66,7 +66,7 @@ fn a_server_that_comes_back_late_is_brought_up_by_a_snapshot() {
     let late = ensemble.follower();
     ensemble.servers[late].stop();
     block_on(async {
-        // The others forget the entries that it misses: they start again from snapshots.
+        // The others restart from snapshots and so drop the entries that the late server missed.
         for round in 0..2 {
             let at = (late + 1) % 3;
             let client = ensemble.servers[at].client().await;
@@ -139,13 +139,13 @@ fn a_disk_restored_from_an_old_copy_is_noticed() {
     assert!(log.contains("as after restoring an old copy of the data directory"), "{log}");
     assert!(!files(&ensemble.servers[old].data_dir.join("ostler"), ".wal").is_empty(), "nothing is removed");
 
-    // What a supervisor does.
+    // Restart the server, as a supervisor would.
     ensemble.servers[old].start();
     ensemble.wait_until_all_serve();
     block_on(compare(&ensemble.servers));
 }
 
-/// Two servers have lost their disks for good. The third must not go on alone.
+/// Two servers have permanently lost their disks. The third must not continue alone.
 #[test]
 fn two_wiped_disks_of_three_are_not_a_new_cluster() {
     let mut ensemble = Ensemble::form(&[]);

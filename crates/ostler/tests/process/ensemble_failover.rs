@@ -1,4 +1,4 @@
-//! Servers killed, paused and restarted under load, with `ostler bench failover` as the judge. Many rounds of it:
+//! Servers killed, paused and restarted under load, checked by `ostler bench failover`. For longer runs see
 //! docs/internals/testing.md.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,8 @@ use serde_json::Value;
 
 use crate::server::{PATIENCE, command, run, text, wait_for};
 
-/// `ostler dev --json`, which starts servers again that end, with its output in a file. Its servers end with it.
+/// A running `ostler dev --json`, which restarts servers that exit. Its output goes to a file, and its servers exit
+/// with it.
 pub struct Dev {
     child: Child,
     news: PathBuf,
@@ -37,24 +38,23 @@ impl Dev {
         self.servers.join(format!("server-{id}/{name}"))
     }
 
-    /// From its next start on a server has this setting.
+    /// Adds a setting that takes effect at the server's next start.
     pub fn set(&self, id: u8, name: &str, value: &str) {
         let file = self.file(id, "zoo.cfg");
         let read = || fs::read_to_string(&file).unwrap();
-        // Until then the server may replace the file by what it has read before.
+        // Until then, the server may overwrite the file with the content it read earlier.
         wait_for("the members in a file of their own", || read().contains("dynamicConfigFile="));
         let (text, key) = (read(), format!("{name}="));
         let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with(&key)).collect();
         fs::write(&file, format!("{}\n{key}{value}\n", lines.join("\n"))).unwrap();
     }
 
-    /// From their next start on the servers act as a release that speaks these versions of the protocol between
-    /// servers.
+    /// Makes the servers, from their next start, act as a release that supports these peer protocol versions.
     fn release(&self, versions: &str) {
         (1..=3).for_each(|id| self.set(id, VERSIONS, versions));
     }
 
-    /// The version each server spoke with each of the others when it linked to it last.
+    /// Returns the protocol version of the latest link between each pair of servers.
     fn versions(&self) -> BTreeMap<(u8, u8), u16> {
         let mut versions = BTreeMap::new();
         for id in 1..=3 {
@@ -69,7 +69,7 @@ impl Dev {
         versions
     }
 
-    /// Waits until each server speaks this version with each of the others.
+    /// Waits until all links use `version`.
     #[track_caller]
     fn wait_for_version(&self, version: u16) {
         let pairs = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
@@ -82,7 +82,7 @@ impl Dev {
         }
     }
 
-    /// Runs the benchmark, which must find no broken promise. Returns its totals.
+    /// Runs the benchmark, asserts that no guarantee was violated, and returns its totals.
     #[track_caller]
     pub fn failover(&self, arguments: &[&str]) -> Value {
         let news = self.news.to_str().unwrap();
@@ -102,13 +102,13 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // Fails if it has ended.
+        // Fails if the process has already exited.
         let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
         let _ = self.child.wait();
     }
 }
 
-/// See its documentation in docs/reference/settings.md.
+/// Documented in docs/reference/settings.md.
 const VERSIONS: &str = "ostler.test.peerVersions";
 
 /// Long enough that a busy machine holds an election before connections must close.
@@ -139,7 +139,7 @@ fn an_upgrade_server_by_server_goes_unnoticed() {
     let dev = Dev::start(dir.path(), &[UNHURRIED, &format!("{VERSIONS}=1..1")]);
     dev.wait_for_version(1);
     let restart_each = ["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"];
-    // To one that speaks both, and so to one that has forgotten the old version.
+    // Upgrade to a release that supports both versions, then to one that supports only the new version.
     for versions in ["1..2", "2..2"] {
         dev.release(versions);
         unnoticed(&dev.failover(&restart_each));
@@ -158,7 +158,7 @@ fn servers_of_the_first_release_are_upgraded_and_then_have_to_prove_themselves()
     unnoticed(&dev.failover(&["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"]));
     wait_for("the secret of all", || secrets() == 3);
     dev.wait_for_version(4);
-    // Links that are older than the secret begin anew, and nobody notices that either.
+    // Links that predate the secret are re-established, also without affecting clients.
     unnoticed(&dev.failover(&["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"]));
 }
 

@@ -13,22 +13,22 @@ use crate::member_servers::Ensemble;
 use crate::server::block_on;
 
 const WRITES: usize = 600;
-/// Tasks that write at the same time, each one write after the other.
+/// Number of concurrent tasks, each of which writes sequentially.
 const WRITERS: usize = 12;
-/// No connection carries more than this in both directions, while connections are cut.
+/// Maximum bytes that a connection relays, in both directions together, before it is cut.
 const MOST_BYTES: usize = 6_000;
 
-/// Between a client and servers.
+/// A proxy that cuts connections between a client and the servers.
 struct Proxy {
     servers: Vec<SocketAddr>,
     /// Whether connections are cut.
     is_cutting: AtomicBool,
-    /// Connections there have been.
+    /// Number of connections so far.
     connections: AtomicUsize,
 }
 
 impl Proxy {
-    /// Every connection goes to another server than the one before.
+    /// Relays each new connection to a different server than the previous one.
     async fn run(self: Arc<Self>, listener: TcpListener) {
         while let Ok((client, _)) = listener.accept().await {
             let number = self.connections.fetch_add(1, Ordering::Relaxed);
@@ -37,14 +37,14 @@ impl Proxy {
                 let Ok(server) = TcpStream::connect(proxy.servers[number % proxy.servers.len()]).await else {
                     return;
                 };
-                // Spread over everything below, without a generator.
+                // A multiplicative hash spreads the cut points without a random generator.
                 let allowed = number.wrapping_mul(2_654_435_761) % MOST_BYTES;
                 proxy.relay(client, server, allowed).await;
             });
         }
     }
 
-    /// Moves bytes until so many have passed, and then not one more.
+    /// Relays exactly `allowed` bytes and then closes the connection.
     async fn relay(&self, mut client: TcpStream, mut server: TcpStream, mut allowed: usize) {
         let (mut up, mut down) = ([0; 4096], [0; 4096]);
         loop {
@@ -92,7 +92,7 @@ fn each_write_is_carried_out_once_and_answered() {
                         let path = loop {
                             match client.create("/q/n-", &data, CreateMode::PersistentSequential).await {
                                 Ok(created) => break created.path,
-                                // Lost eight times on its way there.
+                                // The request was lost eight times before reaching a server.
                                 Err(Error::NotSent { .. }) => {}
                                 Err(error) => panic!("{number}: {error}"),
                             }
@@ -104,7 +104,7 @@ fn each_write_is_carried_out_once_and_answered() {
                 })
             })
             .collect();
-        // The leader dies as well. The other servers remember the outcomes too.
+        // Kill the leader too. The other servers also hold the outcomes.
         while written.load(Ordering::Relaxed) < WRITES / 3 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }

@@ -1,4 +1,4 @@
-//! `kill -9` under load, again and again. Acknowledged writes stay, exactly once.
+//! Repeated `kill -9` under load. Acknowledged writes persist exactly once.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use ostler_wire::{AclEntry, Create, CreateForm, Request, Response};
 
 use crate::server::{Server, block_on};
 
-/// Rounds, unless `OSTLER_KILL_ROUNDS` says otherwise.
+/// Default number of rounds. `OSTLER_KILL_ROUNDS` overrides it.
 const ROUNDS: u64 = 12;
 const WORKERS: usize = 4;
 /// Requests each worker keeps in flight.
@@ -30,7 +30,7 @@ pub fn create<'a>(path: &str, data: &'a [u8], mode: CreateMode) -> Request<'a> {
     })
 }
 
-/// Outcome of a create, as far as its client can know.
+/// The outcome of a create, as seen by its client.
 #[derive(Clone, Debug, PartialEq)]
 enum Known {
     Acknowledged(String),
@@ -38,7 +38,7 @@ enum Known {
     Unknown,
 }
 
-/// One session that creates sequential znodes with numbers in them, and counts in a second znode.
+/// A session that creates numbered sequential znodes and increments a counter znode.
 struct Worker {
     home: String,
     session: Session,
@@ -60,7 +60,7 @@ impl Worker {
         (Worker { home, session, next: 1, creates: BTreeMap::new(), counter: (0, 0) }, client)
     }
 
-    /// Writes until the connection is lost, noting every answer; tells `progress` of each.
+    /// Writes until the connection is lost. Records every reply and counts it in `progress`.
     async fn work(&mut self, client: &Client, progress: &std::cell::Cell<u64>) {
         let mut in_flight = std::collections::VecDeque::new();
         loop {
@@ -99,7 +99,7 @@ impl Worker {
         }
     }
 
-    /// Comes back after a kill and compares the znodes with the acknowledged writes.
+    /// Reconnects after a kill and compares the znodes with the acknowledged writes.
     async fn verify(&mut self, server: &Server, index: usize) -> Client {
         let (client, _) = server.connect(30_000, Some(self.session.clone())).await;
         assert_eq!(client.session().id, self.session.id);
@@ -138,7 +138,7 @@ impl Worker {
             }
         }
         self.creates.retain(|_, known| *known != Known::Unknown);
-        assert_eq!(found.len(), self.creates.len(), "something is there that was never asked for");
+        assert_eq!(found.len(), self.creates.len(), "found a znode that was never requested");
 
         let (data, _) = client.get_data(&format!("{}/counter", self.home), false).await.unwrap();
         let counter: u64 = String::from_utf8(data.unwrap()).unwrap().parse().unwrap();

@@ -1,4 +1,4 @@
-//! Commands that log in by SASL, on a server that serves nobody else.
+//! Commands that log in with SASL, on a server that requires authentication.
 
 use std::fs;
 
@@ -32,7 +32,7 @@ fn commands_log_in_with_a_jaas_file() {
     let hers = with_password("hers");
     let output = shell(&hers);
     assert!(text(&output.stdout).contains("ann"), "{}{}", text(&output.stdout), text(&output.stderr));
-    // She is the super user.
+    // This user is the super user.
     let backup = dir.path().join("backup.snap");
     let saved = run(&[
         "snapshot",

@@ -1,4 +1,4 @@
-//! The server as a process: killed, stopped, stalled, with a full disk, started with data that it must not touch.
+//! Tests of the server as a process: kills, stops, stalls, full disks, and data that it must refuse.
 
 mod admin;
 mod backup;

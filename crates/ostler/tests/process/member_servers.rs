@@ -28,12 +28,12 @@ pub struct Ensemble {
 }
 
 impl Ensemble {
-    /// Room for the servers 1 to `count`; none runs.
+    /// Prepares the servers 1 to `count` without starting them.
     pub fn new(count: u8) -> Ensemble {
         Ensemble::numbered((1..=count.into()).collect())
     }
 
-    /// Room for as many servers, whose `myid` are these; here they are 1, 2, and so on.
+    /// Prepares servers with these `myid` values. Methods refer to them as 1, 2, and so on.
     pub fn numbered(numbers: Vec<i64>) -> Ensemble {
         let ports = Ports::reserve(numbers.len() * 3).unwrap();
         let dir = tempfile::tempdir().unwrap();
@@ -41,7 +41,7 @@ impl Ensemble {
         Ensemble { dir, ports, numbers, running: BTreeMap::new() }
     }
 
-    /// A port of this server that its configuration may use for something else: the election port stays closed.
+    /// Returns a spare address of this server: its election port, which is never opened.
     pub fn spare_address(&self, id: u8) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.ports_of(id)[2]).into()
     }
@@ -50,7 +50,7 @@ impl Ensemble {
         (Ipv4Addr::LOCALHOST, self.ports_of(id)[0]).into()
     }
 
-    /// Of clients, quorum and election.
+    /// Returns the client, quorum and election ports.
     fn ports_of(&self, id: u8) -> [u16; 3] {
         self.ports.as_chunks().0[usize::from(id) - 1]
     }
@@ -65,13 +65,13 @@ impl Ensemble {
         format!("127.0.0.1:{quorum}:{election}:{role};127.0.0.1:{client}")
     }
 
-    /// As `reconfig --add` takes it, with another quorum port: the one that was the election port, and stayed closed.
+    /// Like `member`, with the unused election port as the quorum port.
     pub fn moved_member(&self, id: u8) -> String {
         let [client, quorum, election] = self.ports_of(id);
         format!("{id}=127.0.0.1:{election}:{quorum}:participant;127.0.0.1:{client}")
     }
 
-    /// As `reconfig --add` takes it.
+    /// Returns the server's specification for `reconfig --add`.
     pub fn member(&self, id: u8, role: &str) -> String {
         format!("{}={}", self.number(id), self.spec(id, role))
     }
@@ -117,7 +117,7 @@ impl Ensemble {
         self.server_dir(id).join("zoo.cfg")
     }
 
-    /// Starts a server. It may not serve for a long time.
+    /// Starts a server without waiting for it to serve.
     pub fn start(&mut self, id: u8) {
         let mut log = File::options();
         let log = log.append(true).create(true).open(self.log_file(id)).unwrap();
@@ -162,14 +162,14 @@ impl Ensemble {
         child.wait().unwrap();
     }
 
-    /// SIGTERM and the end.
+    /// Sends SIGTERM and waits for the exit.
     pub fn stop(&mut self, id: u8) {
         self.signal(id, Signal::TERM);
         let status = self.running.remove(&id).unwrap().wait().unwrap();
         assert_eq!(status.code(), Some(0), "{}", self.log(id));
     }
 
-    /// Waits until a server ends by itself. Its exit status.
+    /// Waits until a server exits by itself and returns its exit status.
     pub fn wait_for_end(&mut self, id: u8) -> Option<i32> {
         let mut child = self.running.remove(&id).unwrap();
         let mut status = None;
@@ -185,7 +185,7 @@ impl Ensemble {
         std::fs::remove_dir_all(self.server_dir(id).join("data/ostler")).unwrap();
     }
 
-    /// The answer to a four-letter word; empty without one.
+    /// Returns the reply to a four-letter word, or an empty string if there is none.
     pub fn word(&self, id: u8, word: &str) -> String {
         let ask = || {
             let mut socket = TcpStream::connect(self.address(id))?;
@@ -220,7 +220,7 @@ impl Ensemble {
         }
     }
 
-    /// The server of `ids` that leads.
+    /// Returns the leader among `ids`.
     pub fn leader(&self, ids: &[u8]) -> u8 {
         let mut leader = None;
         wait_for("a leader", || {
@@ -244,7 +244,7 @@ impl Ensemble {
         self.reconfig(through, &["--add", &self.member(id, role)])
     }
 
-    /// The members, as a server tells them.
+    /// Returns the members as reported by server `through`.
     pub fn members(&self, through: u8) -> Vec<u8> {
         let output = run(&["config", "--json", "--server", &self.address(through).to_string()]);
         assert!(output.status.success(), "{}", text(&output.stderr));
@@ -280,7 +280,7 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         for child in self.running.values_mut() {
-            // Fails if it has ended, which is as good.
+            // Fails harmlessly if the process has already exited.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -19,7 +19,7 @@ fn a_server_without_an_ensemble_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     let address = server.address.to_string();
-    // The first one is nobody's.
+    // No server listens on the first address.
     let servers = format!("127.0.0.1:1,{address}");
     let message = failure(&["config", "--server", &servers]);
     assert!(message.contains("no server.N lines"), "{message}");
@@ -99,19 +99,23 @@ fn a_new_ensemble_says_whom_it_waits_for_and_begins_without_it_when_told() {
     let third = "waits for server 3 (127.0.0.1:";
     for id in [1, 2] {
         ensemble.wait_for_log(id, third);
-        assert_eq!(ensemble.word(id, "ruok"), "imok", "what starts the third may wait for that");
+        assert_eq!(
+            ensemble.word(id, "ruok"),
+            "imok",
+            "an orchestrator may wait for imok before starting the third"
+        );
         let status = run(&["status", "--json", &ensemble.address(id).to_string()]);
         let answer = text(&status.stdout);
         assert!(answer.contains("\"not_serving\"") && answer.contains(third), "{answer}");
         assert_eq!(status.status.code(), Some(1));
     }
-    // By its highest server, and the lowest founds.
+    // The marker file goes to the highest server, and the lowest one bootstraps.
     let word = |id| ensemble.server_dir(id).join("data/new-ensemble");
     std::fs::write(word(2), "").unwrap();
     for id in [1, 2] {
         ensemble.wait_for_mode(id, &["leader", "follower"]);
     }
-    assert!(!word(2).exists(), "it counts once");
+    assert!(!word(2).exists(), "the marker file is consumed");
     block_on(async {
         let client = ensemble.client(1).await;
         client.create("/kept", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
@@ -119,7 +123,7 @@ fn a_new_ensemble_says_whom_it_waits_for_and_begins_without_it_when_told() {
     ensemble.configure(3, &members, "");
     ensemble.start(3);
     ensemble.wait_for_mode(3, &["leader", "follower"]);
-    // It votes: with one of the others it is a majority.
+    // The third server votes, so it forms a quorum with one other.
     ensemble.kill(1);
     ensemble.leader(&[2, 3]);
     block_on(async {
@@ -131,7 +135,7 @@ fn a_new_ensemble_says_whom_it_waits_for_and_begins_without_it_when_told() {
 fn a_server_whose_new_ensemble_nobody_has_joined_joins_that_of_the_others() {
     let mut ensemble = Ensemble::new(3);
     let members = [1, 2, 3].map(|id| (id, "participant"));
-    // These two end when they begin to write data.
+    // These two exit when they first write data.
     let obstacle = |ensemble: &Ensemble, id| ensemble.server_dir(id).join("data/ostler/identity.tmp");
     for id in [2, 3] {
         ensemble.configure(id, &members, "");
@@ -158,7 +162,7 @@ fn a_server_whose_new_ensemble_nobody_has_joined_joins_that_of_the_others() {
         client.create("/kept", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
     });
     ensemble.start(1);
-    assert_eq!(ensemble.wait_for_end(1), Some(1), "another start helps");
+    assert_eq!(ensemble.wait_for_end(1), Some(1), "a restart fixes this failure");
     ensemble.start(1);
     ensemble.wait_for_mode(1, &["follower"]);
     block_on(async {

@@ -1,4 +1,4 @@
-//! Little memory: a server stays within its limit, refuses what would lead beyond it, and nothing else.
+//! Low memory: a server stays within its limit and refuses only the requests that would exceed it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ async fn create(client: &Client, number: usize) -> Result<(), Error> {
     client.create(&format!("/n-{number}"), &VALUE, &open_acl(), CreateMode::Persistent).await.map(drop)
 }
 
-/// Creates znodes until one is refused; their number.
+/// Creates znodes until one is refused, and returns their count.
 async fn fill(client: &Client) -> usize {
     for number in 0..5_000 {
         if let Err(error) = create(client, number).await {
@@ -41,7 +41,7 @@ fn without_memory_creates_are_refused_and_deletes_make_room_for_them() {
         assert!(server.resident_bytes() < 160 << 20);
         server.wait_for_log("memory is short");
 
-        // Everything else goes on, also for newcomers.
+        // Other requests are still served, also for new sessions.
         let (other, _events) = server.connect(4_000, None).await;
         let (data, stat) = other.get_data("/n-0", true).await.unwrap();
         assert_eq!(data.as_deref(), Some(&VALUE[..]));
@@ -98,7 +98,7 @@ fn the_server_with_the_least_memory_decides_for_all() {
 
 #[test]
 fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_same() {
-    // 60 MB, which fit once into what server 3 has.
+    // 60 MB, which fits into server 3's memory only once.
     const ZNODES: usize = 300;
     let mut ensemble = Ensemble::new(3);
     let members = [1, 2, 3].map(|id| (id, "participant"));
@@ -116,14 +116,14 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
     block_on(async {
         let (client, _events) = Client::connect(ensemble.address(1), &Default::default()).await.unwrap();
         for number in 0..ZNODES {
-            // The allocator may be late in giving memory back.
+            // The allocator may release memory with a delay.
             while let Err(error) = create(&client, number).await {
                 assert_eq!(error.code(), Some(ErrorCode::ThrottledOp), "{error}");
             }
         }
         client.sync("/").await.unwrap();
         ensemble.stop(3);
-        // More than the others keep of the log for a server that comes back.
+        // More than the log that the others retain for a lagging server.
         let changed = [b'y'; VALUE.len()];
         let (client, _events) = Client::connect(ensemble.address(1), &Default::default()).await.unwrap();
         for number in 0..ZNODES {
@@ -142,11 +142,11 @@ fn a_server_that_has_no_memory_for_two_trees_takes_the_leaders_snapshot_all_the_
     });
 }
 
-/// A control group around a server, below the one of this test. It is removed with the test.
+/// A cgroup for a server, nested in the test's cgroup and removed on drop.
 struct Container(PathBuf);
 
 impl Container {
-    /// Nothing if this user or this machine does not allow one.
+    /// Returns `None` if this user or machine cannot create a cgroup.
     fn new(limit: u64) -> Option<Container> {
         static MADE: AtomicUsize = AtomicUsize::new(0);
         let name = format!("ostler-test-{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
@@ -181,7 +181,7 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        // It is empty as soon as the server in it has gone.
+        // The cgroup is empty once its server has exited.
         let _ = fs::remove_dir(&self.0);
     }
 }
@@ -220,7 +220,7 @@ fn a_container_of_64_mib_serves_100_000_znodes_and_1_000_sessions() {
         return;
     };
     let dir = tempfile::tempdir().unwrap();
-    // Segments of the usual size, with which a start would need more than there is.
+    // Use the default segment size, at which a start could exceed the memory limit.
     let config = write_config(dir.path(), "preAllocSize=65536\ntickTime=10000");
     let server = container.start(&config);
     block_on(async {
@@ -236,7 +236,7 @@ fn a_container_of_64_mib_serves_100_000_znodes_and_1_000_sessions() {
         for client in &clients {
             client.get_data("/all/znode-7", true).await.unwrap();
         }
-        // It never ends, and the server is not killed.
+        // Keep writing: requests are refused, and the server is not killed.
         let mut refused = 0;
         for begin in (ZNODES..50 * ZNODES).step_by(1_000) {
             if let Err(error) = create_small(client, begin..begin + 1_000).await {
@@ -265,7 +265,7 @@ fn a_container_of_64_mib_serves_100_000_znodes_and_1_000_sessions() {
     server.stop();
 }
 
-/// Creates znodes from the number `first` on until that is refused; their number.
+/// Creates znodes numbered from `first` until one is refused, and returns their count.
 async fn fill_with_small(client: &Client, first: usize, bytes: usize, mode: CreateMode) -> usize {
     for count in (0..1_000_000).step_by(500) {
         if let Err(error) = create_all(client, first + count..first + count + 500, bytes, mode).await {

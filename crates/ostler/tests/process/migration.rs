@@ -1,4 +1,4 @@
-//! Moving in with the files of a real ZooKeeper server, and out again.
+//! Migration from and to ZooKeeper, with the files of a real ZooKeeper server.
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -13,7 +13,7 @@ use crate::server::{Server, block_on, run, text};
 
 const FENCE: &str = "log.7fffffffffffffff";
 
-/// Recorded by `compat/migration/record.py`: `/members/a` belongs to a session that was there at the end.
+/// Recorded by `compat/migration/record.py`. `/members/a` belongs to a session that was open at shutdown.
 fn stopped_zookeeper() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden/stopped")
 }
@@ -27,7 +27,7 @@ fn json(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// The owner of `/members/a` as its client knows it: with the password that ZooKeeper had given it.
+/// Returns the session that owns `/members/a`, with the password that ZooKeeper issued.
 fn session(owner: SessionId) -> Session {
     let expected = std::fs::read_to_string(stopped_zookeeper().join("expected.txt")).unwrap();
     let line = expected.lines().find(|line| line.starts_with(&format!("session {} ", owner.0))).unwrap();
@@ -73,7 +73,7 @@ fn an_ensemble_grows_from_a_zookeeper_server_whose_sessions_go_on() {
         };
         let back = ensemble.connect(2, options).await;
         assert_eq!(back.session().id, owner, "its client has its session back, on another server");
-        // Everybody can compute the password it had. Once the client has shown its new one, that is over.
+        // The old password is computable, so it is rejected once the client has presented its new one.
         let given = back.session().clone();
         assert_ne!(given.password, session(owner).password);
         let options = |resume| ConnectOptions { resume: Some(resume), ..ConnectOptions::default() };
@@ -87,7 +87,7 @@ fn an_ensemble_grows_from_a_zookeeper_server_whose_sessions_go_on() {
     });
 }
 
-/// The volumes are of three real servers, as different as those of one ensemble never are, so that it shows whose data counts.
+/// The volumes come from three real servers and differ more than in any real ensemble, to show whose data is adopted.
 #[test]
 fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
     let mut ensemble = Ensemble::new(3);
@@ -137,7 +137,7 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
         assert!(ensemble.server_dir(id).join("data/version-2").join(FENCE).exists(), "server {id}");
     }
 
-    // Now there is data, which counts, and a lost disk does not bring the old one back.
+    // Ostler's data now takes precedence, and a lost disk does not revive ZooKeeper's data.
     for id in [1, 2, 3] {
         ensemble.kill(id);
     }
@@ -168,9 +168,13 @@ fn the_way_back_begins_with_a_stopped_server() {
 
     let exported = json(&migrate("export-zookeeper", &data, &out, &["--json"]));
     assert_eq!(exported["znodes"].as_u64(), imported["znodes"].as_u64().map(|znodes| znodes + 1));
-    assert_eq!(migrate("export-zookeeper", &data, &out, &[]).status.code(), Some(3), "it is there already");
+    assert_eq!(
+        migrate("export-zookeeper", &data, &out, &[]).status.code(),
+        Some(3),
+        "the export already exists"
+    );
 
-    // ZooKeeper's own check is in `compat/migration`; here it comes in again.
+    // `compat/migration` checks the export with ZooKeeper. This test imports it again.
     let again = dir.path().join("again");
     let refused = migrate("import-zookeeper", &out, &again, &[]);
     assert!(text(&refused.stderr).contains("--log-dir"), "{}", text(&refused.stderr));
@@ -197,13 +201,13 @@ fn sequential_znodes_and_sessions_of_keeper_go_on() {
         let (client, _events) = server.connect(30_000, Some(resume)).await;
         assert_eq!(client.session().id, SessionId(11));
         let made = client.create("/a/s-", b"", &open_acl(), CreateMode::PersistentSequential).await;
-        assert!(made.is_err(), "the list of /a names somebody else");
+        assert!(made.is_err(), "the ACL of /a names another user");
         client.add_auth("digest", b"u:p").await.unwrap();
         let made = client.create("/a/s-", b"", &open_acl(), CreateMode::PersistentSequential).await;
         assert_eq!(made.unwrap(), "/a/s-0000000008");
     });
 
-    // The same by what a client can read.
+    // Repeat with an export of the data that a client can read.
     let file = dir.path().join("export.jsonl");
     let address = server.address.to_string();
     let file_name = file.to_str().unwrap();
@@ -221,7 +225,7 @@ fn sequential_znodes_and_sessions_of_keeper_go_on() {
         let client = server.client().await;
         client.add_auth("digest", b"u:p").await.unwrap();
         let made = client.create("/a/s-", b"", &open_acl(), CreateMode::PersistentSequential).await.unwrap();
-        assert!(*made > *"/a/s-0000000008", "{made} has been there");
+        assert!(*made > *"/a/s-0000000008", "{made} reuses a sequence number");
         let (_, stat) = client.get_data("/a", false).await.unwrap();
         assert_eq!((stat.version, stat.czxid.0), (1, 3));
     });

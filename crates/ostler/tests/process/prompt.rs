@@ -1,4 +1,4 @@
-//! `ostler shell` as a person uses it: on a terminal, of which the test holds the other end.
+//! Interactive use of `ostler shell`, through a pseudo-terminal.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -43,7 +43,7 @@ impl Terminal {
         let (sender, screen) = channel();
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
-            // Fails when the shell has gone.
+            // Fails when the shell has exited.
             while let Ok(count @ 1..) = output.read(&mut bytes) {
                 if sender.send(bytes[..count].to_vec()).is_err() {
                     break;
@@ -65,7 +65,7 @@ impl Terminal {
         found.is_some()
     }
 
-    /// Waits until it has.
+    /// Waits until `text` appears.
     #[track_caller]
     fn expect(&mut self, text: &str) {
         while !self.has(text) {
@@ -79,7 +79,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // Fails if it has ended, which is as good.
+        // Fails harmlessly if the process has already exited.
         let _ = self.shell.kill();
         let _ = self.shell.wait();
     }
@@ -96,12 +96,12 @@ fn a_person_is_helped_at_the_prompt() {
     terminal.expect("(CONNECTED) 0] ");
     terminal.keys("create /application first\r");
     terminal.expect("Created /application");
-    // A command and a path, of which only the beginnings are typed.
+    // Tab completion of a command and a path.
     terminal.keys("sta\t -w /app\t\r");
     terminal.expect("dataLength =");
     terminal.expect("(CONNECTED) 2] ");
 
-    // Somebody else's change appears while nothing is typed.
+    // Another client's change is printed while the prompt is idle.
     let change = || {
         let changed = run(&["shell", "--wait", "60", &address, "set", "/application", "other"]);
         assert_eq!(changed.status.code(), Some(0), "{}", text(&changed.stderr));
@@ -109,7 +109,7 @@ fn a_person_is_helped_at_the_prompt() {
     change();
     terminal.expect("type:NodeDataChanged path:/application");
 
-    // Ctrl-C ends a command that would go on for ever, and not the shell.
+    // Ctrl-C interrupts a long-running command without exiting the shell.
     terminal.keys("watch /\r");
     wait_for("an event of `watch`", || {
         change();

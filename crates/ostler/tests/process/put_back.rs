@@ -1,5 +1,5 @@
-//! Going back in time: a subtree is deleted under load, and comes back from the moment before, into the running ensemble and into a
-//! new one.
+//! Point-in-time recovery: a subtree is deleted under load and restored to its earlier state, both into the running
+//! ensemble and into a new one.
 
 use std::path::Path;
 use std::process::Output;
@@ -36,7 +36,7 @@ fn only_read() -> [Acl; 1] {
     [Acl::new(Perms::READ, "world", "anyone")]
 }
 
-/// Something of everything that a subtree has.
+/// Creates a subtree that uses every znode feature.
 async fn fill(client: &Client) {
     client.create("/app", b"top", &open_acl(), CreateMode::Persistent).await.unwrap();
     client.create("/app/queue", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
@@ -55,7 +55,7 @@ async fn fill(client: &Client) {
     }
 }
 
-/// What must be the same: data and the counters that clients rely on.
+/// Returns the fields that a restore must preserve: the data and the counters that clients rely on.
 fn essence(subtree: &Subtree) -> Vec<(String, Option<Vec<u8>>, i32, i64)> {
     let znode = |(path, (data, stat)): (&String, &(Option<Vec<u8>>, ostler_types::Stat))| {
         (path.clone(), data.clone(), stat.version, stat.ctime)
@@ -92,7 +92,7 @@ fn a_subtree_deleted_under_load_comes_back_as_it_was() {
     let settings = format!("extendedTypesEnabled=true\nostler.backup.to={path}\nostler.backup.logSeconds=1");
     ensemble.form(&MEMBERS, &settings);
     let show = |at: &[&str]| run(&[&["snapshot", "show", path, "/app", "--json"], at].concat());
-    // Moments from before cannot be brought back.
+    // Points in time before the first backup cannot be restored.
     wait_for("the first backup", || show(&[]).status.code() == Some(1));
     let (before, at, at_load) = block_on(async {
         let client = ensemble.client(1).await;
@@ -101,7 +101,7 @@ fn a_subtree_deleted_under_load_comes_back_as_it_was() {
         let before = subtree::read(&client, "/app").await.unwrap();
         let at = now_ms();
         let at_load = load(&client).await;
-        // Whatever is written from here on is later.
+        // Wait until later writes get a later timestamp.
         while now_ms() <= at {}
         let writer = ensemble.client(2).await;
         let others = async {
@@ -130,7 +130,7 @@ fn a_subtree_deleted_under_load_comes_back_as_it_was() {
     assert_eq!(json(&show(&at))["data"], "version 3");
     block_on(async {
         let client = ensemble.client(1).await;
-        assert!(client.exists("/app", false).await.unwrap().is_none(), "it was only looked at");
+        assert!(client.exists("/app", false).await.unwrap().is_none(), "a preview changes nothing");
         let written = load(&client).await;
         let other = put_back(&ensemble, 3, store.path(), &[&at[..], &["--expect", "another"]].concat());
         assert!(text(&other.stderr).contains("look again"), "{}", text(&other.stderr));
@@ -146,7 +146,7 @@ fn a_subtree_deleted_under_load_comes_back_as_it_was() {
         assert_eq!(client.get_children("/zookeeper", false).await.unwrap().len(), 3, "nothing stays staged");
         compare(&client, &before).await;
         assert_eq!(load(&client).await, written, "other writes stay");
-        // Again, it is nothing but the znode that was created since.
+        // A second restore only deletes the znode that was created since.
         let again = json(&put_back(&ensemble, 2, store.path(), &[&at[..], &["--delete-newer"]].concat()));
         assert_eq!((&again["created"], &again["deleted"]), (&0.into(), &1.into()), "{again}");
     });

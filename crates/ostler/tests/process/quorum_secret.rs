@@ -1,4 +1,4 @@
-//! Servers know each other by a secret, also after a lost disk and a reconfig. Different secrets are told apart with a remedy.
+//! Peer authentication by a shared secret, also after a lost disk and a reconfig. A mismatch is reported with a remedy.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ fn file(ensemble: &Ensemble, id: u8) -> PathBuf {
     ensemble.server_dir(id).join("data/ostler/quorum-secret")
 }
 
-/// The secret that a server keeps.
+/// Returns the secret that a server has stored.
 fn secret(ensemble: &Ensemble, id: u8) -> String {
     wait_for(&format!("the secret of server {id}"), || file(ensemble, id).exists());
     fs::read_to_string(file(ensemble, id)).unwrap()
@@ -68,6 +68,6 @@ fn a_server_with_another_secret_is_refused_with_the_remedy_on_both_sides() {
     ensemble.start(3);
     for id in 1..=3 {
         ensemble.wait_for_mode(id, &["leader", "follower"]);
-        assert!(!file(&ensemble, id).exists(), "an operator's secret is nobody's to keep");
+        assert!(!file(&ensemble, id).exists(), "a configured secret is not copied to the data directory");
     }
 }

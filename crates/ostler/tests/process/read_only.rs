@@ -35,14 +35,14 @@ fn reads_are_served_without_a_majority_until_there_is_one_again() {
         let client = ensemble.connect(1, options).await;
         assert_eq!(client.session().read_only, Some(false));
         client.create("/m", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
-        // The session from before is one of the ensemble's, and still there.
+        // The earlier session belongs to the ensemble and still exists.
         let resume = Some(before.session().clone());
         let returned = ensemble.connect(2, ConnectOptions { resume, ..ConnectOptions::default() }).await;
         assert_eq!(returned.session().id, before.session().id);
     });
 }
 
-/// A client keeps its session while there is no majority, reads on, and has all that it had when there is one again.
+/// A client keeps its session and can read while the quorum is lost, and has its full state when the quorum returns.
 #[test]
 fn a_client_that_was_connected_reads_on_in_its_own_session() {
     let mut ensemble = Ensemble::new(3);

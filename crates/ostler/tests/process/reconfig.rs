@@ -14,7 +14,7 @@ async fn create(client: &Client, path: &str) {
     client.create(path, b"", &open_acl(), CreateMode::Persistent).await.unwrap();
 }
 
-/// Writes without a pause through one server, on one connection, until it is stopped. Every write must succeed.
+/// Writes continuously on one connection until stopped. Every write must succeed.
 struct Load {
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
@@ -44,10 +44,10 @@ impl Load {
         Load { stop, written, thread }
     }
 
-    /// Waits until something more has been written.
+    /// Waits until more writes are acknowledged.
     fn goes_on(&self) {
         let before = self.written.load(Ordering::Relaxed);
-        wait_for("the load to go on", || {
+        wait_for("more writes", || {
             self.thread.is_finished() || self.written.load(Ordering::Relaxed) > before + 1
         });
     }
@@ -81,7 +81,7 @@ fn a_server_joins_as_an_observer_is_promoted_and_others_leave() {
     };
     wait_for("the configuration files", has_line);
 
-    // The fourth gets another port for clients, which it does not open before it is started again.
+    // Server 4 gets a new client port, which it opens only after a restart.
     let moved = ensemble.member(4, "participant").rsplit_once(':').unwrap().0.to_owned();
     let port = ensemble.spare_address(4).port();
     ensemble.reconfig(1, &["--add", &format!("{moved}:{port}")]).unwrap();
@@ -96,7 +96,7 @@ fn a_server_joins_as_an_observer_is_promoted_and_others_leave() {
     let removed = ensemble.reconfig(stays, &["--remove", &follower.to_string()]).unwrap();
     assert!(!removed.contains(&follower));
     ensemble.wait_for_log(follower, "been removed from the ensemble");
-    wait_for("the removed server to serve nobody", || ensemble.mode(follower).is_none());
+    wait_for("the removed server to stop serving", || ensemble.mode(follower).is_none());
 
     let load = Load::start(&ensemble, stays, "load");
     let removed = ensemble.reconfig(stays, &["--remove", &leader.to_string()]).unwrap();
@@ -104,7 +104,7 @@ fn a_server_joins_as_an_observer_is_promoted_and_others_leave() {
     ensemble.wait_for_log(leader, "been removed from the ensemble");
     load.end();
 
-    // It comes back with the disk it has.
+    // The removed server rejoins with its existing data.
     assert!(ensemble.add(stays, leader, "participant").unwrap().contains(&leader));
     ensemble.wait_for_mode(leader, &["follower"]);
     block_on(async { create(&ensemble.client(leader).await, "/back").await });
@@ -124,7 +124,7 @@ fn all_servers_get_another_quorum_port_at_once_and_nobody_notices() {
     let load = Load::start(&ensemble, 2, "load");
     move_all(&ensemble, &[1, 2, 3]);
     load.end();
-    // Half of them know only the old addresses of the others, and half only the new ones.
+    // Some servers have only the old addresses of their peers, and the rest only the new ones.
     for id in 1..=3 {
         ensemble.stop(id);
         ensemble.start(id);
@@ -141,7 +141,7 @@ fn a_server_that_was_down_while_all_moved_finds_the_others() {
     move_all(&ensemble, &[1, 2, 3]);
     ensemble.start(3);
     ensemble.wait_for_mode(3, &["leader", "follower"]);
-    // It has learned where it is itself, too: nobody listens at an old port any more.
+    // The server has also learned its own new address: the old ports are all closed.
     ensemble.wait_for_log(3, "listening for other servers here as well");
     for id in [1, 2] {
         ensemble.stop(id);
@@ -175,7 +175,7 @@ fn a_dead_server_is_replaced_under_its_id_and_under_another() {
         assert!(ensemble.client(4).await.exists("/kept", false).await.unwrap().is_some());
     });
 
-    // Started again, the old one learns that its place is taken.
+    // When restarted, the old server learns that it was replaced.
     ensemble.start(3);
     ensemble.wait_for_log(3, "been removed from the ensemble");
 }
@@ -185,7 +185,7 @@ fn a_change_without_servers_enough_is_refused_at_once() {
     let mut ensemble = Ensemble::new(5);
     ensemble.form(&[1, 2, 3], "");
     let all: Vec<_> = (1..=5).map(|id| ensemble.member(id, "participant")).collect();
-    // Four and five do not run, so three of five are there; without three as well, two.
+    // Servers 4 and 5 are down, so three of five are up. Killing server 3 leaves two.
     ensemble.kill(3);
     ensemble.leader(&[1, 2]);
     let arguments: Vec<_> = all.iter().flat_map(|member| ["--members", member]).collect();
@@ -233,7 +233,7 @@ fn a_standalone_server_grows_and_no_session_is_lost() {
         client.create("/mine", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
         let resume = Some(client.session().clone());
         ensemble.stop(1);
-        // It gets an address for the others.
+        // Give the server a quorum address.
         ensemble.configure(1, &[(1, "participant")], "");
         ensemble.start(1);
         ensemble.wait_for_mode(1, &["standalone"]);
@@ -270,7 +270,7 @@ fn a_server_that_knows_only_a_follower_joins() {
     ensemble.configure(4, &[(follower, "participant"), (4, "participant")], "");
     ensemble.start(4);
     ensemble.wait_for_log(4, "add it with reconfig");
-    // It has never heard of the leader, which has to bring it up to date.
+    // The new server has no address of the leader, which must bring it up to date.
     assert_eq!(ensemble.add(follower, 4, "participant").unwrap(), [1, 2, 3, 4]);
     ensemble.wait_for_mode(4, &["follower", "leader"]);
 }

@@ -1,4 +1,4 @@
-//! `ostler recover --new-cluster`: going on from one disk of three.
+//! `ostler recover --new-cluster`: recovery from one disk of three.
 
 use ostler_types::{CreateMode, open_acl};
 use serde_json::Value;
@@ -31,7 +31,7 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
     ensemble.wipe(2);
 
     let asked = recover(&data, &[]);
-    assert_eq!(asked.status.code(), Some(1), "nobody has typed anything");
+    assert_eq!(asked.status.code(), Some(1), "the confirmation was not given");
     assert!(text(&asked.stdout).contains("LOST is every write"), "{}", text(&asked.stdout));
     let done = recover(&data, &["--yes-i-know", "--json"]);
     assert_eq!(done.status.code(), Some(0), "{}", text(&done.stderr));
@@ -48,10 +48,10 @@ fn one_disk_of_three_becomes_a_new_cluster_that_the_old_one_cannot_join() {
         let options = ostler_client::connection::ConnectOptions { resume, ..Default::default() };
         let client = ensemble.connect(1, options).await;
         assert_eq!(client.get_data("/kept", false).await.unwrap().0.unwrap(), b"v");
-        assert!(client.exists("/mine", false).await.unwrap().is_some(), "sessions go on");
+        assert!(client.exists("/mine", false).await.unwrap().is_some(), "sessions survive");
         client.create("/new", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
     });
-    // One with an empty disk is added, one with its old data is not let in.
+    // A server with an empty disk is added, and one with old data is rejected.
     ensemble.start(3);
     ensemble.start(2);
     assert_eq!(ensemble.add(1, 2, "participant").unwrap(), [1, 2]);

@@ -1,4 +1,4 @@
-//! Starting where it must not: refused, with the reason, and nothing touched.
+//! Startup refusals: the server reports the reason and modifies nothing.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -80,7 +80,7 @@ fn damage_in_the_log_is_refused_with_file_and_offset_and_check_reports_it() {
     let data = data.to_str().unwrap();
     assert_eq!(run(&["check", data]).status.code(), Some(0));
 
-    // Damages a byte in the middle of the log, with good records after it.
+    // Corrupt a byte in the middle of the log, with valid records after it.
     let segment = files(&dir.path().join("data/ostler"), ".wal").remove(0);
     let file = fs::OpenOptions::new().read(true).write(true).open(&segment).unwrap();
     let mut byte = [0];
@@ -102,7 +102,7 @@ fn damage_in_the_log_is_refused_with_file_and_offset_and_check_reports_it() {
     let json: serde_json::Value = serde_json::from_slice(&run(&["check", data, "--json"]).stdout).unwrap();
     assert_eq!(json["good"], false);
 
-    // The command that the message names goes on with what came before.
+    // The suggested command recovers the records before the corruption.
     assert!(message.contains("ostler recover DATADIR --new-cluster"), "{message}");
     let recovered = run(&["recover", data, "--new-cluster", "--yes-i-know", "--json"]);
     assert_eq!(recovered.status.code(), Some(0), "{}", text(&recovered.stderr));
@@ -127,7 +127,7 @@ fn a_torn_tail_is_cut_and_said_so() {
         client.create("/torn", &[b'x'; 8_000], &acl, CreateMode::Persistent).await.unwrap();
     });
     server.kill();
-    // As a power cut leaves a write of many sectors that was under way: its end has not reached the disk.
+    // Simulate a power failure during a multi-sector write: its end never reached the disk.
     let segment = files(&dir.path().join("data/ostler"), ".wal").remove(0);
     let bytes = fs::read(&segment).unwrap();
     let data = bytes.windows(100).position(|window| window.iter().all(|&b| b == b'x')).unwrap();

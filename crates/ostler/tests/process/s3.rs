@@ -1,4 +1,4 @@
-//! A store that speaks as much of S3's protocol as backups need, on this machine, and that can be troublesome.
+//! A local mock of the S3 API subset that backups use, with fault injection.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,27 +7,27 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The only key that is let in.
+/// The only accepted access key.
 pub const KEY: &str = "test-key";
-/// Names in one answer, so that there are several.
+/// Names per listing page, small enough to force pagination.
 const PAGE: usize = 7;
 
-/// How the store answers.
+/// The fault that the mock injects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mood {
     #[default]
     Well,
-    /// It has too much to do.
+    /// Rejects requests as overloaded.
     Busy,
-    /// Every other answer ends in the middle, and all of them take a while.
+    /// Delays all responses and truncates every other one.
     Flaky,
-    /// It does not let anybody in.
+    /// Denies access to all clients.
     Closed,
-    /// It answers a range request with status 200, as `rclone serve s3` does.
+    /// Answers a range request with status 200, as `rclone serve s3` does.
     RangeAsOk,
-    /// It answers a range request with the whole object.
+    /// Answers a range request with the whole object.
     NoRanges,
-    /// It refuses to remove objects.
+    /// Refuses to delete objects.
     NoDeletes,
 }
 
@@ -36,9 +36,9 @@ struct State {
     mood: Mood,
     asked: usize,
     objects: BTreeMap<String, Vec<u8>>,
-    /// Uploads under way, by id: their parts by number.
+    /// Multipart uploads in progress, by id, with their parts by number.
     uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
-    /// Files that came in parts.
+    /// Number of objects uploaded in parts.
     in_parts: usize,
 }
 
@@ -51,7 +51,7 @@ pub struct S3 {
 
 struct Request {
     method: String,
-    /// Without the bucket.
+    /// The object key, without the bucket.
     key: String,
     query: BTreeMap<String, String>,
     headers: BTreeMap<String, String>,
@@ -68,14 +68,14 @@ impl S3 {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let s3 = serving.clone();
-                // A client that goes away is of no interest.
+                // Ignore client disconnects.
                 std::thread::spawn(move || s3.serve(&stream));
             }
         });
         s3
     }
 
-    /// What its users have in their environment. Nothing else in the world is asked who they are.
+    /// Returns the environment variables for clients of this store. They prevent credential lookups anywhere else.
     pub fn environment(&self) -> [(&'static str, String); 6] {
         [
             ("AWS_ENDPOINT_URL", format!("http://{}", self.address)),
@@ -91,12 +91,12 @@ impl S3 {
         self.state.lock().unwrap().mood = mood;
     }
 
-    /// How many requests came since the start.
+    /// Returns the number of requests received.
     pub fn asked(&self) -> usize {
         self.state.lock().unwrap().asked
     }
 
-    /// Whether there is a file with such a name.
+    /// Whether an object's name ends with `ending`.
     pub fn has(&self, ending: &str) -> bool {
         self.state.lock().unwrap().objects.keys().any(|name| name.ends_with(ending))
     }
@@ -168,7 +168,7 @@ impl S3 {
                 (200, tag(), vec![])
             }
             ("POST", Some(id)) => {
-                // The client may not have heard that it is complete, and say it again.
+                // The client may have missed the response and repeat the completion request.
                 if let Some(parts) = state.uploads.remove(id) {
                     state.in_parts += 1;
                     state.objects.insert(key.clone(), parts.into_values().flatten().collect());
@@ -264,7 +264,7 @@ impl Request {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let pair = |pair: &str| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            // Names in a store of backups have nothing else that is written in another way.
+            // Backup object names contain no other percent-encoded characters.
             (name.to_owned(), value.replace("%2F", "/").replace("%3D", "="))
         };
         let query = query.split('&').filter(|query| !query.is_empty()).map(pair).collect();

@@ -1,4 +1,4 @@
-//! A child process that serves.
+//! A server running as a child process.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -11,14 +11,14 @@ use ostler_client::connection::{Client, ConnectOptions, Session};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// How long a test waits for something that must happen. Only a bug makes it wait that long.
+/// Timeout for events that must happen. Only a bug makes a test reach it.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server, killed with the test if it still runs.
 pub struct Server {
     child: Child,
     pub address: SocketAddr,
-    /// Its output until it served.
+    /// Output printed before the server started serving.
     pub greeting: String,
     log: Arc<Mutex<String>>,
     reader: Option<std::thread::JoinHandle<()>>,
@@ -42,7 +42,7 @@ pub fn command() -> Command {
     command
 }
 
-/// Runs a command to its end.
+/// Runs `ostler` to completion.
 pub fn run(arguments: &[&str]) -> Output {
     command().args(arguments).output().unwrap()
 }
@@ -74,7 +74,7 @@ impl Server {
             if stdout.read_line(&mut greeting).unwrap() == 0 {
                 let status = child.wait().unwrap();
                 reader.join().unwrap();
-                panic!("it did not start ({status}): {greeting}{}", log.lock().unwrap());
+                panic!("the server failed to start ({status}): {greeting}{}", log.lock().unwrap());
             }
         }
         let first = greeting.lines().next().unwrap();
@@ -96,7 +96,7 @@ impl Server {
         self.child.wait().unwrap();
     }
 
-    /// Waits for its end; its status and its log.
+    /// Waits for the process to exit and returns its status and log.
     pub fn wait(mut self) -> (ExitStatus, String) {
         let status = self.child.wait().unwrap();
         self.reader.take().unwrap().join().unwrap();
@@ -104,7 +104,7 @@ impl Server {
         (status, log)
     }
 
-    /// SIGTERM and the end; it must go well.
+    /// Sends SIGTERM, requires a clean exit, and returns the log.
     pub fn stop(self) -> String {
         self.signal(Signal::TERM);
         let (status, log) = self.wait();
@@ -150,7 +150,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Fails if it has ended, which is as good.
+        // Fails harmlessly if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -159,8 +159,8 @@ impl Drop for Server {
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
     while !condition() {
-        assert!(started.elapsed() < PATIENCE, "waited for {what}");
-        // Leaves the processor to the process that is waited for.
+        assert!(started.elapsed() < PATIENCE, "timed out waiting for {what}");
+        // Yield the CPU to the server.
         std::thread::sleep(Duration::from_millis(2));
     }
 }

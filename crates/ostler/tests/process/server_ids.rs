@@ -8,7 +8,7 @@ use ostler_types::{CreateMode, open_acl};
 use crate::member_servers::Ensemble;
 use crate::server::{block_on, run, text};
 
-/// Opens a session, writes in it and closes it; its id.
+/// Opens a session, writes, closes it, and returns its id.
 async fn use_session(client: Client, path: &str) -> i64 {
     let session = client.session().id.0;
     client.create(path, b"", &open_acl(), CreateMode::Persistent).await.unwrap();
@@ -48,7 +48,7 @@ fn servers_of_any_number_serve_restart_and_take_another() {
     }
     visit(&ensemble, "second", &[1, 2, 3]);
 
-    // Its number is the slot that another server has.
+    // The new server's number equals the slot of another server.
     let all = [1, 2, 3, 4].map(|id| (id, "participant"));
     ensemble.configure(4, &all, "");
     ensemble.start(4);

@@ -1,4 +1,4 @@
-//! "Why did my session expire?", asked after each cause has been brought about.
+//! `ostler session explain` for each cause of a session's end.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use serde_json::Value;
 use crate::member_servers::Ensemble;
 use crate::server::{block_on, run, text, wait_for};
 
-/// Of sessions that are to expire.
+/// Timeout of sessions that should expire.
 const SHORT: Duration = Duration::from_millis(1_000);
 const LONG: Duration = Duration::from_secs(30);
 const SETTINGS: &str = "tickTime=500\nostler.admins=ip:127.0.0.1";
 
-/// `ostler session explain --json`, asked of one server; null if it has not heard of the session yet.
+/// Runs `ostler session explain --json` on one server. Returns null if the session is not known yet.
 fn explain(ensemble: &Ensemble, through: u8, session: SessionId) -> Value {
     let server = ensemble.address(through).to_string();
     let output = run(&["session", "explain", &session.to_string(), "--json", "--server", &server]);
@@ -35,13 +35,13 @@ fn wait_for_cause(ensemble: &Ensemble, through: u8, session: SessionId, expected
         told["life"]["state"] == "ended"
     });
     let cause = &told["diagnosis"]["cause"];
-    // On a machine that is busy enough the servers do stand still.
+    // On a very busy machine the servers really do stall.
     let has_stalled = cause == "server_stalled" && told["life"]["stalls"] != serde_json::json!([]);
     assert!(cause == expected || has_stalled, "not {expected}: {told:#}");
     told
 }
 
-/// A client that does nothing by itself: it is heard when the test has it speak.
+/// Connects a client without heartbeats, which sends only the test's requests.
 async fn connect(ensemble: &Ensemble, server: u8, timeout: Duration, resume: Option<Session>) -> Client {
     let options =
         ConnectOptions { session_timeout: timeout, keep_alive: false, resume, ..ConnectOptions::default() };
@@ -169,12 +169,12 @@ fn the_servers_of_an_ensemble_tell_a_life_together() {
         assert_eq!((live.len(), &live[0]["state"], &live[0]["owner"]), (1, &"live".into(), &2.into()));
         assert_eq!((ended.len(), &ended[0]["cause"]), (1, &"expired".into()));
 
-        // Through a server that neither holds the session nor leads, as a rule.
+        // Query a server that usually neither holds the session nor leads.
         let session = lost.session().id.to_string();
         let done =
             run(&["session", "kill", &session, "--server", &address, "--auth-file", auth.to_str().unwrap()]);
         assert!(done.status.success(), "{}", text(&done.stderr));
-        // Its client knows no other server.
+        // This client has no other server address.
         let left = connect(&ensemble, 2, SHORT, None).await;
         ensemble.kill(2);
         wait_for_cause(&ensemble, 3, left.session().id, "server_stopped");
@@ -190,7 +190,7 @@ fn servers_that_stand_still_or_are_cut_off_say_so() {
     block_on(async {
         let stalled = connect(&ensemble, 1, SHORT, None).await;
         ensemble.signal(1, Signal::STOP);
-        // The point is time in which the server does not run, and its client gives up.
+        // Let time pass while the server is paused, so that its client times out.
         tokio::time::sleep(SHORT).await;
         stalled.disconnect().await;
         ensemble.signal(1, Signal::CONT);

@@ -1,9 +1,8 @@
-//! `ostler shell` as scripts use it: each file of `shell/` is typed in, and its answers are compared.
+//! Scripted use of `ostler shell`: each transcript in `shell/` is replayed and its output compared.
 //!
-//! Lines with `> ` are commands; below each stands what it prints, on standard output and standard error. `{server}` is
-//! the address of the server, `{dir}` a directory of the test's. `OSTLER_REWRITE=1` writes the present answers into the
-//! files: read the difference before you commit it. `OSTLER_TEST_SERVER` names another server to take, which must be
-//! empty and have `extendedTypesEnabled`.
+//! Lines with `> ` are commands, each followed by its standard output and standard error. `{server}` is the server's
+//! address and `{dir}` a test directory. `OSTLER_REWRITE=1` writes the current output into the files: review the diff
+//! before committing. `OSTLER_TEST_SERVER` selects another server, which must be empty and have `extendedTypesEnabled`.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -42,7 +41,7 @@ fn mask(line: &str) -> String {
     line
 }
 
-/// Types the commands of a transcript into a shell; the transcript as it is now.
+/// Feeds a transcript's commands to a shell and returns the resulting transcript.
 fn play(transcript: &str, address: &str, dir: &Path) -> String {
     let dir = dir.to_str().unwrap();
     let commands = transcript.lines().filter_map(|line| line.strip_prefix("> "));
@@ -127,7 +126,7 @@ fn exit_statuses_tell_what_became_of_a_command() {
 fn a_script_can_be_interrupted() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
-    // One waits for a line, the other for events that never come; neither goes on.
+    // One shell waits for input, the other for events that never arrive. Both must exit.
     for line in ["ls /\n", "ls /\nwatch /\nls /\n"] {
         let mut shell = command()
             .args(["shell", "--wait", "60", &server.address.to_string()])
@@ -143,7 +142,7 @@ fn a_script_can_be_interrupted() {
         assert_eq!(first, "[zookeeper]\n");
         let mut status = None;
         wait_for("the end of the shell", || {
-            // One that comes between two commands is lost.
+            // A signal that arrives between two commands is lost, so repeat it.
             kill_process(Pid::from_child(&shell), Signal::INT).unwrap();
             status = shell.try_wait().unwrap();
             status.is_some()

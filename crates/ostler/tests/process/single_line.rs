@@ -8,7 +8,7 @@ use ostler_types::{CreateMode, open_acl};
 use crate::member_servers::Ensemble;
 use crate::server::{Server, block_on};
 
-/// Comes with a session, which has an ephemeral znode; returns it and what `/zookeeper/config` says.
+/// Opens or resumes a session with an ephemeral znode. Returns the session and the content of `/zookeeper/config`.
 async fn visit(server: &Server, session: Option<Session>) -> (Session, String) {
     let is_new = session.is_none();
     let (client, _) = server.connect(30_000, session).await;
@@ -65,7 +65,7 @@ fn an_ensemble_of_one_reports_a_leader() {
     );
 }
 
-/// As when the replicas of a chart go from 1 to 3.
+/// Mirrors scaling a Helm chart from 1 to 3 replicas.
 #[test]
 fn without_reconfig_a_single_server_adds_the_servers_of_its_lines() {
     let members = [1, 2, 3].map(|id| (id, "participant"));

@@ -1,4 +1,4 @@
-//! One ensemble through all its sizes, 1, 3, 5 and 3 servers, under load: no write, session or watch is lost on the way.
+//! Resizes an ensemble from 1 to 3, 5 and 3 servers under load, without losing a write, session or watch.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::server::{PATIENCE, block_on, wait_for};
 
 const FLAG: &str = "/flag";
 
-/// A connection to the first of `addresses` that takes one. The session, if it is to be resumed, must not be lost.
+/// Connects to the first of `addresses` that accepts. A resumed session must not have expired.
 async fn connect(
     addresses: &[SocketAddr],
     resume: Option<(Session, Zxid)>,
@@ -37,7 +37,7 @@ async fn connect(
             Err(ConnectError::Io(_) | ConnectError::Refused | ConnectError::TimedOut(_)) => {}
             Err(error) => panic!("{error}"),
         }
-        assert!(started.elapsed() < PATIENCE, "nobody of {addresses:?} takes a connection");
+        assert!(started.elapsed() < PATIENCE, "none of {addresses:?} accepts a connection");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     unreachable!("there are addresses");
@@ -58,7 +58,7 @@ impl Witness {
         Witness { path: path.to_owned(), client, events }
     }
 
-    /// Its server is gone.
+    /// Reconnects after its server was removed.
     async fn moves_to(&mut self, address: SocketAddr) {
         self.client.ended().await;
         let seen = self.client.last_zxid_seen();
@@ -74,7 +74,7 @@ impl Witness {
         (self.client, self.events) = (client, events);
     }
 
-    /// The flag is there: once it is seen on its server, it has been told, and once.
+    /// Asserts that the ephemeral still exists and that the watch on the flag fired exactly once.
     async fn has_lost_nothing(&mut self) {
         self.client.sync("/").await.unwrap();
         let stat = self.client.exists(&self.path, false).await.unwrap().expect("the ephemeral is there");
@@ -85,7 +85,7 @@ impl Witness {
     }
 }
 
-/// Writes without a pause, on one session that goes to another server when it must.
+/// Writes continuously in one session, failing over between servers as needed.
 struct Writer {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
@@ -106,12 +106,12 @@ impl Writer {
 
     fn goes_on(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
-        wait_for("the writer to go on", || {
+        wait_for("more writes", || {
             self.thread.is_finished() || self.acknowledged.load(Ordering::Relaxed) > before + 1
         });
     }
 
-    /// How many writes were acknowledged.
+    /// Stops the writer and returns the number of acknowledged writes.
     fn end(self) -> u64 {
         self.goes_on();
         self.stop.store(true, Ordering::Relaxed);
@@ -120,7 +120,7 @@ impl Writer {
     }
 }
 
-/// Each write names the version that the one before it made: one that is lost or done twice fails the next.
+/// Each write expects the version that the previous one produced, so a lost or duplicated write fails the next.
 async fn write(addresses: &[SocketAddr], stop: &AtomicBool, acknowledged: &AtomicU64) {
     let (mut client, _) = connect(addresses, None).await;
     client.create(COUNTER, b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
@@ -142,7 +142,7 @@ async fn write(addresses: &[SocketAddr], stop: &AtomicBool, acknowledged: &Atomi
         }
         acknowledged.store(n + 1, Ordering::Relaxed);
     }
-    // The session stays open: its znode is to be found at the end.
+    // Leave the session open: the test checks its znode at the end.
     client.disconnect().await;
 }
 
@@ -194,7 +194,7 @@ fn one_server_becomes_three_then_five_then_three_without_the_leader() {
             }
         }
         let acknowledged = writer.end();
-        assert!(acknowledged > 100, "{acknowledged} writes are hardly a load");
+        assert!(acknowledged > 100, "only {acknowledged} writes were acknowledged");
         let mut clients = Vec::new();
         for &id in &stay {
             clients.push(ensemble.client(id).await);

@@ -1,4 +1,4 @@
-//! `ostler snapshot`: saving the data of servers that go on, and going on from it elsewhere.
+//! `ostler snapshot`: saving the data of running servers and restoring it elsewhere.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Output, Stdio};
@@ -42,12 +42,12 @@ async fn write(client: &Client, number: u32) {
     client.create(&znode(number), &number.to_be_bytes(), &open_acl(), CreateMode::Persistent).await.unwrap();
 }
 
-/// How many znodes of the load are there: the first so many.
+/// Returns the number of load znodes, which must form a prefix without gaps.
 async fn count(client: &Client) -> u32 {
     let mut names = client.get_children("/load", false).await.unwrap();
     names.sort_unstable();
     for (number, name) in names.iter().enumerate() {
-        assert_eq!(format!("/load/{name}"), znode(number as u32), "one moment has no gaps");
+        assert_eq!(format!("/load/{name}"), znode(number as u32), "a snapshot has no gaps");
     }
     names.len() as u32
 }
@@ -60,8 +60,8 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("backup.snap");
     let (acknowledged, written, saved, session, seen) = block_on(async {
-        // The writes go through another server than the one that is asked. Writes that it has not applied yet must be
-        // in the snapshot too.
+        // Write through a different server than the one that saves. The snapshot must include writes that the saving
+        // server has not applied yet.
         let client = old.client(old.leader(&MEMBERS)).await;
         client.create("/load", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
         client.create("/mine", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
@@ -78,7 +78,7 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
         let saved = json(&saving.wait_with_output().unwrap());
         (acknowledged, written, saved, client.session().clone(), client.last_zxid_seen())
     });
-    assert!(written > acknowledged, "writes go on");
+    assert!(written > acknowledged, "writes continue during the save");
     assert_eq!(saved["bytes"], std::fs::metadata(&file).unwrap().len());
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "nothing is left beside it");
     for id in MEMBERS {
@@ -100,7 +100,7 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
     assert_eq!(new.add(1, 2, "participant").unwrap(), [1, 2]);
     new.wait_for_mode(2, &["follower"]);
     block_on(async {
-        // A client that knows the last write of the old ensemble.
+        // A client that has seen the last write of the old ensemble.
         let ahead = ConnectOptions { last_zxid_seen: Some(seen), ..ConnectOptions::default() };
         let client = new.connect(2, ahead).await;
         client.sync("/").await.unwrap();
@@ -127,7 +127,7 @@ fn saving_goes_on_after_the_server_was_killed_and_started_again() {
         let client = ensemble.client(1).await;
         client.create("/load", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
         client.create("/mine", b"", &open_acl(), CreateMode::Ephemeral).await.unwrap();
-        // What cannot be compressed, so that there are a few parts.
+        // Incompressible data, so that the download has several parts.
         let mut noise = 1u64;
         for number in 0..4 {
             let next = || {
@@ -155,7 +155,7 @@ fn saving_goes_on_after_the_server_was_killed_and_started_again() {
     assert!(saved["bytes"].as_u64().unwrap() > 2_000_000);
     ensemble.stop(1);
 
-    // Nothing was written since, so sessions may go on.
+    // Nothing was written since, so sessions may be kept.
     ensemble.wipe(1);
     let data = ensemble.server_dir(1).join("data");
     let restored = json(&restore(&file, &data, &["--keep-sessions", "--json"]));
@@ -223,7 +223,7 @@ fn only_the_super_user_saves_and_only_a_good_file_is_restored() {
     assert!(text(&again.stderr).contains("nothing is ever overwritten"), "{}", text(&again.stderr));
 }
 
-/// The steps of README.md, with a server that nobody has configured.
+/// The steps of README.md, on an unconfigured server.
 #[test]
 fn whoever_owns_the_data_saves_it_without_a_configuration() {
     let dir = tempfile::tempdir().unwrap();
@@ -267,7 +267,7 @@ fn a_snapshot_that_has_failed_is_not_the_last() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "snapCount=20");
     let data = dir.path().join("data/ostler");
-    // Directories have the names that the first snapshots need while they are written.
+    // Block the temporary names of the first snapshots with directories.
     (0..100).for_each(|index| std::fs::create_dir(data.join(format!("{index:016x}.snap.tmp"))).unwrap());
     block_on(async {
         let client = server.client().await;

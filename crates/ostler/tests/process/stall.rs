@@ -1,4 +1,4 @@
-//! The whole process stopped for longer than every session's timeout, and a log that nobody reads.
+//! A process that is paused for longer than any session timeout, and log output that is never read.
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
@@ -11,10 +11,10 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::server::{Server, block_on, command, write_config};
 
-/// Of the sessions that must outlive it.
+/// Timeout of the sessions that must survive the pause.
 const TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// Runs all of them at once.
+/// Runs all tasks concurrently.
 async fn all<T: Send + 'static>(tasks: impl Iterator<Item: Future<Output = T> + Send + 'static>) -> Vec<T> {
     let running: Vec<_> = tasks.map(tokio::spawn).collect();
     let mut done = Vec::new();
@@ -50,7 +50,7 @@ fn a_stopped_server_expires_nobody_who_waits_for_it() {
             let heard = clients.clone();
             all(heard.into_iter().map(|client| async move { client.ping().await.unwrap() })).await;
             server.signal(Signal::STOP);
-            // Half of them have asked while it was stopped, half have given up on their connections.
+            // Half of the clients send a request during the pause, and half drop their connections.
             let mut pending = vec![];
             for client in &clients[..10] {
                 pending.push(client.start(&Request::Ping).await);
@@ -58,7 +58,7 @@ fn a_stopped_server_expires_nobody_who_waits_for_it() {
             for client in &clients[10..] {
                 client.disconnect().await;
             }
-            // The point of the test is time that passes while the server does not run.
+            // Let time pass while the server is paused.
             tokio::time::sleep(2 * TIMEOUT + TIMEOUT / 2).await;
             server.signal(Signal::CONT);
             let back = all(clients[10..].iter().map(|client| connect(Some(client.session().clone())))).await;
@@ -99,7 +99,7 @@ fn a_log_that_nobody_reads_holds_nobody_up() {
             client.close().await.unwrap();
         }
     });
-    // Nothing is lost when it is read at last.
+    // No output is lost once the pipe is read.
     let mut stderr = child.stderr.take().unwrap();
     let reader = std::thread::spawn(move || {
         let mut log = String::new();

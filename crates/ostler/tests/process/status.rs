@@ -9,7 +9,7 @@ use crate::server::{Server, block_on, run, text, wait_for};
 /// Timeout in milliseconds for commands that must succeed.
 const PATIENT: &str = "60000";
 
-/// The exit status and a value for each line.
+/// Runs a command and returns its exit status and JSON lines.
 fn ask(arguments: &[&str]) -> (i32, Vec<Value>) {
     let output = run(arguments);
     let lines = text(&output.stdout).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -37,7 +37,7 @@ fn an_ensemble_is_well_until_most_of_its_servers_are_gone() {
     ensemble.kill(3);
     let (status, servers) = ask(&["status", "--timeout", PATIENT, "--json", &all]);
     assert_eq!((status, servers[2]["state"].as_str()), (1, Some("unreachable")));
-    // Two of three will do, once they have a leader.
+    // Two of three servers suffice once they have a leader.
     wait_for("a leader of two", || run(&["members", &first]).status.code() == Some(0));
     ensemble.kill(2);
     assert_eq!(run(&["members", "--timeout", "500", &first]).status.code(), Some(1));

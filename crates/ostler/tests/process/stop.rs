@@ -105,7 +105,7 @@ fn a_signal_while_the_data_is_read_stops_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let ours = dir.path().join("data/ostler");
     std::fs::create_dir_all(&ours).unwrap();
-    // Reading this never ends.
+    // Reading this FIFO blocks forever.
     assert!(Command::new("mkfifo").arg(ours.join("identity")).status().unwrap().success());
     let config = write_config(dir.path(), "");
     let mut child = command().arg("serve").arg(config).stderr(Stdio::piped()).spawn().unwrap();
@@ -117,7 +117,7 @@ fn a_signal_while_the_data_is_read_stops_at_once() {
     });
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
     let mut ended = None;
-    wait_for("it to end", || {
+    wait_for("the process to exit", || {
         ended = child.try_wait().unwrap();
         ended.is_some()
     });

@@ -1,4 +1,4 @@
-//! Many sessions that die, leave or come back at once, with `ostler bench storm` as the judge.
+//! Many sessions that expire, close or reconnect at once, checked by `ostler bench storm`.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ fn storm(servers: &str, event: &str) -> Value {
     let arguments: Vec<&str> = fixed.split(' ').chain(["--server", servers, "--event", event]).collect();
     let output = run(&arguments);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    // 4: the machine was too busy to tell latencies, which are not asked for here.
+    // Status 4 means that the machine was too busy to measure latencies, which this test does not check.
     assert!(matches!(output.status.code(), Some(0 | 4)), "{}{report:#}", text(&output.stderr));
     for figure in ["innocents_lost", "refused", "not_over", "gone_early"] {
         assert_eq!(report[figure], 0, "{figure}: {report:#}");

@@ -1,4 +1,4 @@
-//! `ostler tls`, and what its files are good for: servers, this program's clients, and other people's tools.
+//! `ostler tls`, and the use of its files by servers, Ostler's clients and third-party tools.
 
 use std::fs;
 use std::io::Write as _;
@@ -46,12 +46,12 @@ impl Secured {
         secured
     }
 
-    /// Stops all, one after the other.
+    /// Stops the servers one at a time.
     fn stop(&mut self) {
         (1..=3).for_each(|id| self.ensemble.stop(id));
     }
 
-    /// How a client connects.
+    /// Returns the TLS settings for a client.
     fn transport(&self) -> Tls {
         let store = |name: &str| Some(StoreFile::new(self.file(&format!("clients/client/{name}.pem"))));
         let settings =
@@ -59,7 +59,7 @@ impl Secured {
         Tls::new(&settings).unwrap()
     }
 
-    /// Of the secure port.
+    /// Returns the address of the secure port.
     fn address(&self, id: u8) -> SocketAddr {
         self.ensemble.spare_address(id)
     }
@@ -183,16 +183,16 @@ fn every_command_comes_with_tls() {
         ),
     ] {
         let (status, said) = ask(&ours, words);
-        // The verdict of a short measurement may be that it was none.
+        // A short measurement may be reported as inconclusive.
         let is_done = status == Some(0) || (words[0] == "bench" && status == Some(4));
         assert!(is_done && said.contains(expected), "{words:?}: {status:?}: {said}");
     }
-    // Each member is asked at its own secure port.
+    // Each member is queried on its own secure port.
     let (_, members) = ask(&ours, &["members", "--json", &all, patient[0], patient[1]]);
     for id in 1..=3 {
         assert!(members.contains(&format!(":{}\"", secured.address(id).port())), "{members}");
     }
-    // No server is taken for another one.
+    // No server is mistaken for another.
     let (status, members) = ask(&ours, &["members", &one, patient[0], patient[1]]);
     assert!(status == Some(1) && members.contains("name them too: 2, 3"), "{status:?}: {members}");
     let list = ["session", "list", "--server", &one, "--auth-file", auth];

@@ -1,11 +1,11 @@
-//! `ostler upgrade-check`: what it says while an ensemble is restarted, damaged and changed.
+//! `ostler upgrade-check` during restarts, failures and membership changes.
 
 use serde_json::Value;
 
 use crate::member_servers::Ensemble;
 use crate::server::{run, text, wait_for};
 
-/// The exit status and the answer about the first of `servers`, which serve and may take their time.
+/// Returns the exit status and report for the first of `servers`, with a generous timeout.
 fn check(servers: &str, more: &[&str]) -> (i32, Value) {
     ask(servers, &[&["--timeout", "20000"], more].concat())
 }
@@ -33,7 +33,7 @@ fn servers_are_restarted_one_after_the_other_when_the_check_allows_it() {
         let (status, answer) = check(&next, &[]);
         assert_eq!((status, &answer["safe"]), (1, &false.into()), "{answer:#}");
         assert!(reasons(&answer).contains(&format!("Server {id} does not answer.")), "{answer:#}");
-        // A server that is down may stay so.
+        // A server that is already down is safe to stop.
         let (status, answer) = check(&format!("{},{next}", ensemble.address(id)), &["--wait", "60"]);
         assert_eq!((status, &answer["id"]), (0, &id.into()), "{answer:#}");
         ensemble.start(id);
@@ -52,7 +52,7 @@ fn no_server_is_stopped_while_the_members_change() {
             let (status, answer) = check(&first, &[]);
             status == 1 && reasons(&answer).contains("The members of the ensemble are being changed.")
         });
-        // However it ends.
+        // The outcome of the change does not matter.
         drop(change.join().unwrap());
     });
 }

@@ -56,7 +56,7 @@ fn a_cache_follows_its_tree_also_while_the_server_is_away() {
     block_on(async {
         let writer = connect(&server, options()).await;
         writer.ensure_path("/app/a/b/c").await.unwrap();
-        // Its sessions end while the server is away, and the cache goes on.
+        // The reader's sessions expire while the server is down, and the cache continues.
         let reader =
             connect(&server, options().session_timeout(Duration::from_secs(1)).successor(true)).await;
         let (known, expected) = watch::channel(None);
@@ -104,7 +104,7 @@ fn a_cache_goes_as_deep_as_it_is_told() {
             }
         }
 
-        // As a stream it says once why it ends.
+        // As a stream, the cache yields its terminal error once.
         let mut last = Cache::node(&client, "/app").await.unwrap();
         last.completed().await.unwrap();
         client.close().await.unwrap();

@@ -1,4 +1,4 @@
-//! Elections: one leads, the next one follows.
+//! Leader election and succession.
 
 use std::time::Duration;
 

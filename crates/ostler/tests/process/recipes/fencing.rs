@@ -1,4 +1,5 @@
-//! Many want to write what only the holder of a lock may, while servers are killed and sessions expire.
+//! Fencing: many clients attempt writes that only the lock holder may make, while servers are killed and sessions
+//! expire.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use super::{options, until};
 use crate::member_servers::Ensemble;
 use crate::server::block_on;
 
-/// Writes as long as it can: nothing but the fence keeps it from that.
+/// Writes continuously until the fence rejects a write.
 async fn write(fence: Fence) {
     let token = fence.token().to_string();
     loop {
@@ -38,7 +39,7 @@ fn nobody_writes_after_the_next_one_has() {
                     let lock = Lock::new(&client, "/lock");
                     loop {
                         let held = lock.acquire().await.unwrap();
-                        // It does not notice that the lock is given back.
+                        // The writer is unaware that the lock is released.
                         let writer = tokio::spawn(write(held.fence()));
                         tokio::time::sleep(Duration::from_millis(20)).await;
                         held.release().await.unwrap();
@@ -56,11 +57,11 @@ fn nobody_writes_after_the_next_one_has() {
             until("there are more writes", async || written().await > before + 20).await;
             ensemble.kill(killed);
             let before = written().await;
-            until("they go on without it", async || written().await > before + 20).await;
+            until("writes continue without the server", async || written().await > before + 20).await;
             ensemble.start(killed);
             let is_back =
                 async || ensemble.mode(killed).is_some_and(|mode| mode == "leader" || mode == "follower");
-            until("it is back", is_back).await;
+            until("the server is back", is_back).await;
         }
         for task in tasks {
             task.abort();

@@ -1,4 +1,4 @@
-//! The connection is lost when the server has created a znode and nobody knows it.
+//! The connection is lost after the server has created a znode and before the client gets the reply.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::{connect, options, server, until};
 use crate::server::block_on;
 
-/// A way to a server that breaks after a create has been carried out and before it is answered, as often as asked for.
+/// A proxy that cuts the connection between a create and its reply, a configurable number of times.
 struct Cutter {
     address: SocketAddr,
     cuts: Arc<AtomicUsize>,
@@ -43,13 +43,13 @@ async fn frame(from: &mut TcpStream) -> Option<Vec<u8>> {
     Some(frame)
 }
 
-/// Passes on one request after the other, and the server's frames up to its answer.
+/// Relays one request at a time, and the server's frames up to its reply.
 async fn pass_on(mut client: TcpStream, server: SocketAddr, cuts: Arc<AtomicUsize>) -> Option<()> {
     let mut server = TcpStream::connect(server).await.ok()?;
     let (mut from_client, mut from_server) = ([0], [0]);
     let mut is_greeting = true;
     loop {
-        // Unlike `readable`, this waits for bytes that are there.
+        // Unlike `readable`, this waits until data is really available.
         tokio::select! {
             bytes = client.peek(&mut from_client) => drop(bytes.ok()?),
             bytes = server.peek(&mut from_server) => {
@@ -100,7 +100,7 @@ fn a_znode_whose_creation_was_in_doubt_is_found_again() {
         let (_, stat) = observer.get_data(held.path()).await.unwrap();
         assert_eq!(held.token(), stat.czxid.0);
 
-        // Given up at that very moment, it is removed although nobody ever knew its name.
+        // If the attempt is cancelled at that moment, its znode is removed although the client never received the name.
         cutter.cuts.store(1, Ordering::SeqCst);
         let waiting = tokio::spawn({
             let lock = lock.clone();

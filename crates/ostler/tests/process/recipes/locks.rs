@@ -22,7 +22,7 @@ use crate::server::block_on;
 pub(super) struct Counts(Arc<[AtomicUsize; 2]>);
 
 impl Counts {
-    /// How often somebody has looked for children.
+    /// Returns the number of getChildren requests.
     pub(super) fn looks(&self) -> usize {
         self.0[0].load(Ordering::Relaxed)
     }
@@ -68,7 +68,7 @@ fn a_hundred_wait_in_order_and_each_release_wakes_one() {
             // One after the other, so that their order is known.
             until("it waits", async || lock.contenders().await.unwrap().len() == number + 1).await;
         }
-        until("all have looked", async || counts.looks() == CONTENDERS).await;
+        until("all have listed the contenders", async || counts.looks() == CONTENDERS).await;
         assert!(lock.try_acquire().await.unwrap().is_none());
         let waiting = lock.contenders().await.unwrap();
         let expected: Vec<String> = (1..=CONTENDERS).map(|number| number.to_string()).collect();
@@ -86,8 +86,8 @@ fn a_hundred_wait_in_order_and_each_release_wakes_one() {
             assert!(token > last, "{token} after {last}");
             last = token;
         }
-        // One look on arrival and one when its turn came; one event. The first one knew that it was next: it had an event
-        // when its own znode went, and did not look again.
+        // Each contender lists the children on arrival and when it is next, and gets one event. The first one was next
+        // from the start: it gets an event when its own znode is deleted and does not list again.
         let [looks, events] = [0, 1].map(|at| counts.0[at].load(Ordering::Relaxed));
         assert_eq!((looks, events), (2 * CONTENDERS - 1, CONTENDERS + 1));
         assert_eq!(lock.contenders().await.unwrap(), []);
@@ -169,7 +169,7 @@ fn a_wait_outlives_whatever_is_deleted() {
             async move { lock.acquire().await }
         });
         until("it waits", async || lock.contenders().await.unwrap().len() == 2).await;
-        // The one that waits first: it does not take the lock of one that still has it.
+        // Delete the waiter's znode first, so that it cannot take the lock from the current holder.
         for contender in lock.contenders().await.unwrap().iter().rev() {
             assert!(!waits.is_finished());
             operator.delete(&contender.path, Version::Any).await.unwrap();
@@ -180,7 +180,7 @@ fn a_wait_outlives_whatever_is_deleted() {
 
         operator.delete(second.path(), Version::Any).await.unwrap();
         operator.delete("/lock", Version::Any).await.unwrap();
-        // The numbers in the names begin again.
+        // The sequence numbers restart.
         let third = lock.acquire().await.unwrap();
         assert!(third.token() > second.token());
         assert!(matches!(second.lost().await, Lost::Deleted));
@@ -189,7 +189,7 @@ fn a_wait_outlives_whatever_is_deleted() {
     });
 }
 
-/// A way to a server that can be closed.
+/// Starts a proxy to `server` that can be switched off.
 async fn gate(server: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -224,7 +224,7 @@ fn who_was_away_looks_before_it_takes_the_lock() {
             async move { lock.acquire().await }
         });
         until("it waits", async || lock.contenders().await.unwrap().len() == 2).await;
-        // Replies come in the order of the requests, so after some more of them it watches.
+        // Replies are in request order, so after a few more requests the waiter's watch is set.
         for _ in 0..10 {
             away.exists("/lock").await.unwrap();
         }
@@ -235,7 +235,7 @@ fn who_was_away_looks_before_it_takes_the_lock() {
         operator.delete(&waiting.path, Version::Any).await.unwrap();
         first.release().await.unwrap();
         let second = lock.acquire().await.unwrap();
-        // It hears that both znodes are gone, its own and the one it waited for, in any order.
+        // The waiter receives the deletion of its own znode and of its predecessor's, in either order.
         gate.send_replace(true);
         until("it waits again", async || lock.contenders().await.unwrap().len() == 2).await;
         assert!(!waits.is_finished());
@@ -269,7 +269,7 @@ fn a_contender_that_nobody_may_read_counts() {
         for _ in 0..10 {
             client.exists("/lock").await.unwrap();
         }
-        // The watch fires for this one too, and the wait goes on.
+        // The watch also fires for this znode, and the wait continues.
         client.create("/lock/note", b"", CreateMode::Persistent).await.unwrap();
         for _ in 0..10 {
             client.exists("/lock").await.unwrap();
@@ -293,11 +293,13 @@ fn a_lock_outlives_its_server_but_not_its_session() {
             let lock = Lock::new(&patient, "/lock");
             async move { lock.acquire().await }
         });
-        until("two want it", async || Lock::new(&patient, "/lock").contenders().await.unwrap().len() == 2)
-            .await;
+        until("two contend for the lock", async || {
+            Lock::new(&patient, "/lock").contenders().await.unwrap().len() == 2
+        })
+        .await;
 
         server.kill(1);
-        // Nobody can be asked, and still it is known in time.
+        // The client detects the loss in time without reaching a server.
         let Lost::SessionEnded(end) = held.lost().await else { panic!("its znode cannot be seen") };
         assert_eq!(end.cause, EndCause::ExpiredByClock);
         assert!(!next.is_finished());
@@ -313,7 +315,7 @@ fn a_lock_outlives_its_server_but_not_its_session() {
         next.release().await.unwrap();
         assert!(again.acquire().await.unwrap().token() > held.token());
 
-        // Longer than the server was away.
+        // This session's timeout is longer than the outage.
         kept.multi().set_data("/data", b"still", Version::Any).commit().await.unwrap();
         kept.release().await.unwrap();
     });
@@ -335,8 +337,10 @@ fn a_wait_goes_on_in_the_next_session() {
             });
             waiting.push((client, task));
         }
-        until("all want it", async || Lock::new(&holder, "/lock").contenders().await.unwrap().len() == 3)
-            .await;
+        until("all contend for the lock", async || {
+            Lock::new(&holder, "/lock").contenders().await.unwrap().len() == 3
+        })
+        .await;
         server.kill(1);
         let (without, in_vain) = waiting.pop().unwrap();
         let error = in_vain.await.unwrap().unwrap_err();

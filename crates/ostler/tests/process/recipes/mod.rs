@@ -13,7 +13,7 @@ use ostler_client::{Backoff, Client, Options};
 
 use crate::member_servers::Ensemble;
 
-/// One server that lets sessions expire soon, and starts again on its port.
+/// Starts one server with short session timeouts that keeps its port across restarts.
 fn server() -> Ensemble {
     let mut server = Ensemble::new(1);
     server.configure(1, &[(1, "participant")], "tickTime=200\nminSessionTimeout=500");
@@ -29,7 +29,7 @@ async fn connect(server: &Ensemble, options: Options) -> Client {
     options.connect(&server.address(1).to_string()).await.unwrap()
 }
 
-/// Asks until the answer is yes.
+/// Polls until `condition` holds.
 async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let asked = async {
         while !condition().await {
@@ -38,5 +38,5 @@ async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     };
     tokio::time::timeout(crate::server::PATIENCE, asked)
         .await
-        .unwrap_or_else(|_| panic!("waited until {what}"));
+        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }

@@ -1,4 +1,4 @@
-//! Everything that is neither a lock nor an election.
+//! Recipes other than locks and elections.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ fn a_semaphore_lets_so_many_in_and_no_more() {
                         let lease = pool.acquire().await.unwrap();
                         let now = inside.fetch_add(1, Ordering::SeqCst) + 1;
                         most.fetch_max(now, Ordering::SeqCst);
-                        // Until others have had the chance to come in.
+                        // Yield, so that other tasks can try to acquire.
                         pool.holders().await.unwrap();
                         inside.fetch_sub(1, Ordering::SeqCst);
                         lease.release().await.unwrap();
@@ -74,7 +74,7 @@ fn a_semaphore_keeps_its_limit_when_somebody_deletes_who_waits() {
             tokio::spawn(async move { sender.send(pool.acquire().await.unwrap()) })
         };
         begin();
-        // For its turn, and for a lease.
+        // A contender waits first for the semaphore's lock, then for a lease.
         until("it waits for a lease", async || counts.looks() == 2).await;
         let first = Lock::new(&client, "/pool/locks").contenders().await.unwrap().remove(0);
         client.delete(&first.path, Version::Any).await.unwrap();
@@ -103,9 +103,9 @@ fn a_presence_comes_back_until_it_is_withdrawn() {
         let data = async || observer.get_data("/services/web/host-1").await.map(|(data, _)| data);
         assert_eq!(data().await.unwrap(), b"one");
         member.set_data("two");
-        until("it says two", async || data().await.unwrap() == b"two").await;
+        until("the data is updated", async || data().await.unwrap() == b"two").await;
 
-        // Somebody deletes it.
+        // Another client deletes the znode.
         observer.delete("/services/web/host-1", Version::Any).await.unwrap();
         let mut state = member.state();
         let is_newer =
@@ -121,13 +121,13 @@ fn a_presence_comes_back_until_it_is_withdrawn() {
         state.wait_for(is_newer(second.token())).await.unwrap();
         assert_eq!(group.members().await.unwrap(), [("host-1".to_owned(), b"two".to_vec())].into());
 
-        // One that takes its place, of the same client, has its own znode.
+        // A replacement member of the same client gets its own znode.
         member = group.join("host-1", "three");
         member.announced().await.unwrap();
         assert_eq!(data().await.unwrap(), b"three");
         assert!(matches!(group.join("a/b", "").announced().await, Err(Error::Name { .. })));
 
-        // Another one of the same name waits.
+        // A second member with the same name waits.
         let mut other = Presence::new(&observer, "/services/web/host-1", "other");
         let in_vain = tokio::time::timeout(Duration::from_millis(50), other.announced()).await;
         assert!(in_vain.is_err());
@@ -162,7 +162,7 @@ fn a_barrier_holds_back_and_a_double_barrier_gathers() {
         let double = DoubleBarrier::new(&client, "/computation", MEMBERS);
         // A member that gives up does not count.
         assert!(tokio::time::timeout(Duration::from_millis(50), double.enter()).await.is_err());
-        // Perhaps it has not even come so far that there is a znode.
+        // The attempt may have been cancelled before it created the parent znode.
         let is_empty = async || match client.get_children("/computation").await {
             Ok((names, _)) => names.is_empty(),
             Err(error) => error.code() == Some(ErrorCode::NoNode),
@@ -273,7 +273,7 @@ fn strangers_have_no_business_with_what_recipes_make() {
     block_on(async {
         let client = connect(&server, options().identity("digest", b"app:secret")).await;
         let ours = client.with_default_acl(vec![Acl::new(Perms::ALL, "auth", "")]);
-        // One of each kind that makes znodes in a way of its own.
+        // One recipe for each code path that creates znodes.
         let lock = Lock::new(&ours, "/lock/curator").acquire().await.unwrap();
         let kazoo = Lock::new(&ours, "/lock/kazoo").layout(Layout::Kazoo).acquire().await.unwrap();
         let leases =

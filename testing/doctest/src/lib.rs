@@ -24,7 +24,7 @@ pub use core::{Somebody, config, machine};
 pub use trouble::Trouble;
 
 /// Timeout for one example.
-const LONGEST: Duration = Duration::from_secs(60);
+const EXAMPLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs an example with the connection string of a new, empty server.
 ///
@@ -57,9 +57,9 @@ fn serve_users(users: &str, example: impl AsyncFnOnce(&str) -> Result<(), Box<dy
     let loaded = config::parse("zoo.cfg", settings.as_bytes(), &Overrides::default());
     let server = Server::start(loaded.expect("invalid settings").config).expect("failed to start the server");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let result = runtime
-        .expect("failed to create the runtime")
-        .block_on(async { tokio::time::timeout(LONGEST, example(&server.address().to_string())).await });
+    let result = runtime.expect("failed to create the runtime").block_on(async {
+        tokio::time::timeout(EXAMPLE_TIMEOUT, example(&server.address().to_string())).await
+    });
     server.stop();
     result.expect("the example timed out").expect("the example failed");
 }

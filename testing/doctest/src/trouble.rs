@@ -21,7 +21,7 @@ pub struct Trouble {
     /// The most recent connection.
     newest: Arc<Mutex<Option<Cutter>>>,
     /// Set when the connection is to be cut right after the next write.
-    is_waiting: Arc<AtomicBool>,
+    cut_after_write: Arc<AtomicBool>,
     /// Offset added to the client's clock, in seconds.
     ahead: Arc<AtomicU64>,
 }
@@ -43,7 +43,7 @@ impl Trouble {
 
     /// Cuts the connection after the next request is sent and before its reply is read.
     pub fn lose_next_answer(&self) {
-        self.is_waiting.store(true, Ordering::Relaxed);
+        self.cut_after_write.store(true, Ordering::Relaxed);
     }
 
     /// Simulates a host that was suspended for an hour: the session expires and the connection is lost.
@@ -68,7 +68,7 @@ impl Transport for Trouble {
                 let is_cut = Arc::new(AtomicBool::new(false));
                 let cutter = Cutter { socket: socket.try_clone()?, is_cut: is_cut.clone() };
                 *trouble.newest.lock().expect("lock poisoned") = Some(cutter);
-                Ok(Line { stream: TcpStream::from_std(socket)?, is_cut, trouble: trouble.clone() })
+                Ok(CuttableStream { stream: TcpStream::from_std(socket)?, is_cut, trouble: trouble.clone() })
             };
             match connect.await {
                 Ok(line) => Ok(Box::new(line) as Box<dyn Stream>),
@@ -86,14 +86,14 @@ struct Cutter {
 }
 
 /// A connection that may be cut.
-struct Line {
+struct CuttableStream {
     stream: TcpStream,
     /// Once set, reads are suppressed, because the reply may have arrived before the cut.
     is_cut: Arc<AtomicBool>,
     trouble: Trouble,
 }
 
-impl Stream for Line {
+impl Stream for CuttableStream {
     fn try_read(&self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         if self.is_cut.load(Ordering::Relaxed) {
             return Ok(0);
@@ -103,7 +103,7 @@ impl Stream for Line {
 
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         let count = Stream::try_write(&self.stream, bytes)?;
-        if self.trouble.is_waiting.swap(false, Ordering::Relaxed) {
+        if self.trouble.cut_after_write.swap(false, Ordering::Relaxed) {
             self.trouble.cut();
         }
         Ok(count)

@@ -46,8 +46,8 @@ pub struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..100))]
     pub clients: u32,
     /// Client library to use
-    #[arg(long, value_name = "CLIENT", default_value_t = Through::Both, value_enum)]
-    pub client: Through,
+    #[arg(long, value_name = "CLIENT", default_value_t = ClientChoice::Both, value_enum)]
+    pub client: ClientChoice,
     /// Session timeout that clients request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 4_000, value_parser = clap::value_parser!(u64).range(1_000..=10_000))]
     pub session_timeout_ms: u64,
@@ -74,7 +74,7 @@ pub struct Arguments {
 
 /// The client library that sends the requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Through {
+pub enum ClientChoice {
     /// Ostler's own client, which shares its codec with the servers
     Own,
     /// The third-party crate `zookeeper-client`, which reconnects and re-registers watches itself
@@ -83,13 +83,13 @@ pub enum Through {
     Both,
 }
 
-impl Through {
+impl ClientChoice {
     /// Returns the clients that rounds alternate between, starting with round 0.
     pub fn kinds(self) -> Vec<client::Kind> {
         match self {
-            Through::Own => vec![client::Kind::Own],
-            Through::Stock => vec![client::Kind::Stock],
-            Through::Both => vec![client::Kind::Own, client::Kind::Stock],
+            ClientChoice::Own => vec![client::Kind::Own],
+            ClientChoice::Stock => vec![client::Kind::Stock],
+            ClientChoice::Both => vec![client::Kind::Own, client::Kind::Stock],
         }
     }
 }

@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::ensemble::{Ensemble, RECOVERY};
+use crate::ensemble::{Ensemble, RECOVERY_TIMEOUT};
 use crate::fault::Kind;
-use crate::server::{PAUSE, Server, flip};
+use crate::server::{POLL_INTERVAL, Server, flip};
 use crate::{Failure, Result};
 
 /// Exit status of a server that cannot write its log, or that has an unusable data directory and no peers to resync
@@ -18,15 +18,15 @@ const DATA_UNUSABLE: i32 = 3;
 /// Exit status for a failure that a restart fixes.
 const FAILURE: i32 = 1;
 /// Log message of a server that cannot write its log.
-const CANNOT_WRITE: &str = "the log cannot be made durable";
+const WRITE_FAILURE_MESSAGE: &str = "the log cannot be made durable";
 /// Log message of a server that resyncs all data from its peers.
-const HEALS: &str = "the data of this server cannot be used";
+const RESYNC_MESSAGE: &str = "the data of this server cannot be used";
 
 /// Terminates a server whose disk is read-only, unless it has already exited, as it must when a log write fails.
-pub fn end_on_read_only_disk(server: &mut Server) -> Result<()> {
+pub fn stop_on_read_only_disk(server: &mut Server) -> Result<()> {
     match server.ended()? {
         Some(status)
-            if status.code() == Some(DATA_UNUSABLE) && server.last_words().contains(CANNOT_WRITE) =>
+            if status.code() == Some(DATA_UNUSABLE) && server.log_tail().contains(WRITE_FAILURE_MESSAGE) =>
         {
             Ok(())
         }
@@ -38,7 +38,7 @@ pub fn end_on_read_only_disk(server: &mut Server) -> Result<()> {
 /// Waits for a server to exit after SIGTERM, and requires a clean exit.
 pub fn wait_for_stop(server: &mut Server) -> Result<()> {
     let started = Instant::now();
-    match server.wait(RECOVERY)? {
+    match server.wait(RECOVERY_TIMEOUT)? {
         Some(status) if status.code() == Some(0) => Ok(()),
         Some(status) => Err(broken(server, &format!("received SIGTERM and exited with {status}"))),
         None if !server.runs() => Ok(()),
@@ -47,7 +47,7 @@ pub fn wait_for_stop(server: &mut Server) -> Result<()> {
 }
 
 fn broken(server: &Server, what: &str) -> Failure {
-    Failure::Broken(format!("server {} {what}:\n{}", server.id, server.last_words()))
+    Failure::Broken(format!("server {} {what}:\n{}", server.id, server.log_tail()))
 }
 
 /// Stops or kills a server, chosen at random.
@@ -67,10 +67,10 @@ fn wait_for_either(server: &mut Server) -> Result<Option<ExitStatus>> {
         if status.is_some() || server.mode().is_some() {
             return Ok(status);
         }
-        if started.elapsed() > RECOVERY {
+        if started.elapsed() > RECOVERY_TIMEOUT {
             return Err(broken(server, "is neither serving nor has it exited"));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -88,10 +88,13 @@ fn wait_for_writes(server: &Server, count: u64) -> Result<()> {
                 return Ok(());
             }
         }
-        if started.elapsed() > RECOVERY {
-            return Err(broken(server, &format!("has not applied {count} transactions in {RECOVERY:?}")));
+        if started.elapsed() > RECOVERY_TIMEOUT {
+            return Err(broken(
+                server,
+                &format!("has not applied {count} transactions in {RECOVERY_TIMEOUT:?}"),
+            ));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -155,8 +158,8 @@ fn start_behind(ensemble: &mut Ensemble, at: usize, term: u64) -> Result<()> {
                 return Err(broken(server, &format!("lost its log tail and exited with {status}")));
             }
             // The lost range spans two segments, which the server treats as corruption.
-            None if said(server, HEALS) => {
-                ensemble.timeline.say("the server resynced from its peers");
+            None if said(server, RESYNC_MESSAGE) => {
+                ensemble.timeline.record("the server resynced from its peers");
                 return Ok(());
             }
             None => {}
@@ -164,16 +167,16 @@ fn start_behind(ensemble: &mut Ensemble, at: usize, term: u64) -> Result<()> {
         if newest_term(server) > term {
             // A leader of a later term has no record of the server's former log and need not stop the server. Still, no
             // write may be lost.
-            ensemble.timeline.say(format!("leader changed; server {id} continues with its data"));
+            ensemble.timeline.record(format!("leader changed; server {id} continues with its data"));
             ensemble.servers[at].kill()?;
             break;
         }
-        if started.elapsed() > RECOVERY {
+        if started.elapsed() > RECOVERY_TIMEOUT {
             return Err(broken(server, "lost its log tail and keeps running"));
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
-    ensemble.timeline.say(format!("server {id} is wiped"));
+    ensemble.timeline.record(format!("server {id} is wiped"));
     let server = &mut ensemble.servers[at];
     server.wipe()?;
     server.start()
@@ -209,7 +212,7 @@ pub fn forget(ensemble: &mut Ensemble) -> Result<()> {
 }
 
 /// The file and byte to corrupt.
-struct Target {
+struct CorruptionTarget {
     file: PathBuf,
     is_snapshot: bool,
     byte: u64,
@@ -223,11 +226,11 @@ pub fn corrupt(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
     let server = &mut ensemble.servers[at];
     take_down(server, rng)?;
     let Some(target) = choose(&server.check()?, alone, rng) else {
-        timeline.say("no data to corrupt yet");
+        timeline.record("no data to corrupt yet");
         return server.start();
     };
     let (bit, name) = (rng.u8(..8), target.file.file_name().unwrap_or_default().display().to_string());
-    timeline.say(format!("bit {bit} of byte {} of {name} is flipped", target.byte));
+    timeline.record(format!("bit {bit} of byte {} of {name} is flipped", target.byte));
     let before_flip = flip(&target.file, target.byte, bit)?;
     let check = server.check()?;
     let torn = !check["log"]["torn_tail"].is_null();
@@ -238,7 +241,7 @@ pub fn corrupt(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
             let what = format!("has a flipped bit in byte {} of {name}, but check passes", target.byte);
             return Err(broken(server, &what));
         }
-        timeline.say("the byte is unused");
+        timeline.record("the byte is unused");
         return server.start();
     }
     let before = server.log().len();
@@ -249,26 +252,26 @@ pub fn corrupt(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
         Some(status) => {
             let is_old = status.code() == Some(FAILURE) && said.contains("restoring an old copy");
             if !alone && is_old {
-                timeline.say("the log tail was lost; restarting the server without it");
+                timeline.record("the log tail was lost; restarting the server without it");
                 return server.start();
             }
             if !alone || status.code() != Some(DATA_UNUSABLE) || !said.contains(&name) {
                 return Err(broken(server, &format!("has corruption in {name} and exited with {status}")));
             }
-            timeline.say(format!("the server refused to start: {}", last_error(&said)));
+            timeline.record(format!("the server refused to start: {}", last_error(&said)));
         }
-        None if !alone && said.contains(HEALS) => {
-            timeline.say("the server resynced from its peers");
+        None if !alone && said.contains(RESYNC_MESSAGE) => {
+            timeline.record("the server resynced from its peers");
             return Ok(());
         }
         None if target.is_snapshot => {
-            timeline.say("the server recovered from another snapshot");
+            timeline.record("the server recovered from another snapshot");
             return Ok(());
         }
         // Corruption in the log tail is indistinguishable from a torn write, which the server truncates. The leader has
         // the lost entries.
         None if torn && !alone => {
-            timeline.say("the server started without its log tail");
+            timeline.record("the server started without its log tail");
             server.kill()?;
         }
         None => return Err(broken(server, &format!("has corruption in {name} and keeps running"))),
@@ -278,17 +281,17 @@ pub fn corrupt(ensemble: &mut Ensemble, at: usize, rng: &mut fastrand::Rng) -> R
         if torn {
             return Err(broken(server, &format!("mistook the corruption in {name} for a torn write")));
         }
-        timeline.say("the bit is flipped back");
+        timeline.record("the bit is flipped back");
         flip(&target.file, target.byte, bit)?;
     } else {
-        timeline.say(format!("server {} is wiped", server.id));
+        timeline.record(format!("server {} is wiped", server.id));
         server.wipe()?;
     }
     server.start()
 }
 
 /// Picks a byte of a snapshot or the log. A standalone server has no peer to recover its log tail from.
-fn choose(check: &Value, alone: bool, rng: &mut fastrand::Rng) -> Option<Target> {
+fn choose(check: &Value, alone: bool, rng: &mut fastrand::Rng) -> Option<CorruptionTarget> {
     let mut targets = Vec::new();
     for segment in check["log"]["segments"].as_array()? {
         let used = segment["used_bytes"].as_u64()?;
@@ -296,13 +299,13 @@ fn choose(check: &Value, alone: bool, rng: &mut fastrand::Rng) -> Option<Target>
         let until = if alone { used / 4 } else { used };
         if until > 0 && (entries > 8 || !alone) {
             let file = PathBuf::from(segment["file"].as_str()?);
-            targets.push(Target { file, is_snapshot: false, byte: rng.u64(..until) });
+            targets.push(CorruptionTarget { file, is_snapshot: false, byte: rng.u64(..until) });
         }
     }
     for snapshot in check["snapshots"].as_array()? {
         let file = PathBuf::from(snapshot["file"].as_str()?);
         let length = file.metadata().ok()?.len();
-        targets.push(Target { file, is_snapshot: true, byte: rng.u64(..length) });
+        targets.push(CorruptionTarget { file, is_snapshot: true, byte: rng.u64(..length) });
     }
     (!targets.is_empty()).then(|| targets.swap_remove(rng.usize(..targets.len())))
 }

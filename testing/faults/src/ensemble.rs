@@ -12,12 +12,12 @@ use crate::network::{self, Network};
 use crate::preload::Library;
 use crate::proxy::Proxies;
 use crate::reconfig;
-use crate::server::{PAUSE, Server};
+use crate::server::{POLL_INTERVAL, Server};
 use crate::timeline::Timeline;
 use crate::{Failure, Result};
 
 /// Timeout for servers to recover after all faults are healed.
-pub const RECOVERY: Duration = Duration::from_secs(60);
+pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size of each server's file system.
 const DISK: &str = "size=32m";
 
@@ -145,19 +145,19 @@ impl Ensemble {
     ///
     /// # Errors
     /// [`Failure::Broken`]
-    pub fn nobody_fell(&mut self) -> Result<()> {
-        (0..self.servers.len()).try_for_each(|at| self.stands(at))
+    pub fn check_all_running(&mut self) -> Result<()> {
+        (0..self.servers.len()).try_for_each(|at| self.check_running(at))
     }
 
-    /// Like [`nobody_fell`](Self::nobody_fell), for one server.
-    pub fn stands(&mut self, at: usize) -> Result<()> {
+    /// Like [`check_all_running`](Self::check_all_running), for one server.
+    pub fn check_running(&mut self, at: usize) -> Result<()> {
         let server = &mut self.servers[at];
         match server.ended()? {
             None => Ok(()),
             Some(status) => Err(Failure::Broken(format!(
                 "server {} exited unexpectedly ({status}):\n{}",
                 server.id,
-                server.last_words()
+                server.log_tail()
             ))),
         }
     }
@@ -165,27 +165,28 @@ impl Ensemble {
     /// Waits until all running servers are serving and one is leader. Returns the elapsed time.
     ///
     /// # Errors
-    /// [`Failure::Broken`] if they do not within [`RECOVERY`].
+    /// [`Failure::Broken`] if they do not within [`RECOVERY_TIMEOUT`].
     pub fn wait_until_all_serve(&mut self) -> Result<Duration> {
         let started = Instant::now();
         loop {
-            self.nobody_fell()?;
-            let modes: Vec<_> = self.servers.iter().filter(|s| s.runs()).map(Server::mode_at_rest).collect();
+            self.check_all_running()?;
+            let modes: Vec<_> =
+                self.servers.iter().filter(|s| s.runs()).map(Server::mode_when_healthy).collect();
             let is_leader = |mode: &&Option<String>| matches!(mode.as_deref(), Some("leader" | "standalone"));
             if modes.iter().all(Option::is_some) && modes.iter().filter(is_leader).count() == 1 {
                 return Ok(started.elapsed());
             }
-            if started.elapsed() > RECOVERY {
+            if started.elapsed() > RECOVERY_TIMEOUT {
                 let words: String = self
                     .servers
                     .iter()
-                    .map(|server| format!("\n--- server {}\n{}", server.id, server.last_words()))
+                    .map(|server| format!("\n--- server {}\n{}", server.id, server.log_tail()))
                     .collect();
                 return Err(Failure::Broken(format!(
-                    "no recovery {RECOVERY:?} after healing all faults: servers are {modes:?}{words}"
+                    "no recovery {RECOVERY_TIMEOUT:?} after healing all faults: servers are {modes:?}{words}"
                 )));
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -197,7 +198,7 @@ impl Ensemble {
         for server in &self.servers {
             let to = self.dir.join(format!("server-{}/data-at-the-end", server.id));
             if let Err(error) = crate::server::copy_files(&server.data().join("ostler"), &to) {
-                self.timeline.say(format!("cannot keep the data of server {}: {error}", server.id));
+                self.timeline.record(format!("cannot keep the data of server {}: {error}", server.id));
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::Result;
 use crate::disk_faults;
 use crate::ensemble::Ensemble;
 use crate::network::Network;
-use crate::proxy::{Proxies, Quality};
+use crate::proxy::{LinkQuality, Proxies};
 use crate::reconfig;
 
 /// A kind of fault.
@@ -73,7 +73,7 @@ pub enum Kind {
 
 impl Kind {
     /// Returns the reason this fault is unsupported with `means`, if any.
-    pub fn obstacle(self, means: &Means) -> Option<String> {
+    pub fn unsupported_reason(self, means: &Capabilities) -> Option<String> {
         let (least, isolated) = match self {
             Kind::Unplug | Kind::DiskFull => (1, true),
             Kind::Slow | Kind::Far | Kind::HalfOpen => (2, true),
@@ -95,30 +95,30 @@ impl Kind {
 
     /// Whether the preload library injects this fault.
     pub fn is_preloaded(self) -> bool {
-        matches!(self, Kind::SlowDisk | Kind::ReadOnly | Kind::LostWrites) || self.is_of_clock()
+        matches!(self, Kind::SlowDisk | Kind::ReadOnly | Kind::LostWrites) || self.is_clock_fault()
     }
 
-    fn is_of_clock(self) -> bool {
+    fn is_clock_fault(self) -> bool {
         matches!(self, Kind::ClockBack | Kind::ClockAhead | Kind::ClockJump)
     }
 
     /// Whether this is a network fault. All network faults are healed together.
-    fn is_of_network(self) -> bool {
-        matches!(self, Kind::Unplug | Kind::Split | Kind::OneWay | Kind::Pair) || self.is_of_proxy()
+    fn is_network_fault(self) -> bool {
+        matches!(self, Kind::Unplug | Kind::Split | Kind::OneWay | Kind::Pair) || self.is_proxy_fault()
     }
 
     /// Whether this fault routes peer traffic through a proxy in this program.
-    fn is_of_proxy(self) -> bool {
+    fn is_proxy_fault(self) -> bool {
         matches!(self, Kind::Slow | Kind::Far | Kind::HalfOpen)
     }
 
     /// Whether the affected server is allowed to exit.
-    pub fn may_end(self) -> bool {
+    pub fn may_exit(self) -> bool {
         matches!(self, Kind::Stop | Kind::ReadOnly)
     }
 
     /// Whether the ensemble is expected to tolerate this fault.
-    pub fn is_fair(self) -> bool {
+    pub fn is_tolerated(self) -> bool {
         self != Kind::Forget
     }
 
@@ -147,7 +147,7 @@ impl Kind {
 
 /// The fault injection capabilities of this run.
 #[derive(Debug)]
-pub struct Means {
+pub struct Capabilities {
     pub servers: usize,
     /// Whether the servers run in namespaces.
     pub isolated: bool,
@@ -157,7 +157,7 @@ pub struct Means {
 
 /// An injected fault that is not yet healed.
 #[derive(Debug)]
-pub struct Active {
+pub struct ActiveFault {
     pub kind: Kind,
     /// Indexes of the affected servers.
     pub servers: BTreeSet<usize>,
@@ -167,7 +167,7 @@ pub struct Active {
 
 /// The target of a fault, if there is a choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whom {
+pub enum FaultTarget {
     /// The leader, where a fault hurts most.
     Leader,
     /// Any other server.
@@ -178,18 +178,18 @@ pub enum Whom {
 pub fn begin(
     kind: Kind,
     ensemble: &mut Ensemble,
-    active: &[Active],
-    whom: Whom,
+    active: &[ActiveFault],
+    whom: FaultTarget,
     session_timeout: Duration,
     rng: &mut fastrand::Rng,
-) -> Result<Option<Active>> {
+) -> Result<Option<ActiveFault>> {
     let busy: BTreeSet<usize> = active.iter().flat_map(|fault| fault.servers.iter().copied()).collect();
     let all: BTreeSet<usize> = (0..ensemble.servers.len()).collect();
     let free: Vec<usize> = all.difference(&busy).copied().collect();
     let leader = ensemble.leader();
     let others: Vec<usize> = free.iter().copied().filter(|&at| leader != Some(at)).collect();
     let one = match (whom, leader) {
-        (Whom::Leader, Some(leader)) if free.contains(&leader) => leader,
+        (FaultTarget::Leader, Some(leader)) if free.contains(&leader) => leader,
         _ => match rng.choice(&others).or(free.first()) {
             Some(&one) => one,
             None => return Ok(None),
@@ -197,7 +197,7 @@ pub fn begin(
     };
     let (servers, hold) = extent(kind, ensemble, &all, one, leader, session_timeout, rng);
     // Two faults on the same server, or two network faults, would heal each other.
-    let twice = kind.is_of_network() && active.iter().any(|fault| fault.kind.is_of_network());
+    let twice = kind.is_network_fault() && active.iter().any(|fault| fault.kind.is_network_fault());
     if twice || !servers.is_disjoint(&busy) {
         return Ok(None);
     }
@@ -210,7 +210,7 @@ pub fn begin(
         .collect();
     let of = format!("{}: server {}", kind.name(), names.join(", "));
     if let (true, Some(&at)) = (kind.loses_data(), servers.first()) {
-        ensemble.timeline.say(of);
+        ensemble.timeline.record(of);
         match kind {
             Kind::Corrupt => disk_faults::corrupt(ensemble, at, rng)?,
             Kind::Wipe => disk_faults::wipe(ensemble, at, rng)?,
@@ -218,11 +218,11 @@ pub fn begin(
             Kind::Forget => disk_faults::forget(ensemble)?,
             _ => disk_faults::restore(ensemble, at, rng)?,
         }
-        return Ok(Some(Active { kind, servers, until: Instant::now() + hold }));
+        return Ok(Some(ActiveFault { kind, servers, until: Instant::now() + hold }));
     }
     let how = inflict(kind, ensemble, &servers, rng)?;
-    ensemble.timeline.say(format!("{of}{how} for {:.1} s", hold.as_secs_f64()));
-    Ok(Some(Active { kind, servers, until: Instant::now() + hold }))
+    ensemble.timeline.record(format!("{of}{how} for {:.1} s", hold.as_secs_f64()));
+    Ok(Some(ActiveFault { kind, servers, until: Instant::now() + hold }))
 }
 
 /// Chooses the affected servers (`one`, or more of `all`) and the duration of a fault.
@@ -313,7 +313,9 @@ fn inflict(
                 reconfig::remove(ensemble, at)?;
             }
         }
-        Kind::Slow | Kind::Far | Kind::HalfOpen => return lead_through_proxies(kind, ensemble, servers, rng),
+        Kind::Slow | Kind::Far | Kind::HalfOpen => {
+            return route_through_proxies(kind, ensemble, servers, rng);
+        }
         Kind::SlowDisk | Kind::ReadOnly | Kind::ClockBack | Kind::ClockAhead | Kind::ClockJump => {
             let mut how = String::new();
             for &at in servers {
@@ -334,7 +336,7 @@ fn inflict(
 }
 
 /// Degrades peer links with proxies and returns details for the timeline.
-fn lead_through_proxies(
+fn route_through_proxies(
     kind: Kind,
     ensemble: &mut Ensemble,
     servers: &BTreeSet<usize>,
@@ -350,10 +352,10 @@ fn lead_through_proxies(
     let quality = match kind {
         Kind::Slow => {
             let delay = Duration::from_millis(rng.u64(1..80));
-            Quality { delay, varies: delay, loss: rng.u8(..8) }
+            LinkQuality { delay, varies: delay, loss: rng.u8(..8) }
         }
-        Kind::Far => Quality { delay: Duration::from_millis(300), ..Quality::default() },
-        _ => Quality::default(),
+        Kind::Far => LinkQuality { delay: Duration::from_millis(300), ..LinkQuality::default() },
+        _ => LinkQuality::default(),
     };
     let proxies = ensemble.proxies.insert(Proxies::begin(&pairs, quality, rng.u64(..))?);
     match kind {
@@ -409,8 +411,8 @@ fn cut_network(kind: Kind, network: &mut Network, ids: &[u8], rng: &mut fastrand
 }
 
 /// Heals a fault. Returns whether it affected any server.
-pub fn end(fault: &Active, ensemble: &mut Ensemble) -> Result<bool> {
-    ensemble.timeline.say(format!("{}: undone", fault.kind.name()));
+pub fn end(fault: &ActiveFault, ensemble: &mut Ensemble) -> Result<bool> {
+    ensemble.timeline.record(format!("{}: undone", fault.kind.name()));
     match fault.kind {
         Kind::Kill | Kind::KillMany => {
             for &at in &fault.servers {
@@ -451,7 +453,7 @@ pub fn end(fault: &Active, ensemble: &mut Ensemble) -> Result<bool> {
             for &at in &fault.servers {
                 let server = &mut ensemble.servers[at];
                 if fault.kind == Kind::ReadOnly {
-                    disk_faults::end_on_read_only_disk(server)?;
+                    disk_faults::stop_on_read_only_disk(server)?;
                 }
                 met |= server.control()?.end()?;
                 if fault.kind == Kind::ReadOnly {

@@ -8,14 +8,14 @@ use std::process::Command;
 use crate::{Failure, Result};
 
 /// Arguments for `unshare`: for root, and for other users where user namespaces are allowed.
-const WAYS: [&[&str]; 2] = [&["--mount", "--net"], &["--map-root-user", "--mount", "--net"]];
+const UNSHARE_ARGUMENTS: [&[&str]; 2] = [&["--mount", "--net"], &["--map-root-user", "--mount", "--net"]];
 /// A command that must work inside the namespaces.
 const PROBE: &str = "mount -t tmpfs none /run && mkdir /run/netns && ip netns add probe";
 
 /// Re-executes this program in its own namespaces. Returns only on failure.
 pub fn enter() -> Failure {
     let mut reasons = Vec::new();
-    for way in WAYS {
+    for way in UNSHARE_ARGUMENTS {
         match Command::new("unshare").args(way).args(["sh", "-c", PROBE]).output() {
             Ok(output) if output.status.success() => {
                 let program = match std::env::current_exe() {

@@ -17,11 +17,11 @@ use serde::Serialize;
 
 use crate::args::Workload;
 use crate::client::{Error, Kind};
-use crate::ensemble::RECOVERY;
-use crate::session::{Counts, Session, World};
+use crate::ensemble::RECOVERY_TIMEOUT;
+use crate::session::{Counts, RoundContext, Session};
 use crate::timeline::Timeline;
 use crate::trees::{self, Tree};
-use crate::workload::{Judged, lock, membership, queue, register, set, watch};
+use crate::workload::{CheckResult, lock, membership, queue, register, set, watch};
 use crate::{Failure, Result};
 
 /// Parent znode of all workloads.
@@ -56,10 +56,10 @@ pub struct Round {
 
 /// Progress of a round, sent by the client thread.
 #[derive(Debug)]
-pub enum News {
+pub enum RoundProgress {
     /// The clients have started.
     Begun,
-    Judged(Box<Result<Round>>),
+    CheckResult(Box<Result<Round>>),
 }
 
 /// Histories of a round.
@@ -77,7 +77,7 @@ type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
 impl Load {
     /// Runs a round on a new thread until `over` is set, then checks it. Faults must be healed before `over` is set.
-    pub fn begin(&self, number: u64, over: Arc<AtomicBool>) -> mpsc::Receiver<News> {
+    pub fn begin(&self, number: u64, over: Arc<AtomicBool>) -> mpsc::Receiver<RoundProgress> {
         let (news, receiver) = mpsc::channel();
         let load = self.clone();
         std::thread::spawn(move || {
@@ -87,7 +87,7 @@ impl Load {
                 Err(error) => Err(Failure::Run(format!("no runtime for clients: {error}"))),
             };
             // The receiver is gone only if the run was aborted.
-            let _ = news.send(News::Judged(Box::new(judged)));
+            let _ = news.send(RoundProgress::CheckResult(Box::new(judged)));
         });
         receiver
     }
@@ -97,10 +97,15 @@ impl Load {
         self.through[round as usize % self.through.len()]
     }
 
-    async fn round(&self, number: u64, over: Arc<AtomicBool>, news: &mpsc::Sender<News>) -> Result<Round> {
+    async fn round(
+        &self,
+        number: u64,
+        over: Arc<AtomicBool>,
+        news: &mpsc::Sender<RoundProgress>,
+    ) -> Result<Round> {
         let root = format!("{ROOT}/{number}");
         self.prepare(&root).await?;
-        let world = World {
+        let world = RoundContext {
             addresses: self.addresses.clone(),
             client: self.client(number),
             timeline: self.timeline.clone(),
@@ -115,22 +120,22 @@ impl Load {
         let noise = format!("{root}/noise");
         let mut tasks = self.tasks(number, &world, &roots, &histories);
         let rng = fastrand::Rng::with_seed(self.seed ^ number << 32);
-        tasks.push(Box::pin(make_noise(Session::new(&world, rng), &noise)));
-        let _ = news.send(News::Begun);
+        tasks.push(Box::pin(write_background_load(Session::new(&world, rng), &noise)));
+        let _ = news.send(RoundProgress::Begun);
         // The histories so far are checked even on failure.
         let finished = finish(&world, tasks).await;
         let tree = trees::compare(&self.addresses).await?;
         let mut round = Round { counts: world.counts.get(), ..Round::default() };
         round.violations = world.violations.take();
         if let Err(failure) = finished {
-            self.timeline.say(format!("BROKEN: {failure}"));
+            self.timeline.record(format!("BROKEN: {failure}"));
             round.violations.push(failure.to_string());
         }
         round.znodes = tree.len() as u64;
         for (workload, root) in &roots {
-            let judged = histories.judge(*workload, &tree, root);
+            let judged = histories.check_history(*workload, &tree, root);
             for violation in &judged.violations {
-                self.timeline.say(format!("BROKEN: {violation}"));
+                self.timeline.record(format!("BROKEN: {violation}"));
             }
             round.checked.push((*workload, judged.checked));
             round.undecided += judged.undecided;
@@ -148,7 +153,7 @@ impl Load {
     fn tasks<'a>(
         &self,
         round: u64,
-        world: &'a World,
+        world: &'a RoundContext,
         roots: &'a [(Workload, String)],
         histories: &'a Histories,
     ) -> Vec<Task<'a>> {
@@ -201,9 +206,9 @@ impl Load {
         // Every server must have these znodes before the clients begin.
         for &address in &self.addresses {
             let client = trees::connect(address).await?;
-            let told = |error| Failure::Broken(format!("{address} with no fault active: {error}"));
-            client.sync("/").await.map_err(told)?;
-            client.close().await.map_err(told)?;
+            let convert_error = |error| Failure::Broken(format!("{address} with no fault active: {error}"));
+            client.sync("/").await.map_err(convert_error)?;
+            client.close().await.map_err(convert_error)?;
         }
         client.close().await.map_err(|error| Failure::Broken(format!("cannot close a session: {error}")))
     }
@@ -220,7 +225,7 @@ impl Load {
         let file = |name: &str| self.dir.join(format!("round-{number}-{name}.jsonl"));
         let keep = |name: &str, lines: String| {
             if let Err(error) = fs::write(file(name), lines) {
-                self.timeline.say(format!("cannot write {}: {error}", file(name).display()));
+                self.timeline.record(format!("cannot write {}: {error}", file(name).display()));
             }
         };
         keep("register", lines(&histories.register.borrow()));
@@ -241,20 +246,20 @@ impl Load {
 }
 
 impl Histories {
-    fn judge(&self, workload: Workload, tree: &Tree, root: &str) -> Judged {
+    fn check_history(&self, workload: Workload, tree: &Tree, root: &str) -> CheckResult {
         match workload {
-            Workload::Register => register::judge(&self.register.borrow(), tree, root),
-            Workload::Set => set::judge(&self.set.borrow(), tree, root),
-            Workload::Queue => queue::judge(&self.queue.borrow(), tree, root),
-            Workload::Lock => lock::judge(&self.lock.borrow(), tree, root),
-            Workload::Membership => membership::judge(&self.membership.borrow(), tree, root),
-            Workload::Watch => watch::judge(&self.watch.borrow()),
+            Workload::Register => register::check_history(&self.register.borrow(), tree, root),
+            Workload::Set => set::check_history(&self.set.borrow(), tree, root),
+            Workload::Queue => queue::check_history(&self.queue.borrow(), tree, root),
+            Workload::Lock => lock::check_history(&self.lock.borrow(), tree, root),
+            Workload::Membership => membership::check_history(&self.membership.borrow(), tree, root),
+            Workload::Watch => watch::check_history(&self.watch.borrow()),
         }
     }
 }
 
 /// Runs all clients to completion. They must finish once the round is over.
-async fn finish(world: &World, tasks: Vec<Task<'_>>) -> Result<()> {
+async fn finish(world: &RoundContext, tasks: Vec<Task<'_>>) -> Result<()> {
     let count = tasks.len();
     let done = Cell::new(0);
     let counted = tasks.into_iter().map(|task| async {
@@ -267,14 +272,14 @@ async fn finish(world: &World, tasks: Vec<Task<'_>>) -> Result<()> {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let over = Instant::now();
-        while over.elapsed() < RECOVERY {
+        while over.elapsed() < RECOVERY_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
     tokio::select! {
         () = all => Ok(()),
         () = too_long => Err(Failure::Broken(format!(
-            "{RECOVERY:?} after healing all faults, {} of {count} clients have no reply or no session",
+            "{RECOVERY_TIMEOUT:?} after healing all faults, {} of {count} clients have no reply or no session",
             count - done.get()
         ))),
     }
@@ -291,7 +296,7 @@ async fn join_all(tasks: Vec<Task<'_>>) {
 }
 
 /// Writes large values in the background to fill logs and snapshots.
-async fn make_noise(mut session: Session<'_>, root: &str) {
+async fn write_background_load(mut session: Session<'_>, root: &str) {
     while !session.world.is_over() {
         let path = format!("{root}/{}", session.rng.u8(..40));
         let data = vec![session.rng.u8(..); session.rng.usize(..4_000)];

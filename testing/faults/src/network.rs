@@ -17,7 +17,7 @@ pub struct Network {
 }
 
 /// An unassigned MAC address. The bridge silently drops packets sent to it.
-const NOBODY: &str = "02:00:00:00:00:ff";
+const BLACKHOLE_MAC: &str = "02:00:00:00:00:ff";
 const PREFIX: &str = "10.77.0";
 
 impl Network {
@@ -59,7 +59,19 @@ impl Network {
         let (name, to) = (namespace(from), address(to));
         run(
             "ip",
-            &["-n", &name, "neighbour", "replace", &to, "lladdr", NOBODY, "nud", "permanent", "dev", "eth0"],
+            &[
+                "-n",
+                &name,
+                "neighbour",
+                "replace",
+                &to,
+                "lladdr",
+                BLACKHOLE_MAC,
+                "nud",
+                "permanent",
+                "dev",
+                "eth0",
+            ],
         )
     }
 

@@ -23,10 +23,10 @@ impl Library {
     /// # Errors
     /// The reason why there are no such faults here.
     pub fn build(binary: &Path) -> std::result::Result<Library, String> {
-        let told = |error: std::io::Error| format!("no directory for a library: {error}");
-        let dir = tempfile::Builder::new().prefix("ostler-faults-").tempdir().map_err(told)?;
+        let convert_error = |error: std::io::Error| format!("no directory for a library: {error}");
+        let dir = tempfile::Builder::new().prefix("ostler-faults-").tempdir().map_err(convert_error)?;
         let source = dir.path().join("preload.c");
-        fs::write(&source, include_str!("preload.c")).map_err(told)?;
+        fs::write(&source, include_str!("preload.c")).map_err(convert_error)?;
         let library = Library { dir };
         let mut compiler = Command::new("cc");
         compiler.args(["-std=gnu11", "-shared", "-fPIC", "-O1", "-o"]).arg(library.file()).arg(source);
@@ -163,13 +163,13 @@ mod tests {
     #[test]
     fn a_process_has_the_clock_that_it_is_given() {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-        let told = |kind| {
+        let convert_error = |kind| {
             let (said, met) = under(kind, "date", &["+%s"]);
             assert!(met);
             said.unwrap().trim().parse::<u64>().unwrap()
         };
-        assert!(told(Kind::ClockBack) < now);
-        assert!(told(Kind::ClockAhead) >= now + DAY_MS as u64 / 1_000);
+        assert!(convert_error(Kind::ClockBack) < now);
+        assert!(convert_error(Kind::ClockAhead) >= now + DAY_MS as u64 / 1_000);
     }
 
     #[test]

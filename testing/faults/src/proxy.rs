@@ -21,7 +21,7 @@ use crate::{Failure, Result};
 
 /// Latency and loss of a degraded link.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Quality {
+pub struct LinkQuality {
     /// Base delay of every chunk.
     pub delay: Duration,
     /// Maximum additional delay (jitter).
@@ -33,10 +33,10 @@ pub struct Quality {
 /// Delay of a lost chunk: Linux's minimum retransmission timeout.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 /// Maximum chunks in flight in one direction of a connection.
-const UNDER_WAY: usize = 256;
+const MAX_IN_FLIGHT: usize = 256;
 const POLL: Duration = Duration::from_millis(5);
 /// Timeout for servers to reconnect.
-const CONNECTING: Duration = Duration::from_secs(5);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Links that stay degraded until [`undo`](Self::undo) is called.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ pub struct Proxies {
 
 #[derive(Debug)]
 struct Shared {
-    quality: Quality,
+    quality: LinkQuality,
     over: AtomicBool,
     /// Number of connections made so far.
     made: AtomicUsize,
@@ -67,7 +67,7 @@ impl Shared {
 
 impl Proxies {
     /// Degrades the link of each pair of servers. Their existing connections are closed.
-    pub fn begin(pairs: &[(u8, u8)], quality: Quality, seed: u64) -> Result<Proxies> {
+    pub fn begin(pairs: &[(u8, u8)], quality: LinkQuality, seed: u64) -> Result<Proxies> {
         let shared = Shared {
             quality,
             over: AtomicBool::new(false),
@@ -94,7 +94,7 @@ impl Proxies {
     /// Waits briefly for `count` reconnections. Other faults may prevent them.
     pub fn wait_for_connections(&self, count: usize) {
         let started = Instant::now();
-        while self.shared.made.load(Ordering::Relaxed) < count && started.elapsed() < CONNECTING {
+        while self.shared.made.load(Ordering::Relaxed) < count && started.elapsed() < RECONNECT_TIMEOUT {
             std::thread::sleep(POLL);
         }
     }
@@ -182,7 +182,7 @@ fn carry(
     shared: &Arc<Shared>,
     mut rng: fastrand::Rng,
 ) {
-    let (sender, pieces) = mpsc::sync_channel::<(Instant, Vec<u8>)>(UNDER_WAY);
+    let (sender, pieces) = mpsc::sync_channel::<(Instant, Vec<u8>)>(MAX_IN_FLIGHT);
     let (quality, reading, writing) = (shared.quality, shared.clone(), shared.clone());
     std::thread::spawn(move || {
         let mut buffer = vec![0; 16 << 10];

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Instant;
 
-use crate::ensemble::{Ensemble, RECOVERY};
-use crate::server::PAUSE;
+use crate::ensemble::{Ensemble, RECOVERY_TIMEOUT};
+use crate::server::POLL_INTERVAL;
 use crate::{Failure, Result};
 
 /// Credentials of the user who may change the membership, in the format of `--auth-file`.
@@ -50,14 +50,14 @@ fn change(ensemble: &Ensemble, at: usize, arguments: &[&str], is_to_be: bool) ->
                 look.args(["config", "--json", "--server", &server]);
                 match run(&mut look)? {
                     Ok(members) if members.contains(&id) == is_to_be => members,
-                    _ if started.elapsed() > RECOVERY => {
+                    _ if started.elapsed() > RECOVERY_TIMEOUT => {
                         return Err(Failure::Broken(format!(
-                            "no fault is active, but after {RECOVERY:?} reconfig {} is refused: {refused}",
+                            "no fault is active, but after {RECOVERY_TIMEOUT:?} reconfig {} is refused: {refused}",
                             arguments.join(" ")
                         )));
                     }
                     _ => {
-                        std::thread::sleep(PAUSE);
+                        std::thread::sleep(POLL_INTERVAL);
                         continue;
                     }
                 }
@@ -84,11 +84,11 @@ fn run(command: &mut Command) -> Result<std::result::Result<BTreeSet<u8>, String
 }
 
 fn members(json: &[u8]) -> Result<BTreeSet<u8>> {
-    let nonsense = || Failure::Broken(format!("no list of members: {}", String::from_utf8_lossy(json)));
-    let answer: serde_json::Value = serde_json::from_slice(json).map_err(|_| nonsense())?;
-    let servers = answer["servers"].as_array().ok_or_else(nonsense)?;
+    let invalid_reply = || Failure::Broken(format!("no list of members: {}", String::from_utf8_lossy(json)));
+    let answer: serde_json::Value = serde_json::from_slice(json).map_err(|_| invalid_reply())?;
+    let servers = answer["servers"].as_array().ok_or_else(invalid_reply)?;
     let id = |server: &serde_json::Value| u8::try_from(server["id"].as_u64()?).ok();
-    servers.iter().map(id).collect::<Option<_>>().ok_or_else(nonsense)
+    servers.iter().map(id).collect::<Option<_>>().ok_or_else(invalid_reply)
 }
 
 #[cfg(test)]
@@ -96,10 +96,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_are_read_from_what_the_command_prints() {
+    fn members_are_parsed_from_the_command_output() {
         assert_eq!(members(br#"{"servers":[{"id":1},{"id":3}]}"#).unwrap(), BTreeSet::from([1, 3]));
-        for nonsense in ["", "{}", r#"{"servers":[{"id":300}]}"#] {
-            assert!(members(nonsense.as_bytes()).is_err(), "{nonsense}");
+        for invalid_reply in ["", "{}", r#"{"servers":[{"id":300}]}"#] {
+            assert!(members(invalid_reply.as_bytes()).is_err(), "{invalid_reply}");
         }
     }
 }

@@ -8,26 +8,26 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum as _;
 
 use crate::args::Arguments;
-use crate::ensemble::{Ensemble, RECOVERY};
-use crate::fault::{self, Active, Kind, Means, Whom};
-use crate::load::{Load, News};
+use crate::ensemble::{Ensemble, RECOVERY_TIMEOUT};
+use crate::fault::{self, ActiveFault, Capabilities, FaultTarget, Kind};
+use crate::load::{Load, RoundProgress};
 use crate::preload::Library;
 use crate::report::Report;
 use crate::timeline::Timeline;
 use crate::{Failure, Result, isolation};
 
 /// Timeout for checking a round.
-const JUDGEMENT: Duration = Duration::from_secs(300);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum number of faults that affect no server.
-const MOST_UNMET: u32 = 20;
+const MAX_INEFFECTIVE_FAULTS: u32 = 20;
 /// Poll interval of the fault loop.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs all rounds and returns the report.
 pub fn run(arguments: &Arguments) -> Result<Report> {
     let binary = binary(arguments)?;
     let library = Library::build(&binary);
-    let means = Means {
+    let means = Capabilities {
         servers: arguments.servers.into(),
         isolated: arguments.netns,
         no_library: library.as_ref().err().cloned(),
@@ -43,7 +43,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
             .map_err(|error| Failure::Run(format!("cannot handle signals: {error}")))?;
     }
     let timeline = Timeline::start();
-    timeline.say(format!("seed {}, {} servers, in {}", arguments.seed, arguments.servers, dir.display()));
+    timeline.record(format!("seed {}, {} servers, in {}", arguments.seed, arguments.servers, dir.display()));
     let mut left_out = Vec::new();
     if let (Err(reason), true) = (&library, arguments.faults.is_empty()) {
         left_out = Kind::value_variants()
@@ -51,14 +51,14 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
             .filter(|kind| kind.is_preloaded())
             .map(|kind| kind.name())
             .collect();
-        timeline.say(format!("left out: {}: {reason}", left_out.join(", ")));
+        timeline.record(format!("left out: {}: {reason}", left_out.join(", ")));
     }
     let mut run = Run {
         arguments,
         kinds,
         bag: Vec::new(),
         rng: fastrand::Rng::with_seed(arguments.seed),
-        unmet: 0,
+        ineffective_faults: 0,
         interrupted,
         report: Report {
             seed: arguments.seed,
@@ -73,7 +73,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         Ok(()) => {}
         Err(Failure::Interrupted) => run.report.interrupted = true,
         Err(Failure::Broken(what)) => {
-            timeline.say(format!("BROKEN: {what}"));
+            timeline.record(format!("BROKEN: {what}"));
             run.report.broken.push(what);
         }
         Err(failure) => return Err(failure),
@@ -88,7 +88,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         ensemble.keep_data();
         let lines = report.timeline.join("\n") + "\n";
         if let Err(error) = std::fs::write(dir.join("timeline.txt"), lines) {
-            timeline.say(format!("cannot write the timeline: {error}"));
+            timeline.record(format!("cannot write the timeline: {error}"));
         }
     }
     drop(ensemble);
@@ -101,14 +101,14 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
 }
 
 /// Returns the fault kinds to inject.
-fn kinds(arguments: &Arguments, means: &Means) -> Result<Vec<Kind>> {
+fn kinds(arguments: &Arguments, means: &Capabilities) -> Result<Vec<Kind>> {
     if arguments.faults.is_empty() {
-        let fair = Kind::value_variants().iter().copied().filter(|kind| kind.is_fair());
-        return Ok(fair.filter(|kind| kind.obstacle(means).is_none()).collect());
+        let fair = Kind::value_variants().iter().copied().filter(|kind| kind.is_tolerated());
+        return Ok(fair.filter(|kind| kind.unsupported_reason(means).is_none()).collect());
     }
     for kind in &arguments.faults {
-        if let Some(obstacle) = kind.obstacle(means) {
-            return Err(Failure::Run(format!("{} is not possible: {obstacle}", kind.name())));
+        if let Some(unsupported_reason) = kind.unsupported_reason(means) {
+            return Err(Failure::Run(format!("{} is not possible: {unsupported_reason}", kind.name())));
         }
     }
     Ok(arguments.faults.clone())
@@ -129,17 +129,17 @@ fn binary(arguments: &Arguments) -> Result<PathBuf> {
 
 /// Returns the working directory and, if it is temporary, the guard that removes it.
 fn directory(arguments: &Arguments) -> Result<(PathBuf, Option<tempfile::TempDir>)> {
-    let told = |error| Failure::Run(format!("no directory: {error}"));
+    let convert_error = |error| Failure::Run(format!("no directory: {error}"));
     match &arguments.dir {
         Some(dir) => {
-            std::fs::create_dir_all(dir).map_err(told)?;
-            if dir.read_dir().map_err(told)?.next().is_some() {
+            std::fs::create_dir_all(dir).map_err(convert_error)?;
+            if dir.read_dir().map_err(convert_error)?.next().is_some() {
                 return Err(Failure::Run(format!("{} is not empty", dir.display())));
             }
-            Ok((dir.canonicalize().map_err(told)?, None))
+            Ok((dir.canonicalize().map_err(convert_error)?, None))
         }
         None => {
-            let dir = tempfile::Builder::new().prefix("ostler-faults-").tempdir().map_err(told)?;
+            let dir = tempfile::Builder::new().prefix("ostler-faults-").tempdir().map_err(convert_error)?;
             Ok((dir.path().to_owned(), Some(dir)))
         }
     }
@@ -152,7 +152,7 @@ struct Run<'a> {
     bag: Vec<Kind>,
     rng: fastrand::Rng,
     /// Number of faults that affected no server.
-    unmet: u32,
+    ineffective_faults: u32,
     interrupted: Arc<AtomicBool>,
     report: Report,
 }
@@ -170,7 +170,7 @@ impl Run<'_> {
             dir: dir.to_owned(),
         };
         for number in 1.. {
-            ensemble.timeline.say(format!("--- round {number}, {} clients", load.client(number)));
+            ensemble.timeline.record(format!("--- round {number}, {} clients", load.client(number)));
             self.round(number, ensemble, &load)?;
             if !self.report.broken.is_empty() || self.is_enough(number) {
                 break;
@@ -187,7 +187,7 @@ impl Run<'_> {
 
     fn is_enough(&self, rounds: u64) -> bool {
         match self.arguments.each {
-            Some(each) => self.has_come(each),
+            Some(each) => self.all_injected(each),
             None => {
                 let time = self.arguments.round * u32::try_from(rounds).unwrap_or(u32::MAX);
                 time >= self.arguments.minutes && rounds >= self.arguments.client.kinds().len() as u64
@@ -196,7 +196,7 @@ impl Run<'_> {
     }
 
     /// Whether every fault kind was injected at least `times` times.
-    fn has_come(&self, times: u64) -> bool {
+    fn all_injected(&self, times: u64) -> bool {
         self.rarer_than(times).next().is_none()
     }
 
@@ -209,31 +209,31 @@ impl Run<'_> {
     fn round(&mut self, number: u64, ensemble: &mut Ensemble, load: &Load) -> Result<()> {
         let over = Arc::new(AtomicBool::new(false));
         let news = load.begin(number, over.clone());
-        match news.recv_timeout(RECOVERY) {
-            Ok(News::Begun) => {}
-            Ok(News::Judged(judged)) => return judged.map(|_| ()),
+        match news.recv_timeout(RECOVERY_TIMEOUT) {
+            Ok(RoundProgress::Begun) => {}
+            Ok(RoundProgress::CheckResult(judged)) => return judged.map(|_| ()),
             Err(_) => return Err(Failure::Broken("clients failed to start with no fault active".into())),
         }
         let mut active = Vec::new();
-        let disturbed = self.disturb(ensemble, &mut active);
+        let disturbed = self.inject_faults(ensemble, &mut active);
         // Heal after a failure or Ctrl-C too, so that the clients can finish.
         for fault in active.drain(..) {
             self.end_one(&fault, ensemble)?;
         }
         disturbed?;
         let recovery = ensemble.wait_until_all_serve()?;
-        ensemble.timeline.say(format!("all servers recovered after {:.1} s", recovery.as_secs_f64()));
+        ensemble.timeline.record(format!("all servers recovered after {:.1} s", recovery.as_secs_f64()));
         over.store(true, Ordering::Relaxed);
-        let round = match news.recv_timeout(JUDGEMENT) {
-            Ok(News::Judged(judged)) => (*judged)?,
-            Ok(News::Begun) | Err(_) => {
-                return Err(Failure::Broken(format!("checking timed out after {JUDGEMENT:?}")));
+        let round = match news.recv_timeout(CHECK_TIMEOUT) {
+            Ok(RoundProgress::CheckResult(judged)) => (*judged)?,
+            Ok(RoundProgress::Begun) | Err(_) => {
+                return Err(Failure::Broken(format!("checking timed out after {CHECK_TIMEOUT:?}")));
             }
         };
         // Servers must not exit between rounds either.
-        ensemble.nobody_fell()?;
+        ensemble.check_all_running()?;
         let checked: u64 = round.checked.iter().map(|(_, count)| count).sum();
-        ensemble.timeline.say(format!(
+        ensemble.timeline.record(format!(
             "checked: {} requests answered, {checked} observations, {} znodes on every server",
             round.counts.answered, round.znodes
         ));
@@ -251,13 +251,13 @@ impl Run<'_> {
     }
 
     /// Injects faults for the duration of a round, and until the last fault has run its course.
-    fn disturb(&mut self, ensemble: &mut Ensemble, active: &mut Vec<Active>) -> Result<()> {
+    fn inject_faults(&mut self, ensemble: &mut Ensemble, active: &mut Vec<ActiveFault>) -> Result<()> {
         let started = Instant::now();
         let mut next = Instant::now() + self.gap();
         let mut is_time = true;
         while is_time || !active.is_empty() {
             is_time = started.elapsed() < self.arguments.round
-                && !self.arguments.each.is_some_and(|times| self.has_come(times));
+                && !self.arguments.each.is_some_and(|times| self.all_injected(times));
             if self.interrupted.load(Ordering::Relaxed) {
                 return Err(Failure::Interrupted);
             }
@@ -270,14 +270,14 @@ impl Run<'_> {
                 next = Instant::now() + self.gap();
                 self.begin_one(ensemble, active)?;
             }
-            self.nobody_fell_but(ensemble, active)?;
-            std::thread::sleep(PAUSE);
+            self.check_running_except(ensemble, active)?;
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
     /// Injects the next fault, unless it conflicts with the active ones.
-    fn begin_one(&mut self, ensemble: &mut Ensemble, active: &mut Vec<Active>) -> Result<()> {
+    fn begin_one(&mut self, ensemble: &mut Ensemble, active: &mut Vec<ActiveFault>) -> Result<()> {
         if self.bag.is_empty() {
             self.bag.clone_from(&self.kinds);
             self.rng.shuffle(&mut self.bag);
@@ -292,7 +292,7 @@ impl Run<'_> {
             ensemble.wait_until_all_serve()?;
         }
         let count = self.report.faults.get(&kind.name()).copied().unwrap_or(0);
-        let whom = if count % 2 == 0 { Whom::Leader } else { Whom::Other };
+        let whom = if count % 2 == 0 { FaultTarget::Leader } else { FaultTarget::Other };
         let timeout = Duration::from_millis(self.arguments.session_timeout_ms);
         let Some(fault) = fault::begin(kind, ensemble, active, whom, timeout, &mut self.rng)? else {
             return Ok(());
@@ -307,14 +307,14 @@ impl Run<'_> {
     }
 
     /// Heals a fault. A fault that affected no server, because it was short or writes were blocked, is not counted.
-    fn end_one(&mut self, fault: &Active, ensemble: &mut Ensemble) -> Result<()> {
+    fn end_one(&mut self, fault: &ActiveFault, ensemble: &mut Ensemble) -> Result<()> {
         if fault::end(fault, ensemble)? {
             return Ok(());
         }
         let name = fault.kind.name();
-        ensemble.timeline.say(format!("{name}: no server was affected"));
-        self.unmet += 1;
-        if self.unmet > MOST_UNMET {
+        ensemble.timeline.record(format!("{name}: no server was affected"));
+        self.ineffective_faults += 1;
+        if self.ineffective_faults > MAX_INEFFECTIVE_FAULTS {
             return Err(Failure::Run(format!("{name}: servers use other calls than those in preload.c")));
         }
         if let Some(count) = self.report.faults.get_mut(&name) {
@@ -329,11 +329,11 @@ impl Run<'_> {
     }
 
     /// Checks that no server has exited, except those whose active fault allows it.
-    fn nobody_fell_but(&self, ensemble: &mut Ensemble, active: &[Active]) -> Result<()> {
+    fn check_running_except(&self, ensemble: &mut Ensemble, active: &[ActiveFault]) -> Result<()> {
         let stopping =
-            |at: usize| active.iter().any(|fault| fault.kind.may_end() && fault.servers.contains(&at));
+            |at: usize| active.iter().any(|fault| fault.kind.may_exit() && fault.servers.contains(&at));
         for at in (0..ensemble.servers.len()).filter(|&at| !stopping(at)) {
-            ensemble.stands(at)?;
+            ensemble.check_running(at)?;
         }
         Ok(())
     }

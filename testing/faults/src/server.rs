@@ -14,11 +14,11 @@ use crate::preload::Control;
 use crate::{Failure, Result};
 
 /// Timeout for a four-letter word during faults. A paused server accepts the connection but never replies.
-const WORD: Duration = Duration::from_millis(500);
+const COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for a four-letter word when no fault is active but the machine may be busy.
-const PATIENT_WORD: Duration = Duration::from_secs(5);
+const HEALTHY_COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Poll interval for waits.
-pub const PAUSE: Duration = Duration::from_millis(20);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A server, running or not.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl Server {
     }
 
     /// Returns the last lines of the server's log output.
-    pub fn last_words(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<_> = log.lines().collect();
         lines[lines.len().saturating_sub(8)..].join("\n")
@@ -173,23 +173,23 @@ impl Server {
             if status.is_some() || started.elapsed() > limit || !self.runs() {
                 return Ok(status);
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Returns `leader`, `follower` or `standalone`, or `None` if the server is not serving or does not reply.
     pub fn mode(&self) -> Option<String> {
-        self.srvr("Mode: ", WORD)
+        self.srvr("Mode: ", COMMAND_TIMEOUT)
     }
 
     /// Like [`mode`](Self::mode), with the longer timeout for a healthy server.
-    pub fn mode_at_rest(&self) -> Option<String> {
-        self.srvr("Mode: ", PATIENT_WORD)
+    pub fn mode_when_healthy(&self) -> Option<String> {
+        self.srvr("Mode: ", HEALTHY_COMMAND_TIMEOUT)
     }
 
     /// Returns the last applied zxid, or `None` if the server is not serving or does not reply.
     pub fn zxid(&self) -> Option<u64> {
-        u64::from_str_radix(&self.srvr("Zxid: 0x", WORD)?, 16).ok()
+        u64::from_str_radix(&self.srvr("Zxid: 0x", COMMAND_TIMEOUT)?, 16).ok()
     }
 
     /// Returns the value after `label` in the reply to `srvr`, or `None` after `limit`.

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use ostler_types::{ErrorCode, SessionId, Zxid};
 
-use crate::client::{Client, ConnectError, Error, Event, Kind, Options, Resume, Watch};
+use crate::client::{Client, ConnectError, Error, Event, Kind, Options, SessionCredentials, Watch};
 use crate::timeline::Timeline;
 
 /// State shared by all clients of a round.
-pub struct World {
+pub struct RoundContext {
     pub addresses: Vec<SocketAddr>,
     /// The client implementation.
     pub client: Kind,
@@ -47,7 +47,7 @@ impl Counts {
     }
 }
 
-impl World {
+impl RoundContext {
     pub fn is_over(&self) -> bool {
         self.over.load(Ordering::Relaxed)
     }
@@ -57,7 +57,7 @@ impl World {
     }
 
     pub fn violate(&self, what: String) {
-        self.timeline.say(format!("BROKEN: {what}"));
+        self.timeline.record(format!("BROKEN: {what}"));
         self.violations.borrow_mut().push(what);
     }
 
@@ -101,17 +101,17 @@ pub struct Expired {
 
 /// A change to a session's watches, in the order the client received it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum WatchUpdate {
     Event(Event),
     /// Pending watches were lost because the session expired or the client abandoned it.
     WatchesGone,
 }
 
 pub struct Session<'a> {
-    pub world: &'a World,
+    pub world: &'a RoundContext,
     pub rng: fastrand::Rng,
     connection: Option<Client>,
-    resume: Option<Resume>,
+    resume: Option<SessionCredentials>,
     /// Whether to request linearizable reads instead of a sync before each read.
     strong: bool,
     /// Whether the session stays open when the client would otherwise close it with the connection.
@@ -122,14 +122,14 @@ pub struct Session<'a> {
     pub last_expired: Option<Expired>,
     /// Watches that have not fired.
     standing: Vec<Watch>,
-    news: Vec<News>,
+    news: Vec<WatchUpdate>,
 }
 
 /// Delay before trying another server.
 const RETRY: std::ops::Range<u64> = 5..60;
 
 impl<'a> Session<'a> {
-    pub fn new(world: &'a World, mut rng: fastrand::Rng) -> Session<'a> {
+    pub fn new(world: &'a RoundContext, mut rng: fastrand::Rng) -> Session<'a> {
         let strong = rng.bool();
         Session {
             world,
@@ -147,7 +147,7 @@ impl<'a> Session<'a> {
     }
 
     /// Allows the session to be abandoned without being closed.
-    pub fn that_may_vanish(self) -> Session<'a> {
+    pub fn allow_abandonment(self) -> Session<'a> {
         Session { detached: true, ..self }
     }
 
@@ -182,7 +182,7 @@ impl<'a> Session<'a> {
                     self.connection = Some(client);
                 }
                 Err(ConnectError::Expired) => self.note_expiry(),
-                Err(ConnectError::NotYet) => self.rest(RETRY).await,
+                Err(ConnectError::Unavailable) => self.rest(RETRY).await,
             }
         }
     }
@@ -205,13 +205,13 @@ impl<'a> Session<'a> {
 
     /// Drops the connection and leaves the session open.
     pub async fn drop_connection(&mut self) {
-        self.hear(true);
+        self.collect_events(true);
         if let Some(client) = &self.connection {
             client.disconnect().await;
             self.last_zxid = self.last_zxid.max(client.last_zxid());
         }
         // Collect the remaining events.
-        self.hear(true);
+        self.collect_events(true);
         self.connection = None;
     }
 
@@ -223,14 +223,14 @@ impl<'a> Session<'a> {
         let invoked = self.world.now();
         let answer = request(client).await;
         let returned = self.world.now();
-        let is_spent = client.is_spent();
-        self.hear(false);
+        let is_unusable = client.is_unusable();
+        self.collect_events(false);
         let answer = match answer {
             Ok(done) => Answer::Done(done),
             Err(Error::NotSent) => Answer::NotSent,
             Err(Error::Unknown) => Answer::Unknown,
             Err(Error::Refused(code)) => Answer::Refused(code),
-            Err(Error::Nonsense(what)) => {
+            Err(Error::InvalidReply(what)) => {
                 self.world.violate(format!("session {session} received an invalid reply: {what}"));
                 Answer::Unknown
             }
@@ -241,7 +241,7 @@ impl<'a> Session<'a> {
             Answer::Refused(code) => matches!(code, ErrorCode::SessionExpired | ErrorCode::SessionMoved),
             Answer::NotSent | Answer::Unknown => true,
         };
-        if is_lost && is_spent {
+        if is_lost && is_unusable {
             self.drop_connection().await;
         } else if is_lost {
             // The client fails over by itself.
@@ -269,24 +269,24 @@ impl<'a> Session<'a> {
     }
 
     /// Returns the watch updates since the last call.
-    pub fn news(&mut self) -> Vec<News> {
+    pub fn news(&mut self) -> Vec<WatchUpdate> {
         std::mem::take(&mut self.news)
     }
 
     /// Records the events that preceded the last reply, or all events if `all` is set.
-    pub fn hear(&mut self, all: bool) {
+    pub fn collect_events(&mut self, all: bool) {
         for event in self.connection.iter().flat_map(|client| client.events(all)) {
-            if let Some(at) = self.standing.iter().position(|watch| watch.is_met_by(&event)) {
+            if let Some(at) = self.standing.iter().position(|watch| watch.is_triggered_by(&event)) {
                 self.standing.swap_remove(at);
             }
-            self.news.push(News::Event(event));
+            self.news.push(WatchUpdate::Event(event));
         }
     }
 
     fn lose_watches(&mut self) {
         if !self.standing.is_empty() {
             self.standing.clear();
-            self.news.push(News::WatchesGone);
+            self.news.push(WatchUpdate::WatchesGone);
         }
     }
 

@@ -27,7 +27,7 @@ impl Timeline {
     }
 
     /// Logs an event.
-    pub fn say(&self, what: impl AsRef<str>) {
+    pub fn record(&self, what: impl AsRef<str>) {
         let line = format!("{:>9.3} {}", self.started.elapsed().as_secs_f64(), what.as_ref());
         eprintln!("{line}");
         self.said.lock().expect("lock poisoned").push(line);

@@ -7,20 +7,20 @@ use ostler_client::connection::subtree::{self, Subtree};
 use ostler_client::connection::{Client, ConnectOptions, Error};
 use ostler_types::Stat;
 
-use crate::ensemble::RECOVERY;
+use crate::ensemble::RECOVERY_TIMEOUT;
 use crate::{Failure, Result};
 
 /// A server's whole tree.
 pub type Tree = Subtree;
 
 /// Pause between two comparisons.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the tree once it is identical on all servers. Retries, because abandoned sessions may expire during the
 /// reads.
 ///
 /// # Errors
-/// [`Failure::Broken`] if they still differ after [`RECOVERY`], or cannot be read.
+/// [`Failure::Broken`] if they still differ after [`RECOVERY_TIMEOUT`], or cannot be read.
 pub async fn compare(addresses: &[SocketAddr]) -> Result<Tree> {
     let started = Instant::now();
     loop {
@@ -34,8 +34,10 @@ pub async fn compare(addresses: &[SocketAddr]) -> Result<Tree> {
         }
         match difference {
             None => return Ok(first),
-            Some(difference) if started.elapsed() > RECOVERY => return Err(Failure::Broken(difference)),
-            Some(_) => tokio::time::sleep(PAUSE).await,
+            Some(difference) if started.elapsed() > RECOVERY_TIMEOUT => {
+                return Err(Failure::Broken(difference));
+            }
+            Some(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -43,10 +45,10 @@ pub async fn compare(addresses: &[SocketAddr]) -> Result<Tree> {
 /// Reads one server's tree after a sync.
 async fn read(address: SocketAddr) -> Result<Tree> {
     let client = connect(address).await?;
-    let told = |error: Error| Failure::Broken(format!("cannot read the tree of {address}: {error}"));
-    client.sync("/").await.map_err(told)?;
-    let tree = subtree::read(&client, "/").await.map_err(told)?;
-    client.close().await.map_err(told)?;
+    let convert_error = |error: Error| Failure::Broken(format!("cannot read the tree of {address}: {error}"));
+    client.sync("/").await.map_err(convert_error)?;
+    let tree = subtree::read(&client, "/").await.map_err(convert_error)?;
+    client.close().await.map_err(convert_error)?;
     Ok(tree)
 }
 
@@ -56,7 +58,7 @@ pub async fn connect(address: SocketAddr) -> Result<Client> {
     loop {
         match Client::connect(address, &ConnectOptions::default()).await {
             Ok((client, _events)) => return Ok(client),
-            Err(error) if started.elapsed() > RECOVERY => {
+            Err(error) if started.elapsed() > RECOVERY_TIMEOUT => {
                 return Err(Failure::Broken(format!("cannot connect to {address}: {error}")));
             }
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,

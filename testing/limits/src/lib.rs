@@ -41,17 +41,17 @@ impl DurableFile {
 }
 
 /// A connection to a replica that runs [`serve`].
-pub struct Second {
+pub struct Replica {
     stream: TcpStream,
     out: Vec<u8>,
     unanswered: usize,
 }
 
-impl Second {
-    pub fn connect(address: SocketAddr) -> io::Result<Second> {
+impl Replica {
+    pub fn connect(address: SocketAddr) -> io::Result<Replica> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        Ok(Second { stream, out: Vec::new(), unanswered: 0 })
+        Ok(Replica { stream, out: Vec::new(), unanswered: 0 })
     }
 
     fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -72,7 +72,7 @@ impl Second {
     }
 }
 
-/// Persists each write from a [`Second`] and acknowledges it with its length, until the connection closes.
+/// Persists each write from a [`Replica`] and acknowledges it with its length, until the connection closes.
 pub fn serve(mut stream: TcpStream, file: &mut DurableFile) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::with_capacity(READ_BYTES, stream.try_clone()?);
@@ -90,14 +90,14 @@ pub fn serve(mut stream: TcpStream, file: &mut DurableFile) -> io::Result<()> {
 
 /// The destinations that must persist requests before they are answered.
 #[derive(Default)]
-pub struct Places {
+pub struct WriteTargets {
     pub file: Option<DurableFile>,
-    pub second: Option<Second>,
+    pub second: Option<Replica>,
     /// Not needed for a majority, so it may lag by one write.
-    pub third: Option<Second>,
+    pub third: Option<Replica>,
 }
 
-impl Places {
+impl WriteTargets {
     pub fn is_empty(&self) -> bool {
         self.file.is_none() && self.second.is_none()
     }
@@ -122,34 +122,37 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let [own, other] = ["own", "other"].map(|name| directory.path().join(name));
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let second = Second::connect(listener.local_addr().unwrap()).unwrap();
+        let second = Replica::connect(listener.local_addr().unwrap()).unwrap();
         let mut file = DurableFile::create(&other, 8).unwrap();
         let server = std::thread::spawn(move || serve(listener.accept().unwrap().0, &mut file).unwrap());
-        let mut places =
-            Places { file: Some(DurableFile::create(&own, 8).unwrap()), second: Some(second), third: None };
+        let mut targets = WriteTargets {
+            file: Some(DurableFile::create(&own, 8).unwrap()),
+            second: Some(second),
+            third: None,
+        };
         // The third write does not fit and wraps around.
         for (bytes, expected) in [("abc", b"abc\0\0\0\0\0"), ("de", b"abcde\0\0\0"), ("wxyz", b"wxyze\0\0\0")]
         {
-            places.write(bytes.as_bytes()).unwrap();
+            targets.write(bytes.as_bytes()).unwrap();
             for path in [&own, &other] {
                 assert_eq!(std::fs::read(path).unwrap(), expected);
             }
         }
-        drop(places);
+        drop(targets);
         server.join().unwrap();
     }
 
     #[test]
     fn the_third_server_may_be_one_write_behind() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let third = Some(Second::connect(listener.local_addr().unwrap()).unwrap());
-        let mut places = Places { third, ..Places::default() };
+        let third = Some(Replica::connect(listener.local_addr().unwrap()).unwrap());
+        let mut targets = WriteTargets { third, ..WriteTargets::default() };
         let (mut stream, _) = listener.accept().unwrap();
-        places.write(b"a").unwrap();
+        targets.write(b"a").unwrap();
         let mut got = [0; 5];
         stream.read_exact(&mut got).unwrap();
         assert_eq!(&got, b"\x01\0\0\0a");
         drop(stream);
-        places.write(b"b").expect_err("the first was never answered");
+        targets.write(b"b").expect_err("the first was never answered");
     }
 }

@@ -13,22 +13,22 @@ use ostler_model::{Model, Verdict, search};
 /// Maximum number of states per search.
 const LIMIT: usize = 30_000_000;
 
-const CALM: Bounds = Bounds::CALM;
-const RECONNECT: Bounds = Bounds { connections: 2, connection_losses: 1, ..CALM };
+const NO_FAULTS: Bounds = Bounds::NO_FAULTS;
+const RECONNECT: Bounds = Bounds { connections: 2, connection_losses: 1, ..NO_FAULTS };
 
 /// The searches of the model of forwarding: name and bounds.
 const FORWARDING: [(&str, Bounds); 9] = [
     ("three writes, leader change, broken link, drop", {
-        Bounds { writes: 3, leader_changes: 1, broken_links: 1, drops: 1, ..CALM }
+        Bounds { writes: 3, leader_changes: 1, broken_links: 1, drops: 1, ..NO_FAULTS }
     }),
-    ("four writes, two leader changes", Bounds { writes: 4, leader_changes: 2, ..CALM }),
+    ("four writes, two leader changes", Bounds { writes: 4, leader_changes: 2, ..NO_FAULTS }),
     ("close, two leader changes, broken link, drop", {
-        Bounds { closes: true, leader_changes: 2, broken_links: 1, drops: 1, ..CALM }
+        Bounds { closes: true, leader_changes: 2, broken_links: 1, drops: 1, ..NO_FAULTS }
     }),
     ("reconnect, two leader changes", Bounds { leader_changes: 2, ..RECONNECT }),
     ("reconnect, leader change, drop", Bounds { leader_changes: 1, drops: 1, ..RECONNECT }),
     ("two reconnects, leader change", {
-        Bounds { connections: 3, connection_losses: 2, leader_changes: 1, ..CALM }
+        Bounds { connections: 3, connection_losses: 2, leader_changes: 1, ..NO_FAULTS }
     }),
     ("reconnect, leader change, expiry", Bounds { leader_changes: 1, expiries: 1, ..RECONNECT }),
     ("reconnect, snapshot, crash, broken link", {

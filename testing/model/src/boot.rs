@@ -16,7 +16,7 @@ use crate::search::Model;
 
 /// The check that apply makes on a createSession's number in the lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum LaneCheck {
     /// Only last + 1 of the registered boot: the rule.
     NextOfRegisteredBoot,
     /// Only last + 1, of any boot.
@@ -35,15 +35,19 @@ pub struct Rules {
     /// A run sends createSession only after its registration was applied.
     pub registers_first: bool,
     /// The check on a createSession's number.
-    pub place: Place,
+    pub lane_check: LaneCheck,
     /// A run retries with a larger boot number if another run has registered its number.
     pub tries_again: bool,
 }
 
 impl Rules {
     /// The design: every rule.
-    pub const ALL: Rules =
-        Rules { nonce: true, registers_first: true, place: Place::NextOfRegisteredBoot, tries_again: true };
+    pub const ALL: Rules = Rules {
+        nonce: true,
+        registers_first: true,
+        lane_check: LaneCheck::NextOfRegisteredBoot,
+        tries_again: true,
+    };
 }
 
 /// Bounds of the search.
@@ -167,11 +171,11 @@ impl Replicated {
             }
             Command::Create { boot, number, request } => {
                 let id = (boot, number);
-                let counts = match rules.place {
-                    Place::NextOfRegisteredBoot => boot == self.boot && number == self.last + 1,
-                    Place::NextOfAnyBoot => number == self.last + 1,
-                    Place::AnyLarger => boot == self.boot && number > self.last,
-                    Place::NoSuchSession => self.sessions.iter().all(|session| session.id != id),
+                let counts = match rules.lane_check {
+                    LaneCheck::NextOfRegisteredBoot => boot == self.boot && number == self.last + 1,
+                    LaneCheck::NextOfAnyBoot => number == self.last + 1,
+                    LaneCheck::AnyLarger => boot == self.boot && number > self.last,
+                    LaneCheck::NoSuchSession => self.sessions.iter().all(|session| session.id != id),
                 };
                 if !counts {
                     return (false, None);
@@ -378,7 +382,7 @@ impl Model for Boots {
             Action::Reforward => format!("run {} forwards all pending commands", state.run.nonce),
             Action::Apply => {
                 let command = state.log[usize::from(state.run.applied)];
-                format!("run {} applies {}", state.run.nonce, in_words(command))
+                format!("run {} applies {}", state.run.nonce, describe_command(command))
             }
             Action::Restart { applied } => {
                 format!(
@@ -386,13 +390,13 @@ impl Model for Boots {
                     state.run.nonce + 1
                 )
             }
-            Action::Propose => format!("the leader appends {}", in_words(state.run.link[0])),
+            Action::Propose => format!("the leader appends {}", describe_command(state.run.link[0])),
             Action::ProposeLate => {
-                format!("the leader gets {} late and appends it", in_words(state.old_link[0]))
+                format!("the leader gets {} late and appends it", describe_command(state.old_link[0]))
             }
             Action::LoseOldLink => "messages on old links are lost".to_owned(),
             Action::Commit => {
-                format!("{} is committed", in_words(state.log[usize::from(state.committed)]))
+                format!("{} is committed", describe_command(state.log[usize::from(state.committed)]))
             }
             Action::ChangeLeader { surviving } => {
                 let uncommitted = state.length() - state.committed;
@@ -403,7 +407,7 @@ impl Model for Boots {
     }
 }
 
-fn in_words(command: Command) -> String {
+fn describe_command(command: Command) -> String {
     match command {
         Command::Nothing => "nothing".to_owned(),
         Command::Register { boot, nonce } => format!("the registration of boot {boot} by run {nonce}"),
@@ -433,11 +437,11 @@ fn apply(state: &mut State, rules: &Rules) -> Result<(), Property> {
         }
         Command::Create { boot, number, .. } => {
             let waiting = run.waiting.iter().position(|&(waits, _)| waits == number);
-            if let (Some(session), Some(place)) = (made, waiting)
+            if let (Some(session), Some(lane_check)) = (made, waiting)
                 && boot == run.boot
                 && (run.registered || !rules.registers_first)
             {
-                let (_, request) = run.waiting.remove(place);
+                let (_, request) = run.waiting.remove(lane_check);
                 if session.request != request {
                     return Err(Property::OwnSession);
                 }

@@ -65,7 +65,7 @@ pub struct Rules {
     pub silence_to_heard_through: bool,
     /// Before a server closes connections because its lease is over, it reads the requests that have arrived on them
     /// (8d).
-    pub hears_before_closing: bool,
+    pub reads_before_closing: bool,
 }
 
 impl Rules {
@@ -77,7 +77,7 @@ impl Rules {
         interrupted: Interrupted::FromLastReport,
         new_leader_grants_more: true,
         silence_to_heard_through: true,
-        hears_before_closing: true,
+        reads_before_closing: true,
     };
 }
 
@@ -394,7 +394,7 @@ impl State {
             // It is closed as soon as its worker runs.
             if action.workers_poll {
                 self.heard_through = NOW;
-                if self.unread && rules.hears_before_closing {
+                if self.unread && rules.reads_before_closing {
                     self.last_heard = NOW;
                 }
                 self.unread = false;

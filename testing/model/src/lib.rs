@@ -11,7 +11,7 @@
 //! use ostler_model::search;
 //!
 //! let rules = Rules { expire_names_generation: false, ..Rules::ALL };
-//! let bounds = Bounds { connections: 2, connection_losses: 1, expiries: 1, ..Bounds::CALM };
+//! let bounds = Bounds { connections: 2, connection_losses: 1, expiries: 1, ..Bounds::NO_FAULTS };
 //! let report = search(&Forwarding { rules, bounds }, 1_000_000);
 //! report.assert_breaks(Property::NoWrongKill);
 //! println!("{report}");

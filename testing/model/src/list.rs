@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_removed_is_neither_held_nor_hashed() {
+    fn removed_items_are_neither_held_nor_hashed() {
         let mut list: List<u8, 4> = List::default();
         for item in 1..=4 {
             list.push(item);

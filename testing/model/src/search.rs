@@ -126,7 +126,7 @@ pub fn search<M: Model>(model: &M, limit: usize) -> Report<M::Property> {
     let mut origins = vec![Origin { parent: 0, action: 0 }];
     let mut settled = vec![model.is_settled(&initial)];
     // Steps without a fault that begin in an unsettled state, in the order of their first state.
-    let mut ways_on: Vec<(u32, u32)> = Vec::new();
+    let mut progress_edges: Vec<(u32, u32)> = Vec::new();
     let mut layer = vec![(0, initial)];
     let mut actions = Vec::new();
     let mut report =
@@ -160,7 +160,7 @@ pub fn search<M: Model>(model: &M, limit: usize) -> Report<M::Property> {
                     }
                 };
                 if !settled[id as usize] && !model.is_fault(action) {
-                    ways_on.push((id, next_id));
+                    progress_edges.push((id, next_id));
                 }
             }
             if origins.len() > limit {
@@ -173,7 +173,7 @@ pub fn search<M: Model>(model: &M, limit: usize) -> Report<M::Property> {
         report.depth += usize::from(!layer.is_empty());
     }
     report.states = origins.len();
-    if let Some(hung) = first_hung(&mut settled, &ways_on) {
+    if let Some(hung) = first_hung(&mut settled, &progress_edges) {
         report.verdict = Verdict::Hangs;
         if hung != 0 {
             report.trace = trace(model, &origins, origins[hung]);
@@ -182,21 +182,21 @@ pub fn search<M: Model>(model: &M, limit: usize) -> Report<M::Property> {
     report
 }
 
-/// Returns the first state from which no settled state is reachable. Afterwards `hopeful` marks the states from which
+/// Returns the first state from which no settled state is reachable. Afterwards `can_settle` marks the states from which
 /// one is.
-fn first_hung(hopeful: &mut [bool], ways_on: &[(u32, u32)]) -> Option<usize> {
+fn first_hung(can_settle: &mut [bool], progress_edges: &[(u32, u32)]) -> Option<usize> {
     // Most edges lead to later states, so iterating backwards converges in few passes.
     let mut changed = true;
     while changed {
         changed = false;
-        for &(from, to) in ways_on.iter().rev() {
-            if hopeful[to as usize] && !hopeful[from as usize] {
-                hopeful[from as usize] = true;
+        for &(from, to) in progress_edges.iter().rev() {
+            if can_settle[to as usize] && !can_settle[from as usize] {
+                can_settle[from as usize] = true;
                 changed = true;
             }
         }
     }
-    hopeful.iter().position(|hopeful| !hopeful)
+    can_settle.iter().position(|can_settle| !can_settle)
 }
 
 /// Describes the run that ends with `last`.
@@ -358,14 +358,14 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_way_to_a_breach_is_told() {
+    fn the_shortest_counterexample_is_reported() {
         let report = search(&Walk { pit: None, wall: Some(7) }, 1_000);
         report.assert_breaks(FellOff);
         assert_eq!(report.trace, ["0+3", "3+3", "6+3"]);
     }
 
     #[test]
-    fn who_cannot_go_on_hangs() {
+    fn a_dead_end_is_reported_as_a_hang() {
         let report = search(&Walk { pit: Some(4), wall: None }, 1_000);
         report.assert_hangs();
         assert_eq!(report.trace, ["0+1", "1+3", "4 falls"]);

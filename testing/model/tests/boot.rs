@@ -1,6 +1,6 @@
 //! Runs of one server and the ids of the sessions they create (invariant 5b).
 
-use ostler_model::boot::{Boots, Bounds, Place, Property, Rules};
+use ostler_model::boot::{Boots, Bounds, LaneCheck, Property, Rules};
 use ostler_model::{Report, search};
 
 const LIMIT: usize = 3_000_000;
@@ -31,27 +31,27 @@ fn without_the_nonce_a_run_takes_the_registration_of_the_one_before_for_its_own(
 }
 
 #[test]
-fn creating_before_the_registration_is_applied_answers_for_somebody_else() {
+fn creating_before_the_registration_is_applied_returns_the_wrong_session() {
     let rules = Rules { registers_first: false, ..Rules::ALL };
     search_with(rules, BOUNDS).assert_breaks(Property::OwnSession);
 }
 
 #[test]
 fn a_lane_that_takes_any_boot_makes_an_id_twice() {
-    let rules = Rules { place: Place::NextOfAnyBoot, ..Rules::ALL };
+    let rules = Rules { lane_check: LaneCheck::NextOfAnyBoot, ..Rules::ALL };
     search_with(rules, BOUNDS).assert_breaks(Property::IdsAreNew);
 }
 
 #[test]
 fn a_lane_with_gaps_leaves_clients_waiting() {
-    let rules = Rules { place: Place::AnyLarger, ..Rules::ALL };
+    let rules = Rules { lane_check: LaneCheck::AnyLarger, ..Rules::ALL };
     let bounds = Bounds { restarts: 0, requests: 2, leader_changes: 1, ends: 0 };
     search_with(rules, bounds).assert_hangs();
 }
 
 #[test]
-fn judging_by_the_living_raises_the_dead() {
-    let rules = Rules { place: Place::NoSuchSession, ..Rules::ALL };
+fn checking_only_live_sessions_revives_a_closed_one() {
+    let rules = Rules { lane_check: LaneCheck::NoSuchSession, ..Rules::ALL };
     search_with(rules, BOUNDS).assert_breaks(Property::DeadStaysDead);
 }
 

@@ -80,13 +80,13 @@ fn the_grace_does_not_help_when_it_is_counted_from_the_last_touch() {
 }
 
 #[test]
-fn a_new_leader_that_grants_only_the_timeout_expires_who_was_just_heard() {
+fn a_new_leader_that_grants_only_the_timeout_expires_active_sessions() {
     let rules = Rules { new_leader_grants_more: false, ..Rules::ALL };
     breaks(rules, CUT, Property::HeardIsNotExpired);
 }
 
 #[test]
-fn silence_measured_to_now_expires_who_was_heard_but_not_reported() {
+fn silence_measured_to_now_expires_sessions_with_unreported_activity() {
     let rules = Rules { silence_to_heard_through: false, ..Rules::ALL };
     breaks(rules, PAUSE, Property::ExpiredIsNotServed);
 }
@@ -98,7 +98,7 @@ fn silence_measured_to_now_expires_for_a_stall_of_the_server() {
 }
 
 #[test]
-fn closing_without_listening_takes_a_stall_for_silence() {
-    let rules = Rules { hears_before_closing: false, ..Rules::ALL };
+fn closing_without_reading_mistakes_a_stall_for_silence() {
+    let rules = Rules { reads_before_closing: false, ..Rules::ALL };
     breaks(rules, Bounds { workers_stall: true, ..CUT }, Property::StallIsNotSilence);
 }

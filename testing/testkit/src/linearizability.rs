@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_overlaps_may_be_in_either_order() {
+    fn overlapping_operations_may_be_in_either_order() {
         possible(&[]);
         possible(&[(Write(1), 0, ok(10, 1, 1)), (Read, 5, ok(6, 0, 0)), (Read, 7, ok(8, 1, 1))]);
         possible(&[(Write(1), 0, ok(10, 1, 2)), (Write(2), 0, ok(10, 2, 1)), (Read, 11, ok(12, 1, 2))]);

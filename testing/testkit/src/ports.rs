@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_gets_a_port_twice_and_all_can_be_listened_on() {
+    fn reserved_ports_are_distinct_and_bindable() {
         let some: Vec<Ports> = (0..50).map(|_| Ports::reserve(20).unwrap()).collect();
         let distinct: BTreeSet<u16> = some.iter().flat_map(|ports| ports.iter().copied()).collect();
         assert_eq!(distinct.len(), 1_000);

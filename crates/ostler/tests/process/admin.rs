@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use serde_json::Value;
 
 use crate::member_servers::Ensemble;
-use crate::server::{PATIENCE, wait_for};
+use crate::server::{WAIT_TIMEOUT, wait_for};
 
 /// Enables the admin server on any free port.
 const ADMIN: &str = "admin.enableServer=true\nadmin.serverPort=0";
@@ -21,7 +21,7 @@ fn get(ensemble: &Ensemble, id: u8, path: &str) -> (u16, String) {
         address.is_some()
     });
     let mut stream = TcpStream::connect(address.unwrap()).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).unwrap();
     let mut answer = String::new();

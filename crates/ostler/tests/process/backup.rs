@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::member_servers::Ensemble;
 use crate::proxy::Proxy;
-use crate::s3::{Mood, S3};
+use crate::s3::{Behaviour, S3};
 use crate::server::{Server, block_on, command, run, text, wait_for, write_config};
 
 const MEMBERS: [u8; 3] = [1, 2, 3];
@@ -94,7 +94,7 @@ fn the_store_has_every_write_although_the_leader_and_the_writer_of_backups_are_k
 }
 
 #[test]
-fn what_is_missing_after_a_long_outage_of_the_store_is_noticed_and_made_up_for_by_a_snapshot() {
+fn a_gap_after_a_long_store_outage_is_detected_and_covered_by_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let [path, aside] = ["backups", "aside"].map(|name| dir.path().join(name));
     let settings = format!(
@@ -170,27 +170,27 @@ fn serve_with(dir: &Path, s3: &S3, settings: &str, variables: &[(&str, &str)]) -
 }
 
 #[test]
-fn a_troublesome_bucket_delays_backups_and_no_client() {
+fn a_failing_bucket_delays_backups_but_no_client() {
     let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
-    s3.set_mood(Mood::Flaky);
+    s3.set_behaviour(Behaviour::Flaky);
     let server = serve(dir.path(), &s3, "");
     wait_for("the first backup", || s3.has(".checked"));
-    s3.set_mood(Mood::Well);
+    s3.set_behaviour(Behaviour::Well);
     let variables = s3.environment().map(|(name, value)| (name.to_owned(), value));
     let store = Store::open("s3://bucket/some/prefix", &StoreSettings::new(variables)).unwrap();
     let first = contents(&store).unwrap().snapshots[0];
     block_on(async {
         let client = server.client().await;
         write(&client, 0..100).await;
-        for mood in [Mood::Busy, Mood::Closed] {
-            s3.set_mood(mood);
+        for behaviour in [Behaviour::Busy, Behaviour::Closed] {
+            s3.set_behaviour(behaviour);
             let asked = s3.asked();
-            write(&client, if mood == Mood::Busy { 100..200 } else { 200..300 }).await;
+            write(&client, if behaviour == Behaviour::Busy { 100..200 } else { 200..300 }).await;
             wait_for("an attempt", || s3.asked() > asked);
         }
     });
     server.wait_for_log("the log cannot be archived");
-    s3.set_mood(Mood::Well);
+    s3.set_behaviour(Behaviour::Well);
     let all: BTreeSet<u32> = (0..300).collect();
     wait_for("all writes", || archived(&store, &contents(&store).unwrap(), first.index) == all);
 
@@ -251,9 +251,9 @@ fn an_invalid_variable_stops_backups_and_not_the_server() {
 
 #[test]
 fn backups_work_with_final_line_breaks_and_on_stores_that_answer_ranges_with_200() {
-    let started = [Mood::RangeAsOk, Mood::NoRanges].map(|mood| {
+    let started = [Behaviour::RangeAsOk, Behaviour::NoRanges].map(|behaviour| {
         let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
-        s3.set_mood(mood);
+        s3.set_behaviour(behaviour);
         let variables = [("AWS_ACCESS_KEY_ID", "test-key\n"), ("AWS_REGION", "test\r\n")];
         (serve_with(dir.path(), &s3, "", &variables), dir)
     });
@@ -263,7 +263,7 @@ fn backups_work_with_final_line_breaks_and_on_stores_that_answer_ranges_with_200
 #[test]
 fn backups_are_reported_to_work_again_only_when_the_failed_step_succeeds() {
     let (dir, s3) = (tempfile::tempdir().unwrap(), S3::start());
-    s3.set_mood(Mood::NoDeletes);
+    s3.set_behaviour(Behaviour::NoDeletes);
     let server = serve(dir.path(), &s3, "ostler.backup.interval=1s\nostler.backup.keep=1s");
     block_on(async {
         let client = server.client().await;
@@ -277,7 +277,7 @@ fn backups_are_reported_to_work_again_only_when_the_failed_step_succeeds() {
     });
     assert!(!server.log().contains("backups work again"));
     let before = s3.names();
-    s3.set_mood(Mood::Well);
+    s3.set_behaviour(Behaviour::Well);
     server.wait_for_log("backups work again");
     assert!(before.iter().any(|name| !s3.has(name)), "a removal has succeeded");
 }

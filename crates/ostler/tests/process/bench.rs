@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::server::{PATIENCE, Server, command, run, text};
+use crate::server::{Server, WAIT_TIMEOUT, command, run, text};
 
 /// Runs `ostler bench` and returns its report.
 #[track_caller]
@@ -87,7 +87,7 @@ fn a_server_that_it_started_ends_with_it() {
     let serves = |wanted: bool| {
         let begun = Instant::now();
         while TcpStream::connect(&address).is_ok() != wanted {
-            assert!(begun.elapsed() < PATIENCE, "serves: {wanted}");
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "serves: {wanted}");
             std::thread::sleep(Duration::from_millis(10));
         }
     };

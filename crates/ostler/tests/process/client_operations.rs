@@ -225,7 +225,7 @@ fn one_shot_watches() {
 }
 
 #[test]
-fn watches_that_stay() {
+fn persistent_watches() {
     let fixture = Fixture::new("persistent");
     block_on(async {
         let client = fixture.client().await;
@@ -277,7 +277,7 @@ fn requests_are_answered_in_the_order_of_the_calls() {
 }
 
 #[test]
-fn mistakes_stay_here() {
+fn invalid_requests_fail_in_the_client() {
     let fixture = Fixture::new("mistakes");
     block_on(async {
         let client = fixture.connect(Options::new().max_queued(2)).await;

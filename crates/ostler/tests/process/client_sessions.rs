@@ -178,7 +178,7 @@ fn an_expired_session_has_a_successor() {
 }
 
 #[test]
-fn without_a_successor_the_end_is_the_end() {
+fn without_a_successor_expiry_is_final() {
     let mut ensemble = Ensemble::new(1);
     ensemble.configure(1, &[(1, "participant")], "tickTime=200\nminSessionTimeout=500");
     ensemble.start(1);

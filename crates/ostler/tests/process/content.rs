@@ -80,7 +80,7 @@ fn snapshots_are_taken_under_load_and_what_they_cover_is_purged() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_made_up_for_by_the_one_before_it() {
+fn a_corrupt_snapshot_falls_back_to_the_previous_one() {
     for settings in ["", "autopurge.purgeInterval=1"] {
         let dir = tempfile::tempdir().unwrap();
         let settings = format!("snapCount=20\npreAllocSize=64\n{settings}");
@@ -114,7 +114,7 @@ fn a_damaged_snapshot_is_made_up_for_by_the_one_before_it() {
 }
 
 #[test]
-fn a_write_over_a_soft_quota_is_spoken_of_once() {
+fn a_write_over_a_soft_quota_is_logged_once() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     block_on(async {

@@ -9,7 +9,7 @@ use ostler_types::{CreateMode, open_acl};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::server::{PATIENCE, block_on, command, run, text, wait_for};
+use crate::server::{WAIT_TIMEOUT, block_on, command, run, text, wait_for};
 
 /// A running `ostler dev --json`, stopped with the test.
 struct Dev {
@@ -47,7 +47,7 @@ impl Drop for Dev {
 }
 
 async fn client(address: &str) -> Client {
-    let options = ConnectOptions { connect_timeout: PATIENCE, ..ConnectOptions::default() };
+    let options = ConnectOptions { connect_timeout: WAIT_TIMEOUT, ..ConnectOptions::default() };
     Client::connect(address, &options).await.unwrap().0
 }
 
@@ -56,7 +56,7 @@ fn pid(server: &Value) -> Pid {
 }
 
 #[test]
-fn a_server_that_is_killed_comes_back_and_all_stop_when_told_to() {
+fn a_killed_server_is_restarted_and_all_stop_on_a_signal() {
     let dir = tempfile::tempdir().unwrap();
     let mut dev = Dev::start(dir.path(), &["--servers", "1", "--set", "tickTime=500"]);
     let all = dev.news();
@@ -86,7 +86,7 @@ fn a_server_that_is_killed_comes_back_and_all_stop_when_told_to() {
 }
 
 #[test]
-fn with_tls_it_says_how_to_connect() {
+fn with_tls_it_prints_how_to_connect() {
     let dir = tempfile::tempdir().unwrap();
     let mut dev = Dev::start(dir.path(), &["--servers", "3", "--tls"]);
     let all = dev.news();

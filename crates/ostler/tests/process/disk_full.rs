@@ -8,7 +8,7 @@ use ostler_client::connection::{Client, ConnectOptions, Error};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
 use ostler_wire::Request;
 
-use crate::server::{PATIENCE, Server, block_on, run, text, write_config};
+use crate::server::{Server, WAIT_TIMEOUT, block_on, run, text, write_config};
 
 /// Starts a server on a file system of a few MiB in its own mount namespace. Returns `None` without the privileges for
 /// that.
@@ -159,7 +159,7 @@ fn old_snapshots_never_fill_the_disk() {
 }
 
 #[test]
-fn a_write_that_was_let_in_waits_for_space_and_holds_up_neither_reads_nor_the_end() {
+fn an_admitted_write_waits_for_space_and_blocks_neither_reads_nor_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let mount = dir.path().join("data");
     std::fs::create_dir(&mount).unwrap();
@@ -208,7 +208,7 @@ async fn rewrite(client: &Client, data: &[u8]) {
     let started = std::time::Instant::now();
     while let Err(error) = client.set_data("/a", data, -1).await {
         assert_eq!(error.code(), Some(ErrorCode::ThrottledOp), "{error}");
-        assert!(started.elapsed() < PATIENCE, "the disk stays full");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "the disk stays full");
     }
 }
 

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::disk_full::mount_namespace;
-use crate::server::{PATIENCE, command, wait_for};
+use crate::server::{WAIT_TIMEOUT, command, wait_for};
 
 /// Configured by `ostler dev`. Each server is a child process of the test and is killed on drop.
 pub struct Ensemble {
@@ -101,7 +101,7 @@ impl Ensemble {
             {
                 return *leader;
             }
-            if started.elapsed() > PATIENCE {
+            if started.elapsed() > WAIT_TIMEOUT {
                 let logs = self.servers.iter().map(Member::log).collect::<Vec<_>>().join("\n");
                 panic!("servers {running:?} are {modes:?}\n{logs}");
             }
@@ -179,7 +179,7 @@ impl Member {
     pub fn start_until_it_serves(&mut self) {
         let started = Instant::now();
         while self.mode().is_none() {
-            assert!(started.elapsed() < PATIENCE, "server {} never serves:\n{}", self.id, self.log());
+            assert!(started.elapsed() < WAIT_TIMEOUT, "server {} never serves:\n{}", self.id, self.log());
             match &mut self.child {
                 Some(child) => {
                     if child.try_wait().unwrap().is_some() {
@@ -201,7 +201,7 @@ impl Member {
     pub fn wait_for_log(&self, text: &str) {
         let started = Instant::now();
         while !self.log().contains(text) {
-            assert!(started.elapsed() < PATIENCE, "{text:?} is not in the log:\n{}", self.log());
+            assert!(started.elapsed() < WAIT_TIMEOUT, "{text:?} is not in the log:\n{}", self.log());
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -262,7 +262,7 @@ impl Member {
                 Ok((client, _)) => return client,
                 Err(ConnectError::SessionExpired) => panic!("the session has expired"),
                 Err(error) => {
-                    assert!(started.elapsed() < PATIENCE, "server {}: {error}\n{}", self.id, self.log());
+                    assert!(started.elapsed() < WAIT_TIMEOUT, "server {}: {error}\n{}", self.id, self.log());
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             }

@@ -10,7 +10,7 @@ use crate::ensemble::Ensemble;
 use crate::server::block_on;
 
 #[test]
-fn what_is_written_on_one_server_is_read_on_the_others_after_a_sync() {
+fn a_write_is_visible_on_all_servers_after_a_sync() {
     let ensemble = Ensemble::form(&[]);
     block_on(async {
         let mut clients = Vec::new();

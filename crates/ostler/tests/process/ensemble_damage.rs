@@ -46,7 +46,7 @@ fn aside(member: &Member) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_member_with_a_damaged_log_takes_everything_from_the_others() {
+fn a_member_with_a_corrupt_log_resyncs_from_its_peers() {
     let (mut ensemble, down) = with_one_down();
     let segment = damage(&ensemble.servers[down]);
     ensemble.servers[down].start();
@@ -69,7 +69,7 @@ fn a_member_with_a_damaged_log_takes_everything_from_the_others() {
 }
 
 #[test]
-fn a_restart_loop_ends_well_whichever_file_is_damaged() {
+fn a_restart_loop_recovers_whichever_file_is_corrupt() {
     let (mut ensemble, down) = with_one_down();
     let damages: [fn(&Path); 3] = [
         |file| flip(file, file.metadata().unwrap().len() as usize / 2),
@@ -106,7 +106,7 @@ fn a_restart_loop_ends_well_whichever_file_is_damaged() {
 
 /// Corrupt members must never serve an empty tree. Data that was only temporarily unreadable is recovered.
 #[test]
-fn damaged_members_alone_do_not_begin_empty() {
+fn corrupt_members_never_bootstrap_an_empty_tree() {
     let (mut ensemble, down) = with_one_down();
     for at in [(down + 1) % 3, (down + 2) % 3] {
         ensemble.servers[at].wait_for_log("snapshot written");
@@ -142,7 +142,7 @@ fn damaged_members_alone_do_not_begin_empty() {
 }
 
 #[test]
-fn a_member_with_a_damaged_snapshot_starts_from_the_one_before() {
+fn a_member_with_a_corrupt_snapshot_starts_from_the_previous_one() {
     let (mut ensemble, down) = with_one_down();
     let newest = files(&ensemble.servers[down].data_dir.join("ostler"), ".snap").pop().unwrap();
     flip(&newest, newest.metadata().unwrap().len() as usize / 2);
@@ -158,7 +158,7 @@ fn a_member_with_a_damaged_snapshot_starts_from_the_one_before() {
 
 /// Two servers are killed and restarted while a client of the third waits or reconnects.
 #[test]
-fn what_was_acknowledged_before_two_of_three_were_killed_is_there_when_they_are_back() {
+fn acknowledged_writes_survive_killing_two_of_three() {
     let (mut ensemble, down) = with_one_down();
     let other = (down + 1) % 3;
     ensemble.servers[other].kill();

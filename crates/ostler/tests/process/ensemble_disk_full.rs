@@ -29,7 +29,7 @@ async fn write_until(client: &Client, mut enough: impl FnMut() -> bool) -> i32 {
 
 /// Writes more, frees space on the server at `full`, and checks that it accepts writes and has the same data as the
 /// others.
-async fn go_on_and_make_room(ensemble: &Ensemble, full: usize, client: Client) {
+async fn write_and_free_space(ensemble: &Ensemble, full: usize, client: Client) {
     let mut left = 100;
     let version = write_until(&client, || {
         left -= 1;
@@ -50,7 +50,7 @@ async fn go_on_and_make_room(ensemble: &Ensemble, full: usize, client: Client) {
 }
 
 #[test]
-fn a_leader_without_space_hands_over_and_nobody_elses_clients_notice() {
+fn a_leader_without_space_hands_over_without_affecting_other_clients() {
     let Some(ensemble) = Ensemble::form_on_small_disks(&SETTINGS) else {
         eprintln!("SKIPPED: {NOT_ALLOWED}");
         return;
@@ -68,7 +68,7 @@ fn a_leader_without_space_hands_over_and_nobody_elses_clients_notice() {
         // The others elect a leader and continue.
         let started = client.exists("/kept", false).await.unwrap().unwrap().version;
         assert_eq!(started, version);
-        go_on_and_make_room(&ensemble, full, client).await;
+        write_and_free_space(&ensemble, full, client).await;
     });
 }
 
@@ -94,7 +94,7 @@ fn a_follower_without_space_refuses_its_clients_writes_and_catches_up() {
             other => panic!("{other:?}"),
         }
         assert!(client.exists("/never", false).await.unwrap().is_none());
-        go_on_and_make_room(&ensemble, full, client).await;
+        write_and_free_space(&ensemble, full, client).await;
     });
 }
 

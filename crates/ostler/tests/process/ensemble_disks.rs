@@ -61,7 +61,7 @@ fn a_server_whose_disk_was_wiped_is_replaced_and_catches_up() {
 }
 
 #[test]
-fn a_server_that_comes_back_late_is_brought_up_by_a_snapshot() {
+fn a_lagging_server_catches_up_from_a_snapshot() {
     let mut ensemble = Ensemble::form(&["snapCount=100", "preAllocSize=64"]);
     let late = ensemble.follower();
     ensemble.servers[late].stop();

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::server::{PATIENCE, command, run, text, wait_for};
+use crate::server::{WAIT_TIMEOUT, command, run, text, wait_for};
 
 /// A running `ostler dev --json`, which restarts servers that exit. Its output goes to a file, and its servers exit
 /// with it.
@@ -77,7 +77,7 @@ impl Dev {
         let started = Instant::now();
         while self.versions() != everywhere {
             let news = || fs::read_to_string(&self.news).unwrap();
-            assert!(started.elapsed() < PATIENCE, "not {version}: {:?}\n{}", self.versions(), news());
+            assert!(started.elapsed() < WAIT_TIMEOUT, "not {version}: {:?}\n{}", self.versions(), news());
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -112,54 +112,82 @@ impl Drop for Dev {
 const VERSIONS: &str = "ostler.test.peerVersions";
 
 /// Long enough that a busy machine holds an election before connections must close.
-pub const UNHURRIED: &str = "ostler.tickMs=100";
+pub const SLOW_TICK: &str = "ostler.tickMs=100";
 
 #[track_caller]
-pub fn unnoticed(total: &Value) {
+pub fn assert_clients_unaffected(total: &Value) {
     assert_eq!((&total["failed_operations"], &total["disconnects"]), (&0.into(), &0.into()), "{total:#}");
 }
 
 #[test]
 fn clients_of_other_servers_do_not_notice_that_the_leader_is_killed() {
     let dir = tempfile::tempdir().unwrap();
-    let dev = Dev::start(dir.path(), &[UNHURRIED, "snapCount=500", "preAllocSize=64"]);
-    unnoticed(&dev.failover(&["--action", "kill-leader", "--rounds", "3", "--session-timeout-ms", "30000"]));
+    let dev = Dev::start(dir.path(), &[SLOW_TICK, "snapCount=500", "preAllocSize=64"]);
+    assert_clients_unaffected(&dev.failover(&[
+        "--action",
+        "kill-leader",
+        "--rounds",
+        "3",
+        "--session-timeout-ms",
+        "30000",
+    ]));
 }
 
 #[test]
 fn clients_of_other_servers_do_not_notice_a_rolling_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let dev = Dev::start(dir.path(), &[UNHURRIED]);
-    unnoticed(&dev.failover(&["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"]));
+    let dev = Dev::start(dir.path(), &[SLOW_TICK]);
+    assert_clients_unaffected(&dev.failover(&[
+        "--action",
+        "restart-each",
+        "--rounds",
+        "1",
+        "--session-timeout-ms",
+        "30000",
+    ]));
 }
 
 #[test]
 fn an_upgrade_server_by_server_goes_unnoticed() {
     let dir = tempfile::tempdir().unwrap();
-    let dev = Dev::start(dir.path(), &[UNHURRIED, &format!("{VERSIONS}=1..1")]);
+    let dev = Dev::start(dir.path(), &[SLOW_TICK, &format!("{VERSIONS}=1..1")]);
     dev.wait_for_version(1);
     let restart_each = ["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"];
     // Upgrade to a release that supports both versions, then to one that supports only the new version.
     for versions in ["1..2", "2..2"] {
         dev.release(versions);
-        unnoticed(&dev.failover(&restart_each));
+        assert_clients_unaffected(&dev.failover(&restart_each));
         dev.wait_for_version(2);
     }
 }
 
 #[test]
-fn servers_of_the_first_release_are_upgraded_and_then_have_to_prove_themselves() {
+fn servers_of_the_first_release_are_upgraded_and_then_authenticate() {
     let dir = tempfile::tempdir().unwrap();
-    let dev = Dev::start(dir.path(), &[UNHURRIED, &format!("{VERSIONS}=1..3")]);
+    let dev = Dev::start(dir.path(), &[SLOW_TICK, &format!("{VERSIONS}=1..3")]);
     dev.wait_for_version(3);
     let secrets = || (1..=3).filter(|&id| dev.file(id, "data/ostler/quorum-secret").exists()).count();
     assert_eq!(secrets(), 0);
     dev.release("1..4");
-    unnoticed(&dev.failover(&["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"]));
+    assert_clients_unaffected(&dev.failover(&[
+        "--action",
+        "restart-each",
+        "--rounds",
+        "1",
+        "--session-timeout-ms",
+        "30000",
+    ]));
     wait_for("the secret of all", || secrets() == 3);
     dev.wait_for_version(4);
     // Links that predate the secret are re-established, also without affecting clients.
-    unnoticed(&dev.failover(&["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"]));
+    assert_clients_unaffected(&dev.failover(&[
+        "--action",
+        "restart-each",
+        "--rounds",
+        "1",
+        "--session-timeout-ms",
+        "30000",
+    ]));
 }
 
 #[test]
@@ -172,7 +200,7 @@ fn a_leader_that_is_paused_for_longer_than_the_session_timeout_breaks_no_promise
 }
 
 #[test]
-fn all_servers_killed_at_once_come_back_with_everything() {
+fn all_servers_killed_at_once_recover_all_data() {
     let dir = tempfile::tempdir().unwrap();
     let dev = Dev::start(dir.path(), &["snapCount=500", "preAllocSize=64"]);
     dev.failover(&["--action", "kill-all", "--rounds", "2"]);

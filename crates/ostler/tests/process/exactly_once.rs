@@ -16,7 +16,7 @@ const WRITES: usize = 600;
 /// Number of concurrent tasks, each of which writes sequentially.
 const WRITERS: usize = 12;
 /// Maximum bytes that a connection relays, in both directions together, before it is cut.
-const MOST_BYTES: usize = 6_000;
+const MAX_BYTES: usize = 6_000;
 
 /// A proxy that cuts connections between a client and the servers.
 struct Proxy {
@@ -38,7 +38,7 @@ impl Proxy {
                     return;
                 };
                 // A multiplicative hash spreads the cut points without a random generator.
-                let allowed = number.wrapping_mul(2_654_435_761) % MOST_BYTES;
+                let allowed = number.wrapping_mul(2_654_435_761) % MAX_BYTES;
                 proxy.relay(client, server, allowed).await;
             });
         }

@@ -32,7 +32,7 @@ pub fn create<'a>(path: &str, data: &'a [u8], mode: CreateMode) -> Request<'a> {
 
 /// The outcome of a create, as seen by its client.
 #[derive(Clone, Debug, PartialEq)]
-enum Known {
+enum CreateOutcome {
     Acknowledged(String),
     /// Sent and never answered.
     Unknown,
@@ -43,7 +43,7 @@ struct Worker {
     home: String,
     session: Session,
     next: u64,
-    creates: BTreeMap<u64, Known>,
+    creates: BTreeMap<u64, CreateOutcome>,
     /// Newest acknowledged and newest sent value of the counter.
     counter: (u64, u64),
 }
@@ -70,7 +70,7 @@ impl Worker {
                 let data = number.to_string().into_bytes();
                 let request = create(&format!("{}/n-", self.home), &data, CreateMode::PersistentSequential);
                 let created = client.start(&request).await;
-                self.creates.insert(number, Known::Unknown);
+                self.creates.insert(number, CreateOutcome::Unknown);
                 let path = format!("{}/counter", self.home);
                 let set = Request::SetData { path: path.into(), data: Some(&data), version: -1 };
                 let counted = client.start(&set).await;
@@ -82,7 +82,7 @@ impl Worker {
             match created.await {
                 Ok(reply) => {
                     let Response::Path { path } = reply.response else { panic!("{reply:?}") };
-                    self.creates.insert(number, Known::Acknowledged(path));
+                    self.creates.insert(number, CreateOutcome::Acknowledged(path));
                     progress.set(progress.get() + 1);
                 }
                 Err(Error::OutcomeUnknown(_) | Error::NotSent(_)) => lost = true,
@@ -129,15 +129,15 @@ impl Worker {
         assert!(found.values().is_sorted(), "{found:?}");
         for (number, known) in &mut self.creates {
             match (&known, found.get(number)) {
-                (Known::Acknowledged(path), there) => {
+                (CreateOutcome::Acknowledged(path), there) => {
                     assert_eq!(Some(path), there, "acknowledged create {number}");
                 }
                 // A znode that was seen once must stay.
-                (Known::Unknown, Some(path)) => *known = Known::Acknowledged(path.clone()),
-                (Known::Unknown, None) => {}
+                (CreateOutcome::Unknown, Some(path)) => *known = CreateOutcome::Acknowledged(path.clone()),
+                (CreateOutcome::Unknown, None) => {}
             }
         }
-        self.creates.retain(|_, known| *known != Known::Unknown);
+        self.creates.retain(|_, known| *known != CreateOutcome::Unknown);
         assert_eq!(found.len(), self.creates.len(), "found a znode that was never requested");
 
         let (data, _) = client.get_data(&format!("{}/counter", self.home), false).await.unwrap();
@@ -206,7 +206,7 @@ fn after_a_restart_a_session_has_its_whole_timeout_again() {
         let server = Server::start(dir.path(), "tickTime=500");
         let watcher = server.client().await;
         while watcher.exists("/e", false).await.unwrap().is_some() {
-            assert!(restarted.elapsed() < crate::server::PATIENCE, "it never expires");
+            assert!(restarted.elapsed() < crate::server::WAIT_TIMEOUT, "it never expires");
         }
         assert!(restarted.elapsed().as_millis() >= 1_000, "{:?}", restarted.elapsed());
         server.stop();

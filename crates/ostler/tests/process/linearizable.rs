@@ -4,7 +4,7 @@ use ostler_client::connection::{Client, ConnectOptions};
 use ostler_types::{CreateMode, open_acl};
 
 use crate::member_servers::Ensemble;
-use crate::server::{PATIENCE, block_on};
+use crate::server::{WAIT_TIMEOUT, block_on};
 
 /// A write that one server has acknowledged is seen by the next linearizable read on any other.
 #[test]
@@ -23,7 +23,7 @@ fn no_read_is_stale() {
         let writer = ensemble.client(1).await;
         let mut readers = Vec::new();
         for id in [1, 2, 3] {
-            let options = ConnectOptions { connect_timeout: PATIENCE, ..ConnectOptions::default() };
+            let options = ConnectOptions { connect_timeout: WAIT_TIMEOUT, ..ConnectOptions::default() };
             readers.push(Client::connect(ensemble.spare_address(id), &options).await.unwrap().0);
         }
         writer.create("/n", b"", &open_acl(), CreateMode::Persistent).await.unwrap();

@@ -13,7 +13,7 @@ use ostler_testkit::ports::Ports;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::server::{PATIENCE, command, run, text, wait_for};
+use crate::server::{WAIT_TIMEOUT, command, run, text, wait_for};
 
 /// `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -170,7 +170,7 @@ impl Ensemble {
     }
 
     /// Waits until a server exits by itself and returns its exit status.
-    pub fn wait_for_end(&mut self, id: u8) -> Option<i32> {
+    pub fn wait_for_exit(&mut self, id: u8) -> Option<i32> {
         let mut child = self.running.remove(&id).unwrap();
         let mut status = None;
         wait_for(&format!("the end of server {id}"), || {
@@ -212,7 +212,7 @@ impl Ensemble {
                 return;
             }
             assert!(
-                started.elapsed() < PATIENCE,
+                started.elapsed() < WAIT_TIMEOUT,
                 "server {id} is {mode:?}, not {modes:?}:\n{}",
                 self.log(id)
             );
@@ -265,12 +265,12 @@ impl Ensemble {
     }
 
     pub async fn connect(&self, id: u8, options: ConnectOptions) -> Client {
-        let options = ConnectOptions { connect_timeout: PATIENCE, ..options };
+        let options = ConnectOptions { connect_timeout: WAIT_TIMEOUT, ..options };
         let started = std::time::Instant::now();
         loop {
             match Client::connect(self.address(id), &options).await {
                 Ok((client, _)) => return client,
-                Err(error) => assert!(started.elapsed() < PATIENCE, "server {id}: {error}"),
+                Err(error) => assert!(started.elapsed() < WAIT_TIMEOUT, "server {id}: {error}"),
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

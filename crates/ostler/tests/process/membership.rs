@@ -15,7 +15,7 @@ fn failure(arguments: &[&str]) -> String {
 }
 
 #[test]
-fn a_server_without_an_ensemble_says_so() {
+fn a_server_without_an_ensemble_reports_it() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     let address = server.address.to_string();
@@ -47,7 +47,7 @@ fn an_identity_comes_from_a_file() {
 }
 
 #[test]
-fn empty_servers_whose_lists_differ_say_in_which_line() {
+fn empty_servers_whose_lists_differ_report_the_line() {
     let mut ensemble = Ensemble::new(3);
     ensemble.configure(1, &[(1, "participant"), (2, "participant"), (3, "participant")], "");
     ensemble.configure(2, &[(1, "participant"), (2, "participant"), (3, "observer")], "");
@@ -89,7 +89,7 @@ fn the_root_of_a_new_tree_belongs_to_the_configured_users() {
 }
 
 #[test]
-fn a_new_ensemble_says_whom_it_waits_for_and_begins_without_it_when_told() {
+fn a_new_ensemble_logs_the_missing_server_and_can_bootstrap_without_it() {
     let mut ensemble = Ensemble::new(3);
     let members = [1, 2, 3].map(|id| (id, "participant"));
     for id in [1, 2] {
@@ -132,7 +132,7 @@ fn a_new_ensemble_says_whom_it_waits_for_and_begins_without_it_when_told() {
 }
 
 #[test]
-fn a_server_whose_new_ensemble_nobody_has_joined_joins_that_of_the_others() {
+fn a_server_that_bootstrapped_alone_joins_the_ensemble_of_the_others() {
     let mut ensemble = Ensemble::new(3);
     let members = [1, 2, 3].map(|id| (id, "participant"));
     // These two exit when they first write data.
@@ -146,7 +146,7 @@ fn a_server_whose_new_ensemble_nobody_has_joined_joins_that_of_the_others() {
     ensemble.configure(1, &members, "");
     ensemble.start(1);
     for id in [2, 3] {
-        assert_ne!(ensemble.wait_for_end(id), Some(0));
+        assert_ne!(ensemble.wait_for_exit(id), Some(0));
         std::fs::remove_dir(obstacle(&ensemble, id)).unwrap();
     }
     assert!(ensemble.log(1).contains("founded a cluster"));
@@ -162,7 +162,7 @@ fn a_server_whose_new_ensemble_nobody_has_joined_joins_that_of_the_others() {
         client.create("/kept", b"", &open_acl(), CreateMode::Persistent).await.unwrap();
     });
     ensemble.start(1);
-    assert_eq!(ensemble.wait_for_end(1), Some(1), "a restart fixes this failure");
+    assert_eq!(ensemble.wait_for_exit(1), Some(1), "a restart fixes this failure");
     ensemble.start(1);
     ensemble.wait_for_mode(1, &["follower"]);
     block_on(async {

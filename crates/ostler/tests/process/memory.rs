@@ -31,7 +31,7 @@ async fn fill(client: &Client) -> usize {
 }
 
 #[test]
-fn without_memory_creates_are_refused_and_deletes_make_room_for_them() {
+fn without_memory_creates_are_refused_until_deletes_free_some() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "memoryLimit=160M\ntickTime=500");
     block_on(async {
@@ -328,7 +328,7 @@ fn memory_that_deletes_free_after_a_restart_is_used_again() {
         let (mut created, started) = (0, std::time::Instant::now());
         while created < count / 2 * 9 / 10 {
             assert!(
-                started.elapsed() < crate::server::PATIENCE,
+                started.elapsed() < crate::server::WAIT_TIMEOUT,
                 "{created} fit where {} were deleted",
                 count / 2
             );

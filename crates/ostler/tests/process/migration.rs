@@ -42,7 +42,7 @@ fn session(owner: SessionId) -> Session {
 }
 
 #[test]
-fn an_ensemble_grows_from_a_zookeeper_server_whose_sessions_go_on() {
+fn an_ensemble_grows_from_a_zookeeper_server_and_keeps_its_sessions() {
     let mut ensemble = Ensemble::new(2);
     // The configuration that ZooKeeper had.
     let members = [(1, "participant"), (2, "participant")];
@@ -152,7 +152,7 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
 }
 
 #[test]
-fn the_way_back_begins_with_a_stopped_server() {
+fn an_export_to_zookeeper_requires_a_stopped_server() {
     let dir = tempfile::tempdir().unwrap();
     let (data, out) = (dir.path().join("data"), dir.path().join("out"));
     let imported = json(&migrate("import-zookeeper", &stopped_zookeeper(), &data, &["--json"]));
@@ -184,7 +184,7 @@ fn the_way_back_begins_with_a_stopped_server() {
 }
 
 #[test]
-fn sequential_znodes_and_sessions_of_keeper_go_on() {
+fn sequence_numbers_and_sessions_of_keeper_are_preserved() {
     let dir = tempfile::tempdir().unwrap();
     let keeper = Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden/keeper");
     let report = json(&migrate("import-zookeeper", &keeper, &dir.path().join("data"), &["--json"]));

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, channel};
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, ioctl_tiocgptpeer, openpt, unlockpt};
 
-use crate::server::{PATIENCE, Server, command, run, text, wait_for};
+use crate::server::{Server, WAIT_TIMEOUT, command, run, text, wait_for};
 
 /// A shell, killed with the test if it still runs.
 struct Terminal {
@@ -69,7 +69,7 @@ impl Terminal {
     #[track_caller]
     fn expect(&mut self, text: &str) {
         while !self.has(text) {
-            match self.screen.recv_timeout(PATIENCE) {
+            match self.screen.recv_timeout(WAIT_TIMEOUT) {
                 Ok(bytes) => self.seen += &String::from_utf8_lossy(&bytes),
                 Err(_) => panic!("waited for {text:?} in {:?}", self.seen),
             }
@@ -86,7 +86,7 @@ impl Drop for Terminal {
 }
 
 #[test]
-fn a_person_is_helped_at_the_prompt() {
+fn the_prompt_has_completion_events_and_history() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     let address = server.address.to_string();

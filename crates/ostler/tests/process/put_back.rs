@@ -56,7 +56,7 @@ async fn fill(client: &Client) {
 }
 
 /// Returns the fields that a restore must preserve: the data and the counters that clients rely on.
-fn essence(subtree: &Subtree) -> Vec<(String, Option<Vec<u8>>, i32, i64)> {
+fn preserved_fields(subtree: &Subtree) -> Vec<(String, Option<Vec<u8>>, i32, i64)> {
     let znode = |(path, (data, stat)): (&String, &(Option<Vec<u8>>, ostler_types::Stat))| {
         (path.clone(), data.clone(), stat.version, stat.ctime)
     };
@@ -65,7 +65,7 @@ fn essence(subtree: &Subtree) -> Vec<(String, Option<Vec<u8>>, i32, i64)> {
 
 async fn compare(client: &Client, before: &Subtree) {
     let after = subtree::read(client, "/app").await.unwrap();
-    assert_eq!(essence(&after), essence(before));
+    assert_eq!(preserved_fields(&after), preserved_fields(before));
     assert!(!after.contains_key("/app/mine"));
     assert_eq!(client.get_acl("/app/locked").await.unwrap().0, only_read());
     let next = client.create("/app/queue/n-", b"", &open_acl(), SEQUENTIAL).await.unwrap();
@@ -85,7 +85,7 @@ async fn load(client: &Client) -> usize {
 }
 
 #[test]
-fn a_subtree_deleted_under_load_comes_back_as_it_was() {
+fn a_subtree_deleted_under_load_is_restored_exactly() {
     let store = tempfile::tempdir().unwrap();
     let mut ensemble = Ensemble::new(3);
     let path = store.path().to_str().unwrap();
@@ -166,7 +166,7 @@ fn a_subtree_deleted_under_load_comes_back_as_it_was() {
 }
 
 #[test]
-fn a_single_snapshot_brings_back_what_was_changed_and_says_what_is_in_the_way() {
+fn a_single_snapshot_restores_changes_and_reports_conflicts() {
     let mut ensemble = Ensemble::new(1);
     ensemble.configure(1, &[(1, "participant")], "extendedTypesEnabled=true");
     ensemble.start(1);

@@ -23,7 +23,7 @@ async fn write(ensemble: &Ensemble, id: u8, path: &str) {
 }
 
 #[test]
-fn servers_that_are_replaced_or_added_are_told_the_secret() {
+fn replaced_and_added_servers_receive_the_secret() {
     let mut ensemble = Ensemble::new(4);
     ensemble.form(&[1, 2, 3], "");
     let first = secret(&ensemble, 1);

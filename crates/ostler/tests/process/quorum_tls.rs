@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use ostler_tls::Authority;
 
-use crate::ensemble_failover::{Dev, UNHURRIED, unnoticed};
+use crate::ensemble_failover::{Dev, SLOW_TICK, assert_clients_unaffected};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
 #[test]
-fn tls_is_introduced_server_by_server_and_nobody_notices() {
+fn tls_is_enabled_server_by_server_without_affecting_clients() {
     let dir = tempfile::tempdir().unwrap();
-    let dev = Dev::start(dir.path(), &[UNHURRIED]);
+    let dev = Dev::start(dir.path(), &[SLOW_TICK]);
     let authority = Authority::new("An ensemble", HOUR).unwrap();
     let trust = dir.path().join("trust.pem");
     fs::write(&trust, authority.trust_pem()).unwrap();
@@ -30,7 +30,7 @@ fn tls_is_introduced_server_by_server_and_nobody_notices() {
             dev.set(id, "portUnification", is_unified);
         }
         let restart_each = ["--action", "restart-each", "--rounds", "1", "--session-timeout-ms", "30000"];
-        unnoticed(&dev.failover(&restart_each));
+        assert_clients_unaffected(&dev.failover(&restart_each));
     }
     for id in 1..=3 {
         let log = fs::read_to_string(dev.file(id, "server.log")).unwrap();

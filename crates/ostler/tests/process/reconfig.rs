@@ -45,7 +45,7 @@ impl Load {
     }
 
     /// Waits until more writes are acknowledged.
-    fn goes_on(&self) {
+    fn wait_for_progress(&self) {
         let before = self.written.load(Ordering::Relaxed);
         wait_for("more writes", || {
             self.thread.is_finished() || self.written.load(Ordering::Relaxed) > before + 1
@@ -53,7 +53,7 @@ impl Load {
     }
 
     fn end(self) {
-        self.goes_on();
+        self.wait_for_progress();
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap();
     }
@@ -118,7 +118,7 @@ fn move_all(ensemble: &Ensemble, ids: &[u8]) {
 }
 
 #[test]
-fn all_servers_get_another_quorum_port_at_once_and_nobody_notices() {
+fn all_servers_change_their_quorum_port_without_affecting_clients() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "");
     let load = Load::start(&ensemble, 2, "load");
@@ -213,11 +213,11 @@ fn an_ensemble_grows_and_shrinks_under_load() {
     let both = [ensemble.member(4, "participant"), ensemble.member(5, "participant")];
     let members = ensemble.reconfig(2, &["--add", &both[0], "--add", &both[1]]).unwrap();
     assert_eq!(members, [1, 2, 3, 4, 5]);
-    load.goes_on();
+    load.wait_for_progress();
     ensemble.wait_for_mode(5, &["follower"]);
     let other = Load::start(&ensemble, 5, "other");
     other.end();
-    load.goes_on();
+    load.wait_for_progress();
     assert_eq!(ensemble.reconfig(2, &["--remove", "4,5"]).unwrap(), [1, 2, 3]);
     load.end();
 }
@@ -245,7 +245,7 @@ fn a_standalone_server_grows_and_no_session_is_lost() {
             ensemble.wait_for_log(id, "add it with reconfig");
             let expected: Vec<u8> = (1..=id).collect();
             assert_eq!(ensemble.add(1, id, "participant").unwrap(), expected);
-            load.goes_on();
+            load.wait_for_progress();
         }
         load.end();
         assert!(client.exists("/mine", false).await.unwrap().is_some(), "the same connection all the time");

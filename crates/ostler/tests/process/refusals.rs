@@ -65,7 +65,7 @@ fn data_of_zookeeper_is_never_silently_started_empty_beside() {
 }
 
 #[test]
-fn damage_in_the_log_is_refused_with_file_and_offset_and_check_reports_it() {
+fn log_corruption_is_refused_with_file_and_offset_and_check_reports_it() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     block_on(async {
@@ -118,7 +118,7 @@ fn damage_in_the_log_is_refused_with_file_and_offset_and_check_reports_it() {
 }
 
 #[test]
-fn a_torn_tail_is_cut_and_said_so() {
+fn a_torn_tail_is_truncated_and_logged() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     block_on(async {

@@ -19,7 +19,7 @@ fn number(ensemble: &Ensemble, id: u8, key: &str) -> i64 {
 }
 
 #[test]
-fn a_leader_and_a_follower_show_zookeepers_figures() {
+fn a_leader_and_a_follower_show_zookeepers_metrics() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "");
     let leader = ensemble.leader(&[1, 2, 3]);

@@ -14,7 +14,7 @@ const PAGE: usize = 7;
 
 /// The fault that the mock injects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mood {
+pub enum Behaviour {
     #[default]
     Well,
     /// Rejects requests as overloaded.
@@ -33,7 +33,7 @@ pub enum Mood {
 
 #[derive(Default)]
 struct State {
-    mood: Mood,
+    behaviour: Behaviour,
     asked: usize,
     objects: BTreeMap<String, Vec<u8>>,
     /// Multipart uploads in progress, by id, with their parts by number.
@@ -87,8 +87,8 @@ impl S3 {
         ]
     }
 
-    pub fn set_mood(&self, mood: Mood) {
-        self.state.lock().unwrap().mood = mood;
+    pub fn set_behaviour(&self, behaviour: Behaviour) {
+        self.state.lock().unwrap().behaviour = behaviour;
     }
 
     /// Returns the number of requests received.
@@ -111,25 +111,25 @@ impl S3 {
 
     fn serve(&self, stream: &TcpStream) -> Option<()> {
         let request = Request::read(stream)?;
-        let (mood, asked) = {
+        let (behaviour, asked) = {
             let mut state = self.state.lock().unwrap();
             state.asked += 1;
-            (state.mood, state.asked)
+            (state.behaviour, state.asked)
         };
-        let (status, headers, body) = match mood {
-            Mood::Busy => (503, vec![], b"<Error><Code>SlowDown</Code></Error>".to_vec()),
-            Mood::Closed => (403, vec![], b"<Error><Code>AccessDenied</Code></Error>".to_vec()),
-            Mood::NoDeletes if request.method == "DELETE" => (403, vec![], vec![]),
+        let (status, headers, body) = match behaviour {
+            Behaviour::Busy => (503, vec![], b"<Error><Code>SlowDown</Code></Error>".to_vec()),
+            Behaviour::Closed => (403, vec![], b"<Error><Code>AccessDenied</Code></Error>".to_vec()),
+            Behaviour::NoDeletes if request.method == "DELETE" => (403, vec![], vec![]),
             _ => self.answer(&request),
         };
-        let status = if mood == Mood::RangeAsOk && status == 206 { 200 } else { status };
+        let status = if behaviour == Behaviour::RangeAsOk && status == 206 { 200 } else { status };
         let mut answer =
             format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n", body.len());
         headers.iter().for_each(|(name, value)| write!(answer, "{name}: {value}\r\n").unwrap());
         answer += "\r\n";
         let mut bytes = answer.into_bytes();
         bytes.extend(body);
-        if mood == Mood::Flaky {
+        if behaviour == Behaviour::Flaky {
             std::thread::sleep(Duration::from_millis(20));
             bytes.truncate(if asked.is_multiple_of(2) { bytes.len() / 2 } else { bytes.len() });
         }
@@ -150,7 +150,7 @@ impl S3 {
             ("GET", _) if key.is_empty() => (200, vec![], state.list(query).into_bytes()),
             ("GET", _) => match state.objects.get(key) {
                 Some(object) => {
-                    part_of(object, headers.get("range").filter(|_| state.mood != Mood::NoRanges))
+                    part_of(object, headers.get("range").filter(|_| state.behaviour != Behaviour::NoRanges))
                 }
                 None => (404, vec![], b"<Error><Code>NoSuchKey</Code></Error>".to_vec()),
             },

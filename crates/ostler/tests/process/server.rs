@@ -12,14 +12,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Timeout for events that must happen. Only a bug makes a test reach it.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A server, killed with the test if it still runs.
 pub struct Server {
     child: Child,
     pub address: SocketAddr,
     /// Output printed before the server started serving.
-    pub greeting: String,
+    pub startup_output: String,
     log: Arc<Mutex<String>>,
     reader: Option<std::thread::JoinHandle<()>>,
 }
@@ -68,18 +68,18 @@ impl Server {
                 }
             }
         });
-        let mut greeting = String::new();
+        let mut startup_output = String::new();
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
-        while !greeting.contains("stop:") {
-            if stdout.read_line(&mut greeting).unwrap() == 0 {
+        while !startup_output.contains("stop:") {
+            if stdout.read_line(&mut startup_output).unwrap() == 0 {
                 let status = child.wait().unwrap();
                 reader.join().unwrap();
-                panic!("the server failed to start ({status}): {greeting}{}", log.lock().unwrap());
+                panic!("the server failed to start ({status}): {startup_output}{}", log.lock().unwrap());
             }
         }
-        let first = greeting.lines().next().unwrap();
+        let first = startup_output.lines().next().unwrap();
         let address = first.rsplit(' ').next().unwrap().parse().unwrap();
-        Server { child, address, greeting, log, reader: Some(reader) }
+        Server { child, address, startup_output, log, reader: Some(reader) }
     }
 
     pub fn pid(&self) -> u32 {
@@ -133,7 +133,7 @@ impl Server {
     ) -> (Client, UnboundedReceiver<ostler_client::connection::Event>) {
         let options = ConnectOptions {
             session_timeout: Duration::from_millis(timeout_ms),
-            connect_timeout: PATIENCE,
+            connect_timeout: WAIT_TIMEOUT,
             resume,
             ..ConnectOptions::default()
         };
@@ -159,7 +159,7 @@ impl Drop for Server {
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
     while !condition() {
-        assert!(started.elapsed() < PATIENCE, "timed out waiting for {what}");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "timed out waiting for {what}");
         // Yield the CPU to the server.
         std::thread::sleep(Duration::from_millis(2));
     }

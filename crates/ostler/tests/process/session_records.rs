@@ -49,7 +49,7 @@ async fn connect(ensemble: &Ensemble, server: u8, timeout: Duration, resume: Opt
 }
 
 #[test]
-fn every_cause_is_told_from_the_others() {
+fn every_cause_is_distinguished() {
     let mut ensemble = Ensemble::new(1);
     ensemble.configure(1, &[(1, "participant")], SETTINGS);
     ensemble.start(1);
@@ -116,7 +116,7 @@ fn every_cause_is_told_from_the_others() {
 }
 
 #[test]
-fn the_shell_asks_about_sessions_as_whoever_it_is() {
+fn the_shell_queries_sessions_with_its_own_identity() {
     let mut ensemble = Ensemble::new(1);
     ensemble.configure(1, &[(1, "participant")], "tickTime=500");
     ensemble.start(1);
@@ -145,7 +145,7 @@ fn the_shell_asks_about_sessions_as_whoever_it_is() {
 }
 
 #[test]
-fn the_servers_of_an_ensemble_tell_a_life_together() {
+fn the_records_of_all_servers_merge_into_one_session_history() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], SETTINGS);
     block_on(async {
@@ -184,7 +184,7 @@ fn the_servers_of_an_ensemble_tell_a_life_together() {
 }
 
 #[test]
-fn servers_that_stand_still_or_are_cut_off_say_so() {
+fn stalls_and_partitions_are_reported_as_causes() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], SETTINGS);
     block_on(async {

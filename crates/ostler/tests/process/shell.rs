@@ -91,7 +91,7 @@ fn shell(arguments: &[&str]) -> Output {
 }
 
 #[test]
-fn exit_statuses_tell_what_became_of_a_command() {
+fn exit_statuses_reflect_the_outcome_of_a_command() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     let address = server.address.to_string();

@@ -12,7 +12,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::content::dump;
 use crate::member_servers::Ensemble;
-use crate::server::{PATIENCE, block_on, wait_for};
+use crate::server::{WAIT_TIMEOUT, block_on, wait_for};
 
 const FLAG: &str = "/flag";
 
@@ -37,7 +37,7 @@ async fn connect(
             Err(ConnectError::Io(_) | ConnectError::Refused | ConnectError::TimedOut(_)) => {}
             Err(error) => panic!("{error}"),
         }
-        assert!(started.elapsed() < PATIENCE, "none of {addresses:?} accepts a connection");
+        assert!(started.elapsed() < WAIT_TIMEOUT, "none of {addresses:?} accepts a connection");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     unreachable!("there are addresses");
@@ -104,7 +104,7 @@ impl Writer {
         Writer { stop, acknowledged, thread }
     }
 
-    fn goes_on(&self) {
+    fn wait_for_progress(&self) {
         let before = self.acknowledged.load(Ordering::Relaxed);
         wait_for("more writes", || {
             self.thread.is_finished() || self.acknowledged.load(Ordering::Relaxed) > before + 1
@@ -113,7 +113,7 @@ impl Writer {
 
     /// Stops the writer and returns the number of acknowledged writes.
     fn end(self) -> u64 {
-        self.goes_on();
+        self.wait_for_progress();
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap();
         self.acknowledged.load(Ordering::Relaxed)
@@ -156,14 +156,14 @@ fn one_server_becomes_three_then_five_then_three_without_the_leader() {
         let addresses: Vec<_> = (1..=5).map(|id| ensemble.address(id)).collect();
         let mut witnesses = vec![(1, Witness::new(ensemble.address(1), "/witness-1").await)];
         let writer = Writer::start(addresses);
-        writer.goes_on();
+        writer.wait_for_progress();
 
         for id in [2, 3] {
             ensemble.configure(id, &[(1, "participant"), (id, "participant")], "");
             ensemble.start(id);
             ensemble.wait_for_log(id, "add it with reconfig");
             ensemble.add(1, id, "participant").unwrap();
-            writer.goes_on();
+            writer.wait_for_progress();
         }
         ensemble.wait_for_mode(3, &["leader", "follower"]);
         witnesses.push((3, Witness::new(ensemble.address(3), "/witness-3").await));
@@ -176,7 +176,7 @@ fn one_server_becomes_three_then_five_then_three_without_the_leader() {
         let both = [ensemble.member(4, "participant"), ensemble.member(5, "participant")];
         let members = ensemble.reconfig(1, &["--add", &both[0], "--add", &both[1]]).unwrap();
         assert_eq!(members, [1, 2, 3, 4, 5]);
-        writer.goes_on();
+        writer.wait_for_progress();
         ensemble.wait_for_mode(5, &["leader", "follower"]);
         witnesses.push((5, Witness::new(ensemble.address(5), "/witness-5").await));
 
@@ -184,7 +184,7 @@ fn one_server_becomes_three_then_five_then_three_without_the_leader() {
         let other = if leader == 5 { 4 } else { 5 };
         let stay: Vec<u8> = members.into_iter().filter(|&id| id != leader && id != other).collect();
         assert_eq!(ensemble.reconfig(stay[0], &["--remove", &format!("{leader},{other}")]).unwrap(), stay);
-        writer.goes_on();
+        writer.wait_for_progress();
         for removed in [leader, other] {
             ensemble.wait_for_log(removed, "been removed from the ensemble");
         }

@@ -117,7 +117,7 @@ fn a_snapshot_saved_under_load_becomes_an_ensemble_that_no_client_is_ahead_of() 
 }
 
 #[test]
-fn saving_goes_on_after_the_server_was_killed_and_started_again() {
+fn saving_resumes_after_the_server_was_killed_and_restarted() {
     let mut ensemble = Ensemble::new(1);
     ensemble.configure(1, &[(1, "participant")], "ostler.snapshotBytesPerSecond=1000000");
     ensemble.start(1);
@@ -225,7 +225,7 @@ fn only_the_super_user_saves_and_only_a_good_file_is_restored() {
 
 /// The steps of README.md, on an unconfigured server.
 #[test]
-fn whoever_owns_the_data_saves_it_without_a_configuration() {
+fn the_owner_of_the_data_saves_it_without_a_configuration() {
     let dir = tempfile::tempdir().unwrap();
     let serve = |data: &str| {
         Server::spawn(command().args(["--listen", "127.0.0.1:0", "--data-dir", data]).current_dir(dir.path()))

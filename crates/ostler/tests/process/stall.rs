@@ -25,7 +25,7 @@ async fn all<T: Send + 'static>(tasks: impl Iterator<Item: Future<Output = T> + 
 }
 
 #[test]
-fn a_stopped_server_expires_nobody_who_waits_for_it() {
+fn a_paused_server_expires_no_waiting_session() {
     let dir = tempfile::tempdir().unwrap();
     block_on(async {
         let server = Server::start(dir.path(), "tickTime=500");
@@ -77,7 +77,7 @@ fn a_stopped_server_expires_nobody_who_waits_for_it() {
 }
 
 #[test]
-fn a_log_that_nobody_reads_holds_nobody_up() {
+fn unread_log_output_blocks_no_client() {
     let dir = tempfile::tempdir().unwrap();
     let config = write_config(dir.path(), "");
     let mut child = command()

@@ -7,7 +7,7 @@ use crate::member_servers::Ensemble;
 use crate::server::{Server, block_on, run, text, wait_for};
 
 /// Timeout in milliseconds for commands that must succeed.
-const PATIENT: &str = "60000";
+const LONG_TIMEOUT_MS: &str = "60000";
 
 /// Runs a command and returns its exit status and JSON lines.
 fn ask(arguments: &[&str]) -> (i32, Vec<Value>) {
@@ -17,25 +17,29 @@ fn ask(arguments: &[&str]) -> (i32, Vec<Value>) {
 }
 
 #[test]
-fn an_ensemble_is_well_until_most_of_its_servers_are_gone() {
+fn an_ensemble_is_healthy_until_it_loses_its_quorum() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "");
     let [first, second, third] = [1, 2, 3].map(|id| ensemble.address(id).to_string());
 
-    let (status, members) = ask(&["members", "--timeout", PATIENT, "--json", &second]);
+    let (status, members) = ask(&["members", "--timeout", LONG_TIMEOUT_MS, "--json", &second]);
     assert_eq!((status, members.len()), (0, 3));
     let modes: Vec<_> = members.iter().map(|member| member["mode"].as_str().unwrap()).collect();
     assert_eq!(modes.iter().filter(|mode| **mode == "leader").count(), 1, "{modes:?}");
     assert_eq!((&members[0]["id"], &members[0]["address"]), (&1.into(), &first.as_str().into()));
 
-    let (status, looks) = ask(&["top", "--timeout", PATIENT, "--json", "--interval", "1", "-n", "2", &first]);
-    assert_eq!((status, looks.len()), (0, 6));
-    assert!(looks[0].get("received_per_s").is_none() && looks[3]["received_per_s"].is_number(), "{looks:?}");
+    let (status, listings) =
+        ask(&["top", "--timeout", LONG_TIMEOUT_MS, "--json", "--interval", "1", "-n", "2", &first]);
+    assert_eq!((status, listings.len()), (0, 6));
+    assert!(
+        listings[0].get("received_per_s").is_none() && listings[3]["received_per_s"].is_number(),
+        "{listings:?}"
+    );
 
     let all = format!("{first},{second},{third}");
-    assert_eq!(run(&["status", "--timeout", PATIENT, &all]).status.code(), Some(0));
+    assert_eq!(run(&["status", "--timeout", LONG_TIMEOUT_MS, &all]).status.code(), Some(0));
     ensemble.kill(3);
-    let (status, servers) = ask(&["status", "--timeout", PATIENT, "--json", &all]);
+    let (status, servers) = ask(&["status", "--timeout", LONG_TIMEOUT_MS, "--json", &all]);
     assert_eq!((status, servers[2]["state"].as_str()), (1, Some("unreachable")));
     // Two of three servers suffice once they have a leader.
     wait_for("a leader of two", || run(&["members", &first]).status.code() == Some(0));
@@ -44,7 +48,7 @@ fn an_ensemble_is_well_until_most_of_its_servers_are_gone() {
 }
 
 #[test]
-fn what_is_watched_and_what_is_asked_for_is_told() {
+fn watches_and_busy_paths_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "4lw.commands.whitelist=*\n");
     let address = server.address.to_string();
@@ -55,7 +59,7 @@ fn what_is_watched_and_what_is_asked_for_is_told() {
         let _all = client.add_watch("/", AddWatchMode::PersistentRecursive).await.unwrap();
         let session = client.status().borrow().session.unwrap().id.to_string();
 
-        let (status, reports) = ask(&["watches", "--timeout", PATIENT, "--json", &address]);
+        let (status, reports) = ask(&["watches", "--timeout", LONG_TIMEOUT_MS, "--json", &address]);
         let watched =
             |path, kind| json!({ "path": path, "watchers": [{ "session": session, "kinds": [kind] }] });
         assert_eq!(
@@ -63,20 +67,21 @@ fn what_is_watched_and_what_is_asked_for_is_told() {
             (0, &json!([watched("/", "recursive"), watched("/busy", "data")]))
         );
         let (status, reports) =
-            ask(&["watches", "--timeout", PATIENT, "--json", "--path", "/none", &address]);
+            ask(&["watches", "--timeout", LONG_TIMEOUT_MS, "--json", "--path", "/none", &address]);
         assert_eq!((status, &reports[0]["watched"]), (0, &json!([watched("/", "recursive")])));
 
         wait_for("the busy path", || {
-            let (status, looks) = ask(&["top", "--timeout", PATIENT, "--json", "-n", "1", &address]);
+            let (status, listings) =
+                ask(&["top", "--timeout", LONG_TIMEOUT_MS, "--json", "-n", "1", &address]);
             assert_eq!(status, 0);
-            looks[0]["paths"].as_array().unwrap().iter().any(|path| path["path"] == "/busy")
+            listings[0]["paths"].as_array().unwrap().iter().any(|path| path["path"] == "/busy")
         });
         client.close().await.unwrap();
     });
 }
 
 #[test]
-fn completions_and_manual_pages_know_the_commands() {
+fn completions_and_manual_pages_list_the_commands() {
     for (arguments, expected) in [
         (&["completions", "bash"][..], "reconfig"),
         (&["man"], "ostler\\-shell(1)"),

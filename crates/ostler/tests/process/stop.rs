@@ -127,16 +127,16 @@ fn a_signal_while_the_data_is_read_stops_at_once() {
 }
 
 #[test]
-fn without_a_file_it_says_where_everything_is() {
+fn without_a_configuration_file_it_prints_its_address_and_paths() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::spawn(command().args(["serve", "--listen", "127.0.0.1:0"]).current_dir(dir.path()));
     let data = dir.path().canonicalize().unwrap().join("ostler-data");
-    assert!(server.greeting.contains(&format!("{}\n", data.display())), "{}", server.greeting);
-    assert!(server.greeting.contains(&server.address.to_string()), "{}", server.greeting);
+    assert!(server.startup_output.contains(&format!("{}\n", data.display())), "{}", server.startup_output);
+    assert!(server.startup_output.contains(&server.address.to_string()), "{}", server.startup_output);
     assert!(
-        server.greeting.contains(&format!("connection string {}", server.address)),
+        server.startup_output.contains(&format!("connection string {}", server.address)),
         "{}",
-        server.greeting
+        server.startup_output
     );
     assert!(data.join("ostler").is_dir());
     block_on(async { server.client().await.close().await.unwrap() });

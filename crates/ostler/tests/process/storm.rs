@@ -25,7 +25,7 @@ fn storm(servers: &str, event: &str) -> Value {
 }
 
 #[test]
-fn nobody_else_is_hurt_by_a_storm() {
+fn a_storm_does_not_affect_other_sessions() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), "");
     let servers = server.address.to_string();
@@ -41,7 +41,7 @@ fn nobody_else_is_hurt_by_a_storm() {
 }
 
 #[test]
-fn nor_on_three_servers() {
+fn a_storm_does_not_affect_other_sessions_on_three_servers() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "");
     let servers = [1, 2, 3].map(|id| ensemble.address(id).to_string()).join(",");

@@ -14,20 +14,20 @@ use crate::member_servers::Ensemble;
 use crate::server::{block_on, command, run, text};
 
 /// Three servers with certificates of one authority, and plain ports besides.
-struct Secured {
+struct TlsEnsemble {
     ensemble: Ensemble,
     dir: tempfile::TempDir,
 }
 
-impl Secured {
-    fn start() -> Secured {
+impl TlsEnsemble {
+    fn start() -> TlsEnsemble {
         let dir = tempfile::tempdir().unwrap();
         let tls = dir.path().join("tls");
         let output = run(&["tls", "create", "zk1", "zk2", "zk3", "--dir", tls.to_str().unwrap()]);
         assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
         assert!(text(&output.stdout).contains("\n  secureClientPort=2281\n"), "{}", text(&output.stdout));
 
-        let mut secured = Secured { ensemble: Ensemble::new(3), dir };
+        let mut secured = TlsEnsemble { ensemble: Ensemble::new(3), dir };
         for id in 1..=3 {
             let keys = secured.file(&format!("servers/zk{id}"));
             let settings = format!(
@@ -89,8 +89,8 @@ fn tool(name: &str, arguments: &[&str], input: &str) -> Option<Output> {
 }
 
 #[test]
-fn an_ensemble_is_secured_with_what_is_made() {
-    let secured = Secured::start();
+fn generated_certificates_secure_an_ensemble() {
+    let secured = TlsEnsemble::start();
     let configuration = secured.file("clients/client/client.properties");
     let shell =
         |words: &[&str]| {
@@ -132,9 +132,9 @@ fn an_ensemble_is_secured_with_what_is_made() {
 
 #[test]
 fn servers_stop_whatever_their_clients_do() {
-    Secured::start().stop();
+    TlsEnsemble::start().stop();
 
-    let mut secured = Secured::start();
+    let mut secured = TlsEnsemble::start();
     let mut strangers = Vec::new();
     for id in 1..=3 {
         for said in ["", "\x16\x03\x01\x02", "ruok"] {
@@ -157,8 +157,8 @@ fn servers_stop_whatever_their_clients_do() {
 }
 
 #[test]
-fn every_command_comes_with_tls() {
-    let secured = Secured::start();
+fn every_command_supports_tls() {
+    let secured = TlsEnsemble::start();
     let ask = |configuration: &str, words: &[&str]| {
         let output =
             command().args(words).env("OSTLER_CLIENT_CONFIGURATION", configuration).output().unwrap();
@@ -237,7 +237,7 @@ fn check(dir: &Path, days: &str) -> (i32, Vec<Value>) {
 }
 
 #[test]
-fn what_ends_soon_is_told_and_renewed_and_nothing_is_overwritten() {
+fn expiring_certificates_are_reported_and_renewed_and_nothing_is_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let tls = dir.path().join("tls");
     let tls_text = tls.to_str().unwrap();

@@ -58,7 +58,7 @@ fn no_server_is_stopped_while_the_members_change() {
 }
 
 #[test]
-fn a_server_that_nobody_knows_is_not_judged() {
+fn a_server_of_unknown_membership_gets_no_verdict() {
     let (status, answer) = ask("127.0.0.1:1", &["--timeout", "200"]);
     assert_eq!(status, 1);
     assert!(reasons(&answer).contains("no server says who is in the ensemble"), "{answer:#}");

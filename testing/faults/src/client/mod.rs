@@ -37,7 +37,7 @@ pub enum Error {
     /// The request may have been applied, or may still be.
     Unknown,
     /// The server's reply is invalid for this request.
-    Nonsense(String),
+    InvalidReply(String),
 }
 
 /// The reason a session could not be opened or resumed.
@@ -46,12 +46,12 @@ pub enum ConnectError {
     /// A server reported that the session to resume has expired.
     Expired,
     /// No server gave a definite reply. The caller should retry.
-    NotYet,
+    Unavailable,
 }
 
 /// Credentials for resuming a session on another connection.
 #[derive(Clone, Debug)]
-pub struct Resume {
+pub struct SessionCredentials {
     pub id: SessionId,
     /// Session timeout negotiated with the server.
     pub timeout: Duration,
@@ -72,7 +72,7 @@ pub struct Options<'a> {
     pub session_timeout: Duration,
     /// Whether to request linearizable reads.
     pub linearizable: bool,
-    pub resume: Option<&'a Resume>,
+    pub resume: Option<&'a SessionCredentials>,
     /// Last zxid seen by the session to resume.
     pub last_zxid: Zxid,
     /// Whether the session stays open when the connection is dropped.
@@ -101,7 +101,7 @@ pub struct Watch {
 
 impl Watch {
     /// Whether `event` triggers this watch.
-    pub fn is_met_by(&self, event: &Event) -> bool {
+    pub fn is_triggered_by(&self, event: &Event) -> bool {
         let is_of_children = event.kind == EventType::NodeChildrenChanged;
         self.path == event.path && (self.kind == WatchKind::Child) == is_of_children
     }
@@ -152,7 +152,7 @@ impl Client {
     }
 
     /// Returns the id and password needed to resume the session.
-    pub fn resume(&self) -> Resume {
+    pub fn resume(&self) -> SessionCredentials {
         match self {
             Client::Own(client) => client.resume(),
             Client::Stock(client) => client.resume(),
@@ -168,10 +168,10 @@ impl Client {
     }
 
     /// Whether the client is unusable after an unanswered request and must be replaced.
-    pub fn is_spent(&self) -> bool {
+    pub fn is_unusable(&self) -> bool {
         match self {
             Client::Own(_) => true,
-            Client::Stock(client) => client.is_spent(),
+            Client::Stock(client) => client.is_unusable(),
         }
     }
 
@@ -253,10 +253,11 @@ mod tests {
             (WatchKind::Child, EventType::NodeDataChanged, false),
             (WatchKind::Data, EventType::NodeChildrenChanged, false),
         ] {
-            assert_eq!(watch(watched).is_met_by(&event(kind)), met, "{watched:?} {kind:?}");
+            assert_eq!(watch(watched).is_triggered_by(&event(kind)), met, "{watched:?} {kind:?}");
         }
         assert!(
-            !Watch { path: "/b".into(), kind: WatchKind::Data }.is_met_by(&event(EventType::NodeDeleted))
+            !Watch { path: "/b".into(), kind: WatchKind::Data }
+                .is_triggered_by(&event(EventType::NodeDeleted))
         );
     }
 }

@@ -9,7 +9,7 @@ use ostler_wire::multi::{OpResult, WriteOp};
 use ostler_wire::{Request, Response, SetWatches};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::{ConnectError, Error, Event, Options, Result, Resume, Secret, WatchKind};
+use super::{ConnectError, Error, Event, Options, Result, Secret, SessionCredentials, WatchKind};
 
 pub struct Connection {
     client: Client,
@@ -41,10 +41,10 @@ impl Connection {
             Err(ostler_client::connection::ConnectError::SessionExpired) => {
                 return Err(ConnectError::Expired);
             }
-            Err(_) => return Err(ConnectError::NotYet),
+            Err(_) => return Err(ConnectError::Unavailable),
         };
         if options.linearizable && client.add_auth("ostler", b"reads=linearizable").await.is_err() {
-            return Err(ConnectError::NotYet);
+            return Err(ConnectError::Unavailable);
         }
         let connection = Connection {
             client,
@@ -80,9 +80,9 @@ impl Connection {
         self.client.session().id
     }
 
-    pub fn resume(&self) -> Resume {
+    pub fn resume(&self) -> SessionCredentials {
         let session = self.client.session().clone();
-        Resume { id: session.id, timeout: session.timeout, secret: Secret::Own(session) }
+        SessionCredentials { id: session.id, timeout: session.timeout, secret: Secret::Own(session) }
     }
 
     pub fn last_zxid(&self) -> Zxid {
@@ -102,13 +102,14 @@ impl Connection {
         let before =
             |event: &ostler_client::connection::Event| limit.is_none_or(|limit| event.arrival < limit);
         let count = events.iter().take_while(|event| before(event)).count();
-        let told = events.drain(..count);
-        told.map(|event| Event {
-            zxid: (event.zxid.0 > 0).then_some(event.zxid),
-            path: event.path,
-            kind: event.kind,
-        })
-        .collect()
+        let convert_error = events.drain(..count);
+        convert_error
+            .map(|event| Event {
+                zxid: (event.zxid.0 > 0).then_some(event.zxid),
+                path: event.path,
+                kind: event.kind,
+            })
+            .collect()
     }
 
     /// Returns the position of a NodeCreated event for `path`. A NoNode reply carries no position, but must precede
@@ -125,27 +126,27 @@ impl Connection {
     }
 
     pub async fn close(&self) -> Result<()> {
-        self.client.close().await.map_err(told)
+        self.client.close().await.map_err(convert_error)
     }
 
     /// Sends a request whose reply must be ordered relative to events.
     async fn read(&self, request: Request<'_>) -> Result<Response> {
         self.last_reply.set(None);
-        let reply = self.client.call(&request).await.map_err(told)?;
+        let reply = self.client.call(&request).await.map_err(convert_error)?;
         self.last_reply.set(Some(reply.arrival));
         Ok(reply.response)
     }
 
     pub async fn sync(&self) -> Result<()> {
-        self.client.sync("/").await.map_err(told)
+        self.client.sync("/").await.map_err(convert_error)
     }
 
     pub async fn create(&self, path: &str, data: &[u8], mode: CreateMode) -> Result<String> {
-        self.client.create(path, data, &open_acl(), mode).await.map_err(told)
+        self.client.create(path, data, &open_acl(), mode).await.map_err(convert_error)
     }
 
     pub async fn delete(&self, path: &str) -> Result<()> {
-        self.client.delete(path, -1).await.map_err(told)
+        self.client.delete(path, -1).await.map_err(convert_error)
     }
 
     pub async fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>> {
@@ -154,54 +155,54 @@ impl Connection {
                 self.last_reply.set(if watch { self.created(path) } else { None });
                 return Ok(None);
             }
-            answer => answer.map_err(told)?,
+            answer => answer.map_err(convert_error)?,
         };
         self.last_reply.set(Some(answer.arrival));
         match answer.response {
             Response::Stat { stat } => Ok(Some(stat)),
-            other => Err(nonsense(&other)),
+            other => Err(invalid_reply(&other)),
         }
     }
 
     pub async fn get_data(&self, path: &str) -> Result<(Vec<u8>, Stat)> {
-        let (data, stat) = self.client.get_data(path, false).await.map_err(told)?;
+        let (data, stat) = self.client.get_data(path, false).await.map_err(convert_error)?;
         Ok((data.unwrap_or_default(), stat))
     }
 
     pub async fn set_data(&self, path: &str, data: &[u8], version: i32) -> Result<Stat> {
-        self.client.set_data(path, data, version).await.map_err(told)
+        self.client.set_data(path, data, version).await.map_err(convert_error)
     }
 
     pub async fn get_children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat)> {
         match self.read(Request::GetChildren2 { path: path.into(), watch }).await? {
             Response::ChildrenAndStat { children, stat } => Ok((children, stat)),
-            other => Err(nonsense(&other)),
+            other => Err(invalid_reply(&other)),
         }
     }
 
     pub async fn set_data_if(&self, condition: &str, path: &str, data: &[u8]) -> Result<i32> {
         let check = WriteOp::Check { path: condition.into(), version: 0 };
         let set = WriteOp::SetData { path: path.into(), data: Some(data), version: -1 };
-        let results = self.client.multi(vec![check, set]).await.map_err(told)?;
+        let results = self.client.multi(vec![check, set]).await.map_err(convert_error)?;
         match &results[..] {
             [_, OpResult::SetData { stat }] => Ok(stat.version),
-            other => Err(Error::Nonsense(format!("a multi was answered with {other:?}"))),
+            other => Err(Error::InvalidReply(format!("a multi was answered with {other:?}"))),
         }
     }
 }
 
-fn nonsense(response: &Response) -> Error {
-    Error::Nonsense(format!("a read was answered with {response:?}"))
+fn invalid_reply(response: &Response) -> Error {
+    Error::InvalidReply(format!("a read was answered with {response:?}"))
 }
 
 /// Converts a client error to a request outcome.
-fn told(error: OwnError) -> Error {
+fn convert_error(error: OwnError) -> Error {
     match error {
         OwnError::NotSent(_) => Error::NotSent,
         OwnError::OutcomeUnknown(_) => Error::Unknown,
         error => match error.code() {
             Some(code) => Error::Refused(code),
-            None => Error::Nonsense(error.to_string()),
+            None => Error::InvalidReply(error.to_string()),
         },
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ostler_types::{CreateMode, ErrorCode, EventType, SessionId, Stat, Zxid};
 use zookeeper_client as zk;
 
-use super::{ConnectError, Error, Event, Options, Result, Resume, Secret};
+use super::{ConnectError, Error, Event, Options, Result, Secret, SessionCredentials};
 
 /// A watch that the client holds.
 type Watcher = Pin<Box<dyn Future<Output = zk::WatchedEvent>>>;
@@ -44,12 +44,12 @@ impl Connection {
         let client = connector.connect(&cluster).await.map_err(|error| match error {
             // SessionExpired is meaningful only when resuming a session.
             zk::Error::SessionExpired if options.resume.is_some() => ConnectError::Expired,
-            _ => ConnectError::NotYet,
+            _ => ConnectError::Unavailable,
         })?;
         if options.resume.is_some() && client.sync("/").await.is_err() {
             // This connection must see the state seen on earlier ones. The crate does not send its last zxid to the
             // server; its documentation recommends a sync instead.
-            return Err(ConnectError::NotYet);
+            return Err(ConnectError::Unavailable);
         }
         Ok(Connection {
             session: client.session().clone(),
@@ -72,14 +72,14 @@ impl Connection {
         SessionId(self.session.id().0)
     }
 
-    pub fn resume(&self) -> Resume {
+    pub fn resume(&self) -> SessionCredentials {
         let secret = Secret::Stock(self.session.clone());
-        Resume { id: self.session(), timeout: self.timeout, secret }
+        SessionCredentials { id: self.session(), timeout: self.timeout, secret }
     }
 
     /// Whether the crate considers the session terminated. It also does so after SessionMoved, or after 7/5 of the
     /// timeout without a reply, so only a server can confirm an expiry.
-    pub fn is_spent(&self) -> bool {
+    pub fn is_unusable(&self) -> bool {
         self.state.peek_state().is_terminated()
     }
 
@@ -134,7 +134,7 @@ impl Connection {
             // The crate cannot close a detached session, so a second client resumes the session and closes it.
             let connector = zk::Client::connector().with_session_timeout(self.timeout);
             let again = connector.with_session(self.session.clone()).connect(&self.cluster).await;
-            let client = again.map_err(told)?;
+            let client = again.map_err(convert_error)?;
             let state = client.state_watcher();
             drop(client);
             end = ended(state).await;
@@ -150,7 +150,7 @@ impl Connection {
     }
 
     pub async fn sync(&self) -> Result<()> {
-        self.client()?.sync("/").await.map_err(told)
+        self.client()?.sync("/").await.map_err(convert_error)
     }
 
     pub async fn create(&self, path: &str, data: &[u8], mode: CreateMode) -> Result<String> {
@@ -162,41 +162,41 @@ impl Connection {
             other => unreachable!("no workload creates {other:?}"),
         };
         let options = mode.with_acls(zk::Acls::anyone_all());
-        let (_, sequence) = self.client()?.create(path, data, &options).await.map_err(told)?;
+        let (_, sequence) = self.client()?.create(path, data, &options).await.map_err(convert_error)?;
         Ok(if sequential { format!("{path}{sequence}") } else { path.to_owned() })
     }
 
     pub async fn delete(&self, path: &str) -> Result<()> {
-        self.client()?.delete(path, None).await.map_err(told)
+        self.client()?.delete(path, None).await.map_err(convert_error)
     }
 
     pub async fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>> {
         let client = self.client()?;
         if !watch {
-            return Ok(client.check_stat(path).await.map_err(told)?.map(stat));
+            return Ok(client.check_stat(path).await.map_err(convert_error)?.map(stat));
         }
-        let (found, watcher) = client.check_and_watch_stat(path).await.map_err(told)?;
+        let (found, watcher) = client.check_and_watch_stat(path).await.map_err(convert_error)?;
         self.hold(watcher);
         Ok(found.map(stat))
     }
 
     pub async fn get_data(&self, path: &str) -> Result<(Vec<u8>, Stat)> {
-        let (data, found) = self.client()?.get_data(path).await.map_err(told)?;
+        let (data, found) = self.client()?.get_data(path).await.map_err(convert_error)?;
         Ok((data, stat(found)))
     }
 
     pub async fn set_data(&self, path: &str, data: &[u8], version: i32) -> Result<Stat> {
         let version = (version >= 0).then_some(version);
-        self.client()?.set_data(path, data, version).await.map(stat).map_err(told)
+        self.client()?.set_data(path, data, version).await.map(stat).map_err(convert_error)
     }
 
     pub async fn get_children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat)> {
         let client = self.client()?;
         if !watch {
-            let (children, found) = client.get_children(path).await.map_err(told)?;
+            let (children, found) = client.get_children(path).await.map_err(convert_error)?;
             return Ok((children, stat(found)));
         }
-        let (children, found, watcher) = client.get_and_watch_children(path).await.map_err(told)?;
+        let (children, found, watcher) = client.get_and_watch_children(path).await.map_err(convert_error)?;
         self.hold(watcher);
         Ok((children, stat(found)))
     }
@@ -204,15 +204,15 @@ impl Connection {
     pub async fn set_data_if(&self, condition: &str, path: &str, data: &[u8]) -> Result<i32> {
         let client = self.client()?;
         let mut writer = client.new_multi_writer();
-        writer.add_check_version(condition, 0).map_err(told)?;
-        writer.add_set_data(path, data, None).map_err(told)?;
+        writer.add_check_version(condition, 0).map_err(convert_error)?;
+        writer.add_set_data(path, data, None).map_err(convert_error)?;
         let results = writer.commit().await.map_err(|error| match error {
-            zk::MultiWriteError::RequestFailed { source } => told(source),
-            zk::MultiWriteError::OperationFailed { source, .. } => told(source),
+            zk::MultiWriteError::RequestFailed { source } => convert_error(source),
+            zk::MultiWriteError::OperationFailed { source, .. } => convert_error(source),
         })?;
         match &results[..] {
             [_, zk::MultiWriteResult::SetData { stat }] => Ok(stat.version),
-            other => Err(Error::Nonsense(format!("a multi was answered with {other:?}"))),
+            other => Err(Error::InvalidReply(format!("a multi was answered with {other:?}"))),
         }
     }
 }
@@ -226,7 +226,7 @@ async fn ended(mut state: zk::StateWatcher) -> zk::SessionState {
     now
 }
 
-fn info(resume: &Resume) -> zk::SessionInfo {
+fn info(resume: &SessionCredentials) -> zk::SessionInfo {
     match &resume.secret {
         Secret::Stock(session) => session.clone(),
         Secret::Own(_) => unreachable!("a session stays with its kind of client"),
@@ -251,7 +251,7 @@ fn stat(stat: zk::Stat) -> Stat {
 
 /// Converts a client error to a request outcome. The crate does not distinguish an unsent request from a lost reply, or
 /// show which request SessionExpired belongs to, so these outcomes are unknown.
-fn told(error: zk::Error) -> Error {
+fn convert_error(error: zk::Error) -> Error {
     use zk::Error as Zk;
     let code = match error {
         Zk::NoNode => ErrorCode::NoNode,
@@ -269,7 +269,7 @@ fn told(error: zk::Error) -> Error {
         Zk::RuntimeInconsistent => ErrorCode::RuntimeInconsistency,
         Zk::UnexpectedErrorCode(code) => match ErrorCode::from_code(code) {
             Some(code) => code,
-            None => return Error::Nonsense(format!("error code {code}")),
+            None => return Error::InvalidReply(format!("error code {code}")),
         },
         Zk::ConnectionLoss
         | Zk::SessionExpired
@@ -279,7 +279,7 @@ fn told(error: zk::Error) -> Error {
         | Zk::NoHosts
         // A socket error or a timeout.
         | Zk::Custom(_) => return Error::Unknown,
-        other => return Error::Nonsense(other.to_string()),
+        other => return Error::InvalidReply(other.to_string()),
     };
     Error::Refused(code)
 }
@@ -289,13 +289,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_server_refused_counts_as_refused() {
-        assert_eq!(told(zk::Error::NoNode), Error::Refused(ErrorCode::NoNode));
-        assert_eq!(told(zk::Error::UnexpectedErrorCode(-127)), Error::Refused(ErrorCode::ThrottledOp));
+    fn only_server_errors_count_as_refused() {
+        assert_eq!(convert_error(zk::Error::NoNode), Error::Refused(ErrorCode::NoNode));
+        assert_eq!(
+            convert_error(zk::Error::UnexpectedErrorCode(-127)),
+            Error::Refused(ErrorCode::ThrottledOp)
+        );
         for unknown in [zk::Error::ConnectionLoss, zk::Error::SessionExpired, zk::Error::SessionMoved] {
-            assert_eq!(told(unknown), Error::Unknown);
+            assert_eq!(convert_error(unknown), Error::Unknown);
         }
-        assert!(matches!(told(zk::Error::UnexpectedErrorCode(-9_999)), Error::Nonsense(_)));
-        assert!(matches!(told(zk::Error::UnexpectedError("?".into())), Error::Nonsense(_)));
+        assert!(matches!(convert_error(zk::Error::UnexpectedErrorCode(-9_999)), Error::InvalidReply(_)));
+        assert!(matches!(convert_error(zk::Error::UnexpectedError("?".into())), Error::InvalidReply(_)));
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use ostler_types::{CreateMode, ErrorCode};
 use serde::Serialize;
 
-use super::Judged;
+use super::CheckResult;
 use crate::session::{Answer, Session};
 use crate::trees::Tree;
 
@@ -109,8 +109,8 @@ async fn hold(session: &mut Session<'_>, root: &str, worker: u32, name: &str, to
 }
 
 /// Checks the history of a round against the final tree.
-pub fn judge(history: &[Write], tree: &Tree, root: &str) -> Judged {
-    let mut judged = Judged::default();
+pub fn check_history(history: &[Write], tree: &Tree, root: &str) -> CheckResult {
+    let mut judged = CheckResult::default();
     let mut answered: BTreeMap<i32, &Write> = BTreeMap::new();
     let mut unknown = 0;
     for write in history {
@@ -174,7 +174,7 @@ mod tests {
 
     fn judged(history: &[Write], value: &str, version: i32) -> Vec<String> {
         let tree = crate::workload::tests::tree(&[("/l-resource", value, version)]);
-        judge(history, &tree, "/l").violations
+        check_history(history, &tree, "/l").violations
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ostler_types::{CreateMode, ErrorCode, SessionId};
 use serde::Serialize;
 
-use super::Judged;
+use super::CheckResult;
 use crate::session::{Answer, Expired, Session};
 use crate::trees::{Tree, children};
 
@@ -29,7 +29,7 @@ pub struct Member {
 
 /// A list of the members.
 #[derive(Clone, Debug, Serialize)]
-pub struct Look {
+pub struct Listing {
     pub invoked: u64,
     pub returned: u64,
     pub names: BTreeSet<String>,
@@ -39,12 +39,12 @@ pub struct Look {
 #[derive(Debug, Default, Serialize)]
 pub struct History {
     pub members: Vec<Member>,
-    pub looks: Vec<Look>,
+    pub looks: Vec<Listing>,
 }
 
 /// Joins and leaves repeatedly until the round is over.
 pub async fn be_member(session: Session<'_>, root: &str, worker: u32, history: &RefCell<History>) {
-    let mut session = session.that_may_vanish();
+    let mut session = session.allow_abandonment();
     let world = session.world;
     for number in 0.. {
         if world.is_over() {
@@ -131,7 +131,7 @@ pub async fn look(mut session: Session<'_>, root: &str, history: &RefCell<Histor
         match call.answer {
             Answer::Done((names, _)) => {
                 let names = names.into_iter().collect();
-                let look = Look { invoked: call.invoked, returned: call.returned, names };
+                let look = Listing { invoked: call.invoked, returned: call.returned, names };
                 history.borrow_mut().looks.push(look);
             }
             Answer::Refused(code) => super::expected(session.world, code),
@@ -143,12 +143,12 @@ pub async fn look(mut session: Session<'_>, root: &str, history: &RefCell<Histor
 }
 
 /// Checks the history of a round against the final tree.
-pub fn judge(history: &History, tree: &Tree, root: &str) -> Judged {
-    let mut judged = Judged::default();
+pub fn check_history(history: &History, tree: &Tree, root: &str) -> CheckResult {
+    let mut judged = CheckResult::default();
     let signs = history.members.iter().map(|member| member.ended.unwrap_or(0).max(member.alive));
     // By the time the tree was read all sessions had come to an end.
     let end = signs.chain(history.looks.iter().map(|look| look.returned)).max().unwrap_or(0);
-    let last = Look {
+    let last = Listing {
         invoked: end + 1,
         returned: end + 2,
         names: children(tree, root).map(|c| c.0.into()).collect(),
@@ -188,9 +188,9 @@ mod tests {
         let names = |is_there: bool| is_there.then(|| member.name.clone()).into_iter().collect();
         let looks = looks
             .iter()
-            .map(|&(at, is_there)| Look { invoked: at, returned: at + 2, names: names(is_there) })
+            .map(|&(at, is_there)| Listing { invoked: at, returned: at + 2, names: names(is_there) })
             .collect();
-        judge(&History { members: vec![member.clone()], looks }, &Tree::new(), "/m").violations
+        check_history(&History { members: vec![member.clone()], looks }, &Tree::new(), "/m").violations
     }
 
     #[test]
@@ -219,9 +219,9 @@ mod tests {
         let member = Member { name: "a".into(), invoked: 5, created: Some(10), alive: 30, ended: Some(50) };
         let history = History { members: vec![member], looks: Vec::new() };
         let left = crate::workload::tests::tree(&[("/m/a", "", 0)]);
-        assert!(judge(&history, &left, "/m").violations[0].contains("has ended and is there"));
+        assert!(check_history(&history, &left, "/m").violations[0].contains("has ended and is there"));
         let stranger = crate::workload::tests::tree(&[("/m/b", "", 0)]);
-        assert!(judge(&history, &stranger, "/m").violations[0].contains("never asked for"));
+        assert!(check_history(&history, &stranger, "/m").violations[0].contains("never asked for"));
     }
 
     #[test]

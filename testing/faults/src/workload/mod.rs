@@ -10,11 +10,11 @@ pub mod watch;
 
 use ostler_types::ErrorCode;
 
-use crate::session::World;
+use crate::session::RoundContext;
 
 /// The result of a checker.
 #[derive(Debug, Default)]
-pub struct Judged {
+pub struct CheckResult {
     /// Violated guarantees.
     pub violations: Vec<String>,
     /// Number of observations checked. Zero makes the result inconclusive.
@@ -24,18 +24,18 @@ pub struct Judged {
 }
 
 /// Maximum number of violations reported per checker.
-const TOLD: usize = 10;
+const MAX_VIOLATIONS: usize = 10;
 
-impl Judged {
+impl CheckResult {
     fn violation(&mut self, what: String) {
-        if self.violations.len() < TOLD {
+        if self.violations.len() < MAX_VIOLATIONS {
             self.violations.push(what);
         }
     }
 }
 
 /// Records a violation unless `code` is an error that any request may receive without being applied.
-fn expected(world: &World, code: ErrorCode) {
+fn expected(world: &RoundContext, code: ErrorCode) {
     let known = [ErrorCode::ThrottledOp, ErrorCode::SessionExpired, ErrorCode::SessionMoved];
     if !known.contains(&code) {
         world.violate(format!("a request was refused with the unexpected error {code:?}"));

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ostler_types::{CreateMode, ErrorCode};
 use serde::Serialize;
 
-use super::Judged;
+use super::CheckResult;
 use crate::session::{Answer, Session};
 use crate::trees::{Tree, children};
 
@@ -81,8 +81,8 @@ async fn take(session: &mut Session<'_>, root: &str, history: &History) {
 }
 
 /// Checks the history of a round against the final tree.
-pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
-    let mut judged = Judged::default();
+pub fn check_history(history: &[Request], tree: &Tree, root: &str) -> CheckResult {
+    let mut judged = CheckResult::default();
     let left: Vec<(&str, &str)> = children(tree, root).map(|(name, item, _)| (name, item)).collect();
     // Every name that an item was seen under.
     let mut names: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
@@ -165,7 +165,7 @@ mod tests {
     fn judged(history: &[Request], left: &[(&str, &str)]) -> Vec<String> {
         let paths: Vec<_> = left.iter().map(|(name, item)| (format!("/q/{name}"), *item)).collect();
         let znodes: Vec<_> = paths.iter().map(|(path, item)| (path.as_str(), *item, 0)).collect();
-        judge(history, &crate::workload::tests::tree(&znodes), "/q").violations
+        check_history(history, &crate::workload::tests::tree(&znodes), "/q").violations
     }
 
     #[test]

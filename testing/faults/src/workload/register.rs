@@ -11,7 +11,7 @@ use ostler_testkit::linearizability::{self, Model, Operation, Verdict};
 use ostler_types::{CreateMode, ErrorCode};
 use serde::Serialize;
 
-use super::Judged;
+use super::CheckResult;
 use crate::client::{Client, Error};
 use crate::session::{Answer, Session};
 use crate::trees::{Tree, children};
@@ -217,8 +217,8 @@ impl Versions {
 }
 
 /// Checks the history of a round against the final tree.
-pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
-    let mut judged = Judged::default();
+pub fn check_history(history: &[Request], tree: &Tree, root: &str) -> CheckResult {
+    let mut judged = CheckResult::default();
     let mut keys: BTreeMap<u64, Vec<Operation<Input, Output>>> = BTreeMap::new();
     let there: BTreeMap<&str, (u64, i32)> = children(tree, root)
         .map(|(name, data, stat)| (name, (data.parse().unwrap_or(u64::MAX), stat.version)))
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_last_is_there() {
+    fn the_final_tree_holds_the_last_write() {
         let history = [
             request(0, Input::Create(1), 0, Some((5, Output::Written(0)))),
             request(1, Input::Write(2), 6, Some((9, Output::Written(1)))),
@@ -310,10 +310,10 @@ mod tests {
         for (value, version, good) in
             [(2, 1, true), (4, 2, true), (1, 0, false), (2, 2, false), (9, 2, false)]
         {
-            let judged = judge(&history, &tree(value, version), "/r");
+            let judged = check_history(&history, &tree(value, version), "/r");
             assert_eq!(judged.violations.is_empty(), good, "{value} {version}: {judged:?}");
         }
-        assert!(!judge(&history, &Tree::new(), "/r").violations.is_empty(), "it is gone");
+        assert!(!check_history(&history, &Tree::new(), "/r").violations.is_empty(), "it is gone");
     }
 
     #[test]
@@ -325,11 +325,11 @@ mod tests {
         let plain = |worker| request(worker, Input::PlainRead, 10, Some((11, Output::Value(1, 0))));
         for (worker, good) in [(1, true), (0, false)] {
             let history = [&written[..], &[plain(worker)]].concat();
-            assert_eq!(judge(&history, &tree(2, 1), "/r").violations.is_empty(), good);
+            assert_eq!(check_history(&history, &tree(2, 1), "/r").violations.is_empty(), good);
         }
         // A read after a sync does not lag.
         let stale = request(1, Input::Read, 10, Some((11, Output::Value(1, 0))));
-        assert!(!judge(&[&written[..], &[stale]].concat(), &tree(2, 1), "/r").violations.is_empty());
+        assert!(!check_history(&[&written[..], &[stale]].concat(), &tree(2, 1), "/r").violations.is_empty());
     }
 
     #[test]
@@ -338,7 +338,7 @@ mod tests {
         let exists = Some((5, Output::Written(0)));
         for (created, reader, good) in [(exists, 1, true), (exists, 0, false), (None, 0, true)] {
             let history = [request(0, Input::Create(1), 0, created), none(reader)];
-            assert_eq!(judge(&history, &tree(1, 0), "/r").violations.is_empty(), good, "{history:?}");
+            assert_eq!(check_history(&history, &tree(1, 0), "/r").violations.is_empty(), good, "{history:?}");
         }
         // The error code proves that the key exists.
         for (input, output) in
@@ -346,7 +346,7 @@ mod tests {
         {
             let history =
                 [request(0, Input::Create(1), 0, exists), request(1, input, 6, Some((9, output))), none(1)];
-            assert_eq!(judge(&history, &tree(1, 0), "/r").violations.len(), 1, "{history:?}");
+            assert_eq!(check_history(&history, &tree(1, 0), "/r").violations.len(), 1, "{history:?}");
         }
     }
 
@@ -386,7 +386,7 @@ mod tests {
             (6, 4, false),
         ] {
             let history = [&written[..], &[plain(value, version)]].concat();
-            let judged = judge(&history, &tree(6, 4), "/r");
+            let judged = check_history(&history, &tree(6, 4), "/r");
             assert_eq!(judged.violations.is_empty(), good, "{value} {version}: {judged:?}");
         }
     }
@@ -410,7 +410,7 @@ mod tests {
             ((2, 1), (3, 1), false),
             ((2, 1), (2, 2), false),
         ] {
-            let judged = judge(&history(first, second), &tree(4, 3), "/r");
+            let judged = check_history(&history(first, second), &tree(4, 3), "/r");
             assert_eq!(judged.violations.is_empty(), good, "{first:?} {second:?}: {judged:?}");
         }
     }

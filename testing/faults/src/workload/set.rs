@@ -10,7 +10,7 @@ use ostler_testkit::linearizability::{self, Model, Operation, Verdict};
 use ostler_types::{CreateMode, ErrorCode};
 use serde::Serialize;
 
-use super::Judged;
+use super::CheckResult;
 use crate::session::{Answer, Session};
 use crate::trees::{Tree, children};
 
@@ -114,8 +114,8 @@ impl Model for Element {
 }
 
 /// Checks the history of a round against the final tree.
-pub fn judge(history: &[Request], tree: &Tree, root: &str) -> Judged {
-    let mut judged = Judged::default();
+pub fn check_history(history: &[Request], tree: &Tree, root: &str) -> CheckResult {
+    let mut judged = CheckResult::default();
     let mut elements: BTreeMap<&str, Vec<Operation<Input, bool>>> = BTreeMap::new();
     let mut lists = Vec::new();
     let mut end = 0;
@@ -185,11 +185,11 @@ mod tests {
         let znodes: Vec<_> = end.iter().map(|name| (format!("/s/{name}"), "", 0)).collect();
         let znodes: Vec<_> =
             znodes.iter().map(|(path, data, version)| (path.as_str(), *data, *version)).collect();
-        judge(history, &crate::workload::tests::tree(&znodes), "/s").violations.is_empty()
+        check_history(history, &crate::workload::tests::tree(&znodes), "/s").violations.is_empty()
     }
 
     #[test]
-    fn what_was_added_stays_until_it_is_removed() {
+    fn an_added_element_stays_until_it_is_removed() {
         let added = change(Input::Add, 0, Some((5, true)));
         let removed = change(Input::Remove, 20, Some((25, true)));
         assert!(is_good(&[added.clone(), list(6, &["a"])], &["a"]));

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use ostler_types::{CreateMode, ErrorCode, EventType, Stat};
 use serde::Serialize;
 
-use super::Judged;
+use super::CheckResult;
 use crate::client::{self, Client, Event, Watch, WatchKind};
-use crate::session::{Answer, News, Session};
+use crate::session::{Answer, Session, WatchUpdate};
 
 /// Number of znodes below the parent.
 const ZNODES: u64 = 5;
@@ -66,7 +66,7 @@ pub async fn work(mut session: Session<'_>, root: &str, worker: u32, history: &H
             5..=7 => change(&mut session, &path, true).await,
             8 => change(&mut session, &path, false).await,
             // Events arrive without a request.
-            _ => session.hear(true),
+            _ => session.collect_events(true),
         }
         note(&mut session, &mut log, &mut standing, true);
         session.rest(0..12).await;
@@ -138,12 +138,12 @@ async fn look(
 fn note(session: &mut Session<'_>, log: &mut Vec<Entry>, standing: &mut Vec<String>, certain: bool) {
     for news in session.news() {
         match news {
-            News::Event(Event { path, kind, zxid }) => {
+            WatchUpdate::Event(Event { path, kind, zxid }) => {
                 standing.retain(|watched| *watched != path);
                 let zxid = zxid.map(|zxid| zxid.0);
                 log.push(Entry::Event { path, kind: kind as i32, zxid, certain });
             }
-            News::WatchesGone => {
+            WatchUpdate::WatchesGone => {
                 standing.clear();
                 log.push(Entry::WatchesGone);
             }
@@ -220,8 +220,8 @@ struct Fired {
 }
 
 /// Checks the reads and events that the clients of a round received.
-pub fn judge(history: &BTreeMap<u32, Vec<Entry>>) -> Judged {
-    let mut judged = Judged::default();
+pub fn check_history(history: &BTreeMap<u32, Vec<Entry>>) -> CheckResult {
+    let mut judged = CheckResult::default();
     for (worker, log) in history {
         let mut standing: BTreeMap<&str, Seen> = BTreeMap::new();
         let mut fired: BTreeMap<&str, Fired> = BTreeMap::new();
@@ -305,7 +305,7 @@ mod tests {
 
     #[track_caller]
     fn judged(log: &[Entry], expected: &str) {
-        let judged = judge(&BTreeMap::from([(0, log.to_vec())]));
+        let judged = check_history(&BTreeMap::from([(0, log.to_vec())]));
         match expected {
             "" => assert!(judged.violations.is_empty() && judged.checked > 0, "{judged:?}"),
             _ => assert!(judged.violations.iter().any(|what| what.contains(expected)), "{judged:?}"),
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_tells_of_the_first_change() {
+    fn an_event_reports_the_first_change() {
         let before = there(5, 5, 0);
         for (kind, zxid, next, expected) in [
             (CHANGED, 9, there(5, 9, 1), ""),

@@ -20,7 +20,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use clap::Parser;
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
-use ostler_limits::{DurableFile, FILE_BYTES, Places, Second};
+use ostler_limits::{DurableFile, FILE_BYTES, Replica, WriteTargets};
 use ostler_types::{ErrorCode, SessionId, Stat, Zxid};
 use ostler_wire::frame::{DEFAULT_MAX_BUFFER, LENGTH_BYTES, Scan, scan};
 use ostler_wire::{ConnectRequest, ConnectResponse, Limits, OpCode, ReplyWriter, Request, RequestHeader};
@@ -29,7 +29,7 @@ const WAKE: Token = Token(usize::MAX);
 /// As in Ostler's worker: bytes per socket read, readiness events per poll, and sockets read per iteration.
 const READ_BYTES: usize = 64 << 10;
 const EVENTS: usize = 4 << 10;
-const READS_PER_TURN: usize = 128;
+const READS_PER_ITERATION: usize = 128;
 /// Amount of unsent output at which reading from a connection pauses.
 const OUTPUT_HIGH_WATER: usize = 1 << 20;
 /// Minimum path length of an existing znode, in bytes.
@@ -60,11 +60,11 @@ struct Arguments {
 fn main() -> std::io::Result<()> {
     let arguments = Arguments::parse();
     let file = arguments.file.map(|path| DurableFile::create(&path, FILE_BYTES)).transpose()?;
-    let second = arguments.second.map(Second::connect).transpose()?;
-    let third = arguments.third.map(Second::connect).transpose()?;
-    let mut places = Places { file, second, third };
+    let second = arguments.second.map(Replica::connect).transpose()?;
+    let third = arguments.third.map(Replica::connect).transpose()?;
+    let mut targets = WriteTargets { file, second, third };
     let processors = || std::thread::available_parallelism().map_or(1, usize::from).min(8);
-    let workers = if places.is_empty() { arguments.workers.unwrap_or_else(processors).max(1) } else { 1 };
+    let workers = if targets.is_empty() { arguments.workers.unwrap_or_else(processors).max(1) } else { 1 };
     let listener = TcpListener::bind(arguments.address)?;
     let mut handles: Vec<(Sender<std::net::TcpStream>, Arc<Waker>)> = Vec::new();
     for _ in 0..workers {
@@ -72,7 +72,7 @@ fn main() -> std::io::Result<()> {
         let waker = Arc::new(Waker::new(poll.registry(), WAKE)?);
         let (sender, accepted) = channel();
         let value = vec![b'v'; arguments.value_bytes];
-        let worker = Worker::new(poll, accepted, value, std::mem::take(&mut places));
+        let worker = Worker::new(poll, accepted, value, std::mem::take(&mut targets));
         std::thread::spawn(move || worker.run());
         handles.push((sender, waker));
     }
@@ -115,14 +115,19 @@ struct Worker {
     /// Connections with something to read.
     ready: VecDeque<usize>,
     value: Vec<u8>,
-    places: Places,
+    targets: WriteTargets,
     /// Requests read in this iteration, and the connections with replies to them.
     requests: Vec<u8>,
     answered: Vec<usize>,
 }
 
 impl Worker {
-    fn new(poll: Poll, accepted: Receiver<std::net::TcpStream>, value: Vec<u8>, places: Places) -> Worker {
+    fn new(
+        poll: Poll,
+        accepted: Receiver<std::net::TcpStream>,
+        value: Vec<u8>,
+        targets: WriteTargets,
+    ) -> Worker {
         Worker {
             poll,
             accepted,
@@ -130,7 +135,7 @@ impl Worker {
             free: Vec::new(),
             ready: VecDeque::new(),
             value,
-            places,
+            targets,
             requests: Vec::new(),
             answered: Vec::new(),
         }
@@ -159,12 +164,12 @@ impl Worker {
                     self.mark_readable(slot, event.is_read_closed() || event.is_error());
                 }
             }
-            for _ in 0..READS_PER_TURN.min(self.ready.len()) {
+            for _ in 0..READS_PER_ITERATION.min(self.ready.len()) {
                 let Some(slot) = self.ready.pop_front() else { break };
                 self.read(slot, &mut scratch);
             }
             if !self.answered.is_empty() {
-                self.places.write(&self.requests).expect("failed to write to the disk or the other server");
+                self.targets.write(&self.requests).expect("failed to write to the disk or the other server");
                 self.requests.clear();
                 while let Some(slot) = self.answered.pop() {
                     self.flush(slot);
@@ -230,7 +235,7 @@ impl Worker {
                 }
                 if connection.receive(&scratch[..count], &self.value).is_err() {
                     self.end(slot);
-                } else if self.places.is_empty() {
+                } else if self.targets.is_empty() {
                     self.flush(slot);
                 } else {
                     self.requests.extend_from_slice(&scratch[..count]);
@@ -272,10 +277,10 @@ impl Worker {
 }
 
 /// A protocol violation by the client.
-struct Violation;
+struct ProtocolViolation;
 
 impl Connection {
-    fn receive(&mut self, bytes: &[u8], value: &[u8]) -> Result<(), Violation> {
+    fn receive(&mut self, bytes: &[u8], value: &[u8]) -> Result<(), ProtocolViolation> {
         if self.partial.is_empty() {
             let used = self.answer_all(bytes, value)?;
             self.partial.extend_from_slice(&bytes[used..]);
@@ -290,25 +295,25 @@ impl Connection {
     }
 
     /// Answers the complete frames in `bytes` and returns the number of bytes consumed.
-    fn answer_all(&mut self, bytes: &[u8], value: &[u8]) -> Result<usize, Violation> {
+    fn answer_all(&mut self, bytes: &[u8], value: &[u8]) -> Result<usize, ProtocolViolation> {
         let mut used = 0;
         loop {
             let payload = match scan(&bytes[used..], DEFAULT_MAX_BUFFER) {
                 Scan::Frame(range) => &bytes[used..][range],
                 Scan::NeedMore(_) => return Ok(used),
-                Scan::Negative(_) | Scan::TooLong { .. } => return Err(Violation),
+                Scan::Negative(_) | Scan::TooLong { .. } => return Err(ProtocolViolation),
             };
             if self.is_connected {
                 self.answer(payload, value)?
             } else {
-                self.greet(payload)?
+                self.handshake(payload)?
             }
             used += LENGTH_BYTES + payload.len();
         }
     }
 
-    fn greet(&mut self, payload: &[u8]) -> Result<(), Violation> {
-        let asked = ConnectRequest::decode(payload).map_err(|_| Violation)?;
+    fn handshake(&mut self, payload: &[u8]) -> Result<(), ProtocolViolation> {
+        let asked = ConnectRequest::decode(payload).map_err(|_| ProtocolViolation)?;
         self.is_connected = true;
         ConnectResponse {
             protocol_version: 0,
@@ -321,9 +326,9 @@ impl Connection {
         Ok(())
     }
 
-    fn answer(&mut self, payload: &[u8], value: &[u8]) -> Result<(), Violation> {
-        let (header, body) = RequestHeader::decode(payload).map_err(|_| Violation)?;
-        let op = OpCode::from_code(header.op).ok_or(Violation)?;
+    fn answer(&mut self, payload: &[u8], value: &[u8]) -> Result<(), ProtocolViolation> {
+        let (header, body) = RequestHeader::decode(payload).map_err(|_| ProtocolViolation)?;
+        let op = OpCode::from_code(header.op).ok_or(ProtocolViolation)?;
         let path_bytes = body.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
         let is_missing = op == OpCode::GetData && path_bytes < SHORTEST_PATH;
         let error = is_missing.then_some(ErrorCode::NoNode);
@@ -336,19 +341,21 @@ impl Connection {
             OpCode::GetChildren => reply.strings([""; 0]),
             OpCode::GetChildren2 => reply.children_and_stat([""; 0], &stat),
             OpCode::Create => {
-                match Request::decode(op, body, Limits::default()).map_err(|_| Violation)? {
+                match Request::decode(op, body, Limits::default()).map_err(|_| ProtocolViolation)? {
                     Request::Create(create) => reply.path(&create.path),
-                    _ => return Err(Violation),
+                    _ => return Err(ProtocolViolation),
                 };
             }
-            OpCode::Sync => match Request::decode(op, body, Limits::default()).map_err(|_| Violation)? {
-                Request::Sync { path } => reply.path(path.as_deref().unwrap_or_default()),
-                _ => return Err(Violation),
-            },
+            OpCode::Sync => {
+                match Request::decode(op, body, Limits::default()).map_err(|_| ProtocolViolation)? {
+                    Request::Sync { path } => reply.path(path.as_deref().unwrap_or_default()),
+                    _ => return Err(ProtocolViolation),
+                }
+            }
             OpCode::Ping | OpCode::Delete => {}
             OpCode::CloseSession => self.is_closing = true,
             // Workloads of reads and simple writes use no other operation.
-            _ => return Err(Violation),
+            _ => return Err(ProtocolViolation),
         }
         Ok(())
     }
@@ -375,7 +382,7 @@ mod tests {
         let waker = Waker::new(poll.registry(), WAKE).unwrap();
         let (sender, accepted) = channel();
         let value = vec![b'v'; 100];
-        let worker = Worker::new(poll, accepted, value, Places::default());
+        let worker = Worker::new(poll, accepted, value, WriteTargets::default());
         std::thread::spawn(move || worker.run());
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();

@@ -31,7 +31,7 @@ const TICK: Duration = Duration::from_millis(50);
 const LEADER: u64 = 1;
 const NODES: [u64; 3] = [1, 2, 3];
 /// The same limits as in the server's core and log thread.
-const MAX_EVENTS_PER_TURN: usize = 4096;
+const MAX_EVENTS_PER_ITERATION: usize = 4096;
 const MAX_APPEND_BYTES: usize = 8 << 20;
 /// The same limits as in the server's peer links.
 const FRAME_HEADER: usize = 8;
@@ -81,7 +81,7 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let done = match arguments.node {
-        Some(node) => be_node(&arguments, node),
+        Some(node) => run_node(&arguments, node),
         None => measure(&arguments),
     };
     if let Err(error) = done {
@@ -179,7 +179,7 @@ struct Round {
 /// Senders of the links, indexed by node id minus one. `None` for this node.
 type Links = Vec<Option<Sender<Bytes>>>;
 
-fn be_node(arguments: &Arguments, node: u64) -> Result<(), Failure> {
+fn run_node(arguments: &Arguments, node: u64) -> Result<(), Failure> {
     let (events, received) = channel();
     let listener = TcpListener::bind(("127.0.0.1", arguments.ports[node as usize - 1]))?;
     spawn(&events, "accept", move |events| {
@@ -372,7 +372,7 @@ impl Load {
     }
 
     /// Reports the start of the measurement and, at its end, the number of committed commands.
-    fn tell(&mut self, now: Instant) {
+    fn report_progress(&mut self, now: Instant) {
         let led = *self.led.get_or_insert(now);
         match self.began {
             None if now - led >= self.warmup => {
@@ -413,7 +413,7 @@ impl Node {
             if let Some(load) = &mut self.load
                 && self.replicator.is_leader()
             {
-                load.tell(now);
+                load.report_progress(now);
                 load.propose(&mut self.replicator);
             }
             while let Some(output) = self.replicator.poll() {
@@ -426,7 +426,7 @@ impl Node {
             match events.recv_timeout(next_tick.saturating_duration_since(now)) {
                 Ok(first) => {
                     self.handle(first)?;
-                    for _ in 0..MAX_EVENTS_PER_TURN {
+                    for _ in 0..MAX_EVENTS_PER_ITERATION {
                         let Ok(event) = events.try_recv() else { break };
                         self.handle(event)?;
                     }
@@ -497,7 +497,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_committed_is_proposed_again_and_counted() {
+    fn committed_commands_are_counted_and_replaced() {
         let arguments = Arguments::parse_from(["replicated-log", "--outstanding", "20000"]);
         let mut load = Load::new(&arguments);
         let alone = Nodes { voters: vec![NodeId(LEADER)], learners: vec![] };

@@ -13,18 +13,18 @@
 //! Each field of [`Rules`] is one rule of the design. With all rules, every property holds. `tests/forwarding.rs` shows
 //! that removing any one rule violates a property.
 
+mod describe;
 mod state;
-mod words;
-mod world;
+mod transitions;
 
 use std::fmt;
 
 pub use state::State;
-pub use world::Action;
+pub use transitions::Action;
 
 /// The check that apply makes on a write's sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Judge {
+pub enum SequenceCheck {
     /// Only last + 1 of the current generation applies: the rule.
     ExactlyNext,
     /// Any larger number applies, as if there were no gaps.
@@ -48,7 +48,7 @@ pub enum AtSnapshot {
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     /// Apply takes exactly last + 1 (6).
-    pub judge: Judge,
+    pub sequence_check: SequenceCheck,
     /// A write names the generation it was numbered in, and applies only while that is the current one (6).
     pub write_names_generation: bool,
     /// A server applies and answers only committed commands (1).
@@ -78,13 +78,13 @@ pub struct Rules {
     /// Treatment of connections at a snapshot (6b).
     pub at_snapshot: AtSnapshot,
     /// lastZxidSeen is validated after the attach is applied, not before (5c).
-    pub zxid_judged_after_attach: bool,
+    pub zxid_checked_after_attach: bool,
 }
 
 impl Rules {
     /// The design: every rule.
     pub const ALL: Rules = Rules {
-        judge: Judge::ExactlyNext,
+        sequence_check: SequenceCheck::ExactlyNext,
         write_names_generation: true,
         applies_only_committed: true,
         attach_names_generation: true,
@@ -99,7 +99,7 @@ impl Rules {
         refused_before_numbered: true,
         identities_are_captured: true,
         at_snapshot: AtSnapshot::Close,
-        zxid_judged_after_attach: true,
+        zxid_checked_after_attach: true,
     };
 }
 
@@ -135,7 +135,7 @@ pub struct Bounds {
 
 impl Bounds {
     /// Two writes and no faults.
-    pub const CALM: Bounds = Bounds {
+    pub const NO_FAULTS: Bounds = Bounds {
         writes: 2,
         closes: false,
         first_is_refused: false,
@@ -176,11 +176,11 @@ pub enum Property {
     /// An expiry ends no session that was attached after the decision.
     NoWrongKill,
     /// A client's newest connection is not closed because of its own attach.
-    NotThrownOutByItself,
+    NotClosedByOwnAttach,
     /// A client's newest connection is closed because of an older one's attach at most once for each one lost.
     OneReconnectMore,
     /// A client is rejected only if its zxid really belongs to another history.
-    NotTurnedAway,
+    NotWronglyRejected,
 }
 
 impl fmt::Display for Property {
@@ -200,9 +200,9 @@ impl fmt::Display for Property {
             Property::AcknowledgedStays => "an answered write is not in the log",
             Property::DeadStaysDead => "an ended session was revived",
             Property::NoWrongKill => "an expiry killed a session that was attached after it was decided",
-            Property::NotThrownOutByItself => "a client's connection was closed because of its own attach",
+            Property::NotClosedByOwnAttach => "a client's connection was closed because of its own attach",
             Property::OneReconnectMore => "a lost connection cost more than one further reconnect",
-            Property::NotTurnedAway => "a client was rejected for a zxid that its ensemble had given it",
+            Property::NotWronglyRejected => "a client was rejected for a zxid that its ensemble had given it",
         })
     }
 }

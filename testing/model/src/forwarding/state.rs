@@ -1,6 +1,6 @@
 //! The state of the model: the log, the two servers, the client.
 
-use super::{Judge, Rules};
+use super::{Rules, SequenceCheck};
 use crate::list::List;
 
 /// One of the client's writes, from 1. The client never repeats one. A write without an answer stays in doubt.
@@ -71,10 +71,10 @@ impl Session {
                 Outcome::Done
             }
             Command::Write { generation, sequence, closes, .. } => {
-                let due = match rules.judge {
-                    Judge::ExactlyNext => sequence == self.sequence + 1,
-                    Judge::AnyLarger => sequence > self.sequence,
-                    Judge::Everything => true,
+                let due = match rules.sequence_check {
+                    SequenceCheck::ExactlyNext => sequence == self.sequence + 1,
+                    SequenceCheck::AnyLarger => sequence > self.sequence,
+                    SequenceCheck::Everything => true,
                 };
                 let owned = generation == self.generation || !rules.write_names_generation;
                 if !owned || !due {
@@ -194,7 +194,7 @@ pub(super) struct History {
     pub(super) newest: Write,
     pub(super) ended: bool,
     /// Number of times an attach closed the client's newest connection.
-    pub(super) thrown_out: u8,
+    pub(super) closed_by_attach: u8,
 }
 
 /// Counts of the faults so far.

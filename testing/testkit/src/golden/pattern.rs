@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_not_been_received_cannot_be_sent() {
+    fn an_unbound_mask_cannot_be_sent() {
         let bindings = Bindings::default();
         for chunk in [Chunk::SessionId("A".into()), Chunk::Password("A".into()), Chunk::Zxid(1)] {
             assert!(bindings.render(&[chunk]).is_err());

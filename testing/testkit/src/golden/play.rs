@@ -296,7 +296,7 @@ A! closed
     }
 
     #[test]
-    fn what_was_recorded_passes() {
+    fn the_recorded_replies_pass() {
         let (first, second) = answers();
         assert_eq!(play_with(first, second), Ok(Report { sends: 2, frames_compared: 2, closed: 1 }));
     }
@@ -375,7 +375,7 @@ A! closed
     }
 
     #[test]
-    fn a_scenario_that_makes_no_sense_says_so() {
+    fn an_invalid_scenario_is_reported() {
         for (text, line) in
             [("A> 00", 1), ("connect A\nA> {sid:A}", 2), ("connect A\nconnect A", 2), ("close A", 1)]
         {

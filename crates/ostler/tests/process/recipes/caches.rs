@@ -11,7 +11,7 @@ use ostler_recipes::{Cache, Change, Error};
 use tokio::sync::watch;
 
 use super::{connect, options, server};
-use crate::server::{PATIENCE, block_on};
+use crate::server::{WAIT_TIMEOUT, block_on};
 
 /// Everything at and below `path`, read one by one.
 async fn tree(client: &Client, path: &str) -> BTreeMap<String, Vec<u8>> {
@@ -82,12 +82,12 @@ fn a_cache_follows_its_tree_also_while_the_server_is_away() {
         write(1).await;
         writer.delete("/app/a/b/c", Version::Any).await.unwrap();
         known.send(Some(tree(&writer, "/app").await)).unwrap();
-        tokio::time::timeout(PATIENCE, follows).await.unwrap().unwrap();
+        tokio::time::timeout(WAIT_TIMEOUT, follows).await.unwrap().unwrap();
     });
 }
 
 #[test]
-fn a_cache_goes_as_deep_as_it_is_told() {
+fn a_cache_respects_its_depth() {
     let server = server();
     block_on(async {
         let client = connect(&server, options()).await;
@@ -100,7 +100,7 @@ fn a_cache_goes_as_deep_as_it_is_told() {
         for (mut cache, expected) in [(node, &["/app"][..]), (children, &["/app", "/app/a"])] {
             while !cache.nodes().map(|node| node.path.as_str()).eq(expected.iter().copied()) {
                 assert!(cache.nodes().count() < expected.len());
-                tokio::time::timeout(PATIENCE, cache.next()).await.unwrap().unwrap();
+                tokio::time::timeout(WAIT_TIMEOUT, cache.next()).await.unwrap().unwrap();
             }
         }
 

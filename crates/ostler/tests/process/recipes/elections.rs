@@ -9,7 +9,7 @@ use super::{connect, options, server, until};
 use crate::server::block_on;
 
 #[test]
-fn one_leads_until_it_goes_and_then_the_next() {
+fn the_next_candidate_leads_when_the_leader_leaves() {
     let server = server();
     block_on(async {
         let client = connect(&server, options()).await;

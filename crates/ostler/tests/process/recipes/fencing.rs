@@ -24,7 +24,7 @@ async fn write(fence: Fence) {
 }
 
 #[test]
-fn nobody_writes_after_the_next_one_has() {
+fn no_former_holder_writes_after_its_successor() {
     let mut ensemble = Ensemble::new(3);
     ensemble.form(&[1, 2, 3], "tickTime=200\nminSessionTimeout=500");
     block_on(async {

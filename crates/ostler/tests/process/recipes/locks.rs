@@ -23,7 +23,7 @@ pub(super) struct Counts(Arc<[AtomicUsize; 2]>);
 
 impl Counts {
     /// Returns the number of getChildren requests.
-    pub(super) fn looks(&self) -> usize {
+    pub(super) fn listings(&self) -> usize {
         self.0[0].load(Ordering::Relaxed)
     }
 }
@@ -68,7 +68,7 @@ fn a_hundred_wait_in_order_and_each_release_wakes_one() {
             // One after the other, so that their order is known.
             until("it waits", async || lock.contenders().await.unwrap().len() == number + 1).await;
         }
-        until("all have listed the contenders", async || counts.looks() == CONTENDERS).await;
+        until("all have listed the contenders", async || counts.listings() == CONTENDERS).await;
         assert!(lock.try_acquire().await.unwrap().is_none());
         let waiting = lock.contenders().await.unwrap();
         let expected: Vec<String> = (1..=CONTENDERS).map(|number| number.to_string()).collect();
@@ -88,14 +88,14 @@ fn a_hundred_wait_in_order_and_each_release_wakes_one() {
         }
         // Each contender lists the children on arrival and when it is next, and gets one event. The first one was next
         // from the start: it gets an event when its own znode is deleted and does not list again.
-        let [looks, events] = [0, 1].map(|at| counts.0[at].load(Ordering::Relaxed));
-        assert_eq!((looks, events), (2 * CONTENDERS - 1, CONTENDERS + 1));
+        let [listings, events] = [0, 1].map(|at| counts.0[at].load(Ordering::Relaxed));
+        assert_eq!((listings, events), (2 * CONTENDERS - 1, CONTENDERS + 1));
         assert_eq!(lock.contenders().await.unwrap(), []);
     });
 }
 
 #[test]
-fn who_gives_up_leaves_nothing_behind() {
+fn a_cancelled_acquire_leaves_no_znode() {
     let server = server();
     block_on(async {
         let client = connect(&server, options()).await;
@@ -128,7 +128,7 @@ async fn futures_poll<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
 }
 
 #[test]
-fn who_has_lost_the_lock_learns_it_and_writes_no_more() {
+fn a_holder_that_lost_the_lock_is_notified_and_fenced() {
     let server = server();
     block_on(async {
         let client = connect(&server, options()).await;
@@ -210,7 +210,7 @@ async fn gate(server: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
 }
 
 #[test]
-fn who_was_away_looks_before_it_takes_the_lock() {
+fn a_reconnected_waiter_rechecks_before_taking_the_lock() {
     let server = server();
     block_on(async {
         let (address, gate) = gate(server.address(1)).await;
@@ -246,7 +246,7 @@ fn who_was_away_looks_before_it_takes_the_lock() {
 }
 
 #[test]
-fn a_contender_that_nobody_may_read_counts() {
+fn an_unreadable_contender_counts() {
     let server = server();
     block_on(async {
         let (client, other) = (connect(&server, options()).await, connect(&server, options()).await);
@@ -322,7 +322,7 @@ fn a_lock_outlives_its_server_but_not_its_session() {
 }
 
 #[test]
-fn a_wait_goes_on_in_the_next_session() {
+fn a_wait_continues_in_the_next_session() {
     let mut server = server();
     block_on(async {
         let holder = connect(&server, options().session_timeout(Duration::from_secs(30))).await;

@@ -36,7 +36,7 @@ async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(crate::server::PATIENCE, asked)
+    tokio::time::timeout(crate::server::WAIT_TIMEOUT, asked)
         .await
         .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }

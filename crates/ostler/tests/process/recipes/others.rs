@@ -16,7 +16,7 @@ use super::{connect, options, server, until};
 use crate::server::block_on;
 
 #[test]
-fn a_semaphore_lets_so_many_in_and_no_more() {
+fn a_semaphore_enforces_its_limit() {
     const LIMIT: usize = 3;
     let server = server();
     block_on(async {
@@ -60,7 +60,7 @@ fn a_semaphore_lets_so_many_in_and_no_more() {
 }
 
 #[test]
-fn a_semaphore_keeps_its_limit_when_somebody_deletes_who_waits() {
+fn a_semaphore_keeps_its_limit_when_a_waiter_is_deleted() {
     let server = server();
     block_on(async {
         let client = connect(&server, options()).await;
@@ -75,11 +75,11 @@ fn a_semaphore_keeps_its_limit_when_somebody_deletes_who_waits() {
         };
         begin();
         // A contender waits first for the semaphore's lock, then for a lease.
-        until("it waits for a lease", async || counts.looks() == 2).await;
+        until("it waits for a lease", async || counts.listings() == 2).await;
         let first = Lock::new(&client, "/pool/locks").contenders().await.unwrap().remove(0);
         client.delete(&first.path, Version::Any).await.unwrap();
         begin();
-        until("both wait for a lease", async || counts.looks() == 4).await;
+        until("both wait for a lease", async || counts.listings() == 4).await;
         held.release().await.unwrap();
         let one = leases.recv().await.unwrap();
         let in_vain = tokio::time::timeout(Duration::from_millis(100), leases.recv()).await;
@@ -90,7 +90,7 @@ fn a_semaphore_keeps_its_limit_when_somebody_deletes_who_waits() {
 }
 
 #[test]
-fn a_presence_comes_back_until_it_is_withdrawn() {
+fn a_presence_is_recreated_until_it_is_withdrawn() {
     let mut server = server();
     block_on(async {
         let observer = connect(&server, options()).await;
@@ -232,7 +232,7 @@ fn an_entry_is_for_one_until_it_is_finished() {
 }
 
 #[test]
-fn a_counter_counts_everybody() {
+fn a_counter_counts_concurrent_increments() {
     const TASKS: usize = 10;
     let server = server();
     block_on(async {
@@ -268,7 +268,7 @@ fn a_counter_counts_everybody() {
 }
 
 #[test]
-fn strangers_have_no_business_with_what_recipes_make() {
+fn other_users_cannot_access_the_znodes_of_recipes() {
     let server = server();
     block_on(async {
         let client = connect(&server, options().identity("digest", b"app:secret")).await;

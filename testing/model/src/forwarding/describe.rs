@@ -2,7 +2,7 @@
 
 use super::Forwarding;
 use super::state::{Command, Request, State};
-use super::world::Action;
+use super::transitions::Action;
 
 pub(super) fn describe(model: &Forwarding, state: &State, action: Action) -> String {
     let of = |server: u8| &state.servers[usize::from(server)];
@@ -51,32 +51,32 @@ pub(super) fn describe(model: &Forwarding, state: &State, action: Action) -> Str
         }
         Action::Reforward(server) => format!("server {server} forwards everything pending again"),
         Action::Apply(server) => {
-            let place = of(server).applied;
-            let command = state.log[usize::from(place)];
-            let outcome = state.session_at(place, &model.rules).apply(command, &model.rules);
+            let lane_check = of(server).applied;
+            let command = state.log[usize::from(lane_check)];
+            let outcome = state.session_at(lane_check, &model.rules).apply(command, &model.rules);
             let effect = if outcome == super::state::Outcome::Done { "" } else { ", without effect" };
-            format!("server {server} applies {}{effect}", command_in_words(command))
+            format!("server {server} applies {}{effect}", describe_command(command))
         }
         Action::InstallSnapshot(server) => format!("server {server} installs a snapshot"),
         Action::Crash(server) => format!("server {server} crashes and restarts"),
         Action::Propose(server) => {
-            format!("the leader appends {} from server {server}", command_in_words(of(server).link[0]))
+            format!("the leader appends {} from server {server}", describe_command(of(server).link[0]))
         }
         Action::Drop(server) => {
             let silently = if model.rules.drops_are_refusals { "" } else { " silently" };
             format!(
                 "the leader drops {} from server {server}{silently}",
-                command_in_words(of(server).link[0])
+                describe_command(of(server).link[0])
             )
         }
         Action::BreakLink(server) => format!("the link of server {server} breaks; its messages are delayed"),
         Action::ProposeLate(server) => format!(
             "the leader gets {} late, from the old link of server {server}, and appends it",
-            command_in_words(of(server).old_link[0])
+            describe_command(of(server).old_link[0])
         ),
         Action::LoseOldLink(server) => format!("messages on the old link of server {server} are lost"),
         Action::Commit => {
-            format!("{} is committed", command_in_words(state.log[usize::from(state.committed)]))
+            format!("{} is committed", describe_command(state.log[usize::from(state.committed)]))
         }
         Action::ChangeLeader { surviving } => {
             let uncommitted = state.log.len() - usize::from(state.committed);
@@ -89,7 +89,7 @@ pub(super) fn describe(model: &Forwarding, state: &State, action: Action) -> Str
     }
 }
 
-fn command_in_words(command: Command) -> String {
+fn describe_command(command: Command) -> String {
     match command {
         Command::Nothing => "nothing".to_owned(),
         Command::Create { connection, .. } => format!("createSession (connection {connection})"),

@@ -80,7 +80,7 @@ impl Model for Forwarding {
     }
 
     fn step(&self, state: &State, action: Action) -> Result<State, Property> {
-        let mut next = World { state: *state, rules: &self.rules, bounds: &self.bounds };
+        let mut next = Transition { state: *state, rules: &self.rules, bounds: &self.bounds };
         next.step(action)?;
         next.state.compact(&self.rules);
         Ok(next.state)
@@ -115,7 +115,7 @@ impl Model for Forwarding {
     }
 
     fn describe(&self, state: &State, action: Action) -> String {
-        super::words::describe(self, state, action)
+        super::describe::describe(self, state, action)
     }
 }
 
@@ -248,13 +248,13 @@ impl Server {
 }
 
 /// A state during a transition.
-struct World<'a> {
+struct Transition<'a> {
     state: State,
     rules: &'a Rules,
     bounds: &'a Bounds,
 }
 
-impl World<'_> {
+impl Transition<'_> {
     fn step(&mut self, action: Action) -> Result<(), Property> {
         match action {
             Action::ClientWrites => self.client_sends(true),
@@ -352,8 +352,10 @@ impl World<'_> {
     fn depose(&mut self, connection: u8) -> Result<(), Property> {
         if self.state.client.uses(connection) {
             let faults = &self.state.faults;
-            self.state.history.thrown_out += 1;
-            if self.state.history.thrown_out > faults.connection_losses + faults.crashes + faults.snapshots {
+            self.state.history.closed_by_attach += 1;
+            if self.state.history.closed_by_attach
+                > faults.connection_losses + faults.crashes + faults.snapshots
+            {
                 return Err(Property::OneReconnectMore);
             }
         }
@@ -386,8 +388,8 @@ impl World<'_> {
         connection.handled = true;
         connection.seen_generation = seen_generation;
         let (number, command) = (connection.number, connection.introduction(at));
-        if !self.rules.zxid_judged_after_attach && self.state.client.uses(number) && seen > applied {
-            return Err(Property::NotTurnedAway);
+        if !self.rules.zxid_checked_after_attach && self.state.client.uses(number) && seen > applied {
+            return Err(Property::NotWronglyRejected);
         }
         self.server(at).forward(command);
         Ok(())
@@ -512,7 +514,7 @@ impl World<'_> {
         let connections = self.server(at).connections;
         for connection in connections.iter().filter(|&has| moved(has)) {
             if connection.number == by && self.state.client.uses(by) {
-                return Err(Property::NotThrownOutByItself);
+                return Err(Property::NotClosedByOwnAttach);
             }
             self.depose(connection.number)?;
         }
@@ -524,10 +526,11 @@ impl World<'_> {
     fn written(&mut self, at: u8, generation: u8, sequence: u8, write: Write) -> Result<(), Property> {
         let mut connections = self.server(at).connections.iter_mut();
         let Some(connection) = connections.find(|has| has.generation == generation) else { return Ok(()) };
-        let Some(place) = connection.pending.iter().position(|pending| pending.sequence == sequence) else {
+        let Some(lane_check) = connection.pending.iter().position(|pending| pending.sequence == sequence)
+        else {
             return Ok(());
         };
-        if place != 0 || connection.pending[place].write != write {
+        if lane_check != 0 || connection.pending[lane_check].write != write {
             return Err(Property::RepliesInOrder);
         }
         connection.pending.remove(0);

@@ -255,7 +255,7 @@ impl<'a> Session<'a> {
             Answer::Unknown => counts.unknown += 1,
         });
         if matches!(answer, Answer::Refused(ErrorCode::ThrottledOp)) {
-            // Back off, so that retries do not add load to a full disk.
+            // The server is throttling writes, so back off.
             self.rest(5..25).await;
         }
         Call { answer, invoked, returned, session }

@@ -9,7 +9,7 @@ const WARM_UP: u32 = 64;
 /// A case: its name, and a function that makes the measured closure.
 #[derive(Clone, Copy)]
 pub struct Case {
-    /// Name of the form `operation variant`, unique within the program.
+    /// Name of the case, unique within the program.
     pub name: &'static str,
     /// Makes the measured closure. Each call of it does the same work.
     pub prepare: fn() -> Box<dyn FnMut()>,

@@ -142,7 +142,7 @@ pub fn check_history(history: &[Write], tree: &Tree, root: &str) -> CheckResult 
     let is_known = history.iter().any(|write| write.value == value) || stat.version == 0;
     let last = answered.get(&stat.version);
     if !is_known || last.is_some_and(|write| write.value != value) {
-        judged.violation(format!("lock: the resource holds {value:?}, not what was written last: {last:?}"));
+        judged.violation(format!("lock: the resource holds {value:?}, not the last write: {last:?}"));
     }
     let in_order: Vec<&Write> = answered.into_values().collect();
     for pair in in_order.windows(2) {
@@ -156,7 +156,7 @@ pub fn check_history(history: &[Write], tree: &Tree, root: &str) -> CheckResult 
     for write in in_order.iter().rev() {
         if earliest_answer < write.invoked {
             judged.violation(format!(
-                "lock: a later version was answered before this was asked for: {write:?}"
+                "lock: a later version was answered before this was requested: {write:?}"
             ));
         }
         earliest_answer = earliest_answer.min(write.returned.map_or(u64::MAX, |(at, _)| at));
@@ -198,8 +198,8 @@ mod tests {
         assert!(judged(&history, "b", 2).is_empty());
         assert!(judged(&history, "b", 3)[0].contains("version 3 after 1 acknowledged"));
         assert!(judged(&history, "", 0)[0].contains("version 0 after 1 acknowledged"));
-        assert!(judged(&history, "b", 1)[0].contains("not what was written last"));
-        assert!(judged(&history, "x", 2)[0].contains("not what was written last"));
+        assert!(judged(&history, "b", 1)[0].contains("not the last write"));
+        assert!(judged(&history, "x", 2)[0].contains("not the last write"));
         let twice = [write(1, "a", 0, Some((5, 1))), write(2, "b", 6, Some((9, 1)))];
         assert!(judged(&twice, "b", 1)[0].contains("one version"));
     }

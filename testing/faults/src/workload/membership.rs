@@ -162,19 +162,20 @@ pub fn check_history(history: &History, tree: &Tree, root: &str) -> CheckResult 
             let has_ended = member.ended.is_some_and(|at| at < look.invoked);
             judged.checked += u64::from(is_alive || has_ended);
             if is_alive && !is_there {
-                judged
-                    .violation(format!("membership: {member:?} is alive and not there at {}", look.invoked));
+                judged.violation(format!("membership: {member:?} is alive but missing at {}", look.invoked));
             }
             if has_ended && is_there {
-                judged
-                    .violation(format!("membership: {member:?} has ended and is there at {}", look.invoked));
+                judged.violation(format!(
+                    "membership: {member:?} has ended but still exists at {}",
+                    look.invoked
+                ));
             }
             if is_there && look.returned < member.invoked {
-                judged.violation(format!("membership: {member:?} is there before it was asked for"));
+                judged.violation(format!("membership: {member:?} exists before it was requested"));
             }
         }
         for stranger in look.names.iter().filter(|name| !members.contains_key(name.as_str())) {
-            judged.violation(format!("membership: {stranger} is there and was refused or never asked for"));
+            judged.violation(format!("membership: {stranger} exists but was refused or never requested"));
         }
     }
     judged
@@ -202,16 +203,16 @@ mod tests {
         );
         // Between the last reply and the reported end, both results are valid.
         assert!(judged(&member, &[(45, true)]).is_empty());
-        assert!(judged(&member, &[(20, false)])[0].contains("is alive and not there"));
-        assert!(judged(&member, &[(60, true)])[0].contains("has ended and is there"));
-        assert!(judged(&member, &[(1, true)])[0].contains("before it was asked for"));
+        assert!(judged(&member, &[(20, false)])[0].contains("is alive but missing"));
+        assert!(judged(&member, &[(60, true)])[0].contains("has ended but still exists"));
+        assert!(judged(&member, &[(1, true)])[0].contains("before it was requested"));
     }
 
     #[test]
     fn a_member_of_unknown_creation_may_be_there_or_not() {
         let member = Member { name: "a".into(), invoked: 5, created: None, alive: 30, ended: Some(50) };
         assert!(judged(&member, &[(11, false), (20, true), (60, false)]).is_empty());
-        assert!(judged(&member, &[(60, true)])[0].contains("has ended and is there"));
+        assert!(judged(&member, &[(60, true)])[0].contains("has ended but still exists"));
     }
 
     #[test]
@@ -219,9 +220,9 @@ mod tests {
         let member = Member { name: "a".into(), invoked: 5, created: Some(10), alive: 30, ended: Some(50) };
         let history = History { members: vec![member], looks: Vec::new() };
         let left = crate::workload::tests::tree(&[("/m/a", "", 0)]);
-        assert!(check_history(&history, &left, "/m").violations[0].contains("has ended and is there"));
+        assert!(check_history(&history, &left, "/m").violations[0].contains("has ended but still exists"));
         let stranger = crate::workload::tests::tree(&[("/m/b", "", 0)]);
-        assert!(check_history(&history, &stranger, "/m").violations[0].contains("never asked for"));
+        assert!(check_history(&history, &stranger, "/m").violations[0].contains("never requested"));
     }
 
     #[test]

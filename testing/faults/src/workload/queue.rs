@@ -101,7 +101,7 @@ pub fn check_history(history: &[Request], tree: &Tree, root: &str) -> CheckResul
             Request::Taken { item, name, acknowledged: true } => {
                 names.entry(item).or_default().insert(name);
                 if !taken.insert(item.as_str()) {
-                    judged.violation(format!("queue: {item} was taken twice"));
+                    judged.violation(format!("queue: {item} was dequeued twice"));
                 }
             }
             Request::Taken { item, name, acknowledged: false } => {
@@ -113,15 +113,15 @@ pub fn check_history(history: &[Request], tree: &Tree, root: &str) -> CheckResul
     for &(name, item) in &left {
         names.entry(item).or_default().insert(name);
         if taken.contains(item) {
-            judged.violation(format!("queue: {item} was taken and is there"));
+            judged.violation(format!("queue: {item} was dequeued but still exists"));
         }
     }
     for (item, names) in &names {
         if !put.contains_key(item) {
-            judged.violation(format!("queue: {item:?} is there and was refused or never asked for"));
+            judged.violation(format!("queue: {item:?} exists but was refused or never requested"));
         }
         if names.len() > 1 {
-            judged.violation(format!("queue: {item} is there more than once, as {names:?}"));
+            judged.violation(format!("queue: {item} exists more than once, as {names:?}"));
         }
     }
     let left: BTreeSet<&str> = left.iter().map(|(_, item)| *item).collect();
@@ -129,7 +129,7 @@ pub fn check_history(history: &[Request], tree: &Tree, root: &str) -> CheckResul
         judged.checked += 1;
         let is_accounted_for = left.contains(item) || taken.contains(item) || maybe_taken.contains(item);
         if let (Some(name), false) = (name, is_accounted_for) {
-            judged.violation(format!("queue: {item}, put in as {name}, is lost"));
+            judged.violation(format!("queue: {item}, enqueued as {name}, is lost"));
         }
     }
     // Names increase: each must exceed all names acknowledged before its create was sent.
@@ -172,11 +172,13 @@ mod tests {
     fn every_item_is_taken_once_or_there() {
         let history = [put("a", 0, Some((1, "q-0"))), put("b", 2, Some((3, "q-1"))), taken("a", "q-0", true)];
         assert!(judged(&history, &[("q-1", "b")]).is_empty());
-        assert!(judged(&history, &[])[0].contains("b, put in as q-1, is lost"));
-        assert!(judged(&history, &[("q-0", "a"), ("q-1", "b")])[0].contains("a was taken and is there"));
+        assert!(judged(&history, &[])[0].contains("b, enqueued as q-1, is lost"));
+        assert!(
+            judged(&history, &[("q-0", "a"), ("q-1", "b")])[0].contains("a was dequeued but still exists")
+        );
         let twice = [&history[..], &[taken("a", "q-0", true)]].concat();
-        assert!(judged(&twice, &[("q-1", "b")])[0].contains("taken twice"));
-        assert!(judged(&history, &[("q-1", "b"), ("q-2", "c")])[0].contains("never asked for"));
+        assert!(judged(&twice, &[("q-1", "b")])[0].contains("dequeued twice"));
+        assert!(judged(&history, &[("q-1", "b"), ("q-2", "c")])[0].contains("never requested"));
         // A delete that may have been carried out.
         assert!(judged(&[put("a", 0, Some((1, "q-0"))), taken("a", "q-0", false)], &[]).is_empty());
     }

@@ -139,7 +139,7 @@ pub fn check_history(history: &[Request], tree: &Tree, root: &str) -> CheckResul
     lists.push((end + 1, end + 2, children(tree, root).map(|(name, ..)| name).collect()));
     for (_, _, list) in &lists {
         for stranger in list.iter().filter(|&element| !elements.contains_key(element)) {
-            judged.violation(format!("set: {stranger} is there and was refused or never asked for"));
+            judged.violation(format!("set: {stranger} exists but was refused or never requested"));
         }
     }
     for (element, mut operations) in elements {
@@ -147,7 +147,7 @@ pub fn check_history(history: &[Request], tree: &Tree, root: &str) -> CheckResul
         for (invoked, returned, list) in &lists {
             if *returned < asked {
                 if list.contains(element) {
-                    judged.violation(format!("set: {element} is there before it was asked for"));
+                    judged.violation(format!("set: {element} exists before it was requested"));
                 }
                 continue;
             }

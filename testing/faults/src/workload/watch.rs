@@ -189,7 +189,7 @@ impl Seen {
         }
         let zxid = zxid?;
         if next.zxid().is_some_and(|next| next < zxid) {
-            return Some("what was seen after it is older");
+            return Some("the next read is older");
         }
         let first = match (self, next) {
             (
@@ -232,7 +232,7 @@ pub fn check_history(history: &BTreeMap<u32, Vec<Entry>>) -> CheckResult {
                         judged.checked += 1;
                         if before != seen {
                             judged.violation(format!(
-                                "watch: client {worker} left a watch when it saw {before:?}, and saw a change before \
+                                "watch: client {worker} set a watch when it saw {before:?}, and saw a change before \
                                  its event: {entry:?}"
                             ));
                             standing.remove(path.as_str());
@@ -248,7 +248,7 @@ pub fn check_history(history: &BTreeMap<u32, Vec<Entry>>) -> CheckResult {
                         judged.checked += 1;
                         if let Some(why) = before.contradiction(*kind, *zxid, *seen) {
                             judged.violation(format!(
-                                "watch: client {worker} left a watch when it saw {before:?}; its event, {kind} in \
+                                "watch: client {worker} set a watch when it saw {before:?}; its event, {kind} in \
                                  {zxid:x?}, does not fit {entry:?}: {why}"
                             ));
                         }
@@ -270,7 +270,7 @@ pub fn check_history(history: &BTreeMap<u32, Vec<Entry>>) -> CheckResult {
                     let is_new = |zxid| seen.zxid().is_none_or(|seen| zxid > seen);
                     if !seen.explains(*kind) || !zxid.is_none_or(is_new) {
                         judged.violation(format!(
-                            "watch: client {worker} left a watch when it saw {seen:?}, which {entry:?} does not follow"
+                            "watch: client {worker} set a watch when it saw {seen:?}, which {entry:?} does not follow"
                         ));
                     }
                     fired.insert(path, Fired { seen, kind: *kind, zxid: *zxid, loose: !certain });

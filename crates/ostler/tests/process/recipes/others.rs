@@ -74,7 +74,7 @@ fn a_semaphore_keeps_its_limit_when_a_waiter_is_deleted() {
             tokio::spawn(async move { sender.send(pool.acquire().await.unwrap()) })
         };
         begin();
-        // A contender waits first for the semaphore's lock, then for a lease.
+        // Each contender lists children twice: for the lock of the semaphore, and for a lease.
         until("it waits for a lease", async || counts.listings() == 2).await;
         let first = Lock::new(&client, "/pool/locks").contenders().await.unwrap().remove(0);
         client.delete(&first.path, Version::Any).await.unwrap();

@@ -149,7 +149,7 @@ impl Options {
                 // As in ZooKeeper's Java client, and far below any server's limit.
                 max_watches_bytes: 128 << 10,
                 seed: fastrand::u64(..),
-                plants: Default::default(),
+                plants: (),
             },
             connect_timeout: Duration::from_secs(30),
             max_queued: 64 << 10,
@@ -668,14 +668,6 @@ impl Options {
     pub fn seed(mut self, seed: u64) -> Self {
         self.config.seed = seed;
         self.seed = Some(seed);
-        self
-    }
-
-    /// Plants bugs, for the simulator.
-    #[cfg(feature = "planted")]
-    #[must_use]
-    pub fn planted(mut self, plants: ostler_types::planted::Plants) -> Self {
-        self.config.plants = plants;
         self
     }
 

@@ -15,7 +15,8 @@ mod disk_space;
 mod durability;
 mod failover;
 mod install;
-mod leftovers;
+#[cfg(any(test, feature = "simulation"))]
+mod leak_check;
 mod memory;
 mod office;
 mod removal;
@@ -25,7 +26,6 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use ostler_replication::{EntryKind, LogEntry, Nodes, Output, ProposeError, Replicator, SnapshotOffer};
 use ostler_tree::{Member, Settings, State};
-use ostler_types::planted::{Planted, Plants};
 use ostler_types::threshold::scaled;
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId, Slot, Term};
 
@@ -316,7 +316,6 @@ pub struct Core {
     woken: Vec<FrontendId>,
     effects: Vec<CoreEffect>,
     status: CoreStatus,
-    plants: Plants,
 }
 
 impl Core {
@@ -330,8 +329,7 @@ impl Core {
         now: Millis,
     ) -> Core {
         let clock = LogClock::new(&replica.state().read(), now);
-        let forgets = replica.state().read().plants().has(Planted::OldAcknowledgement);
-        let contact = Contact::new(frontends, if forgets { 0 } else { replica.nonce() }, now);
+        let contact = Contact::new(frontends, replica.nonce(), now);
         let mut core = Core {
             settings,
             known: (None, replicator.term()),
@@ -366,12 +364,8 @@ impl Core {
             woken: Vec::new(),
             effects: Vec::new(),
             status: CoreStatus::default(),
-            plants: Plants::default(),
         };
-        let state = core.replica.state().read();
-        let (applied, plants) = (state.applied_index(), state.plants());
-        drop(state);
-        (core.applied, core.plants) = (applied, plants);
+        core.applied = core.replica.state().read().applied_index();
         core.note_membership();
         if core.replicator.is_alone() {
             core.replicator.campaign();
@@ -417,9 +411,7 @@ impl Core {
         if let (Some(leader), Some(slot)) = (&mut self.leader, slot) {
             leader.expiry.interrupted(slot, now);
         }
-        if !self.plants.has(Planted::OldAcknowledgement) {
-            self.contact.forget(node);
-        }
+        self.contact.forget(node);
         self.clock.linked();
         // A linked server has a cluster.
         self.unborn.remove(&server);
@@ -464,9 +456,7 @@ impl Core {
             // Commands on the old link may be lost.
             self.pass_on_again();
         }
-        if !self.plants.has(Planted::OfferNotRepeated) {
-            self.begin_snapshot_again(node);
-        }
+        self.begin_snapshot_again(node);
     }
 
     /// A frame for `node` was dropped.

@@ -20,7 +20,6 @@ use std::num::NonZeroU32;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ostler_tree::{Command, EndCause, EndCondition};
-use ostler_types::planted::{Planted, Plants};
 use ostler_types::threshold::scaled;
 use ostler_types::{Generation, SessionId, Slot};
 
@@ -133,7 +132,6 @@ pub(crate) struct Expiry {
     unconfirmed: Option<Millis>,
     /// A server that is out of touch serves every session for so long, even if a third of its timeout is less.
     pub(crate) shortest_lease: Millis,
-    pub(crate) plants: Plants,
 }
 
 impl Expiry {
@@ -158,7 +156,6 @@ impl Expiry {
             confirmed: 0,
             unconfirmed: None,
             shortest_lease: 0,
-            plants: Plants::default(),
         }
     }
 
@@ -260,9 +257,6 @@ impl Expiry {
     pub(crate) fn observe(&mut self, now: Millis) {
         let gap = now.saturating_sub(self.last_observed);
         self.last_observed = now;
-        if self.plants.has(Planted::NoStallCredit) {
-            return;
-        }
         if gap > STALL_MS {
             if self.last_stalls.len() == STALLS_KEPT {
                 self.last_stalls.pop_front();
@@ -405,7 +399,6 @@ impl Expiry {
         out: &mut CommandBuffer,
     ) {
         let last_heard_ms = wall_ms - self.silent_ms(session, now).unwrap_or(0) as i64;
-        let cause = if self.plants.has(Planted::WrongCause) { EndCause::Closed } else { cause };
         out.push_command(&Command::EndSession { session, condition, cause, last_heard_ms, owner });
     }
 
@@ -433,7 +426,6 @@ impl Expiry {
         let mut judged_through = now;
         let granted = timeout + (timeout / 3).max(self.shortest_lease);
         match self.reports.get(&liveness.server) {
-            Some(_) if self.plants.has(Planted::NoInterruptedGrace) => {}
             Some(reports) => {
                 let out_of_touch = now.saturating_sub(reports.last) > INTERRUPTED_MS;
                 let was_interrupted =
@@ -441,7 +433,7 @@ impl Expiry {
                 if out_of_touch || was_interrupted {
                     silent_until += timeout / 3;
                 }
-                if out_of_touch && !self.plants.has(Planted::LastReportIgnored) {
+                if out_of_touch {
                     // Its client may have been answered for as long as that server had a lease, and said nothing
                     // in the last report because it paused before (found by the model, `lease`).
                     silent_until = silent_until.max(reports.last + granted);

@@ -8,7 +8,8 @@ mod growth;
 mod handshake;
 mod input;
 mod keeper;
-mod leftovers;
+#[cfg(any(test, feature = "simulation"))]
+mod leak_check;
 mod login;
 mod publication;
 mod read;

@@ -1,7 +1,6 @@
 //! What only the leader does: end silent sessions and remove idle znodes.
 
 use ostler_tree::{Command, Moment, Settings, State};
-use ostler_types::planted::Planted;
 use ostler_types::threshold::scaled;
 use ostler_types::{SessionId, Slot};
 
@@ -36,10 +35,8 @@ impl Leader {
         state: &State,
         now: Millis,
     ) -> Leader {
-        let mut expiry = Expiry::new(server, expiry, now);
-        expiry.plants = state.plants();
-        let forgets = expiry.plants.has(Planted::SessionsForgotten);
-        let next_session = state.sessions().next().map(|(session, _)| session).filter(|_| !forgets);
+        let expiry = Expiry::new(server, expiry, now);
+        let next_session = state.sessions().next().map(|(session, _)| session);
         let mut own = CommandBuffer::default();
         if state.settings() != settings {
             own.push_command(&Command::Configure(*settings));

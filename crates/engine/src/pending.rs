@@ -168,6 +168,7 @@ impl Pending {
     }
 
     /// How much of the window is used, bytes.
+    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn passed_on_bytes(&self) -> usize {
         self.passed_on_bytes
     }

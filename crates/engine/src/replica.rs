@@ -4,7 +4,8 @@
 //! until apply has judged them, even if the leader changes meanwhile.
 
 mod audited;
-mod leftovers;
+#[cfg(any(test, feature = "simulation"))]
+mod leak_check;
 pub(crate) mod put_back;
 
 use std::collections::VecDeque;
@@ -18,7 +19,6 @@ use ostler_tree::{
     Change, Command, EndCause, EndCondition, Moment, Outcome, QuotaExceeded, SecretChange, Session,
     SessionEnded, State, Verdict, Void, long,
 };
-use ostler_types::planted::Planted;
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term, WriteId, Zxid};
 
@@ -331,8 +331,7 @@ impl Replica {
         let waiter = Waiter { frontend, connection };
         // The client has given up on this connection by now. Its next connection must not lose the session to this one.
         if now.saturating_sub(received) > STALE_HANDSHAKE_MS.min(Millis::from(timeout_ms) / 3) {
-            let exists = !self.state.read().plants().has(Planted::StaleHandshakeExpired);
-            return self.refuse_session(Some(waiter), exists);
+            return self.refuse_session(Some(waiter), true);
         }
         let server = self.slot;
         match handshake {
@@ -648,9 +647,7 @@ impl Replica {
             (Outcome::Ignored(_), Some(Key::Register(server, ..))) if is_ours && server == self.slot => {
                 // Another run of this server took the number.
                 let last = state.lane(self.slot).map_or(0, |(boot, _)| boot);
-                if !state.plants().has(Planted::TakenBootAwaited) {
-                    self.register_after(last);
-                }
+                self.register_after(last);
             }
             (Outcome::Ignored(_), _) => self.refuse_session(waiter, true),
             _ => {}
@@ -717,12 +714,7 @@ impl Replica {
             ephemerals,
             paths,
         } = end;
-        let place = if state.plants().has(Planted::PlaceKept) {
-            self.attached.get(&session).copied()
-        } else {
-            self.attached.remove(&session)
-        };
-        if let Some((_, frontend)) = place {
+        if let Some((_, frontend)) = self.attached.remove(&session) {
             let closed_by = if let Some(Key::Write(id)) = key { Some(id) } else { None };
             let ended = Published::SessionEnded { session, cause, zxid, closed_by };
             self.published[frontend.0 as usize].push(ended);

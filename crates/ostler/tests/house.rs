@@ -12,8 +12,8 @@ const PURE: [&str; 7] = ["types", "wire", "tree", "engine", "replication", "node
 const PURE_PART: &str = "crates/client/src/machine";
 /// Crates that the tests of any crate may use.
 const FOR_TESTS: [&str; 2] = ["client", "testkit"];
-/// Crates with bugs that the simulator puts in, behind the feature `planted`.
-const HAVE_BUGS: [&str; 4] = ["types", "tree", "engine", "client"];
+/// Crates that have code for the simulator and for tests behind the feature `simulation`.
+const WITH_SIMULATION: [&str; 3] = ["types", "storage", "engine"];
 /// Source files of a pure crate that may use the clock and threads. They report the simulator's running time and
 /// panics, or test what a second thread sees. The simulated code does not see them.
 const MAY_ACT: [&str; 6] = [
@@ -83,66 +83,57 @@ fn features_asked(dependency: &toml::Value) -> Vec<&str> {
     features.into_iter().flatten().filter_map(toml::Value::as_str).collect()
 }
 
-/// Errors of a manifest about planted bugs. Crates with such bugs may pass the feature on to their dependencies.
-fn planted_in(name: &str, manifest: &Table) -> Vec<String> {
-    let table = |key: &str| manifest.get(key).and_then(toml::Value::as_table);
-    let mut wrong = Vec::new();
-    for (key, dependency) in
-        ["dependencies", "dev-dependencies"].iter().filter_map(|key| table(key)).flatten()
-    {
-        if own_crate(key).is_some() && features_asked(dependency).contains(&"planted") && name != "sim" {
-            wrong.push(format!("{name} asks {key} for planted bugs"));
+/// Lists the ways in which a manifest could enable the feature `simulation` outside tests, the fuzz targets and the
+/// simulator.
+fn simulation_leaks(name: &str, manifest: &Table) -> Vec<String> {
+    let table = |key: &str| manifest.get(key).and_then(toml::Value::as_table).into_iter().flatten();
+    let mut leaks = Vec::new();
+    for (key, dependency) in table("dependencies").filter(|_| !["sim", "fuzz"].contains(&name)) {
+        if key == "ostler-sim" || features_asked(dependency).contains(&"simulation") {
+            leaks.push(format!("{name} enables `simulation` through its dependency {key}"));
         }
     }
-    for (feature, turned_on) in table("features").into_iter().flatten() {
-        let turned_on = turned_on.as_array().into_iter().flatten().filter_map(toml::Value::as_str);
-        let planted = |what: &&str| *what == "planted" || what.ends_with("/planted");
-        if feature != "planted" {
-            wrong.extend(
-                turned_on.filter(planted).map(|what| format!("{name}: [features] {feature} has {what}")),
-            );
-        } else if !HAVE_BUGS.contains(&name) {
-            wrong.push(format!("{name} has no bugs to put in"));
+    for (feature, enabled) in table("features") {
+        let mut enabled = enabled.as_array().into_iter().flatten().filter_map(toml::Value::as_str);
+        if enabled.any(|other| other == "simulation" || other.ends_with("/simulation")) {
+            leaks.push(format!("{name} enables `simulation` through its feature {feature}"));
+        } else if feature == "simulation" && !WITH_SIMULATION.contains(&name) {
+            leaks.push(format!("{name} has an unexpected feature `simulation`"));
         }
     }
-    wrong
+    leaks
 }
 
 #[test]
-fn only_the_simulator_puts_bugs_in() {
-    let mut manifests: Vec<(String, PathBuf)> = manifests()
-        .into_iter()
-        .map(|manifest| (manifest.name.clone(), crate_directory(&manifest.name)))
-        .collect();
-    // A workspace of its own.
-    manifests.push(("fuzz".to_owned(), root().join("fuzz")));
-    let mut askers = 0;
-    for (name, directory) in manifests {
-        let text = read(&directory.join("Cargo.toml"));
-        askers += usize::from(text.contains(r#"features = ["planted"]"#));
-        assert_eq!(planted_in(&name, &text.parse().unwrap()), [""; 0]);
+fn the_binary_cannot_get_the_simulation_feature() {
+    let parse = |directory: &Path| read(&directory.join("Cargo.toml")).parse::<Table>().unwrap();
+    for Manifest { name, .. } in manifests() {
+        assert_eq!(simulation_leaks(&name, &parse(&crate_directory(&name))), [""; 0]);
     }
-    assert_eq!(askers, 1, "the simulator asks: is this looking in the right place?");
+    // The crates inherit the features of `[workspace.dependencies]`.
+    assert_eq!(simulation_leaks("workspace", parse(&root())["workspace"].as_table().unwrap()), [""; 0]);
+    // Under another name the simulator's manifest fails, so the check sees real manifests.
+    assert_eq!(simulation_leaks("ostler", &parse(&crate_directory("sim"))).len(), WITH_SIMULATION.len());
 }
 
 #[test]
-fn who_else_puts_bugs_in_is_noticed() {
-    let asks = "ostler-tree = { path = \"../tree\", features = [\"planted\"] }";
-    let dependency = format!("[dependencies]\n{asks}");
-    for (name, manifest, good) in [
+fn leaks_of_the_simulation_feature_are_detected() {
+    let line = "ostler-storage = { path = \"../storage\", features = [\"simulation\"] }";
+    let dependency = format!("[dependencies]\n{line}");
+    for (name, manifest, is_allowed) in [
         ("sim", dependency.as_str(), true),
-        ("engine", &dependency, false),
-        ("fuzz", &dependency, false),
-        ("engine", &format!("[dev-dependencies]\n{asks}"), false),
-        ("engine", "[features]\nplanted = [\"ostler-tree/planted\"]", true),
-        ("engine", "[features]\ndefault = [\"planted\"]", false),
-        ("engine", "[features]\nmore = [\"ostler-tree/planted\"]", false),
-        ("engine", "[features]\nmore = [\"ostler-tree?/planted\"]", false),
-        ("server", "[features]\nplanted = [\"ostler-engine/planted\"]", false),
-        ("fuzz", "[features]\nplanted = []", false),
+        ("fuzz", &dependency, true),
+        ("node", &dependency, false),
+        ("node", &format!("[dev-dependencies]\n{line}"), true),
+        ("ostler", "[dependencies]\nostler-sim = { path = \"../../testing/sim\" }", false),
+        ("engine", "[features]\nsimulation = []", true),
+        ("engine", "[features]\ndefault = [\"simulation\"]", false),
+        ("engine", "[features]\nmore = [\"ostler-types/simulation\"]", false),
+        ("engine", "[features]\nmore = [\"ostler-types?/simulation\"]", false),
+        ("server", "[features]\nsimulation = []", false),
     ] {
-        let wrong = planted_in(name, &manifest.parse().unwrap());
-        assert_eq!(wrong.is_empty(), good, "{name}: {manifest}: {wrong:?}");
+        let leaks = simulation_leaks(name, &manifest.parse().unwrap());
+        assert_eq!(leaks.is_empty(), is_allowed, "{name}: {manifest}: {leaks:?}");
     }
 }
 
@@ -214,6 +205,8 @@ fn the_arrows_between_crates_are_those_of_architecture_md() {
             dependencies.keys().filter_map(|key| own_crate(key)).map(str::to_owned).collect();
         assert_eq!(named, arrows[name], "what `{name}` names, what ARCHITECTURE.md lets it name");
         let mut reached = named.clone();
+        // A crate depends on itself to enable a feature for its integration tests.
+        reached.insert(name.clone());
         reached.extend(FOR_TESTS.map(str::to_owned));
         reached.extend(for_tests[name].iter().cloned());
         let mut waiting: Vec<String> = reached.iter().cloned().collect();
@@ -393,8 +386,11 @@ fn comments(text: &str) -> String {
 
 #[test]
 fn sections_that_comments_name_exist() {
-    let documents =
-        [("protocol", "docs/reference/protocol.md"), ("semantics", "docs/reference/semantics.md"), ("design", "ARCHITECTURE.md")];
+    let documents = [
+        ("protocol", "docs/reference/protocol.md"),
+        ("semantics", "docs/reference/semantics.md"),
+        ("design", "ARCHITECTURE.md"),
+    ];
     let mut found = 0;
     for (word, document) in documents {
         let landmarks = landmarks(document);

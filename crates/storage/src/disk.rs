@@ -1,7 +1,7 @@
 //! The few file operations that Ostler's durability rests on, as a trait, and the real disk behind it.
 //!
 //! Everything durable goes through [`Disk`], so that the simulator and the tests can put a disk underneath
-//! which tears, reorders and loses un-synced writes ([`crate::SimDisk`]). What a caller may rely on is only this:
+//! which tears, reorders and loses un-synced writes (`SimDisk`). What a caller may rely on is only this:
 //!
 //! * bytes are durable after [`DiskFile::sync_data`] returned `Ok`, not before;
 //! * a created, renamed or removed name is durable after [`Disk::sync_dir`] of its directory returned `Ok`;
@@ -28,7 +28,7 @@ pub enum OpenMode {
     CreateNew,
 }
 
-/// Where files live: the real file system ([`RealDisk`]) or a simulated one ([`crate::SimDisk`]).
+/// Where files live: the real file system ([`RealDisk`]) or a simulated one (`SimDisk`).
 ///
 /// Paths are plain names below directories that exist; no operation follows a pattern. Every method may block on
 /// the device.

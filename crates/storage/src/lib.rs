@@ -47,6 +47,7 @@ mod error;
 mod identity;
 mod log;
 mod obstacle;
+#[cfg(any(test, feature = "simulation"))]
 mod sim_disk;
 mod snapshot;
 
@@ -61,6 +62,7 @@ pub use log::{
     Space, SpareMaker, TornTail,
 };
 pub use obstacle::{Obstacle, Shortage};
+#[cfg(any(test, feature = "simulation"))]
 pub use sim_disk::{Fault, SimDisk};
 pub use snapshot::{
     IncomingSnapshot, Newest, Origin, SnapshotError, SnapshotFile, SnapshotInfo, SnapshotMeta,

@@ -4,7 +4,6 @@
 //! read what it has changed. [`State::is_settled_at`] tells them. A changed znode has the command's zxid, which is
 //! newer than the state's; after a delete the parent has it. The few changes that leave no zxid are listed.
 
-use ostler_types::planted::Planted;
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, ErrorCode, SessionId, WriteId};
 
@@ -187,7 +186,7 @@ fn multi(
         results = failed_multi(operations.len(), results.len(), error);
     }
     let mut undo = undo.unwrap_or_else(|| hold.state().tree.take_undo());
-    if failed.is_some() && !hold.state().plants().has(Planted::MultiPartly) {
+    if failed.is_some() {
         changes.truncate(noted);
         hold.state().underway = Underway::Undoing;
         while hold.state().tree.reverse_some(&mut undo, scaled(STEP)) {
@@ -264,10 +263,7 @@ fn end_session(
     evidence: Evidence,
     changes: &mut Vec<Change>,
 ) -> Outcome {
-    let mut owned = sorted_ephemerals(hold, session);
-    if hold.state().plants().has(Planted::EphemeralLeft) {
-        owned.pop();
-    }
+    let owned = sorted_ephemerals(hold, session);
     hold.state().underway = Underway::Changing;
     let mut told = Vec::new();
     for (done, &id) in owned.iter().enumerate() {

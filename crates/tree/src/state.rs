@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ostler_types::planted::{Planted, Plants};
 use ostler_types::{
     AuthId, ErrorCode, Generation, LogIndex, NodeId, Sequence, ServerId, SessionId, Slot, Term, WriteId, Zxid,
 };
@@ -45,7 +44,6 @@ pub struct State {
     pub(crate) underway: Underway,
     /// Znodes whose zxids do not tell that it changes them.
     pub(crate) unmarked: BTreeSet<ZnodeId>,
-    plants: Plants,
 }
 
 /// How far the log is applied, with its zxid and time.
@@ -108,24 +106,6 @@ impl State {
             walks: 0,
             underway: Underway::default(),
             unmarked: BTreeSet::new(),
-            plants: Plants::default(),
-        }
-    }
-
-    /// The bugs that the simulator has put in. Elsewhere there are none.
-    pub fn plants(&self) -> Plants {
-        self.plants
-    }
-
-    /// Puts bugs in. To be called when a snapshot is restored.
-    #[cfg(feature = "planted")]
-    pub fn set_plants(&mut self, plants: Plants) {
-        self.plants = plants;
-        if plants.has(Planted::QuotasForgotten) {
-            self.tree.quotas = crate::quota::QuotaPaths::default();
-        }
-        if plants.has(Planted::CleanableForgotten) {
-            self.tree.forget_cleanable();
         }
     }
 
@@ -266,19 +246,7 @@ impl State {
 
     /// Accepts a write that is the next of its session.
     pub(crate) fn judge_write(&self, id: WriteId) -> Result<(), Void> {
-        match self.sessions.judge(id) {
-            Err(void) if !self.is_void_let_through(void) => Err(void),
-            _ => Ok(()),
-        }
-    }
-
-    fn is_void_let_through(&self, void: Void) -> bool {
-        match void {
-            Void::Duplicate => self.plants.has(Planted::DuplicateApplied),
-            Void::Moved => self.plants.has(Planted::MovedApplied),
-            Void::NoSession => self.plants.has(Planted::EndedApplied),
-            Void::Gap => false,
-        }
+        self.sessions.judge(id)
     }
 
     fn refused(&mut self, id: WriteId, error: ErrorCode) -> Verdict {
@@ -367,9 +335,6 @@ impl State {
         let mut owned: Vec<(String, ZnodeId)> =
             self.tree.ephemerals(session).map(|id| (self.tree.znodes.path(id), id)).collect();
         owned.sort_unstable();
-        if self.plants.has(Planted::EphemeralLeft) {
-            owned.pop();
-        }
         let mut transaction = self.transaction(changes);
         for (path, id) in &owned {
             transaction.delete_node(path, *id);
@@ -458,7 +423,6 @@ impl State {
                 // Not `> 0`: the counter wraps (see `transaction`).
                 Owner::Container if znode.meta.cversion != 0 => true,
                 Owner::Container => never_used_ms > 0 && age_ms > never_used_ms,
-                Owner::Ttl(ttl_ms) if self.plants.has(Planted::CleanedEarly) => age_ms > ttl_ms / 4,
                 Owner::Ttl(ttl_ms) => age_ms > ttl_ms,
                 Owner::Persistent | Owner::Ephemeral(_) => false,
             }
@@ -471,7 +435,6 @@ impl State {
         Transaction {
             tree: &mut self.tree,
             settings: &self.settings,
-            plants: self.plants,
             zxid: self.position.zxid.next(),
             time_ms: self.position.time_ms,
             changes,

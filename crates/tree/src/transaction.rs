@@ -8,7 +8,6 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use ostler_types::planted::{Planted, Plants};
 use ostler_types::{
     Acl, AuthId, CreateMode, ErrorCode, EventType, NodeKind, Perms, SessionId, Stat, ZnodePath, Zxid,
 };
@@ -34,7 +33,6 @@ const SPECIAL_PATHS: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", CONFIG_
 pub(crate) struct Transaction<'t, 'c> {
     pub(crate) tree: &'t mut Tree,
     pub(crate) settings: &'t Settings,
-    pub(crate) plants: Plants,
     pub(crate) zxid: Zxid,
     /// The log's clock, Unix milliseconds.
     pub(crate) time_ms: i64,
@@ -155,9 +153,7 @@ impl Transaction<'_, '_> {
 
     /// The number that the next sequential child of `parent` gets.
     fn next_suffix(&self, parent: ZnodeId) -> SequenceSuffix {
-        let parent = self.tree.znodes.get(parent);
-        let is_planted = self.plants.has(Planted::SequenceFromChildren);
-        SequenceSuffix(if is_planted { parent.child_count() as i32 } else { parent.meta.cversion })
+        SequenceSuffix(self.tree.znodes.get(parent).meta.cversion)
     }
 
     /// Adds a znode whose creation is validated, with everything that goes with it.
@@ -242,9 +238,8 @@ impl Transaction<'_, '_> {
         expect_version(current, version)?;
 
         let (zxid, time_ms) = (self.zxid, self.time_ms);
-        let step = i32::from(!self.plants.has(Planted::VersionNotCounted));
         self.tree.set_data(path, id, data.map(Into::into), |meta| {
-            meta.version = meta.version.wrapping_add(step);
+            meta.version = meta.version.wrapping_add(1);
             meta.mzxid = zxid;
             meta.mtime = time_ms;
         });
@@ -296,13 +291,9 @@ impl Transaction<'_, '_> {
             self.tree.keep();
             return results;
         };
-        if self.plants.has(Planted::MultiPartly) {
-            self.tree.keep();
-        } else {
-            self.tree.roll_back();
-            if let Some(changes) = &mut self.changes {
-                changes.truncate(noted);
-            }
+        self.tree.roll_back();
+        if let Some(changes) = &mut self.changes {
+            changes.truncate(noted);
         }
         failed_multi(operations.len(), results.len(), error)
     }
@@ -473,7 +464,6 @@ mod tests {
             let mut transaction = Transaction {
                 tree: &mut tree,
                 settings: &Settings::default(),
-                plants: Plants::default(),
                 zxid: Zxid(zxid),
                 time_ms: 0,
                 changes: None,

@@ -120,11 +120,6 @@ impl Tree {
         self.cleanable.range(from..).copied()
     }
 
-    #[cfg(feature = "planted")]
-    pub(crate) fn forget_cleanable(&mut self) {
-        self.cleanable.clear();
-    }
-
     pub(crate) fn acl(&self, id: ZnodeId) -> &AclList {
         self.acls.list(self.znodes.get(id).meta.acl)
     }

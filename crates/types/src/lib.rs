@@ -20,7 +20,6 @@ mod ids;
 pub mod java;
 pub mod member;
 mod path;
-pub mod planted;
 mod stat;
 pub mod text;
 pub mod threshold;

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shutil
 import subprocess
 from collections import Counter
@@ -17,8 +16,6 @@ from statements import statements
 
 # Another version makes other mutants.
 TOOL_VERSION = "27.1.0"
-# Lines that ask whether one of the simulator's own bugs is put in.
-PLANTED = re.compile(r"\bPlanted::|\bplants\b|\bis_planted\b")
 
 
 @dataclass(frozen=True)
@@ -121,12 +118,10 @@ def mutants_of(crates: list[str], program: Path) -> list[Mutant]:
                 bodies[key] = Body(file, *span, found["function"]["return_type"])
                 for start, end in statements(source, *span):
                     # The whole body has a mutant already.
-                    if (start, end) != span and not PLANTED.search(source, start, end):
+                    if (start, end) != span:
                         shown = " ".join(source[start:end].split())[:100].rstrip()
                         add(file, function, f"leave out {shown}", (start, end), "", bodies[key])
             change = f"return {replacement}"
-        elif PLANTED.search(line):
-            continue
         elif found["genre"].endswith("Operator"):
             change = f"{line[: first['column'] - 1]}{replacement}{line[last['column'] - 1 :]}".strip()
         else:

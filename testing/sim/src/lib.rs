@@ -47,7 +47,7 @@ use std::time::Duration;
 
 pub use clock::Clock;
 pub use faults::{Aim, Kind, Mix, Moment, Scenario};
-pub use plant::{BUGS, Bug, Plant, RARE};
+pub use plant::{BUGS, Bug, Plant, Planted, Plants, RARE};
 pub use promises::Promise;
 pub use random::Random;
 pub use reach::Situation;

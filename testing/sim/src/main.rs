@@ -14,10 +14,10 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use ostler_sim::Planted;
 use ostler_sim::{
     Aim, Failure, Kind, Moment, Options, Outcome, Plant, RARE, Scenario, Search, run, run_printing, shrink,
 };
-use ostler_types::planted::Planted;
 use report::Summary;
 use work::{Progress, on_threads};
 

@@ -1,7 +1,8 @@
 //! Bugs that are put in on purpose, to see that they are found.
 
+mod product;
+
 use bytes::Bytes;
-use ostler_types::planted::{Planted, Plants};
 
 use ostler_engine::Persist;
 use ostler_types::{EventType, NodeId};
@@ -10,6 +11,7 @@ use ostler_wire::{ReplyHeader, WatchEvent};
 use crate::promises::peer_message::{Kind, PeerMessage};
 use crate::world::World;
 use crate::{Options, Promise, Scenario};
+pub use product::{Planted, Plants};
 
 /// A bug that is put into the servers on purpose, or a change that must do no harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -232,7 +234,6 @@ impl World {
     pub(crate) fn plant(&mut self) {
         let Some(plant) = self.options.plant else { return };
         for server in &mut self.servers {
-            server.plants = plant.inside();
             server.forgets_votes = plant == Plant::VoteForgotten;
             if plant == Plant::FastClocks {
                 server.clock.speed_up(300);
@@ -244,9 +245,6 @@ impl World {
             _ => crate::server::ELECTION_MS,
         };
         self.servers.iter_mut().for_each(|server| server.lease_ms = lease_ms);
-        if plant == Plant::OneServerDiffers && self.servers.len() > 1 {
-            self.servers[1].plants = Plants::of(Planted::SequenceFromChildren);
-        }
     }
 
     /// Panics in the middle of a run, as an unforeseen bug would.

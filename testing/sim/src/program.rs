@@ -13,7 +13,6 @@ mod wire;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ostler_types::planted::{Planted, Plants};
 use tokio::runtime::{Builder, Runtime};
 
 pub(crate) use desk::{Answer, Asked, Note, Wait};
@@ -122,7 +121,7 @@ impl World {
     fn begin_process(&mut self, program: usize) {
         let number = self.clients.len() + program;
         let servers = (0..self.servers.len()).map(system::address).collect();
-        let (now, plants) = (self.now, self.options.plant.map_or(Plants::default(), Plant::inside));
+        let now = self.now;
         let state = &mut self.programs[program];
         state.processes += 1;
         let system = System::default();
@@ -130,7 +129,7 @@ impl World {
         let asks = match self.options.plant {
             None | Some(Plant::Several(_)) => state.random.chance(50),
             // Nothing is drawn, so that the seeds stay good which are known to show other bugs.
-            Some(plant) => plant == Plant::Inside(Planted::AppliedSentAgain),
+            Some(plant) => plant == Plant::Inside(crate::Planted::AppliedSentAgain),
         };
         let settings = Settings {
             number,
@@ -139,7 +138,6 @@ impl World {
             has_successors: program % 3 != 1,
             asks,
             max_request_bytes: self.max_frame,
-            plants,
         };
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("it needs nothing of the machine");

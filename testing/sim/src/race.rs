@@ -5,8 +5,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ostler_sim::Planted;
 use ostler_sim::{Failure, Options, Plant, RARE, Scenario, Search, run};
-use ostler_types::planted::Planted;
 
 use crate::Arguments;
 use crate::work::each;

@@ -96,8 +96,6 @@ pub(crate) struct Server {
     pub(crate) copy: Option<(SimDisk, u64)>,
     /// What its lease is made of: the longest time before an election begins.
     pub(crate) lease_ms: Millis,
-    /// Bugs inside it.
-    pub(crate) plants: ostler_types::planted::Plants,
     pub(crate) bounds: Bounds,
     /// A planted bug: a new process has forgotten the vote of the last one.
     pub(crate) forgets_votes: bool,
@@ -275,7 +273,6 @@ impl Server {
             installed: None,
             copy: None,
             lease_ms: ELECTION_MS,
-            plants: Default::default(),
             bounds,
             forgets_votes: false,
             remembers_log: false,
@@ -345,7 +342,7 @@ impl Server {
     /// It refuses to start.
     pub(crate) fn run(
         &mut self,
-        mut recovered: Recovered,
+        recovered: Recovered,
         (frontends, voters): (usize, u8),
         replicated: Settings,
         (max_frame, queue_bytes): (usize, usize),
@@ -355,7 +352,6 @@ impl Server {
         let lost = LostData::find(&self.disk, &self.home().data_dir, &mut || random.number() | 1);
         let lost = lost.map_err(|error| error.to_string())?;
         let rejoin = Rejoin::new((1..=voters).map(Into::into).collect(), lost.map(|lost| lost.why));
-        recovered.state.set_plants(self.plants);
         let tail = &recovered.log_tail;
         let started_on = (tail.hard_state.term, tail.hard_state.vote.0, tail.snapshot.0);
         let mirror = tail.entries.iter().map(known).collect();

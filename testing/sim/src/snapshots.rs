@@ -218,8 +218,7 @@ impl World {
         }
         self.trouble(self.now);
         let mail = match adopted {
-            Ok(mut state) => {
-                state.set_plants(self.servers[server].plants);
+            Ok(state) => {
                 self.moment(server, Moment::Install);
                 Mail::Fetched { index: offer.index, state: Box::new(state) }
             }

@@ -7,7 +7,6 @@
 
 use std::collections::VecDeque;
 
-use ostler_types::planted::Planted;
 use ostler_types::{Generation, Xid, Zxid};
 use ostler_wire::{OpCode, Request as Frame, Response, WriteEnd, WritesInDoubt, in_doubt};
 
@@ -171,9 +170,6 @@ impl<T: Caller> Machine<T> {
         for mut request in std::mem::take(&mut self.queue) {
             match std::mem::take(&mut request.fate) {
                 Fate::InDoubt(doubt) => match doubt.end(request.op, record) {
-                    End::CarriedOutOrRefused(..) if self.config.plants.has(Planted::AppliedSentAgain) => {
-                        self.queue.push_back(request);
-                    }
                     End::CarriedOutOrRefused(zxid, answer) => {
                         let overtaken = Overtaken { as_of: Zxid(zxid.0 - 1), cause: doubt.cause };
                         overtaken.mark(&mut self.queue, &mut marked);

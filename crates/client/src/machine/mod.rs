@@ -94,7 +94,6 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ostler_types::planted::Plants;
 use ostler_types::{EventType, SessionId, Zxid};
 use ostler_wire::{OpCode, Response};
 
@@ -144,8 +143,9 @@ pub struct Config {
     pub max_watches_bytes: usize,
     /// Seed of the random source.
     pub seed: u64,
-    /// Bugs that the simulator plants.
-    pub plants: Plants,
+    /// Unused. Kept so that struct literals written for release 0.2 still compile.
+    #[doc(hidden)]
+    pub plants: (),
 }
 
 /// Something that the driver has to do.

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ostler_types::planted::Planted;
 use ostler_types::{ErrorCode, WatcherKind, Xid, Zxid};
 use ostler_wire::multi::OpResult;
 use ostler_wire::{DecodeError, OpCode, ReplyHeader, Request as Frame, Response};
@@ -157,10 +156,7 @@ impl<T: Caller> Machine<T> {
         for identity in 0..self.identities.len() {
             self.send_identity(identity);
         }
-        for mut batch in self.watches.to_arm(self.config.max_watches_bytes) {
-            if self.config.plants.has(Planted::WatchNotSetAgain) {
-                batch.watches.pop();
-            }
+        for batch in self.watches.to_arm(self.config.max_watches_bytes) {
             self.set_watches(batch);
         }
         self.ask_what_is_remembered(is_read_only);
@@ -174,10 +170,7 @@ impl<T: Caller> Machine<T> {
     fn create_ephemerals(&mut self) {
         let Phase::Serving(serving) = &self.phase else { return };
         // Read-only servers create nothing. Before any write, the outcome of the earlier ones must be known.
-        if serving.probe.is_none()
-            && serving.memory != Memory::Asked
-            && !self.config.plants.has(Planted::EphemeralNotRenewed)
-        {
+        if serving.probe.is_none() && serving.memory != Memory::Asked {
             for path in self.continuity.to_create() {
                 self.send_step(path, Step::Create);
             }
@@ -289,9 +282,7 @@ impl<T: Caller> Machine<T> {
             }
             request.sends += 1;
             let at = self.write(&request.frame);
-            let may_repeat = request.is_repeatable(self.config.retry)
-                || memory != Memory::None
-                || self.config.plants.has(Planted::WriteSentAgain);
+            let may_repeat = request.is_repeatable(self.config.retry) || memory != Memory::None;
             if !may_repeat {
                 request.forget_content();
             }
@@ -715,8 +706,7 @@ impl<T: Caller> Machine<T> {
         if let Phase::Serving(serving) = phase {
             self.drain(*serving, &cause);
         }
-        let is_told = !self.config.plants.has(Planted::LossUntold);
-        self.status.state = if is_told { State::Disconnected } else { State::Connecting };
+        self.status.state = State::Disconnected;
         self.status.server = None;
         self.status.lost = Some(cause);
         self.actions.push_back(Action::Disconnect);
@@ -734,14 +724,11 @@ impl<T: Caller> Machine<T> {
         let (mut marked, mut followed) = (0, 0);
         for (xid, in_flight) in serving.exchange.into_waiting() {
             let InFlight { what, seen, starts_at, is_poison, then, .. } = in_flight;
-            let was_sent =
-                starts_at < self.written_total && !self.config.plants.has(Planted::SentCalledUnsent);
+            let was_sent = starts_at < self.written_total;
             // All other requests are made anew on the next connection if they are needed.
             if let What::User(mut request) = what {
                 let op = request.op;
-                let is_repeatable = !is_poison
-                    && (request.is_repeatable(self.config.retry)
-                        || self.config.plants.has(Planted::WriteSentAgain));
+                let is_repeatable = !is_poison && request.is_repeatable(self.config.retry);
                 let may_repeat = keeps_writes && !is_poison && request.sends < MOST_SENDS;
                 if !was_sent {
                     request.sends -= 1;

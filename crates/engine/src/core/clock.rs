@@ -11,7 +11,6 @@
 use std::collections::BTreeMap;
 
 use ostler_tree::{Moment, State};
-use ostler_types::planted::Planted;
 use ostler_types::{NodeId, Term};
 
 use super::{Core, CoreEffect, News};
@@ -166,13 +165,7 @@ impl Core {
         let (own, links) = (self.replicator.node_id(), &self.links);
         let can_tell =
             |node| node == own || links.get(&node).is_some_and(|link| link.up && link.version >= TELLS_TIME);
-        let (mut time, off_ms) = self.clock.judge(now, wall_ms, &self.membership.voters, can_tell);
-        if self.plants.has(Planted::OwnClock) {
-            time.time_ms = wall_ms;
-        }
-        if self.plants.has(Planted::TimeStands) {
-            time.witnessed_ms = self.clock.witnessed_ms;
-        }
+        let (time, off_ms) = self.clock.judge(now, wall_ms, &self.membership.voters, can_tell);
         if off_ms.saturating_abs() > ORDINARY_MS && !std::mem::replace(&mut self.clock.is_alarmed, true) {
             self.effects.push(CoreEffect::News(News::ClockAlarm(off_ms)));
         }

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use ostler_types::planted::Planted;
 use ostler_types::{LogIndex, NodeId, SessionId};
 
 use super::Core;
@@ -130,6 +129,7 @@ impl Contact {
     }
 
     /// How many frontends wait for a barrier that no report has asked for yet.
+    #[cfg(any(test, feature = "simulation"))]
     pub(super) fn barriers(&self) -> usize {
         self.barriers.len()
     }
@@ -222,19 +222,12 @@ impl Core {
         } else {
             self.report(now);
         }
-        if self.plants.has(Planted::EarlyBarrier) {
-            let early = self.contact.reached.iter_mut();
-            let barriers: Vec<Barriers> =
-                early.map(|reached| std::mem::take(&mut reached.barriers)).collect();
-            barriers.into_iter().for_each(|barriers| self.pass_barriers(barriers));
-        }
         while let Some(front) = self.contact.reached.front() {
             if front.commit > self.applied() {
                 break;
             }
             let Reached { at, barriers, .. } = self.contact.reached.pop_front().expect("just looked at");
             if !self.status.diverged && !self.status.removed {
-                let at = if self.plants.has(Planted::LateContact) { now } else { at };
                 self.lease.renew(at);
             }
             self.pass_barriers(barriers);
@@ -309,11 +302,7 @@ impl Core {
     }
 
     /// The leader has acknowledged a report.
-    pub(super) fn take_report_ack(&mut self, mut number: u64, commit: LogIndex) {
-        if self.plants.has(Planted::OldAcknowledgement) {
-            let mut newest_first = self.contact.sent.iter().rev().map(|sent| sent.number);
-            number = newest_first.find(|&sent| sent <= number).unwrap_or(number);
-        }
+    pub(super) fn take_report_ack(&mut self, number: u64, commit: LogIndex) {
         if let Some(sent) = self.contact.acknowledged(number, commit) {
             // This was two round trips: from here to the leader, and from the leader to a majority.
             let now = self.replicator.ticks();
@@ -340,9 +329,7 @@ impl Core {
             }
             return;
         };
-        if !self.plants.has(Planted::SnapshotAnswerAwaited) {
-            self.replicator.has_applied(node, report.applied);
-        }
+        self.replicator.has_applied(node, report.applied);
         if let Some((index, digest)) = report.checkpoint {
             self.compare(node, index, digest);
         }
@@ -356,10 +343,6 @@ impl Core {
         let heard_through = sent.saturating_sub(report.heard_through_age_ms.into());
         leader.expiry.reported(server, heard_through, now);
         self.contact.counted.insert(node, report.number);
-        if self.plants.has(Planted::UnconfirmedLeader) {
-            let commit = self.replicator.committed();
-            self.send(node, &PeerFrame::ReportAck { number: report.number, commit }, false);
-        }
     }
 
     /// Reports to the leader, if it is time and there is a way to it.

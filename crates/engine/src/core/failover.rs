@@ -3,7 +3,6 @@
 use super::CoreError;
 use crate::Millis;
 use ostler_replication::PeerMessage;
-use ostler_types::planted::Planted;
 use ostler_types::{NodeId, Term};
 
 /// The servers stand for election one after the other, this far apart where answers come at once. Elsewhere they are as
@@ -26,9 +25,6 @@ impl super::Core {
     /// Plans when this server stands for election: the servers do so one after the other, so that they do not split the
     /// votes.
     pub(super) fn leader_is_gone(&mut self, leader: NodeId, now: Millis) {
-        if self.plants.has(Planted::DeadLeaderAwaited) {
-            return;
-        }
         self.replicator.leader_is_gone();
         let me = self.replicator.node_id();
         let mut voters = self.replicator.membership().voters;

@@ -2,7 +2,6 @@
 
 use ostler_replication::{PeerMessage, SnapshotOffer};
 use ostler_tree::State;
-use ostler_types::planted::Planted;
 use ostler_types::{LogIndex, NodeId};
 
 use super::{Core, CoreEffect, CoreError, News};
@@ -70,8 +69,7 @@ impl Core {
         match self.install.take() {
             Some(Install::Fetching { message, offer }) if offer.index == index => {
                 self.take_message(*message)?;
-                if self.replicator.has_taken_snapshot(index) || self.plants.has(Planted::RefusedSnapshotKept)
-                {
+                if self.replicator.has_taken_snapshot(index) {
                     self.install = Some(Install::Restored { index, state, round: None });
                 } else {
                     // The leader was deposed meanwhile, or the log has passed the snapshot. The next leader's offer may

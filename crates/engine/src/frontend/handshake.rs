@@ -1,7 +1,6 @@
 //! The way from the first bytes of a connection to its session (protocol, "Handshake"; invariant 5).
 
 use ostler_tree::{NextSecret, SecretChange, Session, State};
-use ostler_types::planted::Planted;
 use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, frame, keeper};
 use sha2::Digest as _;
@@ -109,8 +108,7 @@ impl Frontend {
         let bounds = &self.settings.session_timeout_ms;
         let timeout_ms = u32::try_from(request.timeout_ms).unwrap_or(0).clamp(*bounds.start(), *bounds.end());
         // Without a majority this server cannot open a session. The client may find another server that can.
-        let is_anytime = state.plants().has(Planted::ReadOnlyAnytime) && request.read_only == Some(true);
-        if !self.settings.lease.holds(timeout_ms, now) || is_anytime && !attach {
+        if !self.settings.lease.holds(timeout_ms, now) {
             if self.open_read_only(id, &request, timeout_ms, state, now) {
                 return;
             }
@@ -162,7 +160,7 @@ impl Frontend {
         let Checking { session, timeout_ms, mut connecting } = checking;
         let hash = hash_secret(&connecting.secret);
         let row = state.session(session);
-        match row.zip(row.and_then(|row| self.judge_secret(row, &hash, state))) {
+        match row.zip(row.and_then(|row| self.judge_secret(row, &hash))) {
             // This is judged before the session is touched. Otherwise the attempts of a client that cannot be served
             // would keep its session alive.
             Some((row, _)) if connecting.last_zxid_seen > state.last_zxid() => {
@@ -205,13 +203,13 @@ impl Frontend {
 
     /// Whether this is a secret of an existing session.
     pub(super) fn is_secret_of(&self, session: SessionId, secret: &[u8; 16], state: &State) -> bool {
-        state.session(session).and_then(|row| self.judge_secret(row, &hash_secret(secret), state)).is_some()
+        state.session(session).and_then(|row| self.judge_secret(row, &hash_secret(secret))).is_some()
     }
 
     /// Which of the session's secrets has this hash; `None` if none has.
-    fn judge_secret(&self, row: &Session, hash: &[u8; 32], state: &State) -> Option<Shown> {
+    fn judge_secret(&self, row: &Session, hash: &[u8; 32]) -> Option<Shown> {
         let is = |secret: &[u8; 32]| bool::from(secret.ct_eq(hash));
-        let is_old = is(&row.secret_hash) || state.plants().has(Planted::PasswordUnchecked);
+        let is_old = is(&row.secret_hash);
         match row.next_secret {
             NextSecret::Offered { newest, before } if is(&newest) | is(&before) => Some(Shown::New),
             NextSecret::Offered { .. } | NextSecret::Due => is_old.then_some(Shown::Old),

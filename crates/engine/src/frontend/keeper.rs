@@ -12,7 +12,6 @@ pub(super) mod znodes;
 
 use ostler_tree::State;
 use ostler_types::Xid;
-use ostler_types::planted::Planted;
 use ostler_wire::keeper::KeeperOp;
 
 use super::Frontend;
@@ -65,7 +64,7 @@ impl Frontend {
             return self.number_keeper_write(id, xid, op, body, received, state, now);
         }
         let what = || Waiting::Keeper(op, body.into());
-        if !state.plants().has(Planted::NoBarrier) && self.wait_for_barrier(id, xid, false, received, what) {
+        if self.wait_for_barrier(id, xid, false, received, what) {
             return;
         }
         self.serve_reads(id, xid, (op.nearest(), op.code(), true), body, what, received, state, now);

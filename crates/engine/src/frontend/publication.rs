@@ -1,7 +1,6 @@
 //! Turns what the replica has published into frames for the connections, in their one order (invariants 7 and 7a).
 
 use ostler_tree::{Change, EndCause, OpResult, State, Verdict};
-use ostler_types::planted::Planted;
 use ostler_types::{ErrorCode, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
@@ -54,9 +53,6 @@ impl Frontend {
                 self.stats.barriers.set(self.barriers.len() as u64);
             }
             Published::Settled => self.settled(),
-            Published::SnapshotInstalled if state.plants().has(Planted::InstallKeepsClients) => {
-                self.installs += 1;
-            }
             Published::SnapshotInstalled => {
                 for id in self.connection_ids() {
                     let phase = &self.connections[id.0 as usize].phase;
@@ -70,7 +66,6 @@ impl Frontend {
                 self.handshakes.clear();
             }
             Published::StateReplaced => self.close_read_only(ConnectionEnd::SnapshotInstalled),
-            Published::SessionMoved { .. } if state.plants().has(Planted::MovedConnectionKept) => {}
             Published::SessionMoved { session, generation } => {
                 if let Some(&id) = self.sessions.get(&session)
                     && self.connections[id.0 as usize].generation < generation
@@ -82,8 +77,6 @@ impl Frontend {
             Published::ProgramStarted { session, generation } => {
                 self.program_started(session, generation, state);
             }
-            Published::SessionEnded { closed_by: None, .. }
-                if state.plants().has(Planted::EndedConnectionKept) => {}
             Published::SessionEnded { session, cause, zxid, closed_by } => {
                 self.end_session(session, cause, zxid, closed_by, now);
             }
@@ -92,10 +85,7 @@ impl Frontend {
 
     /// A connection's barrier has passed.
     fn barrier_passed(&mut self, token: ConnToken, state: &State) {
-        let is_current = self.is_current(token)
-            || (state.plants().has(Planted::BarrierOfFormerConnection)
-                && self.connections.contains(token.id.0 as usize));
-        if !is_current || self.connections[token.id.0 as usize].end.is_some() {
+        if !self.is_current(token) || self.connections[token.id.0 as usize].end.is_some() {
             return;
         }
         let connection = &mut self.connections[token.id.0 as usize];
@@ -120,9 +110,7 @@ impl Frontend {
         for id in notified.drain(..) {
             let Some(connection) = self.connections.get_mut(id.0 as usize) else { continue };
             // The one-shot watch is used up even if the event is withheld, as in ZooKeeper.
-            let may_read = state.settings().skip_acl
-                || change.acl.allows(Perms::READ, &connection.auth)
-                || state.plants().has(Planted::UnreadableTold);
+            let may_read = state.settings().skip_acl || change.acl.allows(Perms::READ, &connection.auth);
             if connection.end.is_some() || !may_read {
                 continue;
             }

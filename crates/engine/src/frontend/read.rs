@@ -2,7 +2,6 @@
 //! of the answer in the output belong together.
 
 use ostler_tree::{State, ZnodeRef};
-use ostler_types::planted::Planted;
 use ostler_types::{ErrorCode, Perms, Stat, Xid};
 use ostler_wire::{ReplyWriter, Request};
 
@@ -70,9 +69,7 @@ impl Frontend {
             Request::GetChildren2 { path, watch } => {
                 let znode = self.readable(id, path, state)?;
                 self.watch_if(*watch, id, path, Modes::CHILD);
-                let left_out = usize::from(state.plants().has(Planted::ChildMissing));
-                let names = znode.children().skip(left_out);
-                self.begin_reply(id, xid, state).children_and_stat(names, &znode.stat());
+                self.begin_reply(id, xid, state).children_and_stat(znode.children(), &znode.stat());
             }
             Request::GetAllChildrenNumber { path } => {
                 self.readable(id, path, state)?;

@@ -7,7 +7,6 @@
 //! closes these connections, so that the clients return to their sessions or open normal ones.
 
 use ostler_tree::{EndCause, State};
-use ostler_types::planted::Planted;
 use ostler_types::{ErrorCode, SessionId, Xid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyWriter};
 
@@ -36,8 +35,7 @@ impl Frontend {
     fn is_read_only(&self, state: &State, now: Millis) -> bool {
         self.settings.read_only_mode
             && state.applied_index().0 > 0
-            && (self.settings.lease.is_cut_off(self.began, now)
-                || state.plants().has(Planted::ReadOnlyAnytime))
+            && self.settings.lease.is_cut_off(self.began, now)
     }
 
     /// Serves a client read-only if it allows that. Returns whether it does.

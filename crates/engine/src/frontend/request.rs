@@ -4,7 +4,6 @@
 use std::ops::ControlFlow;
 
 use ostler_tree::{Command, EndCause, EndCondition, Operation, State};
-use ostler_types::planted::Planted;
 use ostler_types::{AuthId, ErrorCode, Slot, Xid, Zxid};
 use ostler_wire::keeper::KeeperOp;
 use ostler_wire::multi::WriteOp;
@@ -163,8 +162,7 @@ impl Frontend {
                 if self.refuse_read_only(id, xid, op, needs_others, state, now) {
                     return;
                 }
-                let is_early_read = kind(op) == Kind::Read && state.plants().has(Planted::ReadBeforeOwnWrite);
-                if self.must_wait(id, kind(op) == Kind::Read) && !is_early_read {
+                if self.must_wait(id, kind(op) == Kind::Read) {
                     self.defer(id, xid, Waiting::Request(op, body.into()), now);
                 } else {
                     self.serve(id, xid, op, body, now, state, now);
@@ -414,9 +412,7 @@ impl Frontend {
             }
             Kind::Close => self.number_close(id, xid, received, state),
             Kind::Write => self.number_write(id, xid, op, body, received, state, now),
-            Kind::Read
-                if !state.plants().has(Planted::NoBarrier)
-                    && self.wait_for_barrier(id, xid, op == OpCode::Sync, received, waiting) => {}
+            Kind::Read if self.wait_for_barrier(id, xid, op == OpCode::Sync, received, waiting) => {}
             _ if op == OpCode::MultiRead => {
                 self.serve_reads(id, xid, (op, op.code(), false), body, waiting, received, state, now);
             }

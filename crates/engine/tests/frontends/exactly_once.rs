@@ -61,7 +61,7 @@ impl Client<'_> {
             max_reply_bytes: 1 << 20,
             max_watches_bytes: 1 << 10,
             seed: 1,
-            plants: Default::default(),
+            plants: (),
         };
         let core = Machine::new(config, Duration::from_millis(world.now));
         Client { world, core, connection: None, cuts, up: 0, down: 0, answers: Vec::new() }

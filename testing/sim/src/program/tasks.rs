@@ -7,7 +7,6 @@ mod watchers;
 use std::time::Duration;
 
 use ostler_client::{Chroot, Client, Options, ServerAddress};
-use ostler_types::planted::Plants;
 
 use super::desk::{Desk, Note};
 use super::system::System;
@@ -38,7 +37,6 @@ pub(super) struct Settings {
     /// Whether it asks the servers for the outcome of lost writes.
     pub(super) asks: bool,
     pub(super) max_request_bytes: usize,
-    pub(super) plants: Plants,
 }
 
 /// A path as the servers know it.
@@ -63,8 +61,7 @@ pub(super) async fn run(settings: Settings, system: System, desk: Desk) {
             .transport(system.clone())
             .clock(system.clone())
             .metrics(desk.clone())
-            .seed(desk.random().number())
-            .planted(settings.plants);
+            .seed(desk.random().number());
         let client = options.start_with(settings.servers.clone(), chroot.clone());
         if prepare(&client, &desk).await.is_ok() {
             // At most one of them may wait for the client's status: tokio wakes waiting tasks in random order.

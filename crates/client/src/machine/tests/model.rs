@@ -37,7 +37,7 @@ pub(super) fn config(seed: u64) -> Config {
         max_reply_bytes: 1 << 20,
         max_watches_bytes: 8,
         seed,
-        plants: Default::default(),
+        plants: (),
     }
 }
 

@@ -4,7 +4,6 @@
 //! its former sessions end at once. No other client is known by a name.
 
 use ostler_tree::State;
-use ostler_types::planted::Planted;
 use ostler_types::{CreateMode, Generation, SessionId};
 use ostler_wire::{Create, Request};
 
@@ -73,7 +72,7 @@ impl Frontend {
         generation: Generation,
         state: &State,
     ) {
-        if !self.sessions.contains_key(&session) || state.plants().has(Planted::ConnectedReplaced) {
+        if !self.sessions.contains_key(&session) {
             self.commands.push_command(&end_of_replaced(session, generation, state));
         }
     }

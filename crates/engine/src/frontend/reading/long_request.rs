@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use ostler_tree::State;
 use ostler_types::Xid;
-use ostler_types::planted::Planted;
 use ostler_wire::{OpCode, RequestHeader, frame};
 
 use super::outline::Outline;
@@ -164,10 +163,8 @@ impl Frontend {
         now: Millis,
     ) {
         let (xid, op, mut request) = (request.xid, OpCode::MultiRead, Some(request));
-        if !state.plants().has(Planted::NoBarrier) {
-            let waiting = || Waiting::LongRead(request.take().expect("it is taken once"));
-            self.wait_for_barrier(id, xid, false, received, waiting);
-        }
+        let waiting = || Waiting::LongRead(request.take().expect("it is taken once"));
+        self.wait_for_barrier(id, xid, false, received, waiting);
         let Some(LongRequest { mut outline, body, reservation, .. }) = request.map(|request| *request) else {
             return;
         };

@@ -1,8 +1,4 @@
-//! Bugs that the simulator can put into servers and clients on purpose, to check that its judges notice
-//! (`docs/internals/testing.md`).
-//!
-//! Only the simulator asks for the feature `planted`. Without it, [`Plants`] has no size and [`Plants::has`] is always
-//! `false`, so the compiler removes the bugs. With it, a state or client still has no bug unless it was given one.
+//! The planted bugs that belong into the code of servers and clients.
 
 /// One bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,11 +99,9 @@ pub enum Planted {
 /// The bugs of one server or client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Plants {
-    #[cfg(feature = "planted")]
     set: u64,
 }
 
-#[cfg(feature = "planted")]
 impl FromIterator<Planted> for Plants {
     fn from_iter<I: IntoIterator<Item = Planted>>(bugs: I) -> Plants {
         Plants { set: bugs.into_iter().fold(0, |set, bug| set | Plants::of(bug).set) }
@@ -116,22 +110,13 @@ impl FromIterator<Planted> for Plants {
 
 impl Plants {
     /// A single one.
-    #[cfg(feature = "planted")]
     pub fn of(planted: Planted) -> Plants {
         Plants { set: 1 << planted as u32 }
     }
 
     /// Whether this bug is among them.
-    #[cfg(feature = "planted")]
     #[inline]
     pub const fn has(self, planted: Planted) -> bool {
         self.set & (1 << planted as u32) != 0
-    }
-
-    /// Whether this bug is among them: no.
-    #[cfg(not(feature = "planted"))]
-    #[inline(always)]
-    pub const fn has(self, _planted: Planted) -> bool {
-        false
     }
 }

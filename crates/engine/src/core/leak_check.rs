@@ -44,7 +44,6 @@ impl Core {
             woken,
             effects,
             status: _,
-            plants: _,
         } = self;
         let sessions = replica.state().read().sessions().len();
         let expiring = leader.as_ref().map_or(sessions, |leader| leader.expiry.deadlines(0).len());

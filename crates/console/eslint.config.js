@@ -12,9 +12,9 @@ export default [
       "no-implicit-globals": "off",
       "no-restricted-properties": [
         "error",
-        { property: "innerHTML", message: "Text of users stays text." },
-        { property: "outerHTML", message: "Text of users stays text." },
-        { property: "dangerouslySetInnerHTML", message: "Text of users stays text." },
+        { property: "innerHTML", message: "Never render user data as HTML." },
+        { property: "outerHTML", message: "Never render user data as HTML." },
+        { property: "dangerouslySetInnerHTML", message: "Never render user data as HTML." },
       ],
       "no-unused-vars": ["error", { argsIgnorePattern: "^_" }],
       "no-var": "error",

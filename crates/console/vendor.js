@@ -1,11 +1,11 @@
-// Copies the libraries and fonts that the page brings along into page/vendor. With --check: fails if a copy is another one.
+// Copies the bundled libraries and fonts into page/vendor. With --check, fails if a copy differs from its package.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 
 const packages = new URL("node_modules/", import.meta.url);
 const vendor = new URL("page/vendor/", import.meta.url);
 const fonts = "@fontsource-variable/atkinson-hyperlegible";
 
-/** File in page/vendor, and the one in its package. */
+/** Maps each file in page/vendor to its source in node_modules. */
 const copies = {
   "preact.js": "preact/dist/preact.mjs",
   "hooks.js": "preact/hooks/dist/hooks.mjs",
@@ -19,7 +19,7 @@ const copies = {
 };
 
 /**
- * The file for browsers, which find other files by their addresses alone.
+ * Returns a file's contents, with bare imports rewritten to relative URLs for browsers.
  * @param {string} name
  * @returns {Buffer}
  */
@@ -38,7 +38,7 @@ for (const name of Object.keys(copies)) {
   const [wanted, file] = [copy(name), new URL(name, vendor)];
   if (!onlyChecks) writeFileSync(file, wanted);
   else if (!existsSync(file) || !readFileSync(file).equals(wanted)) {
-    console.error(`page/vendor/${name} is not that of its package: run \`npm run vendor\``);
+    console.error(`page/vendor/${name} differs from its package: run \`npm run vendor\``);
     process.exitCode = 1;
   }
 }

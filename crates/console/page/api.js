@@ -1,20 +1,20 @@
-// Questions to the server, and nothing else of the network.
+// Client for the HTTP API. All network access of the page is in this module.
 import { useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { store, useStore } from "./store.js";
 
 const base = new URL("../api/v1/", document.baseURI);
-/** Longest wait for an answer, ms. Servers that do not answer a server are given up sooner. */
+/** Request timeout, in ms. Requests between servers time out sooner. */
 const PATIENCE_MS = 15_000;
-/** Longest pause between questions to a server that is gone, ms. */
+/** Maximum delay between retries while the server is unreachable, in ms. */
 const LONGEST_PAUSE_MS = 8_000;
 
-/** Since when this server has not answered, Unix time in ms; 0: it answers. */
+/** Unix time in ms since which the server has been unreachable, or 0 if it responds. */
 export const silentSince = store(0);
-/** Grows with every login and logout: everything is asked again. */
+/** Incremented on every login and logout, which refetches all resources. */
 export const logins = store(0);
 export const loginIsOpen = store(false);
 
-/** An answer that is no success, or none at all (`status` 0). */
+/** An error response, or no response at all (`status` 0). */
 export class Failure extends Error {
   /**
    * @param {number} status
@@ -36,7 +36,7 @@ export class Failure extends Error {
 }
 
 /**
- * The address of a resource, with parameters that have a value.
+ * Returns the relative URL of a resource, omitting empty parameters.
  * @param {string} resource
  * @param {Record<string, string | number | boolean | undefined | null>} [parameters]
  */
@@ -71,28 +71,28 @@ export async function ask(resource, { method = "GET", body, signal } = {}) {
     throw new Failure(
       0,
       "no_contact",
-      "This server does not answer.",
-      isChange ? "The change may have been made or not. Look before you repeat it." : undefined,
+      "This server is not responding.",
+      isChange ? "The change may or may not have been applied. Check before you retry." : undefined,
     );
   }
   silentSince.set(0);
   const answer = await response.json().catch(() => undefined);
   if (response.ok && answer !== undefined) return answer;
-  const { code = "unclear", message = `The server answered with status ${response.status}.`, remedy } = answer?.error ?? {};
+  const { code = "unclear", message = `Unexpected response from the server: HTTP ${response.status}.`, remedy } = answer?.error ?? {};
   throw new Failure(response.status, code, message, remedy);
 }
 
 /**
  * @template T
  * @typedef {{ data?: T, error?: Failure, isOld: boolean, again: () => void }} Answer
- *   `isOld`: the data answer an earlier question
+ *   `isOld`: `data` is the response to a previous resource
  */
 
 /**
- * What the server answers, again and again while somebody looks at the page.
+ * Fetches a resource, and polls it while the page is visible.
  * @template T
- * @param {string | null} resource null: nothing is asked
- * @param {{ everyMs?: number, keep?: boolean }} [how] `keep`: show the old answer until that to a new question is there
+ * @param {string | null} resource null: no request is sent
+ * @param {{ everyMs?: number, keep?: boolean }} [how] `keep`: return the previous data until the new resource has loaded
  * @returns {Answer<T>}
  */
 export function useAnswer(resource, { everyMs = 0, keep = false } = {}) {
@@ -100,7 +100,7 @@ export function useAnswer(resource, { everyMs = 0, keep = false } = {}) {
   const [answer, setAnswer] = useState(/** @type {{ to: string | null, data?: T, error?: Failure }} */ ({ to: null }));
   const turn = useRef(() => {});
 
-  // The question goes out before the browser draws what there is.
+  // A layout effect sends the request before the browser paints.
   useLayoutEffect(() => {
     if (resource === null) return undefined;
     const leaving = new AbortController();
@@ -120,13 +120,13 @@ export function useAnswer(resource, { everyMs = 0, keep = false } = {}) {
       } catch (error) {
         if (leaving.signal.aborted) return;
         const failure = error instanceof Failure ? error : new Failure(0, "unclear", String(error));
-        // Data of a server that is gone stay on the page, which says how old they are.
+        // Keep the last data while the server is unavailable. A banner shows its age.
         const stays = failure.status === 0 || failure.status >= 500;
         if (stays) {
           failures += 1;
           pause = Math.min(Math.max(everyMs, 1_000) * failures, LONGEST_PAUSE_MS);
         } else {
-          // After a login everything is asked again.
+          // No need to poll: logging in refetches all resources.
           pause = failure.needsLogin ? 0 : everyMs;
         }
         setAnswer((old) => ({ to: resource, error: failure, data: stays && old.to === resource ? old.data : undefined }));

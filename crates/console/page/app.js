@@ -1,4 +1,4 @@
-// The frame around every view.
+// Application shell: header, navigation and routing.
 import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { render } from "./vendor/preact.js";
 import { silentSince, useAnswer } from "./api.js";
@@ -37,11 +37,11 @@ function App() {
   /** @type {Answer<WhoAmI>} */
   const { data: who } = useAnswer("whoami");
   const isSilent = useStore(silentSince) > 0;
-  // Times in other words: everything is drawn again.
+  // Re-render everything when the time zone changes.
   useStore(zone);
   const main = useRef(/** @type {HTMLElement | null} */ (null));
   const isFirst = useRef(true);
-  // Before the view is drawn: keys that come at once must go to it.
+  // Move the focus before the view is painted, so that it receives early key presses.
   useLayoutEffect(() => {
     if (isFirst.current) isFirst.current = false;
     else main.current?.focus({ preventScroll: true });
@@ -70,8 +70,8 @@ function View({ view, rest, overview }) {
 }
 
 function Nowhere() {
-  useTitle("No such page");
-  return html`<h1>There is no such page</h1><p><a href=${to("overview")}>Go to the overview</a></p>`;
+  useTitle("Page not found");
+  return html`<h1>Page not found</h1><p><a href=${to("overview")}>Go to the overview</a></p>`;
 }
 
 /** @param {{ view: string, overview?: Facts, who?: WhoAmI }} properties */
@@ -98,7 +98,7 @@ function Header({ view, overview, who }) {
 }
 
 /**
- * From what a log or a colleague says to its page.
+ * Returns the route for a znode path, session id or search text, as pasted from a log.
  * @param {string} text
  */
 function pageOf(text) {
@@ -129,10 +129,10 @@ function Jump({ isMain }) {
     field.current.value = "";
     if (text) go(pageOf(text));
   };
-  return html`<form class="jump ${isMain ? "main" : ""}" role="search" aria-label="Everywhere" onSubmit=${submit}>
+  return html`<form class="jump ${isMain ? "main" : ""}" role="search" aria-label="Global search" onSubmit=${submit}>
     <input ref=${field} type="search" spellcheck=${false} autocomplete="off"
       aria-label="Open a session by its id or client, or a znode by its path"
-      title="Press / to come here" placeholder="Session id, client, /path" />
+      title="Press / to search" placeholder="Session id, client, /path" />
   </form>`;
 }
 
@@ -145,7 +145,7 @@ function Clock() {
   }, []);
   const words = isUtc ? "UTC" : "local";
   return html`<button type="button" class="quiet clock"
-    title="Times are ${isUtc ? "UTC, as in logs" : "those of this machine"}. Click for ${isUtc ? "local time" : "UTC"}."
+    title="Times are ${isUtc ? "in UTC, as in logs" : "in your local time zone"}. Click for ${isUtc ? "local time" : "UTC"}."
     onClick=${() => zone.set(isUtc ? "local" : "utc")}>${second(Date.now())} ${words}</button>`;
 }
 
@@ -157,14 +157,14 @@ function Theme() {
   }, [now]);
   const isDark = now === "dark" || (now === "auto" && matchMedia("(prefers-color-scheme: dark)").matches);
   const next = isDark ? "light" : "dark";
-  return html`<button type="button" class="quiet theme" aria-label="Switch to ${next} colours" title="Switch to ${next} colours"
+  return html`<button type="button" class="quiet theme" aria-label="Switch to ${next} theme" title="Switch to ${next} theme"
     onClick=${() => theme.set(next)}>
     <svg viewBox="0 0 24 24" aria-hidden="true"><circle cx="12" cy="12" r="8.5" /><path d="M12 3.500a8.5 8.5 0 0 1 0 17z" /></svg>
   </button>`;
 }
 
 /**
- * The server that this page comes from is gone: say so, and where else to look.
+ * Banner shown while the server is unreachable, with links to the consoles of other servers.
  * @param {{ last?: Facts }} properties
  */
 function Silence({ last }) {
@@ -176,13 +176,13 @@ function Silence({ last }) {
   const at = (/** @type {string} */ host) => `${location.protocol}//${host}:${location.port}${location.pathname}${location.hash}`;
   return html`<div class="silence" role="alert">
     <${Sign} level="critical" />
-    <p><strong>This server has not answered since ${second(since)}.</strong> What you see is as old as that. The page goes on asking.
-      ${elsewhere.length > 0 && html` Other servers have this page too: ${elsewhere.map((host) => html` <a href=${at(host)}>${host}</a>`)}`}
+    <p><strong>This server has been unreachable since ${second(since)}.</strong> The data shown is stale. Retrying automatically.
+      ${elsewhere.length > 0 && html` Try the console on another server: ${elsewhere.map((host) => html` <a href=${at(host)}>${host}</a>`)}`}
     </p>
   </div>`;
 }
 
-/** Addresses that mean another machine to every reader. */
+/** Loopback and wildcard addresses, which are useless as links in a remote browser. */
 const LOCAL = /^(0\.0\.0\.0|\[::1?\]|127\..*|localhost)$/;
 
 render(html`<${App} />`, /** @type {HTMLElement} */ (document.getElementById("page")));

@@ -1,4 +1,4 @@
-// Changes of znodes, each confirmed with what goes with it.
+// Dialogs that edit, create and delete znodes and change their ACLs.
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { Failure, address, ask, useAnswer } from "./api.js";
 import { toBytes } from "./data.js";
@@ -24,9 +24,9 @@ export const PERMISSIONS = [
 ];
 
 /**
- * How the lines of a text end. A field for text has `\n` alone, so the others are put back when it is saved.
+ * Detects the line ending of a text. A textarea normalizes it to `\n`, so it is restored on save.
  * @param {string} text
- * @returns {"\n" | "\r\n" | undefined} undefined: now so, now so
+ * @returns {"\n" | "\r\n" | undefined} undefined: mixed line endings
  */
 function lineEnd(text) {
   if (!text.includes("\r")) return "\n";
@@ -48,17 +48,17 @@ export function Edit({ znode, close, done }) {
   });
   if (data?.is_cut) {
     return html`<${Dialog} title="Too large to edit here" close=${close}>
-      <p>The data have ${bytes(data.bytes)}. Save them as a file, and set them with <code>ostler shell</code>.</p>
+      <p>The data is ${bytes(data.bytes)}. Download it, then write the edited data with <code>ostler shell</code>.</p>
       <div class="buttons"><button type="button" onClick=${close}>Close</button></div>
     <//>`;
   }
-  return html`<${Dialog} title="Edit the data" close=${close} isWide>
+  return html`<${Dialog} title="Edit data" close=${close} isWide>
     <form onSubmit=${change.submit}>
       <p class="code"><${Name} text=${path} /></p>
-      <label class="field">${end ? "Text" : "Bytes, hexadecimal"}
+      <label class="field">${end ? "Text" : "Bytes (hex)"}
         <textarea rows="14" spellcheck=${false} value=${value} onInput=${typed(setValue)}></textarea>
       </label>
-      ${!end && !given && html`<p class="attention">Two hexadecimal digits are a byte: 00 ff 1a.</p>`}
+      ${!end && !given && html`<p class="attention">Invalid hex. Enter two digits per byte: 00 ff 1a.</p>`}
       <${Buttons} verb="Save" ...${change} close=${close} isReady=${Boolean(end || given)} />
     </form>
   <//>`;
@@ -107,16 +107,16 @@ export function Create({ znode, close, done }) {
         <input class="code" required=${!isNumbered} spellcheck=${false} value=${name} onInput=${typed(setName)} /></span>
       </label>
       <label class="check"><input type="checkbox" checked=${isNumbered}
-        onChange=${() => setNumbered(!isNumbered)} /> The server adds the next number to the name</label>
-      <${Choice} label="Kind" options=${KINDS} value=${kind} choose=${setKind} />
+        onChange=${() => setNumbered(!isNumbered)} /> Sequential (append a sequence number to the name)</label>
+      <${Choice} label="Type" options=${KINDS} value=${kind} choose=${setKind} />
       ${
         kind === "ttl" &&
-        html`<label class="field">Seconds without a change before it is deleted
+        html`<label class="field">TTL in seconds (deleted if not modified for this long)
           <input type="number" min="1" required value=${seconds} onInput=${typed(setSeconds)} />
           <small>${duration(Number(seconds) * 1_000)}</small></label>`
       }
       <label class="field">Data <textarea rows="8" spellcheck=${false} value=${text} onInput=${typed(setText)}></textarea></label>
-      <p class="note">Everybody may read and change it until you give it another ACL.</p>
+      <p class="note">The znode gets an open ACL: anyone can read and modify it until you change the ACL.</p>
       <${Buttons} verb="Create" ...${change} close=${close} />
     </form>
   <//>`;
@@ -129,7 +129,7 @@ export function Delete({ znode, close, done }) {
   const { data: subtree, error } = useAnswer(address("znode/subtree", { path }));
   const [typedName, setTypedName] = useState("");
   const [deleted, setDeleted] = useState(0);
-  // False as soon as somebody has stopped it or has left.
+  // Cleared when the user stops the deletion or leaves the dialog.
   const isWanted = useRef(true);
   useEffect(() => () => void (isWanted.current = false), []);
   const isMany = (subtree?.znodes ?? 1) > 1;
@@ -144,7 +144,7 @@ export function Delete({ znode, close, done }) {
       sum += answer.deleted;
       setDeleted(sum);
       if (answer.is_complete !== false) break;
-      if (!isWanted.current) throw new Failure(0, "stopped", `Stopped: ${several(sum, "znode")} deleted, the others are still there.`);
+      if (!isWanted.current) throw new Failure(0, "stopped", `Stopped: ${several(sum, "znode")} deleted. The rest were not deleted.`);
     }
     done();
     go(toZnode(parentOf(path)));
@@ -170,19 +170,19 @@ export function Delete({ znode, close, done }) {
   <//>`;
 }
 
-/** What goes with it. @param {{ subtree: Subtree }} properties */
+/** Summarizes the znodes and sessions that a deletion affects. @param {{ subtree: Subtree }} properties */
 function Toll({ subtree }) {
   const { path, znodes, bytes: size, ephemerals, sessions = [], examples = [], is_complete } = subtree;
   const others = examples.filter((example) => example !== path);
   return html`<div class="toll">
     <p>
-      <strong>${is_complete ? "" : "More than "}${several(znodes, "znode")}</strong> with ${bytes(size)} of data will be gone. There is no
-      way back but a backup.
+      <strong>${is_complete ? "" : "More than "}${several(znodes, "znode")}</strong> with ${bytes(size)} of data will be deleted. They can
+      be restored only from a backup.
     </p>
     ${
       ephemerals > 0 &&
-      html`<p class="attention"><strong>${several(ephemerals, "ephemeral")}</strong> of living sessions among them: their clients lose locks,
-        registrations or leaderships.
+      html`<p class="attention"><strong>${several(ephemerals, "ephemeral")}</strong> of live sessions included. Clients will lose their locks,
+        registrations or leadership.
         ${sessions.map((session) => html` <a class="code" href=${toSession(session)}>${session}</a>`)}</p>`
     }
     ${
@@ -206,7 +206,7 @@ export function EditAcl({ znode, close, done }) {
     setAcl(acl.map((entry, place) => (place === at ? { ...entry, ...part } : entry)));
   const without = (/** @type {string} */ perms, /** @type {string} */ letter) =>
     perms.includes(letter) ? perms.replace(letter, "") : perms + letter;
-  return html`<${Dialog} title="Who may do what" close=${close} isWide>
+  return html`<${Dialog} title="Edit ACL" close=${close} isWide>
     <form onSubmit=${change.submit}>
       <p class="code"><${Name} text=${znode.path} /></p>
       ${acl.map(
@@ -226,8 +226,8 @@ export function EditAcl({ znode, close, done }) {
         </fieldset>`,
       )}
       <datalist id="schemes">${SCHEMES.map((scheme) => html`<option value=${scheme} />`)}</datalist>
-      <p><button type="button" onClick=${() => setAcl([...acl, { scheme: "auth", id: "", perms: "cdrwa" }])}>Add an entry</button></p>
-      <p class="note">The scheme <code>auth</code> stands for your own identities. Children have ACLs of their own and do not change.</p>
+      <p><button type="button" onClick=${() => setAcl([...acl, { scheme: "auth", id: "", perms: "cdrwa" }])}>Add entry</button></p>
+      <p class="note">The <code>auth</code> scheme expands to your own identities. The ACLs of child znodes are not changed.</p>
       <${Buttons} verb="Save" ...${change} close=${close} isReady=${acl.every(({ perms }) => perms)} />
     </form>
   <//>`;

@@ -1,4 +1,4 @@
-// A znode's data as text, JSON or hexadecimal bytes.
+// Displays a znode's data as text, JSON or a hex dump.
 import { useMemo } from "./vendor/hooks.js";
 import { address, link } from "./api.js";
 import { bytes } from "./format.js";
@@ -8,7 +8,7 @@ import { changed, go, useRoute } from "./route.js";
 
 /** @import { Data as Given, Znode } from "./types.d.ts" */
 
-/** Most bytes shown in hexadecimal: a screenful or twenty. */
+/** Maximum number of bytes in the hex dump. */
 const MOST_HEX = 8_192;
 
 /** @param {{ znode: Znode }} properties */
@@ -16,7 +16,7 @@ export function Data({ znode }) {
   const { data, path, may } = znode;
   const route = useRoute();
   const json = useMemo(() => (data?.text && !data.is_cut ? reindent(data.text) : undefined), [data?.text]);
-  if (!may.includes("read")) return html`<p class="nothing">You may not read this znode. Its ACL below says who may.</p>`;
+  if (!may.includes("read")) return html`<p class="nothing">Permission denied: you cannot read this znode. See its ACL below.</p>`;
   if (!data) return html`<p class="nothing">No data (null).</p>`;
   if (!data.bytes) return html`<p class="nothing">Empty data.</p>`;
   /** @type {[string, string][]} */
@@ -29,21 +29,21 @@ export function Data({ znode }) {
   const choose = (/** @type {string} */ as) => go(changed(route, { as }), { replace: true });
   return html`
     <div class="tools">
-      <${Choice} label="Data as" options=${options} value=${form ?? "hex"} choose=${choose} />
+      <${Choice} label="Data format" options=${options} value=${form ?? "hex"} choose=${choose} />
       <span class="number">${bytes(data.bytes)}</span>
-      <a href=${link(address("znode/data", { path }))} download=${path.split("/").pop() || "data"}>Save as a file</a>
+      <a href=${link(address("znode/data", { path }))} download=${path.split("/").pop() || "data"}>Download</a>
     </div>
     <pre class="data" tabindex="0" aria-label="Data">${shown}</pre>
-    ${data.is_cut && html`<p class="missing">This is the beginning. Save the file to see everything.</p>`}
+    ${data.is_cut && html`<p class="missing">Truncated. Download the data to see all of it.</p>`}
   `;
 }
 
 const TOKENS = /"(?:\\.|[^"\\])*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 
 /**
- * JSON with line breaks. Numbers keep their digits, which `JSON.stringify` would round.
+ * Pretty-prints JSON. Preserves the digits of large numbers, which `JSON.stringify` would round.
  * @param {string} text
- * @returns {string | undefined} undefined: this is no JSON object or list
+ * @returns {string | undefined} undefined: the text is not a JSON object or array
  */
 function reindent(text) {
   if (!/^\s*[{[]/.test(text)) return undefined;

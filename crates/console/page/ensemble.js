@@ -1,4 +1,4 @@
-// The ensemble as a picture: its servers, who leads, who is connected, who is behind.
+// Table of the ensemble's servers with their roles, links and lag.
 import { count, duration, measure } from "./format.js";
 import { html } from "./html.js";
 import { Name } from "./parts.js";
@@ -12,11 +12,11 @@ export function Ensemble({ overview }) {
   return html`<div class="ensemble">
     <${Links} members=${members} links=${links} />
     <table>
-      <caption class="for-readers">Servers of the ensemble</caption>
+      <caption class="for-readers">Servers in the ensemble</caption>
       <thead>
-        <tr><th scope="col">Server</th><th scope="col" title="Transactions behind the newest server">Behind</th><th scope="col">Clients</th>
-          <th scope="col">Requests/s</th><th scope="col" title="From a request to its answer: mean and longest">Latency</th>
-          <th scope="col">Version</th><th scope="col">Up for</th></tr>
+        <tr><th scope="col">Server</th><th scope="col" title="Transactions behind the most up-to-date server">Lag</th><th scope="col">Clients</th>
+          <th scope="col">Requests/s</th><th scope="col" title="Request latency: average and maximum">Latency</th>
+          <th scope="col">Version</th><th scope="col">Uptime</th></tr>
       </thead>
       <tbody>
         ${members.map((member) => {
@@ -29,12 +29,12 @@ export function Ensemble({ overview }) {
 }
 
 /**
- * What a server is, or what is wrong with it.
+ * Returns a server's role if it is serving, and its state otherwise.
  * @param {{ state?: Member["state"], mode?: string, role: string }} member
  */
 export function stateOf({ state, mode, role }) {
   if (state === "serving") return mode ?? role;
-  return { not_serving: "not serving", connected: "connected", unreachable: "no answer" }[state ?? "unreachable"];
+  return { not_serving: "not serving", connected: "connected", unreachable: "unreachable" }[state ?? "unreachable"];
 }
 
 /** @type {Record<Member["state"], string>} */
@@ -48,7 +48,7 @@ function Row({ member, now, isThis }) {
     <th scope="row">
       <span class="node ${serves ? stateOf(member) : state}" aria-hidden="true">${id}</span>
       <span class="name"><span class="for-readers">Server ${id},</span>
-        <strong>${stateOf(member)}</strong>${isThis && html`<small> · this page</small>`}
+        <strong>${stateOf(member)}</strong>${isThis && html`<small> · this server</small>`}
         <small class="address"><${Name} text=${address ?? ""} /></small>
       </span>
     </th>
@@ -60,7 +60,7 @@ function Row({ member, now, isThis }) {
   </tr>`;
 }
 
-/** Lag from which a server is worth a look: a moment's writes are always on their way. */
+/** Lag above which a server is highlighted. Some lag is normal, because writes are always in flight. */
 const BEHIND = 10_000;
 
 /** @param {{ member: Member, now: number }} properties */
@@ -69,19 +69,19 @@ function Figures({ member, now }) {
   const shown = (/** @type {number | undefined} */ value, /** @type {(value: number) => unknown} */ format) =>
     value === undefined ? "–" : format(value);
   const clients = (/** @type {number} */ value) => html`<a href=${to("sessions", { server: id })}>${count(value)}</a>`;
-  const latency = (/** @type {number} */ value) => html`${measure(value)} ms <small>to ${measure(latency_max_ms ?? 0)}</small>`;
+  const latency = (/** @type {number} */ value) => html`avg ${measure(value)} ms, <small>max ${measure(latency_max_ms ?? 0)} ms</small>`;
   return html`
-    <td data-name="behind" class=${lag > BEHIND ? "attention" : ""}>${count(lag)}</td>
+    <td data-name="lag" class=${lag > BEHIND ? "attention" : ""}>${count(lag)}</td>
     <td data-name="clients">${shown(connections, clients)}</td>
     <td data-name="req/s">${shown(received_per_s, measure)}</td>
     <td data-name="latency">${shown(latency_avg_ms, latency)}</td>
     <td data-name="version">${version ?? "–"}</td>
-    <td data-name="up">${shown(up_since_ms, (since) => duration(now - since))}</td>
+    <td data-name="uptime">${shown(up_since_ms, (since) => duration(now - since))}</td>
   `;
 }
 
 /**
- * Arcs between the rows. Those of the leader carry the log.
+ * Draws the links between servers as arcs. The leader's links, which replicate the log, are emphasized.
  * @param {{ members: Member[], links: Link[] }} properties
  */
 function Links({ members, links }) {
@@ -91,7 +91,7 @@ function Links({ members, links }) {
   const arcs = links.flatMap(({ from, to, connected }) => {
     const [a, b] = [place.get(from), place.get(to)];
     if (a === undefined || b === undefined || a === b) return [];
-    // Of a server that is gone, all links are: one of them says so.
+    // All links of an unreachable server are down. Draw only its link to the leader.
     if (!connected && leader !== undefined && from !== leader && to !== leader && (isGone(from) || isGone(to))) return [];
     const [y1, y2] = [a * 100 + 50, b * 100 + 50];
     const depth = 100 - 100 * (1 - 0.66 ** Math.abs(a - b)) * 1.25;

@@ -1,19 +1,19 @@
-// Numbers and times as people read them.
+// Formatting of numbers, durations and times.
 import { choice } from "./store.js";
 
-/** `utc`, as in logs and in the commands' output, or `local`. */
+/** Display time zone: `utc`, as in logs and CLI output, or `local`. */
 export const zone = choice("zone", "utc");
 
-// Nothing here uses Intl: to load it takes a browser as long as all the rest of the page.
+// Intl is avoided because loading it takes as long as loading the rest of the page.
 
 /** @param {number} value */
 export const count = (value) => String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ",");
 
-/** Two digits. @param {number} value */
+/** Rounds to two significant digits. @param {number} value */
 const fine = (value) => (Math.abs(value) < 1e-6 ? "0" : String(Number(value.toPrecision(2))));
 
 /**
- * A measured number: two digits are enough below ten.
+ * Formats a measurement: two significant digits below ten, a whole number otherwise.
  * @param {number} value
  */
 export const measure = (value) => (Math.abs(value) < 10 ? fine : count)(value);
@@ -51,10 +51,10 @@ export function duration(ms) {
   return `${Math.floor(seconds / size)} ${name}${rest ? ` ${rest} ${partName}` : ""}`;
 }
 
-/** Minutes by which the zone that is chosen is ahead of UTC at this time. @param {number} ms */
+/** Returns the UTC offset of the selected zone at the given time, in minutes. @param {number} ms */
 const ahead = (ms) => (zone.value === "utc" ? 0 : -new Date(ms).getTimezoneOffset());
 
-/** A date whose UTC fields are those of the zone that is chosen. @param {number} ms */
+/** Returns a date whose UTC fields show the time in the selected zone. @param {number} ms */
 const inZone = (ms) => new Date(ms + ahead(ms) * 60_000);
 
 /** @param {number} ms */
@@ -80,7 +80,7 @@ const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "
 const DAYS = ["Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"];
 
 /**
- * The time of the day, and the day if it is another one than today.
+ * Formats the time of day, with the date unless it is today.
  * @param {number} ms
  * @param {(ms: number) => string} [clock]
  */
@@ -91,7 +91,7 @@ export function moment(ms, clock = second) {
 /** @param {number} ms */
 export const exactly = (ms) => `${full(ms)} · ${duration(Date.now() - ms)} ago`;
 
-/** @param {string} cause a cause of `ostler session explain` */
+/** @param {string} cause a cause as reported by `ostler session explain` */
 export const causeInWords = (cause) => CAUSES[cause]?.words ?? cause.replaceAll("_", " ");
 
 /** @param {string} cause */
@@ -99,17 +99,17 @@ export const sideOf = (cause) => CAUSES[cause]?.side ?? "other";
 
 /** @type {Record<string, { words: string, side: "client" | "server" | "other" }>} */
 const CAUSES = {
-  alive: { words: "alive", side: "other" },
-  silent: { words: "silent", side: "client" },
+  alive: { words: "live", side: "other" },
+  silent: { words: "heartbeat overdue", side: "client" },
   disconnected: { words: "disconnected", side: "client" },
   closed_by_client: { words: "closed by its client", side: "other" },
-  killed_by_operator: { words: "ended by an operator", side: "other" },
-  client_silent: { words: "client or network went silent", side: "client" },
-  client_gone: { words: "client went away", side: "client" },
-  client_late: { words: "client came back too late", side: "client" },
-  client_misbehaved: { words: "client misbehaved", side: "client" },
-  server_stalled: { words: "server stood still", side: "server" },
+  killed_by_operator: { words: "killed by an operator", side: "other" },
+  client_silent: { words: "heartbeats stopped", side: "client" },
+  client_gone: { words: "client disconnected", side: "client" },
+  client_late: { words: "client reconnected too late", side: "client" },
+  client_misbehaved: { words: "client error", side: "client" },
+  server_stalled: { words: "server stalled", side: "server" },
   server_stopped: { words: "server stopped", side: "server" },
-  server_cut_off: { words: "server was cut off", side: "server" },
+  server_cut_off: { words: "server lost quorum", side: "server" },
   unknown: { words: "unknown", side: "other" },
 };

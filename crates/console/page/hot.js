@@ -1,4 +1,4 @@
-// What keeps the servers busy.
+// Hot spots view: the znodes and clients that cause the most load.
 import { useAnswer } from "./api.js";
 import { bytes, count, measure, several } from "./format.js";
 import { html } from "./html.js";
@@ -22,13 +22,13 @@ export function Hot() {
     <${Trouble} error=${error} again=${again} />
     <div class="rankings">
       <${Ranking} name="Busiest znodes" unit="requests/s" rows=${busiest(data.busiest_paths)} />
-      <${Ranking} name="Slowest znodes" unit="mean time to the answer" rows=${slowest(data.slowest_paths)} />
+      <${Ranking} name="Slowest znodes" unit="average latency" rows=${slowest(data.slowest_paths)} />
       <${Ranking} name="Busiest clients" unit="requests/s" rows=${clients(data)} />
       <${Ranking} name="Most watched znodes" unit="watchers" rows=${watched(data)} />
       <${Ranking} name="Largest subtrees" unit=${subtrees ? html`znodes, <${Moment} at=${subtrees.at_ms} />` : "znodes"}
         rows=${largest(data)} />
     </div>
-    <p class="note">Znodes and clients are those of the last 10 to 20 seconds.</p>
+    <p class="note">Request rates and latencies cover the last 10 to 20 seconds.</p>
     <${Missing} list=${data.no_answer} />
   `;
 }
@@ -37,7 +37,7 @@ export function Hot() {
 const znode = (path) => html`<a class="code path" href=${toZnode(path)}><${Name} text=${path} /></a>`;
 
 /**
- * Figures as shares of the largest.
+ * Builds ranking rows, each with its size as a fraction of the largest.
  * @template T
  * @param {T[]} list
  * @param {(some: T) => number} size
@@ -53,7 +53,7 @@ function ranked(list, size, row) {
 const requests = ({ reads_per_s, writes_per_s }) => reads_per_s + writes_per_s;
 
 /** @param {HotPath} path */
-const split = ({ reads_per_s, writes_per_s }) => `${measure(reads_per_s)} read, ${measure(writes_per_s)} written`;
+const split = ({ reads_per_s, writes_per_s }) => `${measure(reads_per_s)} reads, ${measure(writes_per_s)} writes`;
 
 /** @param {HotPath[]} paths */
 const busiest = (paths) =>
@@ -68,7 +68,7 @@ const slowest = (paths) =>
       key: path.path,
       what: znode(path.path),
       figure: `${measure(path.latency_avg_ms ?? 0)} ms`,
-      more: `longest ${measure(path.latency_max_ms ?? 0)} ms`,
+      more: `max ${measure(path.latency_max_ms ?? 0)} ms`,
     }),
   );
 
@@ -81,7 +81,7 @@ const clients = ({ busiest_clients: list }) =>
       key: `${session} ${address}`,
       what: session ? html`<a class="code" href=${toSession(session)}>${address}</a>` : html`<span class="code">${address}</span>`,
       figure: measure(received_per_s),
-      more: `server ${server}${queued ? `, ${count(queued)} waiting` : ""}`,
+      more: `server ${server}${queued ? `, ${count(queued)} queued` : ""}`,
     }),
   );
 

@@ -1,4 +1,4 @@
-// One place from which every module takes what it draws with.
+// The `html` template tag, bound to Preact, that all modules render with.
 import { h } from "./vendor/preact.js";
 import htm from "./vendor/htm.js";
 

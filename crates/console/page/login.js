@@ -1,4 +1,4 @@
-// The user's identity, and logging in.
+// Current user, login and logout.
 import { useState } from "./vendor/hooks.js";
 import { ask, loginIsOpen, logins } from "./api.js";
 import { html } from "./html.js";
@@ -15,7 +15,7 @@ export function Login({ who }) {
   const isOpen = useStore(loginIsOpen);
   const [error, setError] = useState(/** @type {Failure | undefined} */ (undefined));
   const leave = () => ask("logout", { method: "POST" }).then(() => logins.set(logins.value + 1), setError);
-  // Of the super user there is no more than the scheme.
+  // The super user's identity has a scheme but no id.
   const name = who?.identities.find(({ scheme, id }) => scheme !== "ip" && id)?.id ?? (who?.is_super ? "super" : "logged in");
   return html`
     ${
@@ -27,7 +27,7 @@ export function Login({ who }) {
     ${isOpen && html`<${Form} hasSasl=${who?.logins.includes("sasl") ?? false} />`}
     ${
       error &&
-      html`<${Dialog} title="You are still logged in" close=${() => setError(undefined)}>
+      html`<${Dialog} title="Logout failed" close=${() => setError(undefined)}>
         <${Trouble} error=${error} />
         <div class="buttons"><button type="button" onClick=${() => setError(undefined)}>Close</button></div>
       <//>`
@@ -47,8 +47,8 @@ function Form({ hasSasl }) {
   return html`<${Dialog} title="Log in" close=${close}>
     <form onSubmit=${change.submit}>
       <p>
-        As the super user, as one in <code>ostler.admins</code>, or as a user whom ACLs of znodes name.
-        ${hasSasl && " Users of the servers' JAAS file log in here too."}
+        Log in as the super user, a user in <code>ostler.admins</code>, or a user named in znode ACLs.
+        ${hasSasl && " Users in the servers' JAAS file can also log in."}
       </p>
       <label class="field">User <input autocomplete="username" required value=${user} onInput=${typed(setUser)} /></label>
       <label class="field">Password

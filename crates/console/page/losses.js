@@ -1,4 +1,4 @@
-// When sessions were lost, how many and why: one look.
+// Chart and list of lost sessions by time and cause.
 import { useState } from "./vendor/hooks.js";
 import { address, useAnswer } from "./api.js";
 import { causeInWords, count, duration, minute, moment, several, sideOf, zone } from "./format.js";
@@ -10,7 +10,7 @@ import { go, to, toSession } from "./route.js";
 /** @import { LossEvent, Losses as Lost, OneSession } from "./types.d.ts" */
 
 const HOUR = 3_600_000;
-/** Hours, and their names in the choice and in a sentence. @type {[string, string, string][]} */
+/** Time ranges: hours, selector label, and wording in the headline. @type {[string, string, string][]} */
 const SPANS = [
   ["1", "1 h", "hour"],
   ["6", "6 h", "6 hours"],
@@ -18,24 +18,24 @@ const SPANS = [
   ["72", "3 days", "3 days"],
 ];
 const HEIGHT = 132;
-/** Room for labels above the bars, and for the times below them. */
+/** Margins for the labels above the bars and the time axis below them. */
 const [TOP, BOTTOM] = [26, 22];
-/** As many in a column are no high one. */
+/** Minimum of the vertical scale, so that a few losses do not draw a tall bar. */
 const FEW = 20;
 const SIDES = /** @type {const} */ (["server", "client", "other"]);
-const SIDE_NAMES = { server: "because of a server", client: "because of the client or its network", other: "other causes" };
+const SIDE_NAMES = { server: "server fault", client: "client or network fault", other: "other causes" };
 
 /**
- * Sessions that ended in this time.
+ * Returns the route that lists the sessions lost in a time range.
  * @param {{ from_ms: number, until_ms: number, network?: string }} when
  */
 const toSessions = ({ from_ms, until_ms, network }) =>
   to("sessions", { show: "lost", from_ms: Math.floor(from_ms), until_ms: Math.ceil(until_ms), network });
 
-/** @param {{ isMain?: boolean }} properties `isMain`: the view is about this */
+/** @param {{ isMain?: boolean }} properties `isMain`: always show the chart, even without losses */
 export function Losses({ isMain = false }) {
   const [hours, setHours] = useState("24");
-  // The server's own default is one question for everybody.
+  // Omit `from_ms` for the default range, so that all consoles send the same request.
   const step = HOUR / 60;
   const from = hours === "24" ? undefined : Math.floor((Date.now() - Number(hours) * HOUR) / step) * step;
   /** @type {Answer<Lost>} */
@@ -50,7 +50,7 @@ export function Losses({ isMain = false }) {
   return html`<section class="losses" aria-label="Lost sessions">
     <header>
       <h2>${headline(losses, span)}</h2>
-      <${Choice} label="Time" options=${SPANS} value=${hours} choose=${setHours} />
+      <${Choice} label="Time range" options=${SPANS} value=${hours} choose=${setHours} />
     </header>
     ${(losses.total > 0 || isMain) && html`<${Bars} losses=${losses} />`}
     <${Events} losses=${losses} />
@@ -63,9 +63,9 @@ export function Losses({ isMain = false }) {
  * @param {string} span
  */
 function headline({ total, events }, span) {
-  if (!total) return `No session was lost in the last ${span}`;
-  const lost = `${several(total, "session")} ${total === 1 ? "was" : "were"} lost in the last ${span}`;
-  return events.some(({ is_over }) => !is_over) ? `${lost}, and it goes on` : lost;
+  if (!total) return `No sessions lost in the last ${span}`;
+  const lost = `${several(total, "session")} lost in the last ${span}`;
+  return events.some(({ is_over }) => !is_over) ? `${lost} (ongoing)` : lost;
 }
 
 /** @param {{ losses: Lost }} properties */
@@ -86,13 +86,13 @@ function Events({ losses }) {
       (hidden > 0 || others > 0) &&
       html`<p class="more">
         ${hidden > 0 && html`<button type="button" class="quiet" onClick=${() => showAll(true)}>${several(hidden, "more event")}</button>`}
-        ${others > 0 && html`<a href=${toSessions(losses)}>${several(others, "session")} ended one by one</a>`}
+        ${others > 0 && html`<a href=${toSessions(losses)}>${several(others, "isolated session")} lost</a>`}
       </p>`
     }
   `;
 }
 
-/** So long ago is still a reason to look, ms. */
+/** Events more recent than this are expanded by default, in ms. */
 const RECENT = 2 * HOUR;
 
 /** @param {{ event: LossEvent }} properties */
@@ -102,18 +102,18 @@ function Event({ event }) {
   const took = until_ms - from_ms;
   const [example] = examples;
   return html`<li>
-    <p class="when"><${Moment} at=${from_ms} />${took >= 1_000 && html`<small>within ${duration(took)}</small>`}</p>
+    <p class="when"><${Moment} at=${from_ms} />${took >= 1_000 && html`<small>over ${duration(took)}</small>`}</p>
     <div class="what">
       <p><span class="side ${sideOf(cause)}"></span>${" "}<a href=${toSessions(event)}><bdi>${summary}</bdi></a></p>
       <small>
-        ${ephemerals > 0 && `${several(ephemerals, "ephemeral znode")} vanished with them`}
+        ${ephemerals > 0 && `${several(ephemerals, "ephemeral znode")} deleted`}
         ${ephemerals > 0 && servers.length > 0 && " · "}
         ${servers.length > 0 && `${servers.length === 1 ? "server" : "servers"} ${servers.join(", ")}`}
       </small>
       ${
         example &&
         html`<button type="button" class="quiet" aria-expanded=${String(isOpen)} onClick=${() => setOpen(!isOpen)}>
-          Why, and what to do
+          Cause and remedy
         </button>`
       }
       ${example && isOpen && html`<${Example} id=${example} />`}
@@ -122,26 +122,26 @@ function Event({ event }) {
   </li>`;
 }
 
-/** The server explains single sessions: one speaks for all that ended with it. @param {{ id: string }} properties */
+/** Shows the diagnosis of one session as an example, because the server diagnoses only single sessions. @param {{ id: string }} properties */
 function Example({ id }) {
   /** @type {Answer<OneSession>} */
   const { data, error } = useAnswer(`sessions/${encodeURIComponent(id)}`);
   if (!data) return html`<${Waiting} error=${error} />`;
   return html`<p class="example">
-    One of them, <a class="code" href=${toSession(id)}>${id}</a>:${" "}
+    Example session <a class="code" href=${toSession(id)}>${id}</a>:${" "}
     <${Name} text=${data.diagnosis.explanation} />
   </p>`;
 }
 
-/** Is it over, and are they back? @param {{ event: LossEvent }} properties */
+/** Shows whether an event is ongoing and the number of clients that reconnected. @param {{ event: LossEvent }} properties */
 function Outcome({ event: { is_over, returned, sessions } }) {
   const back =
     returned === undefined
       ? ""
       : returned >= sessions
-        ? "all clients are back"
-        : `${count(returned)} of ${count(sessions)} clients are back`;
-  return html`<p class="state"><span class=${is_over ? "over" : "now"}>${is_over ? "Over" : "Goes on"}</span> <small>${back}</small></p>`;
+        ? "all clients reconnected"
+        : `${count(returned)} of ${count(sessions)} clients reconnected`;
+  return html`<p class="state"><span class=${is_over ? "over" : "now"}>${is_over ? "Ended" : "Ongoing"}</span> <small>${back}</small></p>`;
 }
 
 /** @param {{ losses: Lost }} properties */
@@ -152,7 +152,7 @@ function Bars({ losses }) {
   const x = (/** @type {number} */ ms) => ((ms - from_ms) / (until_ms - from_ms)) * width;
   const sums = points.map(({ causes }) => Object.values(causes).reduce((sum, number) => sum + number, 0));
   const most = Math.max(...sums, FEW);
-  const room = HEIGHT - TOP - BOTTOM;
+  const plotHeight = HEIGHT - TOP - BOTTOM;
   const floor = HEIGHT - BOTTOM;
   const column = Math.max(x(from_ms + every_ms) - 1, 2.5);
   const shown = under === null ? undefined : points[under];
@@ -163,7 +163,7 @@ function Bars({ losses }) {
     const pieces = SIDES.map((side) => {
       const number = Object.entries(causes).reduce((sum, [cause, some]) => sum + (sideOf(cause) === side ? some : 0), 0);
       if (!number) return null;
-      const size = Math.max((number / most) * room, 2);
+      const size = Math.max((number / most) * plotHeight, 2);
       height += size;
       return html`<rect class=${side} x=${x(at_ms)} y=${floor - height} width=${column} height=${size} />`;
     });
@@ -183,7 +183,7 @@ function Bars({ losses }) {
             html`<g class="tick"><path d="M${x(at)} ${TOP}V${floor + 4}" /><text x=${x(at)} y=${HEIGHT - 4}>${text}</text></g>`,
         )}
         <path class="ground" d="M0 ${floor + 0.5}H${width}" />
-        ${bars} ${labels(losses, sums, x, width, (sum) => floor - Math.max((sum / most) * room, 2))}
+        ${bars} ${labels(losses, sums, x, width, (sum) => floor - Math.max((sum / most) * plotHeight, 2))}
       </svg>`
     }
     <figcaption>
@@ -206,11 +206,11 @@ const causesOf = (causes) =>
 /** @param {{ until: number, floor: number }} properties */
 const Unknown = ({ until, floor }) => html`<g class="unknown">
   <rect x="0" y=${TOP} width=${until} height=${floor - TOP} />
-  ${until > 170 && html`<text x="8" y=${TOP + 18}>nothing is known of this time</text>`}
+  ${until > 170 && html`<text x="8" y=${TOP + 18}>no data for this period</text>`}
 </g>`;
 
 /**
- * Times below the bars.
+ * Returns the ticks of the time axis.
  * @param {number} from
  * @param {number} until
  * @param {number} width
@@ -229,7 +229,7 @@ function hours(from, until, width) {
 }
 
 /**
- * The largest losses have their time and number above them, as far as there is room.
+ * Labels the tallest bars with their count and time, skipping labels that would overlap.
  * @param {Lost} losses
  * @param {number[]} sums
  * @param {(ms: number) => number} x

@@ -1,4 +1,4 @@
-// The servers of the ensemble, and changing them.
+// Members view: lists, adds and removes servers.
 import { useState } from "./vendor/hooks.js";
 import { ask, useAnswer } from "./api.js";
 import { LEVELS, stateOf } from "./ensemble.js";
@@ -23,7 +23,7 @@ export function Members() {
   return html`
     <header class="title">
       <h1>Members</h1>
-      <button type="button" disabled=${!isIdle} onClick=${() => setDialog("add")}>Add a server</button>
+      <button type="button" disabled=${!isIdle} onClick=${() => setDialog("add")}>Add server</button>
     </header>
     <p class="lead">${majority(members)}</p>
     ${!may_change && why_not && html`<p class="note"><${Name} text=${why_not} /></p>`}
@@ -43,18 +43,18 @@ export function Members() {
               <strong>The last change failed at <${Moment} at=${last.ended_ms} />.</strong> ${last.error.message} ${last.error.remedy}
             </span>
           </p>`
-        : html`<p class="note">The last change was complete at <${Moment} at=${last.ended_ms} />.</p>`)
+        : html`<p class="note">The last change completed at <${Moment} at=${last.ended_ms} />.</p>`)
     }
     ${
       members.length > 0
         ? html`<table class="list members">
-            <thead><tr><th scope="col">Server</th><th scope="col">State</th><th scope="col">Configuration</th><th scope="col">Behind</th>
-            <th><span class="for-readers">Changes</span></th></tr></thead>
+            <thead><tr><th scope="col">Server</th><th scope="col">State</th><th scope="col">Configuration</th><th scope="col">Lag</th>
+            <th><span class="for-readers">Actions</span></th></tr></thead>
             <tbody>
               ${members.map((member) => html`<${Row} key=${member.id} member=${member} remove=${canRemove && (() => setDialog(member))} />`)}
             </tbody>
           </table>`
-        : html`<p class="nothing">This server runs alone and has no members.</p>`
+        : html`<p class="nothing">This is a standalone server, not part of an ensemble.</p>`
     }
     ${dialog === "add" && html`<${Add} ...${properties} />`}
     ${typeof dialog === "object" && html`<${Remove} ...${properties} member=${dialog} />`}
@@ -69,21 +69,21 @@ function Row({ member, remove }) {
     <th scope="row"><span class="node ${serves ? (mode ?? role) : state}">${id}</span></th>
     <td class="name"><strong>${stateOf(member)}</strong></td>
     <td class="code line"><${Name} text=${line ? `server.${id}=${line}` : "–"} /></td>
-    <td data-name="behind">${lag === undefined ? "–" : count(lag)}</td>
+    <td data-name="lag">${lag === undefined ? "–" : count(lag)}</td>
     <td>${remove && html`<button type="button" class="quiet" onClick=${remove} aria-label="Remove server ${id}">Remove…</button>`}</td>
   </tr>`;
 }
 
 /**
- * How many may fail.
+ * Describes the quorum size and failure tolerance of a membership.
  * @param {{ role: string }[]} members
  */
 function majority(members) {
   const voters = members.filter(({ role }) => role === "participant").length;
   const spare = Math.floor((voters - 1) / 2);
   if (voters < 1) return "";
-  const who = spare ? several(spare, "server") : "no server";
-  return `${several(voters, "participant")}: a majority is ${Math.floor(voters / 2) + 1}, so ${who} may fail.`;
+  const tolerated = spare ? several(spare, "failure") : "no failures";
+  return `${several(voters, "participant")}: quorum is ${Math.floor(voters / 2) + 1}, so the ensemble tolerates ${tolerated}.`;
 }
 
 /** @param {{ data: Facts, close: () => void, again: () => void }} properties */
@@ -104,9 +104,9 @@ function Add({ data, close, again }) {
     html`<label class="field">${words}
       <input type="number" min="1" max="65535" required value=${ports[name]} onInput=${typed((value) => setPorts({ ...ports, [name]: value }))} />
     </label>`;
-  return html`<${Dialog} title="Add a server" close=${close} isWide>
+  return html`<${Dialog} title="Add server" close=${close} isWide>
     <form onSubmit=${change.submit}>
-      <p>Start the new server first, with the present members and itself in its configuration. It joins, catches up, and then counts.</p>
+      <p>Start the new server first, with the current members and itself in its configuration. It becomes a member once it has caught up.</p>
       <div class="entry">
         <label class="field">Server id <input type="number" required value=${id} onInput=${typed(setId)} /></label>
         <label class="field wide">Host name or address <input class="code" required value=${host}
@@ -137,8 +137,8 @@ function Remove({ data, member, close, again }) {
   return html`<${Dialog} title="Remove server ${id}?" close=${close}>
     <form onSubmit=${change.submit}>
       <p>
-        Its clients move to the other servers and keep their sessions, if their connection strings name others.
-        ${mode === "leader" && " It leads now: another server takes over."}
+        Its clients fail over and keep their sessions, provided that their connection strings list other servers.
+        ${mode === "leader" && " It is the current leader, so another server will take over."}
       </p>
       <p><strong>${majority(rest)}</strong></p>
       <${Buttons} verb="Remove server ${id}" isGrave ...${change} close=${close} />

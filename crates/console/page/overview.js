@@ -1,4 +1,4 @@
-// What is wrong, in one sentence, and how the ensemble is.
+// Overview: health summary, lost sessions, servers and recent metrics.
 import { html } from "./html.js";
 import { Ensemble } from "./ensemble.js";
 import { bytes, count } from "./format.js";
@@ -12,7 +12,7 @@ import { to } from "./route.js";
 /** @param {{ overview: Facts }} properties */
 export function Overview({ overview }) {
   const { health, members } = overview;
-  useTitle(health.level === "ok" ? "All is well" : health.summary);
+  useTitle(health.level === "ok" ? "Healthy" : health.summary);
   return html`
     <${Verdict} health=${health} />
     <${Losses} />
@@ -22,7 +22,7 @@ export function Overview({ overview }) {
         <${Ensemble} overview=${overview} />
       </section>
       <section>
-        <h2>The last ten minutes</h2>
+        <h2>Last 10 minutes</h2>
         <${Rates} overview=${overview} />
       </section>
     </div>

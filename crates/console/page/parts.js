@@ -1,4 +1,4 @@
-// Small parts that every view is made of.
+// Components and hooks shared by all views.
 import { useEffect, useLayoutEffect, useId, useRef, useState } from "./vendor/hooks.js";
 import { loginIsOpen } from "./api.js";
 import { exactly, moment } from "./format.js";
@@ -8,11 +8,11 @@ import { html } from "./html.js";
 /** @import { Content } from "./html.js" */
 /** @import { NoAnswer } from "./types.d.ts" */
 
-/** Characters that nobody sees, or that turn text around: they are named instead. */
+/** Invisible and bidirectional control characters, which are shown as escapes. */
 const HIDDEN = /([\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u{e000}-\u{f8ff}]|^ | $)/u;
 
 /**
- * Text of users, as it is.
+ * Renders user-supplied text verbatim, with invisible characters escaped.
  * @param {{ text: string }} properties
  */
 export function Name({ text }) {
@@ -32,7 +32,7 @@ export function Moment({ at }) {
 }
 
 /**
- * The form tells the state, not only the colour.
+ * Status icon. Each level has its own shape as well as its own colour.
  * @param {{ level: string }} properties
  */
 export function Sign({ level }) {
@@ -45,7 +45,7 @@ export function Sign({ level }) {
 }
 
 /**
- * Why there is nothing to see, and what to do about it.
+ * Shows an error with its remedy, and a button to log in or retry.
  * @param {{ error?: Failure, again?: () => void, children?: Content }} properties
  */
 export function Trouble({ error, again, children }) {
@@ -53,24 +53,24 @@ export function Trouble({ error, again, children }) {
   return html`<div class="trouble" role="alert">
     <p><strong><${Name} text=${error.message} /></strong> ${error.remedy && html`<${Name} text=${error.remedy} />`} ${children}</p>
     ${error.needsLogin && html`<button type="button" onClick=${() => loginIsOpen.set(true)}>Log in</button>`}
-    ${again && !error.needsLogin && html`<button type="button" onClick=${again}>Try again</button>`}
+    ${again && !error.needsLogin && html`<button type="button" onClick=${again}>Retry</button>`}
   </div>`;
 }
 
 /** @param {{ list?: NoAnswer[] }} properties */
 export function Missing({ list = [] }) {
   if (!list.length) return null;
-  const who = list.map(({ server, error }) => `server ${server}: ${error}`).join("; ");
-  return html`<p class="missing">Not all servers answered, and some of what they know may be missing (${who}).</p>`;
+  const failures = list.map(({ server, error }) => `server ${server}: ${error}`).join("; ");
+  return html`<p class="missing">Results may be incomplete: some servers did not respond (${failures}).</p>`;
 }
 
 /**
- * In the place of an answer: why it does not come, or that it will. That is said only to those who wait longer than a moment (style.css).
+ * Placeholder for data that has not loaded: the error, or a loading message that appears after a delay (style.css).
  * @param {{ error?: Failure, again?: () => void }} properties
  */
 export function Waiting({ error, again }) {
   if (error) return html`<${Trouble} error=${error} again=${again} />`;
-  return html`<p class="waiting" role="status">Asking the server…</p>`;
+  return html`<p class="waiting" role="status">Loading…</p>`;
 }
 
 /** @param {{ text: string, what: string }} properties */
@@ -80,14 +80,14 @@ export function Copy({ text, what }) {
     const timer = isDone ? setTimeout(() => setDone(false), 1_500) : 0;
     return () => clearTimeout(timer);
   }, [isDone]);
-  // Browsers let pages copy only over HTTPS or from this machine.
+  // The clipboard API is available only over HTTPS or on localhost.
   if (!navigator.clipboard) return null;
   const copy = () => navigator.clipboard.writeText(text).then(() => setDone(true));
   return html`<button type="button" class="quiet" onClick=${copy} aria-label="Copy ${what}">${isDone ? "Copied" : "Copy"}</button>`;
 }
 
 /**
- * A choice of one.
+ * A group of radio buttons.
  * @param {{ label: string, options: [string, string][], value: string, choose: (value: string) => void }} properties
  */
 export function Choice({ label, options, value, choose }) {
@@ -105,7 +105,7 @@ export function Choice({ label, options, value, choose }) {
 }
 
 /**
- * A question that must be answered first.
+ * A modal dialog.
  * @param {{ title: string, close: () => void, children: Content, isWide?: boolean }} properties
  */
 export function Dialog({ title, close, children, isWide = false }) {
@@ -117,17 +117,17 @@ export function Dialog({ title, close, children, isWide = false }) {
     dialog?.showModal();
     return () => {
       isLeaving.current = true;
-      // Gives the focus back to where it was.
+      // Closing restores the previous focus.
       dialog?.close();
     };
   }, []);
   const closed = () => {
     if (isLeaving.current) return;
     close();
-    // Browsers close a dialog at the second Escape, whether it may go or not.
+    // Browsers close a dialog on the second Escape even if the cancel event was prevented, so reopen it.
     setTimeout(() => isLeaving.current || box.current?.open || box.current?.showModal());
   };
-  // The part that has opened the dialog decides whether it closes now.
+  // The component that opened the dialog decides whether it closes.
   const cancel = (/** @type {Event} */ event) => {
     event.preventDefault();
     close();
@@ -139,22 +139,22 @@ export function Dialog({ title, close, children, isWide = false }) {
 }
 
 /**
- * The buttons below a form, and why it has failed.
+ * A form's error message and its cancel and submit buttons.
  * @param {{ verb: string, error?: Failure, isBusy: boolean, close: () => void, back?: string, isGrave?: boolean, isReady?: boolean }} properties
- *   `back`: what the way back is called, if there is one while the change is under way
+ *   `back`: label of the cancel button; if set, the button stays enabled while the request is in flight
  */
 export function Buttons({ verb, error, isBusy, close, back, isGrave = false, isReady = true }) {
   return html`
     <${Trouble} error=${error} />
     <div class="buttons">
       <button type="button" disabled=${isBusy && !back} onClick=${close}>${back ?? "Cancel"}</button>
-      <button type="submit" class=${isGrave ? "grave" : "main"} disabled=${isBusy || !isReady}>${isBusy ? "Under way…" : verb}</button>
+      <button type="submit" class=${isGrave ? "grave" : "main"} disabled=${isBusy || !isReady}>${isBusy ? "Working…" : verb}</button>
     </div>
   `;
 }
 
 /**
- * A change that the server is asked for, once at a time.
+ * Submits a change and tracks its state. Ignores submissions while one is in flight.
  * @param {() => Promise<unknown>} change
  */
 export function useChange(change) {
@@ -175,7 +175,7 @@ export function useChange(change) {
 }
 
 /**
- * What is typed, for a setter.
+ * Returns an input handler that passes the field's value to `set`.
  * @param {(value: string) => void} set
  */
 export const typed = (set) => (/** @type {{ currentTarget: { value: string } }} */ event) => set(event.currentTarget.value);
@@ -188,7 +188,7 @@ export function useTitle(title) {
 }
 
 /**
- * The width of an element, which drawings need.
+ * Tracks the width of an element, for sizing charts.
  * @returns {[import("./vendor/preact.js").RefObject<HTMLElement | null>, number]}
  */
 export function useWidth() {

@@ -1,4 +1,4 @@
-// The last ten minutes as curves, with the present value in large.
+// Charts of the last ten minutes, each with its current value.
 import { useEffect, useState } from "./vendor/hooks.js";
 import { useAnswer } from "./api.js";
 import { count, measure, second } from "./format.js";
@@ -39,7 +39,7 @@ export function Rates({ overview }) {
     <${Curve} ...${shared} name="Requests" unit="/s" of="requests" format=${measure} />
     <${Curve} ...${shared} name="Writes" unit="/s" of="writes" format=${measure} />
     <${Curve} ...${shared} name="Latency" unit=" ms" of="latency" format=${measure}
-      hint=${rates.fsync_p99_ms === undefined ? undefined : `disk ${measure(rates.fsync_p99_ms)} ms`} />
+      hint=${rates.fsync_p99_ms === undefined ? undefined : `fsync p99 ${measure(rates.fsync_p99_ms)} ms`} />
     <${Curve} ...${shared} name="Clients" unit="" of="clients" format=${count} />
   </div>`;
 }
@@ -48,11 +48,11 @@ export function Rates({ overview }) {
 const known = (values) => values.filter((value) => typeof value === "number");
 /** @param {(number | null | undefined)[]} values */
 const sum = (values) => (known(values).length ? known(values).reduce((all, value) => all + value, 0) : null);
-/** Every server carries out every write. @param {(number | null | undefined)[]} values */
+/** Maximum, used for the write rate because every server applies every write. @param {(number | null | undefined)[]} values */
 const most = (values) => (known(values).length ? Math.max(...known(values)) : null);
 
 /**
- * The mean of all requests.
+ * Returns the mean latency, weighted by request rate.
  * @param {(number | null | undefined)[]} latencies
  * @param {(number | null | undefined)[]} requests
  */
@@ -68,7 +68,7 @@ function mean(latencies, requests) {
 }
 
 /**
- * The servers' figures at the same times, as one.
+ * Aggregates the servers' samples into one point per timestamp.
  * @param {History} history
  * @returns {Point[]}
  */
@@ -137,7 +137,7 @@ function Curve({ name, unit, of, format, hint, points, under, point }) {
     <figcaption>
       <span>${name}</span>
       <strong>${shown === null ? "–" : format(shown)}<small>${unit}</small></strong>
-      <small class="hint">${at >= 0 ? second(points[at]?.at ?? 0) : (hint ?? `most ${format(highest)}`)}</small>
+      <small class="hint">${at >= 0 ? second(points[at]?.at ?? 0) : (hint ?? `max ${format(highest)}`)}</small>
     </figcaption>
     ${
       width > 0 &&
@@ -153,7 +153,7 @@ function Curve({ name, unit, of, format, hint, points, under, point }) {
 }
 
 /**
- * Parts without a gap.
+ * Splits a series into segments at missing values.
  * @param {Point[]} points
  * @param {Exclude<keyof Point, "at">} of
  */

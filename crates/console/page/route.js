@@ -1,4 +1,4 @@
-// The address of the page says what it shows, so that it can be sent to a colleague: #/sessions?state=ended
+// Hash routing. The URL encodes the view's state, so it can be shared: #/sessions?state=ended
 import { address } from "./api.js";
 import { store, useStore } from "./store.js";
 
@@ -30,7 +30,7 @@ function decode(text) {
 /** @returns {Route} */
 export const useRoute = () => read(useStore(here));
 
-/** What the page shows at this moment, for those who have waited. */
+/** Returns the current route, for callbacks whose captured route may be stale. */
 export const presentRoute = () => read(here.value);
 
 /**
@@ -44,7 +44,7 @@ export function to(view, parameters) {
 }
 
 /**
- * The present address with other parameters.
+ * Returns the URL of `route` with some parameters changed.
  * @param {Route} route
  * @param {Parameters} changes
  */
@@ -55,7 +55,7 @@ export function changed(route, changes) {
 
 /**
  * @param {string} address
- * @param {{ replace?: boolean }} [how] `replace`: the present address is not worth a step back
+ * @param {{ replace?: boolean }} [how] `replace`: replace the current history entry instead of adding one
  */
 export function go(address, { replace = false } = {}) {
   if (replace) {
@@ -66,7 +66,7 @@ export function go(address, { replace = false } = {}) {
   }
 }
 
-/** @param {string} path that somebody may have typed, with a slash at its end */
+/** @param {string} path may have trailing slashes if the user typed it */
 export const toZnode = (path) => to("tree", { path: path.replace(/(.)\/+$/, "$1") });
 /** @param {string} session */
 export const toSession = (session) => to(`sessions/${encodeURIComponent(session)}`);

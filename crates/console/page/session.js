@@ -1,4 +1,4 @@
-// The life of one session: what happened, why, and what to do about it.
+// Session detail view: diagnosis and timeline.
 import { useState } from "./vendor/hooks.js";
 import { ask, useAnswer } from "./api.js";
 import { causeInWords, duration, several, sideOf } from "./format.js";
@@ -26,7 +26,7 @@ export function Session({ id }) {
     ${back}
     <article class="session">
       <header>
-        <h1><span class="code">${id}</span> <${Copy} text=${id} what="the session's id" /></h1>
+        <h1><span class="code">${id}</span> <${Copy} text=${id} what="session id" /></h1>
         <p class="fate">
           <span class="side ${side}"></span>${" "}<strong>${fate(life, diagnosis.cause)}</strong>
           ${end && html`, <${Moment} at=${end.at_ms} />`}
@@ -34,19 +34,19 @@ export function Session({ id }) {
       </header>
       <div class="beside">
         <section class="why">
-          <h2>${end ? "Why" : "How it is"}</h2>
+          <h2>${end ? "Cause" : "Status"}</h2>
           <p class="explanation"><${Name} text=${diagnosis.explanation} /></p>
           <${Facts} session=${data} />
           ${
             life.state === "live" &&
             may_end &&
-            html`<button type="button" class="grave" onClick=${() => setEnding(true)}>End this session…</button>`
+            html`<button type="button" class="grave" onClick=${() => setEnding(true)}>Kill session…</button>`
           }
           <${Trouble} error=${error} />
           <${Missing} list=${data.no_answer} />
         </section>
         <section>
-          <h2>Its life</h2>
+          <h2>Timeline</h2>
           <${Timeline} life=${life} events=${events} />
         </section>
       </div>
@@ -61,7 +61,7 @@ export function Session({ id }) {
  */
 function fate({ state, end }, cause) {
   const words = causeInWords(cause);
-  if (state === "live") return cause === "alive" ? "Alive" : `Alive, but ${words}`;
+  if (state === "live") return cause === "alive" ? "Live" : `Live: ${words}`;
   if (end?.cause !== "expired") return sentence(words);
   return cause === "unknown" ? "Expired" : `Expired: ${words}`;
 }
@@ -79,7 +79,7 @@ function Facts({ session }) {
     <dt>Connections</dt><dd>${life.attached}</dd>
     ${
       ephemerals > 0 &&
-      html`<dt>${life.end ? "Vanished with it" : "Its ephemerals"}</dt>
+      html`<dt>${life.end ? "Deleted ephemerals" : "Ephemerals"}</dt>
         <dd>${paths.map((path) => html`<a class="code path" href=${toZnode(path)}><${Name} text=${path} /></a>`)}
           ${others > 0 && (paths.length ? `and ${several(others, "other")}` : several(others, "znode"))}</dd>`
     }
@@ -97,10 +97,10 @@ const AFTER = {
   ended: "over",
 };
 /** @type {Record<string, string>} */
-const STATE_WORDS = { connected: "connected", away: "without a connection", silent: "of silence", over: "" };
+const STATE_WORDS = { connected: "connected", away: "disconnected", silent: "without a heartbeat", over: "" };
 
 /**
- * Events, and between them the state that the session was in.
+ * Lists the events, with the session's state between each pair.
  * @param {{ life: Life, events: LifeEvent[] }} properties
  */
 function Timeline({ life, events }) {
@@ -108,7 +108,7 @@ function Timeline({ life, events }) {
   let state = "connected";
   return html`<ol class="timeline">
     ${all.map((event, at) => {
-      // A server that stands still changes nothing about the connection.
+      // A server stall does not change the connection state.
       state = AFTER[event.kind] ?? state;
       const next = all[at + 1]?.at_ms ?? (life.state === "live" ? life.now_ms : undefined);
       const passed = next === undefined ? 0 : next - event.at_ms;
@@ -125,14 +125,14 @@ function Timeline({ life, events }) {
   </ol>`;
 }
 
-/** A state that lasted so long has more room. */
+/** States that last longer than this get more vertical space. */
 const LONG_MS = 600_000;
 
 /** @param {string} text */
 const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /**
- * Where an open connection fell silent, that is an event too.
+ * Adds a "last heartbeat" event if the session expired while its connection was open.
  * @param {Life} life
  * @param {LifeEvent[]} events
  */
@@ -141,7 +141,7 @@ function withSilence({ end }, events) {
   const heard = end.last_heard_ms ?? end.at_ms - end.silent_ms;
   const isLost = events.some(({ kind, at_ms }) => kind === "disconnected" && at_ms >= heard && at_ms <= end.at_ms);
   if (isLost) return events;
-  return [...events, { at_ms: heard, kind: "heard", text: "last heard" }].sort((a, b) => a.at_ms - b.at_ms);
+  return [...events, { at_ms: heard, kind: "heard", text: "last heartbeat" }].sort((a, b) => a.at_ms - b.at_ms);
 }
 
 /** @param {{ session: OneSession, close: () => void, done: () => void }} properties */
@@ -155,26 +155,26 @@ function End({ session, close, done }) {
   const { ephemerals, ephemeral_paths: paths = [] } = session;
   const others = (ephemerals ?? 0) - paths.length;
   const peer = life.connections.at(-1)?.peer;
-  return html`<${Dialog} title="End this session?" close=${close}>
+  return html`<${Dialog} title="Kill this session?" close=${close}>
     <form onSubmit=${change.submit}>
       <p>
-        Its client${peer && html` at <span class="code">${peer}</span>`} is told that its session has expired. It must open a new one.
+        Its client${peer && html` at <span class="code">${peer}</span>`} will see its session expire and must open a new one.
       </p>
       ${
         ephemerals === undefined
-          ? html`<p>Its ephemeral znodes are deleted: locks, registrations and leaderships that depend on them pass to others.</p>`
+          ? html`<p>Its ephemeral znodes will be deleted, releasing any locks, registrations and leadership that depend on them.</p>`
           : ephemerals === 0
             ? html`<p>It has no ephemeral znodes.</p>`
             : html`<p>
-                  <strong>${several(ephemerals, "ephemeral znode")} will be deleted</strong>, with the locks, registrations and
-                  leaderships that depend on them:
+                  <strong>${several(ephemerals, "ephemeral znode")} will be deleted</strong>, releasing any locks, registrations and
+                  leadership that depend on them:
                 </p>
                 <ul class="goes">
                   ${paths.map((path) => html`<li class="code"><${Name} text=${path} /></li>`)}
                   ${others > 0 && html`<li>and ${several(others, "other")}</li>`}
                 </ul>`
       }
-      <${Buttons} verb="End the session" isGrave ...${change} close=${close} />
+      <${Buttons} verb="Kill session" isGrave ...${change} close=${close} />
     </form>
   <//>`;
 }

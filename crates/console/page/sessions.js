@@ -1,4 +1,4 @@
-// The live and the ended sessions. The server searches, filters and sorts them.
+// List of live and ended sessions. Searching, filtering and sorting happen on the server.
 import { useEffect, useState } from "./vendor/hooks.js";
 import { address, useAnswer } from "./api.js";
 import { count, duration, moment, several } from "./format.js";
@@ -12,7 +12,7 @@ import { changed, go, presentRoute, toSession, useRoute } from "./route.js";
 /** @import { Session, Sessions as Page } from "./types.d.ts" */
 
 const ROWS = 100;
-/** Parameters of the address that leave sessions out. */
+/** URL parameters that filter the list. */
 const FILTERS = ["text", "server", "network", "from_ms", "until_ms"];
 /** @type {Record<string, { words: string, state: string, cause?: string }>} */
 const SHOWN = {
@@ -33,12 +33,12 @@ export function Sessions() {
   /** @type {Answer<Page>} */
   const { data, error, isOld, again } = useAnswer(
     address("sessions", { state: of.state, cause: of.cause, ...filters, sort, limit: ROWS, offset: offset || undefined }),
-    // A list of 20,000 is work for every server.
+    // Poll rarely: listing 20,000 sessions loads every server.
     { everyMs: 30_000, keep: true },
   );
   useTitle(show === "live" ? "Sessions" : `Sessions: ${of.words.toLowerCase()}`);
   const options = Object.entries(SHOWN).map(([value, { words }]) => /** @type {[string, string]} */ ([value, words]));
-  // A time makes sense for ended sessions alone.
+  // Time filters apply only to ended sessions.
   const choose = (/** @type {string} */ next) => {
     const times = next === "live" ? { from_ms: null, until_ms: null } : {};
     go(changed(route, { show: next, offset: null, ...times }));
@@ -46,9 +46,9 @@ export function Sessions() {
   return html`
     <h1 class="for-readers">Sessions</h1>
     <${Losses} isMain />
-    <section aria-label="List of sessions">
+    <section aria-label="Session list">
       <div class="tools">
-        <${Choice} label="Which sessions" options=${options} value=${show} choose=${choose} />
+        <${Choice} label="Session state" options=${options} value=${show} choose=${choose} />
         <${Search} route=${route} />
         <p class="number" role="status">${data && several(data.total, "session")}</p>
       </div>
@@ -69,7 +69,7 @@ function Search({ route }) {
   useEffect(() => setText(given), [given]);
   useEffect(() => {
     if (text === given) return undefined;
-    // The server is asked when the typing pauses.
+    // Debounce: send the request when typing pauses.
     const timer = setTimeout(() => go(changed(presentRoute(), { text, offset: null }), { replace: true }), 250);
     return () => clearTimeout(timer);
   }, [text]);
@@ -77,7 +77,7 @@ function Search({ route }) {
     value=${text} onInput=${typed(setText)} />`;
 }
 
-/** Filters that came with the address, each with a way out. @param {{ route: Route }} properties */
+/** Shows the active URL filters, each with a link that removes it. @param {{ route: Route }} properties */
 function Filters({ route }) {
   const { parameters } = route;
   const [from, until] = [Number(parameters.get("from_ms")), Number(parameters.get("until_ms"))];
@@ -95,7 +95,7 @@ function Filters({ route }) {
   return html`<ul class="filters" aria-label="Filters">
     ${filters.map(
       ([words, without]) => html`<li key=${words}>
-        ${words} <a href=${changed(route, { ...without, offset: null })} aria-label="Without: ${words}">×</a>
+        ${words} <a href=${changed(route, { ...without, offset: null })} aria-label="Remove filter: ${words}">×</a>
       </li>`,
     )}
   </ul>`;
@@ -108,19 +108,19 @@ function Table({ page, show, sort, route, isOld }) {
   if (!page.sessions.length) {
     const isFiltered = FILTERS.some((name) => route.parameters.has(name));
     const rest = changed(route, { ...Object.fromEntries(FILTERS.map((name) => [name, null])), offset: null });
-    const none = `No ${show === "live" || show === "lost" ? `${show} ` : ""}session`;
+    const none = `No ${show === "live" || show === "lost" ? `${show} ` : ""}sessions`;
     if (!isFiltered) return html`<p class="nothing">${none}.</p>`;
-    return html`<p class="nothing">${none} fits these filters. <a href=${rest}>Show all</a></p>`;
+    return html`<p class="nothing">${none} match these filters. <a href=${rest}>Show all</a></p>`;
   }
   const head = { route, sort };
   const isLive = show === "live";
   return html`<table class="list sessions ${isOld ? "old" : ""}">
     <thead>
       <tr>
-        <${Head} ...${head} by="since" name=${isLive ? "Since" : show === "all" ? "Since, or ended" : "Ended"} />
+        <${Head} ...${head} by="since" name=${isLive ? "Opened" : show === "all" ? "Opened or ended" : "Ended"} />
         <${Head} ...${head} by="session" name="Session" />
         <${Head} ...${head} by="peer" name="Client" />
-        ${!isLive && html`<${Head} ...${head} by="cause" name="End" />`}
+        ${!isLive && html`<${Head} ...${head} by="cause" name="Cause" />`}
         <${Head} ...${head} by="ephemerals" name="Ephemerals" />
         <${Head} ...${head} by="server" name="Server" />
         <${Head} ...${head} by="timeout" name="Timeout" />
@@ -162,13 +162,13 @@ function Row({ session: it, isLive }) {
 /** @param {{ page: Page, route: Route }} properties */
 function Pages({ page, route }) {
   const { offset, total, sessions } = page;
-  const turn = (/** @type {number} */ at, /** @type {string} */ words, /** @type {boolean} */ isThere) =>
+  const pageLink = (/** @type {number} */ at, /** @type {string} */ words, /** @type {boolean} */ isThere) =>
     isThere
       ? html`<a class="button" href=${changed(route, { offset: at || null })}>${words}</a>`
       : html`<span class="button" aria-disabled="true">${words}</span>`;
   return html`<nav class="pages" aria-label="Pages">
-    ${turn(Math.max(offset - ROWS, 0), "Previous", offset > 0)}
+    ${pageLink(Math.max(offset - ROWS, 0), "Previous", offset > 0)}
     <span>${count(offset + 1)} to ${count(offset + sessions.length)} of ${count(total)}</span>
-    ${turn(offset + ROWS, "Next", offset + ROWS < total)}
+    ${pageLink(offset + ROWS, "Next", offset + ROWS < total)}
   </nav>`;
 }

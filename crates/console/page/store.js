@@ -1,4 +1,4 @@
-// Values that several parts of the page show, and the few that this browser remembers.
+// Observable values shared between components, some of them persisted in localStorage.
 import { useEffect, useState } from "./vendor/hooks.js";
 
 /**
@@ -26,7 +26,7 @@ export function store(value) {
 }
 
 /**
- * The value now; the component is drawn again when it changes.
+ * Returns the store's value, and re-renders the component when it changes.
  * @template T
  * @param {Store<T>} from
  * @returns {T}
@@ -44,7 +44,7 @@ export function useStore(from) {
 }
 
 /**
- * A choice that this browser remembers, if it may.
+ * Returns a store that is persisted in localStorage, if that is available.
  * @param {string} name
  * @param {string} otherwise
  * @returns {Store<string>}
@@ -55,14 +55,14 @@ export function choice(name, otherwise) {
   try {
     remembered = localStorage.getItem(key);
   } catch {
-    // Without storage the choice lasts as long as the page.
+    // Without localStorage the value lasts until the page is reloaded.
   }
   const it = store(remembered ?? otherwise);
   it.readers.add(() => {
     try {
       localStorage.setItem(key, it.value);
     } catch {
-      // As above.
+      // The value is not persisted if localStorage is unavailable.
     }
   });
   return it;

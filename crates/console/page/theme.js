@@ -1,7 +1,7 @@
-// Runs before anything is drawn, so that a dark room stays dark.
+// Applies the saved theme before the first paint, to avoid a flash of the wrong theme.
 try {
   const chosen = localStorage.getItem("ostler.theme");
   if (chosen === "dark" || chosen === "light") document.documentElement.dataset.theme = chosen;
 } catch {
-  // Without storage the system's colours are right.
+  // Without localStorage, use the system theme.
 }

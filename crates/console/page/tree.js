@@ -1,4 +1,4 @@
-// The tree of znodes to browse and to search.
+// Tree view: browse and search znodes.
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { address, ask, useAnswer } from "./api.js";
 import { count, several } from "./format.js";
@@ -17,7 +17,7 @@ export function Tree() {
   const path = route.parameters.get("path") || "/";
   const find = route.parameters.get("find") ?? "";
   const within = route.parameters.get("in") ?? "names";
-  // Grows when this page has changed the tree.
+  // Incremented when this page modifies the tree, to reload the branches.
   const [changes, setChanges] = useState(0);
   useTitle(path);
   return html`
@@ -45,18 +45,18 @@ function Find({ path, find, within }) {
   };
   const choose = (/** @type {string} */ where) => go(to("tree", { path, find, in: where }));
   return html`<form class="find" role="search" onSubmit=${submit}>
-    <input type="search" value=${text} onInput=${typed(setText)} aria-label="A path to open, or a text to find"
-      placeholder="/path, or text to find" />
-    <button type="submit">Find</button>
+    <input type="search" value=${text} onInput=${typed(setText)} aria-label="Path to open, or text to search for"
+      placeholder="/path or search text" />
+    <button type="submit">Search</button>
     ${
       find &&
       html`<div class="tools">
-        <${Choice} label="Find in" value=${within} choose=${choose} options=${[
+        <${Choice} label="Search in" value=${within} choose=${choose} options=${[
           ["names", "Names"],
           ["data", "Data"],
           ["all", "Both"],
         ]} />
-        <a href=${to("tree", { path })}>Back to the tree</a>
+        <a href=${to("tree", { path })}>Back to tree</a>
       </div>`
     }
   </form>`;
@@ -89,7 +89,7 @@ function Results({ find, within, selected }) {
   useEffect(() => void search(undefined), []);
   const { found, visited, next, isBusy, error } = state;
   return html`<div class="results">
-    <p class="note" role="status">${several(found.length, "znode")} found among ${count(visited)}${next ? " so far" : ""}</p>
+    <p class="note" role="status">${several(found.length, "znode")} found, ${count(visited)} searched${next ? " so far" : ""}</p>
     <ul>
       ${found.map(
         (one) => html`<li key=${`${one.in} ${one.path}`}>
@@ -99,7 +99,7 @@ function Results({ find, within, selected }) {
       )}
     </ul>
     <${Trouble} error=${error} />
-    ${isBusy ? html`<${Waiting} />` : next && html`<button type="button" onClick=${() => search(next)}>Go on searching</button>`}
+    ${isBusy ? html`<${Waiting} />` : next && html`<button type="button" onClick=${() => search(next)}>Continue search</button>`}
   </div>`;
 }
 
@@ -130,7 +130,7 @@ function Branches({ selected }) {
 /** @typedef {{ selected: string, open: Set<string>, toggle: (path: string, isOpen: boolean) => void }} Shared */
 
 /**
- * Keys as in every tree: up, down, left, right, home, end.
+ * Handles the standard tree navigation keys: arrows, Home and End.
  * @param {KeyboardEvent} event
  * @param {Shared["toggle"]} toggle
  */
@@ -198,14 +198,13 @@ function Group({ path, level, shared }) {
     setMore({ children: [...(more?.children ?? []), ...answer.children], next: answer.next });
   });
   if (!data) {
-    // A tree may have nothing but items, so its waiting is for eyes alone.
+    // An ARIA tree may contain only items, so hide the loading indicator from screen readers.
     const waiting = html`<span class="waiting" aria-hidden="true">…</span>`;
     return html`<div class="indented" style=${{ "--level": level }}>${error ? html`<${Trouble} error=${error} again=${again} />` : waiting}</div>`;
   }
   const children = [...data.children, ...(more?.children ?? [])];
   const below = path === "/" ? "/" : `${path}/`;
-  // A znode further down the list is shown all the same when it is the one that is looked at. Whether it has children is seen when it
-  // is opened.
+  // Show the selected znode even if it is beyond the loaded pages. Assume that it has children until it is expanded.
   const [wanted] = shared.selected.startsWith(below) ? shared.selected.slice(below.length).split("/") : [];
   const isFar = wanted && next && !children.some(({ name }) => name === wanted) && wanted > next;
   const far = { name: wanted ?? "", num_children: 1 };

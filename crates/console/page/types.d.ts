@@ -1,4 +1,4 @@
-// What /api/v1 answers (docs/reference/http-api.md), for the type checker alone.
+// Response types of /api/v1 (docs/reference/http-api.md). Used only by the type checker.
 
 export type Level = "ok" | "warning" | "critical";
 export type NoAnswer = { server: number | string; error: string };
@@ -148,7 +148,7 @@ export type Znode = {
   quota?: { path: string; count?: number; count_limit?: number; bytes?: number; byte_limit?: number };
   may: string[];
 };
-/** Without the others if it may not be read. */
+/** Only `name` is present if the user lacks read permission. */
 export type Child = { name: string; kind?: Kind; bytes?: number; num_children?: number; mtime_ms?: number };
 export type Children = { path: string; total: number; children: Child[]; next?: string };
 export type Watchers = {

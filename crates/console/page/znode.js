@@ -1,4 +1,4 @@
-// One znode: its data, who may do what with it, who watches it.
+// Znode detail view: data, stat, ACL and watchers.
 import { useState } from "./vendor/hooks.js";
 import { address, useAnswer } from "./api.js";
 import { Create, Delete, Edit, EditAcl, PERMISSIONS, parentOf } from "./changes.js";
@@ -11,9 +11,9 @@ import { toSession, toZnode } from "./route.js";
 /** @import { Answer } from "./api.js" */
 /** @import { Acl, Watchers as Watching, Znode as Facts } from "./types.d.ts" */
 
-/** @param {{ path: string, changed: () => void }} properties `changed`: the tree has other znodes now */
+/** @param {{ path: string, changed: () => void }} properties `changed`: called after znodes were created or deleted */
 export function Znode({ path, changed }) {
-  // A dialog is about the znode as it was when somebody decided to change it: its version tells whether that still holds.
+  // A dialog keeps the znode as it was when the dialog opened, so the version check detects concurrent changes.
   const [dialog, setDialog] = useState(/** @type {{ name: string, znode: Facts } | undefined} */ (undefined));
   /** @type {Answer<Facts>} */
   const { data: znode, error, again } = useAnswer(address("znode", { path }), { everyMs: 5_000 });
@@ -28,7 +28,7 @@ export function Znode({ path, changed }) {
   };
   const may = (/** @type {string} */ right) => znode?.may.includes(right) ?? false;
   const action = (/** @type {string} */ name, /** @type {string} */ words, /** @type {string} */ right) => html`
-    <button type="button" disabled=${!may(right)} title=${may(right) ? undefined : "The ACL does not let you"}
+    <button type="button" disabled=${!may(right)} title=${may(right) ? undefined : "Permission denied by the ACL"}
       onClick=${() => znode && setDialog({ name, znode })}>${words}</button>
   `;
   const properties = { znode: dialog?.znode, close, done };
@@ -44,7 +44,7 @@ export function Znode({ path, changed }) {
       }
     </header>
     <${Trouble} error=${error}
-      again=${again}>${error?.code === "no_node" && path !== "/" && html` <a href=${toZnode(parentOf(path))}>Open its parent</a>`}<//>
+      again=${again}>${error?.code === "no_node" && path !== "/" && html` <a href=${toZnode(parentOf(path))}>Open parent</a>`}<//>
     ${!znode && !error && html`<${Waiting} />`}
     ${
       znode &&
@@ -64,7 +64,7 @@ export function Znode({ path, changed }) {
   </article>`;
 }
 
-/** The path, each part of which opens its znode. @param {{ path: string }} properties */
+/** Breadcrumbs: each component of the path links to its znode. @param {{ path: string }} properties */
 function Trail({ path }) {
   const names = path === "/" ? [] : path.slice(1).split("/");
   return html`<h2 class="trail code">
@@ -74,7 +74,7 @@ function Trail({ path }) {
       return html`<a href=${toZnode(whole)} aria-current=${isLast ? "page" : undefined}><${Name} text=${name} />
         </a>${!isLast && html`<wbr />/`}`;
     })}
-    ${" "}<${Copy} text=${path} what="the path" />
+    ${" "}<${Copy} text=${path} what="path" />
   </h2>`;
 }
 
@@ -82,9 +82,9 @@ function Trail({ path }) {
 function Kind({ znode: { kind, owner, ttl_ms, quota } }) {
   const words = {
     persistent: "",
-    ephemeral: html`Ephemeral: it vanishes with the session ${owner && html`<a class="code" href=${toSession(owner)}>${owner}</a>`}.`,
-    container: "Container: it is deleted when its last child has gone.",
-    ttl: `With a time to live: it is deleted when it has no children and nobody has changed it for ${duration(ttl_ms ?? 0)}.`,
+    ephemeral: html`Ephemeral: owned by session ${owner && html`<a class="code" href=${toSession(owner)}>${owner}</a>`}.`,
+    container: "Container: deleted automatically after its last child is deleted.",
+    ttl: `TTL: deleted automatically if it has no children and is not modified for ${duration(ttl_ms ?? 0)}.`,
   }[kind];
   return html`
     ${words && html`<p class="kind-of">${words}</p>`}
@@ -110,7 +110,7 @@ function part(used = 0, limit, format) {
 function Stat({ znode: { stat } }) {
   if (!stat) return null;
   return html`<dl class="stat">
-    <div><dt>Changed</dt><dd><${Moment} at=${stat.mtime_ms} /> <small class="code">${stat.mzxid}</small></dd></div>
+    <div><dt>Modified</dt><dd><${Moment} at=${stat.mtime_ms} /> <small class="code">${stat.mzxid}</small></dd></div>
     <div><dt>Created</dt><dd><${Moment} at=${stat.ctime_ms} /> <small class="code">${stat.czxid}</small></dd></div>
     <div><dt>Version</dt><dd>${stat.version} <small>ACL ${stat.aversion}, children ${stat.cversion}</small></dd></div>
     <div><dt>Children</dt><dd>${count(stat.num_children)}</dd></div>
@@ -121,17 +121,17 @@ function Stat({ znode: { stat } }) {
 function Rights({ acl, edit }) {
   const words = (/** @type {string} */ perms) =>
     PERMISSIONS.every(([letter]) => perms.includes(letter))
-      ? "everything"
+      ? "all permissions"
       : PERMISSIONS.filter(([letter]) => perms.includes(letter))
           .map(([, word]) => word)
-          .join(", ") || "nothing";
+          .join(", ") || "no permissions";
   return html`<section>
-    <header><h3>Who may do what</h3>${edit && html`<button type="button" class="quiet" onClick=${edit}>Change</button>`}</header>
-    ${!acl && html`<p class="nothing">You may not see the ACL.</p>`}
+    <header><h3>ACL</h3>${edit && html`<button type="button" class="quiet" onClick=${edit}>Change</button>`}</header>
+    ${!acl && html`<p class="nothing">Permission denied: you cannot read this ACL.</p>`}
     <ul class="rows">
       ${acl?.map(
         ({ scheme, id, perms }) => html`<li key=${`${scheme} ${id} ${perms}`}>
-          ${scheme === "world" ? "Everybody" : html`<span class="code"><${Name} text=${`${scheme}:${id}`} /></span>`}
+          ${scheme === "world" ? "Anyone" : html`<span class="code"><${Name} text=${`${scheme}:${id}`} /></span>`}
           <small>${words(perms)}</small>
         </li>`,
       )}

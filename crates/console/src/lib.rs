@@ -1,25 +1,25 @@
-//! The console: a web page for operators. An HTTP server asks this crate for the page's files, and the page asks that server's
-//! `/api/v1` for everything that it shows.
+//! The web console for operators. This crate provides the static files to an HTTP server, and the page fetches all of
+//! its data from that server's `/api/v1`.
 
 use std::hash::{DefaultHasher, Hasher};
 use std::sync::LazyLock;
 
-/// Lets the page load its own files and talk to its own server, and nothing else: no inline script, no other site, no frame.
+/// Content Security Policy that allows only same-origin files and requests: no inline scripts, other sites or frames.
 const POLICY: &str = include_str!("../page/policy.txt");
 
-/// A file of the page.
+/// A static file of the console.
 #[derive(Debug)]
 pub struct File {
     path: &'static str,
-    /// What `Content-Type` says.
+    /// Value of the `Content-Type` header.
     pub content_type: &'static str,
     pub body: &'static [u8],
-    /// What `ETag` says, quotation marks included: other contents have another one.
+    /// Value of the `ETag` header, including the quotes. Derived from the contents.
     pub etag: String,
 }
 
 impl File {
-    /// Every header that the answer must have.
+    /// Returns the headers that the response must include.
     pub fn headers(&self) -> [(&'static str, &str); 6] {
         [
             ("content-type", self.content_type),
@@ -51,7 +51,7 @@ static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
         .collect()
 });
 
-/// The file at this path below the page's address. The page itself is at the empty path.
+/// Returns the file at `path`, relative to the console's URL. The empty path is `index.html`.
 pub fn file(path: &str) -> Option<&'static File> {
     let path = if path.is_empty() { "index.html" } else { path };
     FILES.iter().find(|file| file.path == path)
@@ -69,7 +69,7 @@ fn content_type(path: &str) -> &'static str {
 }
 
 fn etag(body: &[u8]) -> String {
-    // Without a seed: servers of one version agree.
+    // The hasher is unseeded, so servers of the same version compute the same ETag.
     let mut hasher = DefaultHasher::new();
     hasher.write(body);
     format!("\"{:016x}\"", hasher.finish())
@@ -82,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    /// The files that browsers ask for, of a folder of the page.
+    /// Returns the servable files in a directory under `page/`.
     fn on_disk(folder: &str) -> BTreeSet<String> {
         let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("page").join(folder);
         let names = std::fs::read_dir(place).unwrap().map(|entry| entry.unwrap().file_name());
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_names_every_module_so_that_none_waits_for_another() {
+    fn the_index_preloads_every_module() {
         let page = std::str::from_utf8(file("").unwrap().body).unwrap();
         for module in FILES.iter().filter(|file| file.path.ends_with(".js")) {
             assert!(
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_is_at_the_empty_path_and_strangers_get_nothing() {
+    fn the_index_is_at_the_empty_path_and_unknown_paths_are_not_found() {
         let page = file("").unwrap();
         assert_eq!(page.content_type, "text/html; charset=utf-8");
         assert!(page.body.starts_with(b"<!doctype html>"));

@@ -1,10 +1,10 @@
-// A Chromium for tests and pictures.
+// Launches Chromium for tests and screenshots.
 import { accessSync, constants } from "node:fs";
 import { chromium } from "playwright-core";
 
 /** @import { BrowserContext } from "playwright-core" */
 
-/** The browser of $CHROMIUM, or the first on the path. */
+/** Returns $CHROMIUM, or the first Chromium on the PATH. */
 function program() {
   if (process.env.CHROMIUM) return process.env.CHROMIUM;
   const names = ["chromium", "chromium-browser", "google-chrome"];
@@ -17,21 +17,21 @@ function program() {
       return false;
     }
   });
-  if (!found) throw new Error("no Chromium: install Debian's package chromium, or set CHROMIUM");
+  if (!found) throw new Error("Chromium not found: install Debian's package chromium, or set CHROMIUM");
   return found;
 }
 
 export const launch = () => chromium.launch({ executablePath: program() });
 
-/** How long a test waits for something that must happen, ms. Only a bug makes it wait that long. */
-const PATIENCE = 120_000;
-/** `SLOWER=10 npm test` slows pages down so many times. It finds tests that need a quick machine. */
+/** Timeout for expected events, in ms. Only a failing test reaches it. */
+const TIMEOUT_MS = 120_000;
+/** CPU throttling factor. `SLOWER=10 npm test` finds tests that depend on a fast machine. */
 const slower = Number(process.env.SLOWER ?? 1);
 
 /** @param {BrowserContext} context */
 export async function openPage(context) {
   const page = await context.newPage();
-  page.setDefaultTimeout(PATIENCE);
+  page.setDefaultTimeout(TIMEOUT_MS);
   if (slower > 1) await (await context.newCDPSession(page)).send("Emulation.setCPUThrottlingRate", { rate: slower });
   return page;
 }

@@ -1,4 +1,4 @@
-// A real ensemble, and clients that fall silent.
+// Starts a real ensemble, and opens sessions that send no heartbeats.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
@@ -7,7 +7,7 @@ import { createInterface } from "node:readline";
 /** @typedef {{ id: number, pid: number, client_address: string, admin_url: string }} Server */
 
 /**
- * `ostler dev`, once all its servers serve.
+ * Starts `ostler dev` and waits until all its servers are serving.
  * @param {string} program
  * @param {string[]} settings
  */
@@ -20,7 +20,7 @@ export async function startEnsemble(program, settings) {
   });
   const lines = createInterface({ input: process.stdout });
   const line = await Promise.race([new Promise((resolve) => lines.once("line", resolve)), ended, failed]);
-  if (typeof line !== "string" || !line.startsWith("{")) throw new Error(`ostler dev has ended with ${line}`);
+  if (typeof line !== "string" || !line.startsWith("{")) throw new Error(`ostler dev exited with ${line}`);
   /** @type {{ dir: string, servers: Server[] }} */
   const { dir, servers } = JSON.parse(line);
   const stop = () => {
@@ -31,7 +31,7 @@ export async function startEnsemble(program, settings) {
 }
 
 /**
- * Opens a session and says nothing more on it, so that it expires.
+ * Opens a session and sends no heartbeats, so that it expires.
  * @param {string} address
  * @param {number} timeout ms
  * @returns {Promise<{ id: string, close: () => void }>}
@@ -52,7 +52,7 @@ export async function openSilentSession(address, timeout) {
       socket.once("data", resolve);
       socket.once("close", () => resolve(undefined));
     });
-    // A server closes a connection that has waited too long for its turn. Clients then come again.
+    // The server closes a connection that was queued for too long. Retry, as real clients do.
     if (!answer) continue;
     socket.on("error", () => {});
     return { id: `0x${answer.readBigUInt64BE(12).toString(16)}`, close: () => socket.destroy() };

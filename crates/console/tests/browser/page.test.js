@@ -1,4 +1,4 @@
-// The page in a Chromium, with a mock for a server.
+// Browser tests of the console against the mock server.
 import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 import axe from "axe-core";
@@ -26,7 +26,7 @@ afterEach(async () => {
 });
 
 /**
- * A page on a mock of its own. It fails if a script of the page does, or if text of users becomes one.
+ * Opens a page on a new mock. `errors` collects script errors, and dialogs raised by injected scripts.
  * @param {{ scenario?: string, at?: string, options?: BrowserContextOptions, expectErrors?: boolean }} [how]
  */
 async function open({ scenario = "storm", at = "#/", options = {}, expectErrors = false } = {}) {
@@ -45,7 +45,7 @@ async function open({ scenario = "storm", at = "#/", options = {}, expectErrors 
 }
 
 /**
- * A view as somebody sees it who opens its address, with all that it first asks for.
+ * Loads a view directly by its URL and waits for its initial data.
  * @param {Page} page
  * @param {string} view
  */
@@ -56,26 +56,26 @@ async function visit(page, view) {
   await page.waitForFunction(() => document.querySelector("main h1, main h2") && !document.querySelector("main .waiting"));
 }
 
-test("the overview says first what is wrong, then who lost sessions", async () => {
+test("the overview shows the health summary and lost sessions", async () => {
   const { page, errors } = await open();
-  await page.getByRole("heading", { level: 1, name: "2 of 3 servers that vote serve" }).waitFor();
-  await page.getByText("4000 sessions of 10.1.7.0/24 ended").waitFor();
-  await page.getByText("3,988 of 4,000 clients are back").waitFor();
+  await page.getByRole("heading", { level: 1, name: "Server 3 is down. One more failure loses the quorum." }).waitFor();
+  await page.getByText("4000 sessions from 10.1.7.0/24 were lost").waitFor();
+  await page.getByText("3,988 of 4,000 clients reconnected").waitFor();
   assert.equal(await page.locator(".ensemble tbody tr").count(), 3);
   assert.deepEqual(errors, []);
 });
 
-test("a mass loss leads to its sessions, and each to its explanation", async () => {
+test("a mass loss links to its sessions, and each to its explanation", async () => {
   const { page, errors } = await open();
-  await page.getByText("4000 sessions of 10.1.7.0/24 ended").click();
+  await page.getByText("4000 sessions from 10.1.7.0/24 were lost").click();
   await page.getByRole("status").filter({ hasText: "4,000 sessions" }).waitFor();
   await page.getByRole("row").nth(1).getByRole("link").click();
-  await page.getByText("fell silent: its connection to server").waitFor();
-  await page.getByText("30 s of silence").waitFor();
+  await page.getByText("stopped sending heartbeats: its connection to server").waitFor();
+  await page.getByText("30 s without a heartbeat").waitFor();
   assert.deepEqual(errors, []);
 });
 
-test("20,000 sessions are searched, sorted and paged by the server, and the address tells a colleague the same", async () => {
+test("20,000 sessions are searched, sorted and paged by the server, and the URL reproduces the view", async () => {
   const {
     page,
     mock: { state },
@@ -88,7 +88,7 @@ test("20,000 sessions are searched, sorted and paged by the server, and the addr
   await page.getByRole("searchbox", { name: "Search sessions" }).fill("10.1.3.7:");
   await number.filter({ hasNotText: "20,000" }).waitFor();
   await page.getByRole("link", { name: "Server", exact: true }).click();
-  // Until the server has sorted them, the old rows stay.
+  // The old rows remain until the sorted response arrives.
   await page.locator("table:not(.old) th[aria-sort]", { hasText: "Server" }).waitFor();
   const clients = await page.locator("td.client").allInnerTexts();
   assert.ok(clients.length > 0 && clients.every((client) => client.startsWith("10.1.3.7:")), clients.join());
@@ -97,10 +97,10 @@ test("20,000 sessions are searched, sorted and paged by the server, and the addr
   await colleague.goto(page.url());
   await colleague.locator("td.client").first().waitFor();
   assert.deepEqual(await colleague.locator("td.client").allInnerTexts(), clients);
-  assert.ok(state.world.asked.filter((name) => name === "sessions").length < 12, "a question for each letter");
+  assert.ok(state.world.asked.filter((name) => name === "sessions").length < 12, "the search is not debounced");
 });
 
-test("what a log says leads to its page", async () => {
+test("global search opens session ids, paths and client addresses", async () => {
   const { page, errors } = await open();
   for (const [text, place] of [
     ["0x10000003A0B0001", "#/sessions/0x10000003a0b0001"],
@@ -113,13 +113,13 @@ test("what a log says leads to its page", async () => {
     await page.keyboard.type(text ?? "");
     await page.keyboard.press("Enter");
     await page.waitForURL((address) => address.hash === place);
-    // The address is there before the view, which takes the focus.
+    // The URL changes before the view renders and takes the focus.
     await page.locator("main:focus, main:has(:focus)").waitFor();
   }
   assert.deepEqual(errors, []);
 });
 
-test("keys reach the page as soon as it shows, however slow the machine is", async () => {
+test("keyboard shortcuts work from the first render, even on a slow machine", async () => {
   const { page } = await open();
   await page.addInitScript(() => {
     const watcher = new MutationObserver(() => {
@@ -135,7 +135,7 @@ test("keys reach the page as soon as it shows, however slow the machine is", asy
   assert.equal(await page.locator("html").getAttribute("data-had-focus"), "true");
 });
 
-test("text of users stays text", async () => {
+test("user data is never rendered as HTML", async () => {
   const { page, errors } = await open({ at: "#/tree?path=/strange" });
   await page.getByRole("treeitem", { name: "<script>alert(1)" }).waitFor();
   assert.equal(await page.getByRole("treeitem", { level: 3 }).count(), STRANGE.length);
@@ -144,12 +144,12 @@ test("text of users stays text", async () => {
     await page.locator("pre.data", { hasText: "<b>" }).waitFor();
     assert.equal(await page.locator("pre.data").innerText(), `<b>${name}</b>`);
   }
-  // What nobody would see is named.
+  // Invisible characters are escaped.
   await page.getByRole("treeitem", { name: "U+202Egnp.exe" }).waitFor();
   assert.deepEqual(errors, []);
 });
 
-test("JSON keeps its digits, and other data are text or bytes", async () => {
+test("JSON keeps its digits, and other data is shown as text or hex", async () => {
   const { page } = await open({ at: "#/tree?path=/app/config" });
   const data = page.locator("pre.data");
   await data.filter({ hasText: '"limit": 12345678901234567890,\n' }).waitFor();
@@ -160,7 +160,7 @@ test("JSON keeps its digits, and other data are text or bytes", async () => {
   assert.equal(await page.getByRole("radio", { name: "Text" }).count(), 0);
 });
 
-test("an edit does not overwrite a change that somebody else has made", async () => {
+test("an edit does not overwrite a concurrent change", async () => {
   const {
     page,
     mock: { state },
@@ -171,15 +171,15 @@ test("an edit does not overwrite a change that somebody else has made", async ()
   assert.ok(node);
   node.data = Buffer.from("theirs");
   node.version += 1;
-  // The page behind the dialog knows already: that must not pass for consent.
+  // The view behind the dialog has the new version, but the save must still use the old one.
   await page.locator("pre.data", { hasText: "theirs" }).waitFor();
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByText("somebody has changed it").waitFor();
-  assert.equal(await page.getByRole("dialog").getByRole("textbox").inputValue(), "mine", "what was typed is still there");
+  await page.getByText("modified concurrently").waitFor();
+  assert.equal(await page.getByRole("dialog").getByRole("textbox").inputValue(), "mine", "the input is preserved");
   assert.equal(String(node.data), "theirs");
 });
 
-test("an edit keeps the line ends of a text", async () => {
+test("an edit keeps the line endings of a text", async () => {
   const {
     page,
     mock: { state },
@@ -219,13 +219,13 @@ test("a long deletion can be stopped", async () => {
   await second;
   await page.getByRole("button", { name: "Stop" }).click();
   release();
-  await page.getByText("Stopped: 200 znodes deleted, the others are still there.").waitFor();
+  await page.getByText("Stopped: 200 znodes deleted. The rest were not deleted.").waitFor();
   await page.getByRole("button", { name: "Close" }).click();
   await page.getByRole("treeitem", { name: "queue 2,800" }).waitFor();
   assert.equal(asked, 2);
 });
 
-test("znodes are created, and deleted after a look at what goes with them", async () => {
+test("znodes are created, and deleted after a summary of the affected znodes", async () => {
   const {
     page,
     errors,
@@ -241,7 +241,7 @@ test("znodes are created, and deleted after a look at what goes with them", asyn
   await page.getByRole("treeitem", { name: "services" }).click();
   await page.getByRole("button", { name: "Delete…" }).click();
   const dialog = page.getByRole("dialog");
-  await dialog.getByText("12 ephemerals of living sessions").waitFor();
+  await dialog.getByText("12 ephemerals of live sessions").waitFor();
   const verb = dialog.getByRole("button", { name: "Delete 15 znodes" });
   assert.ok(await verb.isDisabled(), "the name is not typed yet");
   await dialog.getByRole("textbox").fill("services");
@@ -251,7 +251,7 @@ test("znodes are created, and deleted after a look at what goes with them", asyn
   assert.deepEqual(errors, []);
 });
 
-test("who may not see sessions is asked to log in, and told when the password is wrong", async () => {
+test("an unauthorized user is prompted to log in, and a wrong password is reported", async () => {
   const {
     page,
     mock: { state },
@@ -264,30 +264,30 @@ test("who may not see sessions is asked to log in, and told when the password is
   await page.getByLabel("Password").fill("guess");
   const dialog = page.getByRole("dialog");
   await dialog.getByRole("button", { name: "Log in" }).click();
-  await dialog.getByText("is not known").waitFor();
+  await dialog.getByText("Invalid user name or password").waitFor();
   await page.getByLabel("Password").fill("secret");
   await dialog.getByRole("button", { name: "Log in" }).click();
-  await page.getByText("4000 sessions of 10.1.7.0/24 ended").waitFor();
+  await page.getByText("4000 sessions from 10.1.7.0/24 were lost").waitFor();
   await page.getByRole("button", { name: "Log out" }).waitFor();
 });
 
-test("a server that is gone is said to be, and its answers stay until it is back", async () => {
+test("an unreachable server is reported, and its last data stays until it recovers", async () => {
   const {
     page,
     mock: { port, stop },
   } = await open({ expectErrors: true });
   await page.getByRole("heading", { level: 1 }).waitFor();
   await stop();
-  const alert = page.getByRole("alert").filter({ hasText: "This server has not answered since" });
+  const alert = page.getByRole("alert").filter({ hasText: "This server has been unreachable since" });
   await alert.waitFor();
-  await page.getByRole("heading", { level: 1, name: "2 of 3 servers" }).waitFor();
-  assert.equal(await alert.getByRole("link", { name: "10.0.0.2" }).count(), 1, "the others are named");
+  await page.getByRole("heading", { level: 1, name: "Server 3 is down" }).waitFor();
+  assert.equal(await alert.getByRole("link", { name: "10.0.0.2" }).count(), 1, "the other servers are linked");
   mock = await startMock("calm", port);
-  await page.getByRole("heading", { level: 1, name: "All 3 servers serve clients" }).waitFor();
+  await page.getByRole("heading", { level: 1, name: "Healthy: 3 of 3 servers are up" }).waitFor();
   await alert.waitFor({ state: "detached" });
 });
 
-test("nothing is asked while nobody looks", async () => {
+test("polling stops while the page is hidden", async () => {
   mock = await startMock("storm");
   const { url } = mock;
   const page = await openPage(await browser.newContext());
@@ -310,7 +310,7 @@ test("nothing is asked while nobody looks", async () => {
   await answer;
 });
 
-test("the tree is walked with the keys of every tree", async () => {
+test("the tree supports the standard navigation keys", async () => {
   const { page } = await open({ at: "#/tree?path=/" });
   await page.getByRole("treeitem", { name: "app" }).waitFor();
   await page.getByRole("treeitem", { name: "/", exact: true }).focus();
@@ -321,14 +321,14 @@ test("the tree is walked with the keys of every tree", async () => {
   assert.match(page.url(), /path=\/app\/config$/);
 });
 
-test("a far child of a large znode is shown in its place", async () => {
+test("a selected child beyond the first page is shown in the tree", async () => {
   const { page } = await open({ at: "#/tree?path=/queue/item-0000002500" });
   await page.getByRole("treeitem", { name: "item-0000002500", selected: true }).waitFor();
   await page.getByRole("button", { name: "2,900 more" }).waitFor();
 });
 
 /**
- * What readers with other eyes or hands would miss.
+ * Returns the accessibility violations that axe finds.
  * @param {Page} page
  * @param {string[]} rules
  */

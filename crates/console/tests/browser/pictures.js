@@ -1,4 +1,4 @@
-// npm run pictures FOLDER [SCENARIO...]: every view in every size, to look at.
+// npm run pictures FOLDER [SCENARIO...]: takes screenshots of every view at every size.
 import { mkdirSync } from "node:fs";
 import { launch } from "./browser.js";
 import { startMock } from "./mock/server.js";

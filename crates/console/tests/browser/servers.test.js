@@ -1,4 +1,4 @@
-// The page on real servers, while sessions expire and servers are killed. $OSTLER is the program.
+// Browser tests against real servers, with expiring sessions and killed servers. $OSTLER is the path of the binary.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
@@ -8,11 +8,11 @@ import { openSilentSession, startEnsemble } from "./ensemble.js";
 /** @import { Browser, Page } from "playwright-core" */
 
 const program = process.env.OSTLER;
-const skip = program ? false : "OSTLER does not name the program";
+const skip = program ? false : "OSTLER is not set";
 const SESSIONS = 30;
-/** Timeout of sessions that are to expire, ms. The servers of a busy machine have a third of it to take a client up. */
+/** Timeout of the sessions that should expire, in ms. On a busy machine, a server has a third of it to accept a client. */
 const SHORT = 6_000;
-/** Where a machine stands still for a second now and then, neither an election nor a warning must come of it. */
+/** Settings that keep occasional one-second stalls of the machine from causing an election or a warning. */
 const CALM = ["ostler.electionTicks=20", "fsync.warningthresholdms=600000"];
 
 /** @type {Browser | undefined} */
@@ -31,7 +31,7 @@ before(async () => {
   page = await openPage(await browser.newContext());
   page.on("pageerror", (error) => errors.push(String(error)));
   page.on("dialog", (dialog) => errors.push(`a dialog: ${dialog.message()}`));
-  // The port's own address leads to the page.
+  // The root URL of the admin port redirects to the console.
   await page.goto(server(1).admin_url);
 });
 after(async () => {
@@ -42,26 +42,26 @@ after(async () => {
 /** @param {number} id */
 function server(id) {
   const found = ensemble?.servers.find((one) => one.id === id);
-  assert.ok(found, `ostler dev has told nothing of server ${id}`);
+  assert.ok(found, `ostler dev did not report server ${id}`);
   return found;
 }
 
-test("three servers serve, and the page says so", { skip }, async () => {
-  await page.getByRole("heading", { level: 1, name: "All is well: 3 of 3 servers serve" }).waitFor();
+test("three serving servers are reported as healthy", { skip }, async () => {
+  await page.getByRole("heading", { level: 1, name: "Healthy: 3 of 3 servers are up" }).waitFor();
   await page.locator(".ensemble .node.leader").waitFor();
   assert.deepEqual(errors, []);
 });
 
-test("clients fall silent, and one look tells how many, why, and which", { skip }, async () => {
+test("expired sessions are shown with their count, cause and ids", { skip }, async () => {
   const sessions = await Promise.all(Array.from({ length: SESSIONS }, () => openSilentSession(server(2).client_address, SHORT)));
-  // A session may have been opened whose client heard nothing of it: there may be more.
+  // There may be extra sessions, whose clients never received the connect response.
   await page.waitForFunction((least) => {
     const headings = [...document.querySelectorAll("h2")].map(({ textContent }) => textContent ?? "");
-    return headings.some((text) => text.includes("were lost in the last 24 hours") && parseInt(text, 10) >= least);
+    return headings.some((text) => text.includes("sessions lost in the last 24 hours") && parseInt(text, 10) >= least);
   }, SESSIONS);
   const event = page.locator(".events li").first();
-  // On a machine that is busy enough the server stands still, and says so.
-  await event.locator(".example", { hasText: /fell silent: its connection to server 2 stayed open|stood still/ }).waitFor();
+  // On a very busy machine the diagnosis may be a server stall instead.
+  await event.locator(".example", { hasText: /stopped sending heartbeats: its connection to server 2 stayed open|stalled for/ }).waitFor();
   await event.getByRole("link", { name: /\d+ sessions/ }).click();
   await page
     .getByRole("status")
@@ -75,7 +75,7 @@ test("clients fall silent, and one look tells how many, why, and which", { skip 
   assert.deepEqual(errors, []);
 });
 
-test("a znode whose name is a script is made, shown, changed and deleted", { skip }, async () => {
+test("a znode whose name is a script is created, shown, changed and deleted", { skip }, async () => {
   await page.getByRole("link", { name: "Tree" }).click();
   await page.getByRole("button", { name: "New child" }).click();
   await page.getByRole("textbox", { name: "Name" }).fill("<script>alert(1)");
@@ -97,7 +97,7 @@ test("hot spots and members are shown, and the super user may change the members
   await page.getByRole("link", { name: "Hot spots" }).click();
   await page.getByRole("heading", { name: "Largest subtrees" }).waitFor();
   await page.getByRole("link", { name: "Members" }).click();
-  await page.getByText("3 participants: a majority is 2, so 1 server may fail.").waitFor();
+  await page.getByText("3 participants: quorum is 2, so the ensemble tolerates 1 failure.").waitFor();
   await page.getByText("Only the super user and those who may write /zookeeper/config").waitFor();
   const [user = "", password = ""] = readFileSync(`${ensemble?.dir}/super.txt`, "utf8").trim().split(":");
   await page.getByRole("button", { name: "Log in" }).click();
@@ -109,14 +109,14 @@ test("hot spots and members are shown, and the super user may change the members
   assert.deepEqual(errors, []);
 });
 
-test("a server is killed, then the one that the page comes from", { skip }, async () => {
+test("a server is killed, then the one that serves the console", { skip }, async () => {
   await page.getByRole("link", { name: "Overview" }).click();
   process.kill(server(3).pid, "SIGKILL");
-  await page.getByRole("heading", { level: 1, name: "2 of 3 servers that vote serve" }).waitFor();
-  await page.getByText("Server 3 does not answer.").waitFor();
+  await page.getByRole("heading", { level: 1, name: "Server 3 is down. One more failure loses the quorum." }).waitFor();
+  await page.getByText("Server 3 is unreachable.").waitFor();
   process.kill(server(1).pid, "SIGKILL");
-  await page.getByText("This server has not answered since").waitFor();
-  // What was known stays on the page.
-  await page.getByText("Server 3 does not answer.").waitFor();
+  await page.getByText("This server has been unreachable since").waitFor();
+  // The last data stays on the page.
+  await page.getByText("Server 3 is unreachable.").waitFor();
   assert.deepEqual(errors, []);
 });

@@ -1,4 +1,5 @@
-// node speed.js URL PID SECONDS: how long each view takes, and what open consoles cost the server. Prints JSON. benches/console runs it.
+// node speed.js URL PID SECONDS: measures each view's load time and the server CPU cost of open consoles. Prints JSON.
+// Run by benches/console.
 import { readFileSync } from "node:fs";
 import { launch, openPage } from "./browser.js";
 
@@ -10,7 +11,7 @@ const CONSOLES = 10;
 /** Linux counts processor time in hundredths of a second. */
 const TICKS_PER_SECOND = 100;
 
-/** @type {Record<string, string>} Its icon alone shows how long the browser takes for anything. */
+/** @type {Record<string, string>} Loading only the icon gives the browser's baseline. */
 const VIEWS = {
   "The icon alone": "icon.svg",
   Overview: "#/",
@@ -21,7 +22,7 @@ const VIEWS = {
 };
 
 /**
- * Milliseconds from the request for the page until its view is there, in a browser that has never seen it.
+ * Returns the milliseconds from navigation until the view has rendered, with an empty browser cache.
  * @param {Browser} browser
  * @param {string} view
  */
@@ -32,27 +33,27 @@ async function timeOf(browser, view) {
   const ms = await page.evaluate(
     () =>
       new Promise((resolve) => {
-        const look = () => {
+        const poll = () => {
           const isIcon = document.documentElement.localName === "svg";
           const isThere = isIcon || (document.querySelector("main h1, main h2") && !document.querySelector("main .waiting"));
           if (isThere) resolve(performance.now());
-          else setTimeout(look, 1);
+          else setTimeout(poll, 1);
         };
-        look();
+        poll();
       }),
   );
   await context.close();
   return Number(ms);
 }
 
-/** Seconds that the server has computed. */
+/** Returns the server's CPU time in seconds. */
 function computed() {
-  // The name of the program may have blanks.
+  // The process name may contain spaces.
   const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
 }
 
-/** Share of a core that the server takes in this time. */
+/** Measures the server's CPU usage, as a fraction of one core. */
 async function load() {
   const [before, began] = [computed(), performance.now()];
   await new Promise((resolve) => setTimeout(resolve, Number(seconds) * 1_000));

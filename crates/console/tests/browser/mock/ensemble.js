@@ -1,4 +1,4 @@
-// The mock's servers: how they are, in each scenario.
+// Server states of the mock for each scenario.
 
 /** @import { History, Level, Member, MemberLine, Overview, Problem } from "../../../page/types.d.ts" */
 /** @import { Loss } from "./sessions.js" */
@@ -29,7 +29,7 @@ const storm = (now) => {
       cause: "client_silent",
       network: "10.1.7.0/24",
       servers: [1, 2],
-      summary: "4000 sessions of 10.1.7.0/24 ended: their clients or their network went silent.",
+      summary: "4000 sessions from 10.1.7.0/24 were lost: heartbeats stopped (client pause or network fault).",
       isOver: true,
     },
     {
@@ -38,7 +38,7 @@ const storm = (now) => {
       sessions: 610,
       cause: "server_stopped",
       servers: [3],
-      summary: "610 sessions ended: server 3 stopped, and their clients did not reach another server in time.",
+      summary: "610 sessions were lost: server 3 stopped, and their clients did not fail over in time.",
       isOver: true,
     },
     {
@@ -47,7 +47,7 @@ const storm = (now) => {
       sessions: 12,
       cause: "killed_by_operator",
       servers: [1],
-      summary: "12 sessions were ended by an operator.",
+      summary: "12 sessions were lost: an operator killed them.",
       isOver: true,
     },
     ...few,
@@ -64,10 +64,10 @@ export const SCENARIOS = {
     problems: [
       {
         level: "warning",
-        text: "2 of 3 servers that vote serve: if one more is lost, nothing can be changed.",
-        remedy: "Start what is down: 3. Look at these machines and the network between them.",
+        text: "Server 3 is down. One more failure loses the quorum.",
+        remedy: "Writes need 2 of 3 voting servers. Start any stopped server, and check the hosts and the network between them.",
       },
-      { level: "warning", server: 3, text: "Server 3 does not answer.", remedy: "See whether it runs, and whether server 1 can reach it." },
+      { level: "warning", server: 3, text: "Server 3 is unreachable.", remedy: "Check that it is running and that server 1 can reach it." },
     ],
   },
   now: {
@@ -82,7 +82,7 @@ export const SCENARIOS = {
         cause: "client_silent",
         network: "10.1.7.0/24",
         servers: [1, 2, 4],
-        summary: "2300 sessions of 10.1.7.0/24 ended: their clients or their network went silent.",
+        summary: "2300 sessions from 10.1.7.0/24 were lost: heartbeats stopped (client pause or network fault).",
         isOver: false,
       },
       ...storm(now).slice(3),
@@ -90,10 +90,10 @@ export const SCENARIOS = {
     problems: [
       {
         level: "critical",
-        text: "1700 of 19000 sessions are about to expire: their clients have gone silent all at once.",
-        remedy: "Look at the network between 10.1.7.0/24 and the servers: a switch, a firewall, a host.",
+        text: "1700 sessions are about to expire because their clients stopped sending heartbeats.",
+        remedy: "Check the client hosts and the network between clients and servers.",
       },
-      { level: "warning", server: 2, text: "Server 2 is 48,211 transactions behind.", remedy: "Look at its disk and its network." },
+      { level: "warning", server: 2, text: "Server 2 is 48,211 transactions behind.", remedy: "Check its disk and network." },
     ],
   },
   calm: { servers: 3, live: 12_651, losses: () => [], problems: [] },
@@ -101,7 +101,7 @@ export const SCENARIOS = {
   many: { servers: 7, observers: 2, down: [5], live: 500, losses: (now) => storm(now).slice(3), problems: [] },
 };
 
-/** A wave, so that curves have a form. @param {number} at @param {number} of */
+/** Modulates a value over time, so that the charts are not flat. @param {number} at @param {number} of */
 const wave = (at, of) => of * (1 + 0.12 * Math.sin(at / 40_000) + 0.05 * Math.sin(at / 7_300) + 0.03 * Math.sin(at / 2_100));
 
 /** @param {Scenario} scenario @param {number} now @returns {Member[]} */
@@ -109,16 +109,16 @@ function members({ servers, observers = 0, down = [], live }, now) {
   return Array.from({ length: servers + observers }, (_, at) => {
     const id = at + 1;
     /** @type {Pick<Member, "id" | "role" | "address">} */
-    const who = { id, role: at < servers ? "participant" : "observer", address: `10.0.0.${id}:2181` };
-    if (down.includes(id)) return { ...who, state: "unreachable", error: "it is not connected" };
-    const mode = servers === 1 ? "standalone" : id === 1 ? "leader" : who.role === "observer" ? "observer" : "follower";
+    const base = { id, role: at < servers ? "participant" : "observer", address: `10.0.0.${id}:2181` };
+    if (down.includes(id)) return { ...base, state: "unreachable", error: "not connected" };
+    const mode = servers === 1 ? "standalone" : id === 1 ? "leader" : base.role === "observer" ? "observer" : "follower";
     const share = servers + observers - down.length;
     const received = live ? wave(now + id * 9_000, 24_000 / share) : 0.5;
     return {
-      ...who,
+      ...base,
       state: "serving",
       mode,
-      version: id === 2 ? "0.3.1" : "0.3.0",
+      version: "0.3.0",
       up_since_ms: now - id * 977 * MINUTE,
       zxid: "0x1000004d2",
       lag: mode === "leader" || mode === "standalone" ? 0 : id === 2 && servers === 5 ? 48_211 : id - 1,
@@ -148,7 +148,7 @@ export function overview(scenario, now) {
     server: 1,
     health: {
       level: worst?.level ?? "ok",
-      summary: worst?.text ?? (all.length > 1 ? `All ${all.length} servers serve clients.` : "The server serves clients."),
+      summary: worst?.text ?? (all.length > 1 ? `Healthy: ${all.length} of ${all.length} servers are up.` : "Healthy: the server is up."),
       problems: scenario.problems,
     },
     members: all,

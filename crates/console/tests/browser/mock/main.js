@@ -1,4 +1,4 @@
-// npm run mock [SCENARIO] [PORT]: the page to look at, without a server.
+// npm run mock [SCENARIO] [PORT]: serves the console with mock data, without an Ostler server.
 import { startMock } from "./server.js";
 
 const [scenario = "storm", port = "8099"] = process.argv.slice(2);

@@ -1,4 +1,4 @@
-// A server for the page alone: it answers as docs/reference/http-api.md says, from data that it has made up.
+// Mock server that implements docs/reference/http-api.md with generated data.
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { SCENARIOS, history, lines, overview } from "./ensemble.js";
@@ -17,7 +17,7 @@ const TYPES = {
   woff2: "font/woff2",
 };
 
-/** An answer that is no success. */
+/** An error response. */
 class Refusal extends Error {
   /** @param {number} status @param {string} code @param {string} message @param {string} [remedy] */
   constructor(status, code, message, remedy) {
@@ -27,12 +27,12 @@ class Refusal extends Error {
   }
 }
 
-/** What tests change. */
+/** State of the mock, which tests may modify. */
 class World {
   /** @param {string} name of a scenario */
   constructor(name) {
     const found = SCENARIOS[name];
-    if (!found) throw new Error(`no scenario ${name}: there are ${Object.keys(SCENARIOS).join(", ")}`);
+    if (!found) throw new Error(`unknown scenario ${name}: choose one of ${Object.keys(SCENARIOS).join(", ")}`);
     this.losses = found.losses(Date.now());
     this.scenario = { ...found, losses: () => this.losses };
     this.sessions = makeSessions(Date.now(), found.live, this.losses);
@@ -42,7 +42,7 @@ class World {
     this.isLocked = false;
     this.deletesAtOnce = Infinity;
     this.isLoggedIn = false;
-    /** Every resource that was asked for. @type {string[]} */
+    /** Log of the requested resources. @type {string[]} */
     this.asked = [];
   }
 }
@@ -51,14 +51,14 @@ class World {
 function nodeOf(asked, world) {
   const path = asked.get("path") ?? "/";
   const node = world.tree.find(path);
-  if (!node) throw new Refusal(404, "no_node", `There is no znode ${path}.`);
+  if (!node) throw new Refusal(404, "no_node", `Znode ${path} not found.`);
   return { path, node };
 }
 
 /** @param {World} world */
 function demandLogin(world) {
   if (world.isLocked && !world.isLoggedIn) {
-    throw new Refusal(401, "login_needed", "Sessions are shown to the super user and to users in ostler.admins.", "Log in as one of them.");
+    throw new Refusal(401, "login_needed", "Permission denied.", "Log in as the super user or a user in ostler.admins.");
   }
 }
 
@@ -75,7 +75,7 @@ const RESOURCES = {
     logins: ["digest"],
   }),
   "POST login": (world, _, { password }) => {
-    if (password !== "secret") throw new Refusal(401, "login_failed", "This user with this password is not known.");
+    if (password !== "secret") throw new Refusal(401, "login_failed", "Invalid user name or password.");
     world.isLoggedIn = true;
     return {};
   },
@@ -146,7 +146,7 @@ const RESOURCES = {
     };
   },
   "POST znode": (world, _, { path, text, kind }) => {
-    if (world.tree.find(path)) throw new Refusal(409, "node_exists", `${path} exists already.`, "Choose another name.");
+    if (world.tree.find(path)) throw new Refusal(409, "node_exists", `${path} already exists.`, "Choose another name.");
     world.tree.add(path, text, { kind, version: 0 });
     return { path };
   },
@@ -156,8 +156,8 @@ const RESOURCES = {
       throw new Refusal(
         409,
         "bad_version",
-        `${path} has version ${node.version}, not ${version}: somebody has changed it.`,
-        "Read it again, and repeat the change.",
+        `${path} has version ${node.version}, not ${version}: it was modified concurrently.`,
+        "Reload it and retry.",
       );
     }
     node.data = text === undefined ? Buffer.from(base64, "base64") : Buffer.from(text);
@@ -189,7 +189,7 @@ const RESOURCES = {
     may_change: true,
   }),
   "POST members": (world) => {
-    world.change = { since_ms: Date.now(), text: "server 4 joins: it has 40 of 100 log entries", joining: [4] };
+    world.change = { since_ms: Date.now(), text: "server 4 is joining: 40 of 100 log entries replicated", joining: [4] };
     return {};
   },
 };
@@ -257,18 +257,18 @@ async function answer(world, request) {
   if (id) {
     const session = world.sessions.find((one) => one.session === id);
     if (!session)
-      throw new Refusal(404, "no_session", `No server knows session ${id}.`, "It never was, or it ended so long ago that it is forgotten.");
+      throw new Refusal(404, "no_session", `Session ${id} not found.`, "It never existed, or its record is no longer retained.");
     if (request.method === "DELETE")
       Object.assign(session, { state: "ended", cause: "killed", ended_ms: Date.now(), why: "killed_by_operator" });
     return lifeOf(session, Date.now());
   }
   const resource = RESOURCES[`${request.method} ${name}`];
-  if (!resource) throw new Refusal(404, "not_found", `There is no resource ${name}.`);
+  if (!resource) throw new Refusal(404, "not_found", `Resource ${name} not found.`);
   return resource(world, searchParams, await bodyOf(request));
 }
 
 /**
- * Starts the mock on this machine's own address.
+ * Starts the mock on the loopback address.
  * @param {string} scenario
  * @param {number} [port]
  */

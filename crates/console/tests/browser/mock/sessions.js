@@ -1,4 +1,4 @@
-// Sessions of the mock: 20,000 of them, and those that were lost.
+// Generates the mock's live, closed and lost sessions.
 import { random } from "./random.js";
 
 /** @import { Life, LossEvent, Losses, Session, Sessions } from "../../../page/types.d.ts" */
@@ -164,11 +164,11 @@ export function listLosses(losses, all, asked, now) {
 /** @type {Record<string, (peer: string, server: number) => string>} */
 const EXPLANATIONS = {
   client_silent: (peer, server) =>
-    `The client at ${peer} fell silent: its connection to server ${server} stayed open, but nothing came on it for 30 s, not even a heartbeat, and the timeout was 30 s. Either the process stood still (garbage collection, a suspended machine, no CPU, a callback that blocks the client's thread) or the network dropped its packets without a word (a firewall that forgets idle connections, a host or cable lost). It came back 41.2 s after the end. Look at the client's own log and its machine at that time; if it pauses that long in ordinary life, ask for a longer session timeout.`,
+    `The client at ${peer} stopped sending heartbeats: its connection to server ${server} stayed open, but nothing arrived for 30 s (timeout 30 s). Either the process was paused (garbage collection, a suspended host, CPU starvation, a callback blocking the client's thread) or the network silently dropped its packets (a firewall that drops idle connections, a failed host or link). The client reconnected 41.2 s after the session expired. Check the client's log and host at that time. If such pauses are normal, increase the session timeout.`,
   server_stopped: (peer, server) =>
-    `Server ${server} ended while it held the session, and the client at ${peer} did not reach another one within its timeout of 30 s. See that its connection string names all servers, that it can reach them, and that they are not restarted faster than clients can move.`,
+    `Server ${server} stopped while it owned the session, and the client at ${peer} did not fail over within its timeout of 30 s. Check that its connection string lists all servers, that it can reach them, and that servers are not restarted faster than clients can fail over.`,
   killed_by_operator: () =>
-    "An operator ended the session: the super user deleted its record, as `ostler session kill` does. The client did nothing wrong; it has to open a new session. Ask who administers the ensemble.",
+    "An operator killed the session: the super user deleted its record, for example with `ostler session kill`. The client is not at fault, but must open a new session. Contact the ensemble's administrator.",
 };
 
 /**
@@ -185,7 +185,7 @@ export function lifeOf(session, now) {
       at_ms: move,
       kind: "disconnected",
       server: 1,
-      text: "connection to server 1 ended: closed by the client, or by the network; last heard 3.1 s before",
+      text: "connection to server 1 lost: closed by the client or the network; last contact 3.1 s earlier",
     },
     {
       at_ms: move + 1_400,
@@ -211,7 +211,7 @@ export function lifeOf(session, now) {
       life,
       diagnosis: {
         cause: "alive",
-        explanation: `The session lives. Server ${owner} serves it to ${peer}; its timeout is ${timeout_ms / 1_000} s.`,
+        explanation: `The session is live. Client ${peer} is connected to server ${owner}; the timeout is ${timeout_ms / 1_000} s.`,
       },
       events,
       may_end: true,
@@ -222,28 +222,28 @@ export function lifeOf(session, now) {
     events.push({ at_ms: ended, kind: "ended", server: owner, text: "closed by its client (zxid 0x1000004d2)" });
     return {
       life: { ...life, end: { cause, at_ms: ended } },
-      diagnosis: { cause: "closed_by_client", explanation: `The client at ${peer} closed the session itself; it did not expire.` },
+      diagnosis: { cause: "closed_by_client", explanation: `The client at ${peer} closed the session; it did not expire.` },
       events,
       may_end: false,
       no_answer: [],
     };
   }
-  const expired = "expired: nothing heard for 30 s (zxid 0x1000004d2); ephemerals gone: /app/lock-0000000007";
+  const expired = "expired: no heartbeat for 30 s (zxid 0x1000004d2); ephemerals deleted: /app/lock-0000000007";
   events.push({
     at_ms: ended,
     kind: "ended",
     server: owner,
-    text: cause === "killed" ? "ended by an operator (zxid 0x1000004d2)" : expired,
+    text: cause === "killed" ? "killed by an operator (zxid 0x1000004d2)" : expired,
   });
   if (why === "client_silent") {
     events.push({
       at_ms: ended + 41_200,
       kind: "came_back",
       server: owner,
-      text: "the client came back and was told that it had expired (1 time(s))",
+      text: "client reconnected and was notified of the expiry (once)",
     });
   }
-  const explain = EXPLANATIONS[why] ?? (() => `The client at ${peer} went away without closing its session.`);
+  const explain = EXPLANATIONS[why] ?? (() => `The client at ${peer} disconnected without closing its session.`);
   return {
     life: {
       ...life,

@@ -1,4 +1,4 @@
-// The mock's znodes, with every sort of name and data.
+// The mock's znodes, including unusual names and data.
 import { random } from "./random.js";
 
 /** @import { Acl, Child, Data, Kind, Znode } from "../../../page/types.d.ts" */
@@ -22,7 +22,7 @@ export const STRANGE = [
 /** @type {Acl[]} */
 const OPEN = [{ scheme: "world", id: "anyone", perms: "cdrwa" }];
 
-/** A tree in which anything can be created. @param {number} now */
+/** Builds the tree. `add` creates missing parents and does not validate names. @param {number} now */
 export function makeTree(now) {
   const draw = random(3);
   /** @type {Node} */
@@ -130,7 +130,7 @@ export function znodeOf(path, node) {
   };
 }
 
-/** All below a znode, itself included. @param {string} path @param {Node} node @returns {{ path: string, node: Node }[]} */
+/** Returns a znode and all its descendants. @param {string} path @param {Node} node @returns {{ path: string, node: Node }[]} */
 export function below(path, node) {
   const deeper = [...node.children.values()].flatMap((child) => below(`${path === "/" ? "" : path}/${child.name}`, child));
   return [{ path, node }, ...deeper];

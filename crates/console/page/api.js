@@ -4,18 +4,18 @@ import { store, useStore } from "./store.js";
 
 const base = new URL("../api/v1/", document.baseURI);
 /** Request timeout, in ms. Requests between servers time out sooner. */
-const PATIENCE_MS = 15_000;
+const REQUEST_TIMEOUT_MS = 15_000;
 /** Maximum delay between retries while the server is unreachable, in ms. */
-const LONGEST_PAUSE_MS = 8_000;
+const MAX_RETRY_DELAY_MS = 8_000;
 
 /** Unix time in ms since which the server has been unreachable, or 0 if it responds. */
-export const silentSince = store(0);
+export const unreachableSince = store(0);
 /** Incremented on every login and logout, which refetches all resources. */
 export const logins = store(0);
 export const loginIsOpen = store(false);
 
 /** An error response, or no response at all (`status` 0). */
-export class Failure extends Error {
+export class ApiError extends Error {
   /**
    * @param {number} status
    * @param {string} code
@@ -51,102 +51,102 @@ export const link = (resource) => new URL(resource, base).href;
 
 /**
  * @param {string} resource
- * @param {{ method?: string, body?: unknown, signal?: AbortSignal }} [how]
+ * @param {{ method?: string, body?: unknown, signal?: AbortSignal }} [options]
  * @returns {Promise<any>}
  */
-export async function ask(resource, { method = "GET", body, signal } = {}) {
+export async function request(resource, { method = "GET", body, signal } = {}) {
   const isChange = method !== "GET";
-  const patience = AbortSignal.timeout(PATIENCE_MS);
+  const timeout = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   let response;
   try {
     response = await fetch(new URL(resource, base), {
       method,
       headers: isChange ? { "Content-Type": "application/json" } : {},
       body: isChange ? JSON.stringify(body ?? {}) : null,
-      signal: signal ? AbortSignal.any([signal, patience]) : patience,
+      signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
     });
   } catch (error) {
     if (signal?.aborted) throw error;
-    silentSince.set(silentSince.value || Date.now());
-    throw new Failure(
+    unreachableSince.set(unreachableSince.value || Date.now());
+    throw new ApiError(
       0,
       "no_contact",
       "This server is not responding.",
       isChange ? "The change may or may not have been applied. Check before you retry." : undefined,
     );
   }
-  silentSince.set(0);
-  const answer = await response.json().catch(() => undefined);
-  if (response.ok && answer !== undefined) return answer;
-  const { code = "unclear", message = `Unexpected response from the server: HTTP ${response.status}.`, remedy } = answer?.error ?? {};
-  throw new Failure(response.status, code, message, remedy);
+  unreachableSince.set(0);
+  const result = await response.json().catch(() => undefined);
+  if (response.ok && result !== undefined) return result;
+  const { code = "unclear", message = `Unexpected response from the server: HTTP ${response.status}.`, remedy } = result?.error ?? {};
+  throw new ApiError(response.status, code, message, remedy);
 }
 
 /**
  * @template T
- * @typedef {{ data?: T, error?: Failure, isOld: boolean, again: () => void }} Answer
- *   `isOld`: `data` is the response to a previous resource
+ * @typedef {{ data?: T, error?: ApiError, isStale: boolean, refresh: () => void }} Resource
+ *   `isStale`: `data` is the response to a previous resource
  */
 
 /**
  * Fetches a resource, and polls it while the page is visible.
  * @template T
  * @param {string | null} resource null: no request is sent
- * @param {{ everyMs?: number, keep?: boolean }} [how] `keep`: return the previous data until the new resource has loaded
- * @returns {Answer<T>}
+ * @param {{ everyMs?: number, keep?: boolean }} [options] `keep`: return the previous data until the new resource has loaded
+ * @returns {Resource<T>}
  */
-export function useAnswer(resource, { everyMs = 0, keep = false } = {}) {
+export function useResource(resource, { everyMs = 0, keep = false } = {}) {
   const identity = useStore(logins);
-  const [answer, setAnswer] = useState(/** @type {{ to: string | null, data?: T, error?: Failure }} */ ({ to: null }));
-  const turn = useRef(() => {});
+  const [result, setResult] = useState(/** @type {{ to: string | null, data?: T, error?: ApiError }} */ ({ to: null }));
+  const fetchNow = useRef(() => {});
 
   // A layout effect sends the request before the browser paints.
   useLayoutEffect(() => {
     if (resource === null) return undefined;
-    const leaving = new AbortController();
+    const unmounted = new AbortController();
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     let timer;
-    let [pause, failures, isAsking] = [everyMs, 0, false];
+    let [pause, failures, isFetching] = [everyMs, 0, false];
 
     const next = async () => {
       clearTimeout(timer);
-      if (document.hidden || isAsking) return;
-      isAsking = true;
+      if (document.hidden || isFetching) return;
+      isFetching = true;
       try {
-        const data = await ask(resource, { signal: leaving.signal });
+        const data = await request(resource, { signal: unmounted.signal });
         failures = 0;
         pause = everyMs;
-        setAnswer({ to: resource, data });
+        setResult({ to: resource, data });
       } catch (error) {
-        if (leaving.signal.aborted) return;
-        const failure = error instanceof Failure ? error : new Failure(0, "unclear", String(error));
+        if (unmounted.signal.aborted) return;
+        const failure = error instanceof ApiError ? error : new ApiError(0, "unclear", String(error));
         // Keep the last data while the server is unavailable. A banner shows its age.
-        const stays = failure.status === 0 || failure.status >= 500;
-        if (stays) {
+        const isTransient = failure.status === 0 || failure.status >= 500;
+        if (isTransient) {
           failures += 1;
-          pause = Math.min(Math.max(everyMs, 1_000) * failures, LONGEST_PAUSE_MS);
+          pause = Math.min(Math.max(everyMs, 1_000) * failures, MAX_RETRY_DELAY_MS);
         } else {
           // No need to poll: logging in refetches all resources.
           pause = failure.needsLogin ? 0 : everyMs;
         }
-        setAnswer((old) => ({ to: resource, error: failure, data: stays && old.to === resource ? old.data : undefined }));
+        setResult((old) => ({ to: resource, error: failure, data: isTransient && old.to === resource ? old.data : undefined }));
       } finally {
-        isAsking = false;
+        isFetching = false;
       }
       if (pause) timer = setTimeout(next, pause);
     };
-    turn.current = next;
+    fetchNow.current = next;
     document.addEventListener("visibilitychange", next);
     next();
     return () => {
-      leaving.abort();
+      unmounted.abort();
       clearTimeout(timer);
       document.removeEventListener("visibilitychange", next);
     };
   }, [resource, everyMs, identity]);
 
-  const isOld = answer.to !== resource;
-  const again = () => turn.current();
-  if (isOld && !keep) return { isOld, again };
-  return { data: answer.data, error: isOld ? undefined : answer.error, isOld, again };
+  const isStale = result.to !== resource;
+  const refresh = () => fetchNow.current();
+  if (isStale && !keep) return { isStale, refresh };
+  return { data: result.data, error: isStale ? undefined : result.error, isStale, refresh };
 }

@@ -1,21 +1,21 @@
 // Application shell: header, navigation and routing.
 import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { render } from "./vendor/preact.js";
-import { silentSince, useAnswer } from "./api.js";
+import { unreachableSince, useResource } from "./api.js";
 import { second, zone } from "./format.js";
 import { Hot } from "./hot.js";
 import { html } from "./html.js";
 import { Login } from "./login.js";
 import { Members } from "./members.js";
 import { Overview } from "./overview.js";
-import { Name, Sign, Waiting, useTitle } from "./parts.js";
+import { UserText, StatusIcon, Loading, useTitle } from "./parts.js";
 import { go, to, toSession, toZnode, useRoute } from "./route.js";
 import { Session } from "./session.js";
 import { Sessions } from "./sessions.js";
 import { choice, useStore } from "./store.js";
 import { Tree } from "./tree.js";
 
-/** @import { Answer } from "./api.js" */
+/** @import { Resource } from "./api.js" */
 /** @import { Overview as Facts, WhoAmI } from "./types.d.ts" */
 
 /** @type {[string, string][]} */
@@ -32,11 +32,11 @@ const theme = choice("theme", "auto");
 function App() {
   const route = useRoute();
   const { view, rest } = route;
-  /** @type {Answer<Facts>} */
-  const overview = useAnswer("overview", { everyMs: view === "overview" ? 2_000 : 10_000 });
-  /** @type {Answer<WhoAmI>} */
-  const { data: who } = useAnswer("whoami");
-  const isSilent = useStore(silentSince) > 0;
+  /** @type {Resource<Facts>} */
+  const overview = useResource("overview", { everyMs: view === "overview" ? 2_000 : 10_000 });
+  /** @type {Resource<WhoAmI>} */
+  const { data: user } = useResource("whoami");
+  const isUnreachable = useStore(unreachableSince) > 0;
   // Re-render everything when the time zone changes.
   useStore(zone);
   const main = useRef(/** @type {HTMLElement | null} */ (null));
@@ -48,34 +48,34 @@ function App() {
     scrollTo(0, 0);
   }, [view, rest]);
   return html`
-    <${Header} view=${view} overview=${view === "overview" ? undefined : overview.data} who=${who} />
-    <${Silence} last=${overview.data} />
-    <main ref=${main} tabindex="-1" class="${isSilent ? "old" : ""} view-${VIEWS.some(([name]) => name === view) ? view : "none"}">
+    <${Header} view=${view} overview=${view === "overview" ? undefined : overview.data} user=${user} />
+    <${UnreachableBanner} last=${overview.data} />
+    <main ref=${main} tabindex="-1" class="${isUnreachable ? "old" : ""} view-${VIEWS.some(([name]) => name === view) ? view : "none"}">
       <${View} view=${view} rest=${rest} overview=${overview} />
     </main>
   `;
 }
 
-/** @param {{ view: string, rest: string, overview: Answer<Facts> }} properties */
+/** @param {{ view: string, rest: string, overview: Resource<Facts> }} properties */
 function View({ view, rest, overview }) {
   if (view === "overview") {
     if (overview.data) return html`<${Overview} overview=${overview.data} />`;
-    return html`<${Waiting} error=${overview.error} again=${overview.again} />`;
+    return html`<${Loading} error=${overview.error} refresh=${overview.refresh} />`;
   }
   if (view === "sessions") return rest ? html`<${Session} key=${rest} id=${rest} />` : html`<${Sessions} />`;
   if (view === "tree") return html`<${Tree} />`;
   if (view === "hot") return html`<${Hot} />`;
   if (view === "members") return html`<${Members} />`;
-  return html`<${Nowhere} />`;
+  return html`<${NotFound} />`;
 }
 
-function Nowhere() {
+function NotFound() {
   useTitle("Page not found");
   return html`<h1>Page not found</h1><p><a href=${to("overview")}>Go to the overview</a></p>`;
 }
 
-/** @param {{ view: string, overview?: Facts, who?: WhoAmI }} properties */
-function Header({ view, overview, who }) {
+/** @param {{ view: string, overview?: Facts, user?: WhoAmI }} properties */
+function Header({ view, overview, user }) {
   const health = overview?.health;
   return html`<header class="top">
     <a class="brand" href=${to("overview")}>
@@ -83,17 +83,17 @@ function Header({ view, overview, who }) {
       >Ostler
     </a>
     <nav aria-label="Views">
-      ${VIEWS.map(([name, words]) => html`<a key=${name} href=${to(name)} aria-current=${name === view ? "page" : undefined}>${words}</a>`)}
+      ${VIEWS.map(([name, label]) => html`<a key=${name} href=${to(name)} aria-current=${name === view ? "page" : undefined}>${label}</a>`)}
     </nav>
     ${
       health &&
       health.level !== "ok" &&
       html`<a class="health ${health.level}" href=${to("overview")}>
-        <${Sign} level=${health.level} /><span><${Name} text=${health.summary} /></span>
+        <${StatusIcon} level=${health.level} /><span><${UserText} text=${health.summary} /></span>
       </a>`
     }
-    <${Jump} isMain=${view === "overview"} />
-    <div class="settings"><${Clock} /><${Theme} /><${Login} who=${who} /></div>
+    <${GlobalSearch} isMain=${view === "overview"} />
+    <div class="settings"><${Clock} /><${Theme} /><${Login} user=${user} /></div>
   </header>`;
 }
 
@@ -110,7 +110,7 @@ function pageOf(text) {
 }
 
 /** @param {{ isMain: boolean }} properties */
-function Jump({ isMain }) {
+function GlobalSearch({ isMain }) {
   const field = useRef(/** @type {HTMLInputElement | null} */ (null));
   useLayoutEffect(() => {
     const key = (/** @type {KeyboardEvent} */ event) => {
@@ -143,10 +143,10 @@ function Clock() {
     const timer = setInterval(() => document.hidden || tick((times) => times + 1), 1_000);
     return () => clearInterval(timer);
   }, []);
-  const words = isUtc ? "UTC" : "local";
+  const label = isUtc ? "UTC" : "local";
   return html`<button type="button" class="quiet clock"
     title="Times are ${isUtc ? "in UTC, as in logs" : "in your local time zone"}. Click for ${isUtc ? "local time" : "UTC"}."
-    onClick=${() => zone.set(isUtc ? "local" : "utc")}>${second(Date.now())} ${words}</button>`;
+    onClick=${() => zone.set(isUtc ? "local" : "utc")}>${second(Date.now())} ${label}</button>`;
 }
 
 function Theme() {
@@ -167,15 +167,15 @@ function Theme() {
  * Banner shown while the server is unreachable, with links to the consoles of other servers.
  * @param {{ last?: Facts }} properties
  */
-function Silence({ last }) {
-  const since = useStore(silentSince);
+function UnreachableBanner({ last }) {
+  const since = useStore(unreachableSince);
   if (!since) return null;
   const others = (last?.members ?? []).filter(({ id, state }) => id !== last?.server && state === "serving");
   const hosts = new Set(others.map(({ address = "" }) => address.replace(/:\d+$/, "")));
   const elsewhere = [...hosts].filter((host) => host && !LOCAL.test(host));
   const at = (/** @type {string} */ host) => `${location.protocol}//${host}:${location.port}${location.pathname}${location.hash}`;
   return html`<div class="silence" role="alert">
-    <${Sign} level="critical" />
+    <${StatusIcon} level="critical" />
     <p><strong>This server has been unreachable since ${second(since)}.</strong> The data shown is stale. Retrying automatically.
       ${elsewhere.length > 0 && html` Try the console on another server: ${elsewhere.map((host) => html` <a href=${at(host)}>${host}</a>`)}`}
     </p>

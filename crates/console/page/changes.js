@@ -1,13 +1,13 @@
 // Dialogs that edit, create and delete znodes and change their ACLs.
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
-import { Failure, address, ask, useAnswer } from "./api.js";
+import { ApiError, address, request, useResource } from "./api.js";
 import { toBytes } from "./data.js";
-import { bytes, duration, several } from "./format.js";
+import { bytes, duration, plural } from "./format.js";
 import { html } from "./html.js";
-import { Buttons, Choice, Dialog, Name, Waiting, typed, useChange } from "./parts.js";
+import { FormButtons, RadioGroup, Dialog, UserText, Loading, onValue, useChange } from "./parts.js";
 import { go, toSession, toZnode } from "./route.js";
 
-/** @import { Answer } from "./api.js" */
+/** @import { Resource } from "./api.js" */
 /** @import { Acl, Subtree, Znode } from "./types.d.ts" */
 /** @typedef {{ znode: Znode, close: () => void, done: () => void }} Properties */
 
@@ -43,7 +43,7 @@ export function Edit({ znode, close, done }) {
     const body = end
       ? { text: value.replace(/\r?\n/g, end) }
       : { base64: btoa((given ?? []).map((byte) => String.fromCharCode(byte)).join("")) };
-    await ask("znode", { method: "PUT", body: { path, version: stat?.version, ...body } });
+    await request("znode", { method: "PUT", body: { path, version: stat?.version, ...body } });
     done();
   });
   if (data?.is_cut) {
@@ -54,12 +54,12 @@ export function Edit({ znode, close, done }) {
   }
   return html`<${Dialog} title="Edit data" close=${close} isWide>
     <form onSubmit=${change.submit}>
-      <p class="code"><${Name} text=${path} /></p>
+      <p class="code"><${UserText} text=${path} /></p>
       <label class="field">${end ? "Text" : "Bytes (hex)"}
-        <textarea rows="14" spellcheck=${false} value=${value} onInput=${typed(setValue)}></textarea>
+        <textarea rows="14" spellcheck=${false} value=${value} onInput=${onValue(setValue)}></textarea>
       </label>
       ${!end && !given && html`<p class="attention">Invalid hex. Enter two digits per byte: 00 ff 1a.</p>`}
-      <${Buttons} verb="Save" ...${change} close=${close} isReady=${Boolean(end || given)} />
+      <${FormButtons} verb="Save" ...${change} close=${close} isReady=${Boolean(end || given)} />
     </form>
   <//>`;
 }
@@ -91,33 +91,33 @@ export function Create({ znode, close, done }) {
   const [text, setText] = useState("");
   const [kind, setKind] = useState("persistent");
   const [seconds, setSeconds] = useState("3600");
-  const [isNumbered, setNumbered] = useState(false);
+  const [isSequential, setSequential] = useState(false);
   const below = znode.path === "/" ? "/" : `${znode.path}/`;
   const change = useChange(async () => {
-    const body = { path: below + name, text, kind, sequential: isNumbered, ttl_ms: kind === "ttl" ? Number(seconds) * 1_000 : undefined };
+    const body = { path: below + name, text, kind, sequential: isSequential, ttl_ms: kind === "ttl" ? Number(seconds) * 1_000 : undefined };
     /** @type {{ path: string }} */
-    const { path } = await ask("znode", { method: "POST", body });
+    const { path } = await request("znode", { method: "POST", body });
     done();
     go(toZnode(path));
   });
   return html`<${Dialog} title="New znode" close=${close} isWide>
     <form onSubmit=${change.submit}>
       <label class="field">Name
-        <span class="prefixed"><span class="code"><${Name} text=${below} /></span>
-        <input class="code" required=${!isNumbered} spellcheck=${false} value=${name} onInput=${typed(setName)} /></span>
+        <span class="prefixed"><span class="code"><${UserText} text=${below} /></span>
+        <input class="code" required=${!isSequential} spellcheck=${false} value=${name} onInput=${onValue(setName)} /></span>
       </label>
-      <label class="check"><input type="checkbox" checked=${isNumbered}
-        onChange=${() => setNumbered(!isNumbered)} /> Sequential (append a sequence number to the name)</label>
-      <${Choice} label="Type" options=${KINDS} value=${kind} choose=${setKind} />
+      <label class="check"><input type="checkbox" checked=${isSequential}
+        onChange=${() => setSequential(!isSequential)} /> Sequential (append a sequence number to the name)</label>
+      <${RadioGroup} label="Type" options=${KINDS} value=${kind} choose=${setKind} />
       ${
         kind === "ttl" &&
         html`<label class="field">TTL in seconds (deleted if not modified for this long)
-          <input type="number" min="1" required value=${seconds} onInput=${typed(setSeconds)} />
+          <input type="number" min="1" required value=${seconds} onInput=${onValue(setSeconds)} />
           <small>${duration(Number(seconds) * 1_000)}</small></label>`
       }
-      <label class="field">Data <textarea rows="8" spellcheck=${false} value=${text} onInput=${typed(setText)}></textarea></label>
+      <label class="field">Data <textarea rows="8" spellcheck=${false} value=${text} onInput=${onValue(setText)}></textarea></label>
       <p class="note">The znode gets an open ACL: anyone can read and modify it until you change the ACL.</p>
-      <${Buttons} verb="Create" ...${change} close=${close} />
+      <${FormButtons} verb="Create" ...${change} close=${close} />
     </form>
   <//>`;
 }
@@ -125,70 +125,70 @@ export function Create({ znode, close, done }) {
 /** @param {Properties} properties */
 export function Delete({ znode, close, done }) {
   const { path, stat } = znode;
-  /** @type {Answer<Subtree>} */
-  const { data: subtree, error } = useAnswer(address("znode/subtree", { path }));
+  /** @type {Resource<Subtree>} */
+  const { data: subtree, error } = useResource(address("znode/subtree", { path }));
   const [typedName, setTypedName] = useState("");
   const [deleted, setDeleted] = useState(0);
   // Cleared when the user stops the deletion or leaves the dialog.
-  const isWanted = useRef(true);
-  useEffect(() => () => void (isWanted.current = false), []);
+  const shouldContinue = useRef(true);
+  useEffect(() => () => void (shouldContinue.current = false), []);
   const isMany = (subtree?.znodes ?? 1) > 1;
   const name = path.slice(path.lastIndexOf("/") + 1);
   const change = useChange(async () => {
-    isWanted.current = true;
+    shouldContinue.current = true;
     const version = isMany ? undefined : stat?.version;
     // A large subtree takes several requests.
     for (let sum = deleted; ;) {
       /** @type {{ deleted: number, is_complete?: boolean }} */
-      const answer = await ask("znode", { method: "DELETE", body: { path, version, recursive: isMany } });
+      const answer = await request("znode", { method: "DELETE", body: { path, version, recursive: isMany } });
       sum += answer.deleted;
       setDeleted(sum);
       if (answer.is_complete !== false) break;
-      if (!isWanted.current) throw new Failure(0, "stopped", `Stopped: ${several(sum, "znode")} deleted. The rest were not deleted.`);
+      if (!shouldContinue.current) throw new ApiError(0, "stopped", `Stopped: ${plural(sum, "znode")} deleted. The rest were not deleted.`);
     }
     done();
     go(toZnode(parentOf(path)));
   });
   const leave = () => {
-    if (change.isBusy) isWanted.current = false;
+    if (change.isBusy) shouldContinue.current = false;
     else if (deleted) done();
     else close();
   };
   return html`<${Dialog} title=${isMany ? "Delete this subtree?" : "Delete this znode?"} close=${leave}>
     <form onSubmit=${change.submit}>
-      <p class="code"><${Name} text=${path} /></p>
-      ${subtree ? html`<${Toll} subtree=${subtree} />` : html`<${Waiting} error=${error} />`}
+      <p class="code"><${UserText} text=${path} /></p>
+      ${subtree ? html`<${DeletionSummary} subtree=${subtree} />` : html`<${Loading} error=${error} />`}
       ${
         isMany &&
-        html`<label class="field"><span>Type <b class="code"><${Name} text=${name} /></b> to confirm</span>
-          <input class="code" autocomplete="off" spellcheck=${false} value=${typedName} onInput=${typed(setTypedName)} /></label>`
+        html`<label class="field"><span>Type <b class="code"><${UserText} text=${name} /></b> to confirm</span>
+          <input class="code" autocomplete="off" spellcheck=${false} value=${typedName} onInput=${onValue(setTypedName)} /></label>`
       }
-      ${change.isBusy && deleted > 0 && html`<p role="status">${several(deleted, "znode")} deleted so far</p>`}
-      <${Buttons} back=${change.isBusy ? "Stop" : deleted ? "Close" : "Cancel"} verb=${isMany ? `Delete ${several(subtree?.znodes ?? 0, "znode")}` : "Delete"} isGrave ...${change} close=${leave}
+      ${change.isBusy && deleted > 0 && html`<p role="status">${plural(deleted, "znode")} deleted so far</p>`}
+      <${FormButtons} back=${change.isBusy ? "Stop" : deleted ? "Close" : "Cancel"} verb=${isMany ? `Delete ${plural(subtree?.znodes ?? 0, "znode")}` : "Delete"} isDestructive ...${change} close=${leave}
         isReady=${Boolean(subtree) && (!isMany || typedName === name)} />
     </form>
   <//>`;
 }
 
 /** Summarizes the znodes and sessions that a deletion affects. @param {{ subtree: Subtree }} properties */
-function Toll({ subtree }) {
+function DeletionSummary({ subtree }) {
   const { path, znodes, bytes: size, ephemerals, sessions = [], examples = [], is_complete } = subtree;
   const others = examples.filter((example) => example !== path);
   return html`<div class="toll">
     <p>
-      <strong>${is_complete ? "" : "More than "}${several(znodes, "znode")}</strong> with ${bytes(size)} of data will be deleted. They can
+      <strong>${is_complete ? "" : "More than "}${plural(znodes, "znode")}</strong> with ${bytes(size)} of data will be deleted. They can
       be restored only from a backup.
     </p>
     ${
       ephemerals > 0 &&
-      html`<p class="attention"><strong>${several(ephemerals, "ephemeral")}</strong> of live sessions included. Clients will lose their locks,
+      html`<p class="attention"><strong>${plural(ephemerals, "ephemeral")}</strong> of live sessions included. Clients will lose their locks,
         registrations or leadership.
         ${sessions.map((session) => html` <a class="code" href=${toSession(session)}>${session}</a>`)}</p>`
     }
     ${
       others.length > 0 &&
-      html`<ul class="goes">${others.map((example) => html`<li class="code"><${Name} text=${example} /></li>`)}
-        ${znodes - 1 > others.length && html`<li>and ${several(znodes - 1 - others.length, "other")}</li>`}</ul>`
+      html`<ul class="goes">${others.map((example) => html`<li class="code"><${UserText} text=${example} /></li>`)}
+        ${znodes - 1 > others.length && html`<li>and ${plural(znodes - 1 - others.length, "other")}</li>`}</ul>`
     }
   </div>`;
 }
@@ -199,7 +199,7 @@ const SCHEMES = ["world", "auth", "digest", "ip", "x509", "sasl"];
 export function EditAcl({ znode, close, done }) {
   const [acl, setAcl] = useState(() => znode.acl ?? []);
   const change = useChange(async () => {
-    await ask("znode/acl", { method: "PUT", body: { path: znode.path, acl, version: znode.stat?.aversion } });
+    await request("znode/acl", { method: "PUT", body: { path: znode.path, acl, version: znode.stat?.aversion } });
     done();
   });
   const set = (/** @type {number} */ at, /** @type {Partial<Acl>} */ part) =>
@@ -208,13 +208,13 @@ export function EditAcl({ znode, close, done }) {
     perms.includes(letter) ? perms.replace(letter, "") : perms + letter;
   return html`<${Dialog} title="Edit ACL" close=${close} isWide>
     <form onSubmit=${change.submit}>
-      <p class="code"><${Name} text=${znode.path} /></p>
+      <p class="code"><${UserText} text=${znode.path} /></p>
       ${acl.map(
         (entry, at) => html`<fieldset class="entry" key=${at}>
           <legend class="for-readers">Entry ${at + 1}</legend>
           <label class="field">Scheme <input class="code" required size="7" list="schemes" value=${entry.scheme}
-            onInput=${typed((scheme) => set(at, { scheme }))} /></label>
-          <label class="field wide">Id <input class="code" value=${entry.id} onInput=${typed((id) => set(at, { id }))} /></label>
+            onInput=${onValue((scheme) => set(at, { scheme }))} /></label>
+          <label class="field wide">Id <input class="code" value=${entry.id} onInput=${onValue((id) => set(at, { id }))} /></label>
           ${PERMISSIONS.map(
             ([letter, word]) => html`<label class="check" key=${letter}>
               <input type="checkbox" checked=${entry.perms.includes(letter)}
@@ -228,7 +228,7 @@ export function EditAcl({ znode, close, done }) {
       <datalist id="schemes">${SCHEMES.map((scheme) => html`<option value=${scheme} />`)}</datalist>
       <p><button type="button" onClick=${() => setAcl([...acl, { scheme: "auth", id: "", perms: "cdrwa" }])}>Add entry</button></p>
       <p class="note">The <code>auth</code> scheme expands to your own identities. The ACLs of child znodes are not changed.</p>
-      <${Buttons} verb="Save" ...${change} close=${close} isReady=${acl.every(({ perms }) => perms)} />
+      <${FormButtons} verb="Save" ...${change} close=${close} isReady=${acl.every(({ perms }) => perms)} />
     </form>
   <//>`;
 }

@@ -3,13 +3,13 @@ import { useMemo } from "./vendor/hooks.js";
 import { address, link } from "./api.js";
 import { bytes } from "./format.js";
 import { html } from "./html.js";
-import { Choice } from "./parts.js";
+import { RadioGroup } from "./parts.js";
 import { changed, go, useRoute } from "./route.js";
 
 /** @import { Data as Given, Znode } from "./types.d.ts" */
 
 /** Maximum number of bytes in the hex dump. */
-const MOST_HEX = 8_192;
+const MAX_HEX_BYTES = 8_192;
 
 /** @param {{ znode: Znode }} properties */
 export function Data({ znode }) {
@@ -29,7 +29,7 @@ export function Data({ znode }) {
   const choose = (/** @type {string} */ as) => go(changed(route, { as }), { replace: true });
   return html`
     <div class="tools">
-      <${Choice} label="Data format" options=${options} value=${form ?? "hex"} choose=${choose} />
+      <${RadioGroup} label="Data format" options=${options} value=${form ?? "hex"} choose=${choose} />
       <span class="number">${bytes(data.bytes)}</span>
       <a href=${link(address("znode/data", { path }))} download=${path.split("/").pop() || "data"}>Download</a>
     </div>
@@ -88,7 +88,7 @@ export function toBytes({ text, base64 }) {
 function hexadecimal(data) {
   const all = toBytes(data);
   const lines = [];
-  for (let at = 0; at < Math.min(all.length, MOST_HEX); at += 16) {
+  for (let at = 0; at < Math.min(all.length, MAX_HEX_BYTES); at += 16) {
     const row = [...all.subarray(at, at + 16)];
     const hex = row.map((byte) => byte.toString(16).padStart(2, "0"));
     const left = hex.slice(0, 8).join(" ").padEnd(23);
@@ -96,6 +96,6 @@ function hexadecimal(data) {
     const text = row.map((byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : "·")).join("");
     lines.push(`${at.toString(16).padStart(6, "0")}  ${left}  ${right}  ${text}`);
   }
-  if (all.length > MOST_HEX) lines.push(`… ${bytes(all.length - MOST_HEX)} more`);
+  if (all.length > MAX_HEX_BYTES) lines.push(`… ${bytes(all.length - MAX_HEX_BYTES)} more`);
   return lines.join("\n");
 }

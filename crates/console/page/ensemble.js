@@ -1,7 +1,7 @@
 // Table of the ensemble's servers with their roles, links and lag.
 import { count, duration, measure } from "./format.js";
 import { html } from "./html.js";
-import { Name } from "./parts.js";
+import { UserText } from "./parts.js";
 import { to } from "./route.js";
 
 /** @import { Link, Member, Overview } from "./types.d.ts" */
@@ -49,29 +49,29 @@ function Row({ member, now, isThis }) {
       <span class="node ${serves ? stateOf(member) : state}" aria-hidden="true">${id}</span>
       <span class="name"><span class="for-readers">Server ${id},</span>
         <strong>${stateOf(member)}</strong>${isThis && html`<small> · this server</small>`}
-        <small class="address"><${Name} text=${address ?? ""} /></small>
+        <small class="address"><${UserText} text=${address ?? ""} /></small>
       </span>
     </th>
     ${
       serves
-        ? html`<${Figures} member=${member} now=${now} />`
-        : html`<td colspan="6" class="why"><${Name} text=${member.error ?? member.reason ?? ""} /></td>`
+        ? html`<${ServerMetrics} member=${member} now=${now} />`
+        : html`<td colspan="6" class="why"><${UserText} text=${member.error ?? member.reason ?? ""} /></td>`
     }
   </tr>`;
 }
 
 /** Lag above which a server is highlighted. Some lag is normal, because writes are always in flight. */
-const BEHIND = 10_000;
+const LAG_WARNING = 10_000;
 
 /** @param {{ member: Member, now: number }} properties */
-function Figures({ member, now }) {
+function ServerMetrics({ member, now }) {
   const { id, lag = 0, connections, received_per_s, latency_avg_ms, latency_max_ms, version, up_since_ms } = member;
   const shown = (/** @type {number | undefined} */ value, /** @type {(value: number) => unknown} */ format) =>
     value === undefined ? "–" : format(value);
   const clients = (/** @type {number} */ value) => html`<a href=${to("sessions", { server: id })}>${count(value)}</a>`;
   const latency = (/** @type {number} */ value) => html`avg ${measure(value)} ms, <small>max ${measure(latency_max_ms ?? 0)} ms</small>`;
   return html`
-    <td data-name="lag" class=${lag > BEHIND ? "attention" : ""}>${count(lag)}</td>
+    <td data-name="lag" class=${lag > LAG_WARNING ? "attention" : ""}>${count(lag)}</td>
     <td data-name="clients">${shown(connections, clients)}</td>
     <td data-name="req/s">${shown(received_per_s, measure)}</td>
     <td data-name="latency">${shown(latency_avg_ms, latency)}</td>
@@ -87,12 +87,12 @@ function Figures({ member, now }) {
 function Links({ members, links }) {
   const place = new Map(members.map(({ id }, at) => [id, at]));
   const leader = members.find(({ mode }) => mode === "leader")?.id;
-  const isGone = (/** @type {number} */ id) => members.some((member) => member.id === id && member.state === "unreachable");
+  const isUnreachable = (/** @type {number} */ id) => members.some((member) => member.id === id && member.state === "unreachable");
   const arcs = links.flatMap(({ from, to, connected }) => {
     const [a, b] = [place.get(from), place.get(to)];
     if (a === undefined || b === undefined || a === b) return [];
     // All links of an unreachable server are down. Draw only its link to the leader.
-    if (!connected && leader !== undefined && from !== leader && to !== leader && (isGone(from) || isGone(to))) return [];
+    if (!connected && leader !== undefined && from !== leader && to !== leader && (isUnreachable(from) || isUnreachable(to))) return [];
     const [y1, y2] = [a * 100 + 50, b * 100 + 50];
     const depth = 100 - 100 * (1 - 0.66 ** Math.abs(a - b)) * 1.25;
     const kind = !connected ? "broken" : from === leader || to === leader ? "log" : "";

@@ -10,19 +10,19 @@ export const zone = choice("zone", "utc");
 export const count = (value) => String(Math.round(value)).replace(/\B(?=(\d{3})+$)/g, ",");
 
 /** Rounds to two significant digits. @param {number} value */
-const fine = (value) => (Math.abs(value) < 1e-6 ? "0" : String(Number(value.toPrecision(2))));
+const twoDigits = (value) => (Math.abs(value) < 1e-6 ? "0" : String(Number(value.toPrecision(2))));
 
 /**
  * Formats a measurement: two significant digits below ten, a whole number otherwise.
  * @param {number} value
  */
-export const measure = (value) => (Math.abs(value) < 10 ? fine : count)(value);
+export const measure = (value) => (Math.abs(value) < 10 ? twoDigits : count)(value);
 
 /**
  * @param {number} value
  * @param {string} one
  */
-export const several = (value, one) => `${count(value)} ${one}${value === 1 ? "" : "s"}`;
+export const plural = (value, one) => `${count(value)} ${one}${value === 1 ? "" : "s"}`;
 
 /** @param {number} value */
 export function bytes(value) {
@@ -36,7 +36,7 @@ export function bytes(value) {
  * @param {number} ms
  */
 export function duration(ms) {
-  if (ms < 10_000) return `${fine(Math.max(ms, 0) / 1000)} s`;
+  if (ms < 10_000) return `${twoDigits(Math.max(ms, 0) / 1000)} s`;
   const seconds = Math.round(ms / 1000);
   /** @type {[number, string, number, string][]} */
   const units = [
@@ -52,10 +52,10 @@ export function duration(ms) {
 }
 
 /** Returns the UTC offset of the selected zone at the given time, in minutes. @param {number} ms */
-const ahead = (ms) => (zone.value === "utc" ? 0 : -new Date(ms).getTimezoneOffset());
+const utcOffset = (ms) => (zone.value === "utc" ? 0 : -new Date(ms).getTimezoneOffset());
 
 /** Returns a date whose UTC fields show the time in the selected zone. @param {number} ms */
-const inZone = (ms) => new Date(ms + ahead(ms) * 60_000);
+const inZone = (ms) => new Date(ms + utcOffset(ms) * 60_000);
 
 /** @param {number} ms */
 const day = (ms) => {
@@ -69,7 +69,7 @@ export const second = (ms) => inZone(ms).toISOString().slice(11, 19);
 
 /** @param {number} ms */
 function full(ms) {
-  const [date, minutes] = [inZone(ms), ahead(ms)];
+  const [date, minutes] = [inZone(ms), utcOffset(ms)];
   const time = date.toISOString().slice(11, 23);
   const hours = new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
   const name = zone.value === "utc" ? "UTC" : `UTC${minutes < 0 ? "-" : "+"}${hours}`;
@@ -89,27 +89,27 @@ export function moment(ms, clock = second) {
 }
 
 /** @param {number} ms */
-export const exactly = (ms) => `${full(ms)} · ${duration(Date.now() - ms)} ago`;
+export const fullTimestamp = (ms) => `${full(ms)} · ${duration(Date.now() - ms)} ago`;
 
 /** @param {string} cause a cause as reported by `ostler session explain` */
-export const causeInWords = (cause) => CAUSES[cause]?.words ?? cause.replaceAll("_", " ");
+export const causeLabel = (cause) => CAUSES[cause]?.label ?? cause.replaceAll("_", " ");
 
 /** @param {string} cause */
 export const sideOf = (cause) => CAUSES[cause]?.side ?? "other";
 
-/** @type {Record<string, { words: string, side: "client" | "server" | "other" }>} */
+/** @type {Record<string, { label: string, side: "client" | "server" | "other" }>} */
 const CAUSES = {
-  alive: { words: "live", side: "other" },
-  silent: { words: "heartbeat overdue", side: "client" },
-  disconnected: { words: "disconnected", side: "client" },
-  closed_by_client: { words: "closed by its client", side: "other" },
-  killed_by_operator: { words: "killed by an operator", side: "other" },
-  client_silent: { words: "heartbeats stopped", side: "client" },
-  client_gone: { words: "client disconnected", side: "client" },
-  client_late: { words: "client reconnected too late", side: "client" },
-  client_misbehaved: { words: "client error", side: "client" },
-  server_stalled: { words: "server stalled", side: "server" },
-  server_stopped: { words: "server stopped", side: "server" },
-  server_cut_off: { words: "server lost quorum", side: "server" },
-  unknown: { words: "unknown", side: "other" },
+  alive: { label: "live", side: "other" },
+  silent: { label: "heartbeat overdue", side: "client" },
+  disconnected: { label: "disconnected", side: "client" },
+  closed_by_client: { label: "closed by its client", side: "other" },
+  killed_by_operator: { label: "killed by an operator", side: "other" },
+  client_silent: { label: "heartbeats stopped", side: "client" },
+  client_gone: { label: "client disconnected", side: "client" },
+  client_late: { label: "client reconnected too late", side: "client" },
+  client_misbehaved: { label: "client error", side: "client" },
+  server_stalled: { label: "server stalled", side: "server" },
+  server_stopped: { label: "server stopped", side: "server" },
+  server_cut_off: { label: "server lost quorum", side: "server" },
+  unknown: { label: "unknown", side: "other" },
 };

@@ -1,12 +1,12 @@
 // Chart and list of lost sessions by time and cause.
 import { useState } from "./vendor/hooks.js";
-import { address, useAnswer } from "./api.js";
-import { causeInWords, count, duration, minute, moment, several, sideOf, zone } from "./format.js";
+import { address, useResource } from "./api.js";
+import { causeLabel, count, duration, minute, moment, plural, sideOf, zone } from "./format.js";
 import { html } from "./html.js";
-import { Choice, Missing, Moment, Name, Waiting, useWidth } from "./parts.js";
+import { RadioGroup, PartialResults, Timestamp, UserText, Loading, useWidth } from "./parts.js";
 import { go, to, toSession } from "./route.js";
 
-/** @import { Answer } from "./api.js" */
+/** @import { Resource } from "./api.js" */
 /** @import { LossEvent, Losses as Lost, OneSession } from "./types.d.ts" */
 
 const HOUR = 3_600_000;
@@ -21,7 +21,7 @@ const HEIGHT = 132;
 /** Margins for the labels above the bars and the time axis below them. */
 const [TOP, BOTTOM] = [26, 22];
 /** Minimum of the vertical scale, so that a few losses do not draw a tall bar. */
-const FEW = 20;
+const MIN_SCALE = 20;
 const SIDES = /** @type {const} */ (["server", "client", "other"]);
 const SIDE_NAMES = { server: "server fault", client: "client or network fault", other: "other causes" };
 
@@ -38,23 +38,23 @@ export function Losses({ isMain = false }) {
   // Omit `from_ms` for the default range, so that all consoles send the same request.
   const step = HOUR / 60;
   const from = hours === "24" ? undefined : Math.floor((Date.now() - Number(hours) * HOUR) / step) * step;
-  /** @type {Answer<Lost>} */
-  const { data: losses, error, again } = useAnswer(address("losses", { from_ms: from }), { everyMs: 10_000, keep: true });
+  /** @type {Resource<Lost>} */
+  const { data: losses, error, refresh } = useResource(address("losses", { from_ms: from }), { everyMs: 10_000, keep: true });
   const span = SPANS.find(([value]) => value === hours)?.[2] ?? "";
   if (!losses) {
     return html`<section class="losses">
       <h2>Lost sessions</h2>
-      <${Waiting} error=${error} again=${again} />
+      <${Loading} error=${error} refresh=${refresh} />
     </section>`;
   }
   return html`<section class="losses" aria-label="Lost sessions">
     <header>
       <h2>${headline(losses, span)}</h2>
-      <${Choice} label="Time range" options=${SPANS} value=${hours} choose=${setHours} />
+      <${RadioGroup} label="Time range" options=${SPANS} value=${hours} choose=${setHours} />
     </header>
     ${(losses.total > 0 || isMain) && html`<${Bars} losses=${losses} />`}
     <${Events} losses=${losses} />
-    <${Missing} list=${losses.no_answer} />
+    <${PartialResults} list=${losses.no_answer} />
   </section>`;
 }
 
@@ -64,7 +64,7 @@ export function Losses({ isMain = false }) {
  */
 function headline({ total, events }, span) {
   if (!total) return `No sessions lost in the last ${span}`;
-  const lost = `${several(total, "session")} lost in the last ${span}`;
+  const lost = `${plural(total, "session")} lost in the last ${span}`;
   return events.some(({ is_over }) => !is_over) ? `${lost} (ongoing)` : lost;
 }
 
@@ -85,8 +85,8 @@ function Events({ losses }) {
     ${
       (hidden > 0 || others > 0) &&
       html`<p class="more">
-        ${hidden > 0 && html`<button type="button" class="quiet" onClick=${() => showAll(true)}>${several(hidden, "more event")}</button>`}
-        ${others > 0 && html`<a href=${toSessions(losses)}>${several(others, "isolated session")} lost</a>`}
+        ${hidden > 0 && html`<button type="button" class="quiet" onClick=${() => showAll(true)}>${plural(hidden, "more event")}</button>`}
+        ${others > 0 && html`<a href=${toSessions(losses)}>${plural(others, "isolated session")} lost</a>`}
       </p>`
     }
   `;
@@ -102,11 +102,11 @@ function Event({ event }) {
   const took = until_ms - from_ms;
   const [example] = examples;
   return html`<li>
-    <p class="when"><${Moment} at=${from_ms} />${took >= 1_000 && html`<small>over ${duration(took)}</small>`}</p>
+    <p class="when"><${Timestamp} at=${from_ms} />${took >= 1_000 && html`<small>over ${duration(took)}</small>`}</p>
     <div class="what">
       <p><span class="side ${sideOf(cause)}"></span>${" "}<a href=${toSessions(event)}><bdi>${summary}</bdi></a></p>
       <small>
-        ${ephemerals > 0 && `${several(ephemerals, "ephemeral znode")} deleted`}
+        ${ephemerals > 0 && `${plural(ephemerals, "ephemeral znode")} deleted`}
         ${ephemerals > 0 && servers.length > 0 && " · "}
         ${servers.length > 0 && `${servers.length === 1 ? "server" : "servers"} ${servers.join(", ")}`}
       </small>
@@ -124,12 +124,12 @@ function Event({ event }) {
 
 /** Shows the diagnosis of one session as an example, because the server diagnoses only single sessions. @param {{ id: string }} properties */
 function Example({ id }) {
-  /** @type {Answer<OneSession>} */
-  const { data, error } = useAnswer(`sessions/${encodeURIComponent(id)}`);
-  if (!data) return html`<${Waiting} error=${error} />`;
+  /** @type {Resource<OneSession>} */
+  const { data, error } = useResource(`sessions/${encodeURIComponent(id)}`);
+  if (!data) return html`<${Loading} error=${error} />`;
   return html`<p class="example">
     Example session <a class="code" href=${toSession(id)}>${id}</a>:${" "}
-    <${Name} text=${data.diagnosis.explanation} />
+    <${UserText} text=${data.diagnosis.explanation} />
   </p>`;
 }
 
@@ -147,15 +147,15 @@ function Outcome({ event: { is_over, returned, sessions } }) {
 /** @param {{ losses: Lost }} properties */
 function Bars({ losses }) {
   const [box, width] = useWidth();
-  const [under, point] = useState(/** @type {number | null} */ (null));
+  const [hovered, setHovered] = useState(/** @type {number | null} */ (null));
   const { from_ms, until_ms, every_ms, points, known_since_ms = 0 } = losses;
   const x = (/** @type {number} */ ms) => ((ms - from_ms) / (until_ms - from_ms)) * width;
   const sums = points.map(({ causes }) => Object.values(causes).reduce((sum, number) => sum + number, 0));
-  const most = Math.max(...sums, FEW);
+  const most = Math.max(...sums, MIN_SCALE);
   const plotHeight = HEIGHT - TOP - BOTTOM;
   const floor = HEIGHT - BOTTOM;
   const column = Math.max(x(from_ms + every_ms) - 1, 2.5);
-  const shown = under === null ? undefined : points[under];
+  const shown = hovered === null ? undefined : points[hovered];
   const sides = SIDES.filter((side) => points.some(({ causes }) => Object.keys(causes).some((cause) => sideOf(cause) === side)));
 
   const bars = points.map(({ at_ms, causes }, at) => {
@@ -168,16 +168,16 @@ function Bars({ losses }) {
       return html`<rect class=${side} x=${x(at_ms)} y=${floor - height} width=${column} height=${size} />`;
     });
     const open = () => go(toSessions({ from_ms: at_ms, until_ms: at_ms + every_ms }));
-    return html`<g key=${at_ms} onPointerEnter=${() => point(at)} onClick=${open}>
+    return html`<g key=${at_ms} onPointerEnter=${() => setHovered(at)} onClick=${open}>
       <rect class="reach" x=${x(at_ms) - 2} y="0" width=${column + 4} height=${floor} />${pieces}
     </g>`;
   });
 
-  return html`<figure class="bars" ref=${box} onPointerLeave=${() => point(null)}>
+  return html`<figure class="bars" ref=${box} onPointerLeave=${() => setHovered(null)}>
     ${
       width > 0 &&
       html`<svg width=${width} height=${HEIGHT} aria-hidden="true">
-        ${known_since_ms > from_ms && html`<${Unknown} until=${x(Math.min(known_since_ms, until_ms))} floor=${floor} />`}
+        ${known_since_ms > from_ms && html`<${NoData} until=${x(Math.min(known_since_ms, until_ms))} floor=${floor} />`}
         ${hours(from_ms, until_ms, width).map(
           ({ at, text }) =>
             html`<g class="tick"><path d="M${x(at)} ${TOP}V${floor + 4}" /><text x=${x(at)} y=${HEIGHT - 4}>${text}</text></g>`,
@@ -200,11 +200,11 @@ function Bars({ losses }) {
 const causesOf = (causes) =>
   Object.entries(causes)
     .sort(([, a], [, b]) => b - a)
-    .map(([cause, number]) => `${count(number)} ${causeInWords(cause)}`)
+    .map(([cause, number]) => `${count(number)} ${causeLabel(cause)}`)
     .join(", ");
 
 /** @param {{ until: number, floor: number }} properties */
-const Unknown = ({ until, floor }) => html`<g class="unknown">
+const NoData = ({ until, floor }) => html`<g class="unknown">
   <rect x="0" y=${TOP} width=${until} height=${floor - TOP} />
   ${until > 170 && html`<text x="8" y=${TOP + 18}>no data for this period</text>`}
 </g>`;
@@ -237,17 +237,17 @@ function hours(from, until, width) {
  * @param {(sum: number) => number} top
  */
 function labels({ points, events, every_ms }, sums, x, width, top) {
-  const [ROOM, LEAST] = [118, 10];
+  const [LABEL_WIDTH, MIN_LABELLED] = [118, 10];
   /** @type {number[]} */
   const taken = [];
   const order = sums.map((_, at) => at).sort((a, b) => (sums[b] ?? 0) - (sums[a] ?? 0));
   return order.slice(0, 6).map((at) => {
     const [sum = 0, begin = 0] = [sums[at], points[at]?.at_ms];
     const middle = x(begin + every_ms / 2);
-    if (sum < LEAST || taken.some((other) => Math.abs(other - middle) < ROOM)) return null;
+    if (sum < MIN_LABELLED || taken.some((other) => Math.abs(other - middle) < LABEL_WIDTH)) return null;
     taken.push(middle);
     const event = events.find(({ from_ms, until_ms }) => until_ms >= begin && from_ms < begin + every_ms);
-    const anchor = middle < ROOM / 2 ? "start" : middle > width - ROOM / 2 ? "end" : "middle";
+    const anchor = middle < LABEL_WIDTH / 2 ? "start" : middle > width - LABEL_WIDTH / 2 ? "end" : "middle";
     const text = `${event ? minute(Math.max(event.from_ms, begin)) : minute(begin)}`;
     return html`<text class="label" x=${middle} y=${top(sum) - 8} text-anchor=${anchor}>
       <tspan class="strong">${count(sum)}</tspan> at ${text}

@@ -1,23 +1,23 @@
 // Members view: lists, adds and removes servers.
 import { useState } from "./vendor/hooks.js";
-import { ask, useAnswer } from "./api.js";
+import { request, useResource } from "./api.js";
 import { LEVELS, stateOf } from "./ensemble.js";
-import { count, duration, several } from "./format.js";
+import { count, duration, plural } from "./format.js";
 import { html } from "./html.js";
-import { Buttons, Choice, Dialog, Moment, Name, Trouble, Waiting, typed, useChange, useTitle } from "./parts.js";
+import { FormButtons, RadioGroup, Dialog, Timestamp, UserText, ErrorMessage, Loading, onValue, useChange, useTitle } from "./parts.js";
 
-/** @import { Answer } from "./api.js" */
+/** @import { Resource } from "./api.js" */
 /** @import { MemberLine, Members as Facts } from "./types.d.ts" */
 
 export function Members() {
   const [dialog, setDialog] = useState(/** @type {"add" | MemberLine | undefined} */ (undefined));
-  /** @type {Answer<Facts>} */
-  const { data, error, again } = useAnswer("members", { everyMs: 2_000 });
+  /** @type {Resource<Facts>} */
+  const { data, error, refresh } = useResource("members", { everyMs: 2_000 });
   useTitle("Members");
-  if (!data) return html`<h1>Members</h1><${Waiting} error=${error} again=${again} />`;
+  if (!data) return html`<h1>Members</h1><${Loading} error=${error} refresh=${refresh} />`;
   const { members, change, last_change: last, may_change, why_not } = data;
   const close = () => setDialog(undefined);
-  const properties = { data, close, again };
+  const properties = { data, close, refresh };
   const isIdle = may_change && !change;
   const canRemove = isIdle && members.length > 1;
   return html`
@@ -25,13 +25,13 @@ export function Members() {
       <h1>Members</h1>
       <button type="button" disabled=${!isIdle} onClick=${() => setDialog("add")}>Add server</button>
     </header>
-    <p class="lead">${majority(members)}</p>
-    ${!may_change && why_not && html`<p class="note"><${Name} text=${why_not} /></p>`}
-    <${Trouble} error=${error} again=${again} />
+    <p class="lead">${quorumSummary(members)}</p>
+    ${!may_change && why_not && html`<p class="note"><${UserText} text=${why_not} /></p>`}
+    <${ErrorMessage} error=${error} refresh=${refresh} />
     ${
       change &&
       html`<p class="under-way" role="status">
-        <strong>${change.text}</strong>, since <${Moment} at=${change.since_ms} /> (${duration(Date.now() - change.since_ms)})
+        <strong>${change.text}</strong>, since <${Timestamp} at=${change.since_ms} /> (${duration(Date.now() - change.since_ms)})
       </p>`
     }
     ${
@@ -40,10 +40,10 @@ export function Members() {
       (last.error
         ? html`<p class="trouble">
             <span>
-              <strong>The last change failed at <${Moment} at=${last.ended_ms} />.</strong> ${last.error.message} ${last.error.remedy}
+              <strong>The last change failed at <${Timestamp} at=${last.ended_ms} />.</strong> ${last.error.message} ${last.error.remedy}
             </span>
           </p>`
-        : html`<p class="note">The last change completed at <${Moment} at=${last.ended_ms} />.</p>`)
+        : html`<p class="note">The last change completed at <${Timestamp} at=${last.ended_ms} />.</p>`)
     }
     ${
       members.length > 0
@@ -68,7 +68,7 @@ function Row({ member, remove }) {
   return html`<tr class=${LEVELS[state]}>
     <th scope="row"><span class="node ${serves ? (mode ?? role) : state}">${id}</span></th>
     <td class="name"><strong>${stateOf(member)}</strong></td>
-    <td class="code line"><${Name} text=${line ? `server.${id}=${line}` : "–"} /></td>
+    <td class="code line"><${UserText} text=${line ? `server.${id}=${line}` : "–"} /></td>
     <td data-name="lag">${lag === undefined ? "–" : count(lag)}</td>
     <td>${remove && html`<button type="button" class="quiet" onClick=${remove} aria-label="Remove server ${id}">Remove…</button>`}</td>
   </tr>`;
@@ -78,16 +78,16 @@ function Row({ member, remove }) {
  * Describes the quorum size and failure tolerance of a membership.
  * @param {{ role: string }[]} members
  */
-function majority(members) {
+function quorumSummary(members) {
   const voters = members.filter(({ role }) => role === "participant").length;
   const spare = Math.floor((voters - 1) / 2);
   if (voters < 1) return "";
-  const tolerated = spare ? several(spare, "failure") : "no failures";
-  return `${several(voters, "participant")}: quorum is ${Math.floor(voters / 2) + 1}, so the ensemble tolerates ${tolerated}.`;
+  const tolerated = spare ? plural(spare, "failure") : "no failures";
+  return `${plural(voters, "participant")}: quorum is ${Math.floor(voters / 2) + 1}, so the ensemble tolerates ${tolerated}.`;
 }
 
-/** @param {{ data: Facts, close: () => void, again: () => void }} properties */
-function Add({ data, close, again }) {
+/** @param {{ data: Facts, close: () => void, refresh: () => void }} properties */
+function Add({ data, close, refresh }) {
   const [version] = useState(data.version);
   const [id, setId] = useState(String(Math.max(0, ...data.members.map((member) => member.id)) + 1));
   const [host, setHost] = useState("");
@@ -96,43 +96,43 @@ function Add({ data, close, again }) {
   const address = host.includes(":") && !host.startsWith("[") ? `[${host}]` : host;
   const line = `server.${id}=${address}:${ports.quorum}:${ports.election}:${role};${ports.client}`;
   const change = useChange(async () => {
-    await ask("members", { method: "POST", body: { joining: [line], leaving: [], version } });
+    await request("members", { method: "POST", body: { joining: [line], leaving: [], version } });
     close();
-    again();
+    refresh();
   });
-  const port = (/** @type {keyof typeof ports} */ name, /** @type {string} */ words) =>
-    html`<label class="field">${words}
-      <input type="number" min="1" max="65535" required value=${ports[name]} onInput=${typed((value) => setPorts({ ...ports, [name]: value }))} />
+  const port = (/** @type {keyof typeof ports} */ name, /** @type {string} */ label) =>
+    html`<label class="field">${label}
+      <input type="number" min="1" max="65535" required value=${ports[name]} onInput=${onValue((value) => setPorts({ ...ports, [name]: value }))} />
     </label>`;
   return html`<${Dialog} title="Add server" close=${close} isWide>
     <form onSubmit=${change.submit}>
       <p>Start the new server first, with the current members and itself in its configuration. It becomes a member once it has caught up.</p>
       <div class="entry">
-        <label class="field">Server id <input type="number" required value=${id} onInput=${typed(setId)} /></label>
+        <label class="field">Server id <input type="number" required value=${id} onInput=${onValue(setId)} /></label>
         <label class="field wide">Host name or address <input class="code" required value=${host}
-          onInput=${typed((value) => setHost(value.trim()))} /></label>
+          onInput=${onValue((value) => setHost(value.trim()))} /></label>
       </div>
       <div class="entry">${port("quorum", "Quorum port")} ${port("election", "Election port")} ${port("client", "Client port")}</div>
-      <${Choice} label="Role" value=${role} choose=${setRole} options=${[
+      <${RadioGroup} label="Role" value=${role} choose=${setRole} options=${[
         ["participant", "Participant"],
         ["observer", "Observer"],
       ]} />
       <p class="code line">${line}</p>
-      <p>${majority([...data.members, { role }])}</p>
-      <${Buttons} verb="Add server ${id}" ...${change} close=${close} />
+      <p>${quorumSummary([...data.members, { role }])}</p>
+      <${FormButtons} verb="Add server ${id}" ...${change} close=${close} />
     </form>
   <//>`;
 }
 
-/** @param {{ data: Facts, member: MemberLine, close: () => void, again: () => void }} properties */
-function Remove({ data, member, close, again }) {
+/** @param {{ data: Facts, member: MemberLine, close: () => void, refresh: () => void }} properties */
+function Remove({ data, member, close, refresh }) {
   const [version] = useState(data.version);
   const { id, mode } = member;
   const rest = data.members.filter((other) => other.id !== id);
   const change = useChange(async () => {
-    await ask("members", { method: "POST", body: { joining: [], leaving: [id], version } });
+    await request("members", { method: "POST", body: { joining: [], leaving: [id], version } });
     close();
-    again();
+    refresh();
   });
   return html`<${Dialog} title="Remove server ${id}?" close=${close}>
     <form onSubmit=${change.submit}>
@@ -140,8 +140,8 @@ function Remove({ data, member, close, again }) {
         Its clients fail over and keep their sessions, provided that their connection strings list other servers.
         ${mode === "leader" && " It is the current leader, so another server will take over."}
       </p>
-      <p><strong>${majority(rest)}</strong></p>
-      <${Buttons} verb="Remove server ${id}" isGrave ...${change} close=${close} />
+      <p><strong>${quorumSummary(rest)}</strong></p>
+      <${FormButtons} verb="Remove server ${id}" isDestructive ...${change} close=${close} />
     </form>
   <//>`;
 }

@@ -3,7 +3,7 @@ import { html } from "./html.js";
 import { Ensemble } from "./ensemble.js";
 import { bytes, count } from "./format.js";
 import { Losses } from "./losses.js";
-import { Name, Sign, useTitle } from "./parts.js";
+import { UserText, StatusIcon, useTitle } from "./parts.js";
 import { Rates } from "./rates.js";
 import { to } from "./route.js";
 
@@ -14,7 +14,7 @@ export function Overview({ overview }) {
   const { health, members } = overview;
   useTitle(health.level === "ok" ? "Healthy" : health.summary);
   return html`
-    <${Verdict} health=${health} />
+    <${HealthSummary} health=${health} />
     <${Losses} />
     <div class="beside">
       <section>
@@ -31,22 +31,22 @@ export function Overview({ overview }) {
 }
 
 /** @param {{ health: Facts["health"] }} properties */
-function Verdict({ health }) {
+function HealthSummary({ health }) {
   const { level, summary, problems } = health;
   const worst = problems.find(({ text }) => text === summary);
   const others = problems.filter((problem) => problem !== worst);
   return html`<section class="verdict ${level}">
-    <${Sign} level=${level} />
+    <${StatusIcon} level=${level} />
     <div>
-      <div role="status"><h1><${Name} text=${summary} /></h1></div>
-      ${worst?.remedy && html`<p><${Name} text=${worst.remedy} /></p>`}
+      <div role="status"><h1><${UserText} text=${summary} /></h1></div>
+      ${worst?.remedy && html`<p><${UserText} text=${worst.remedy} /></p>`}
       ${
         others.length > 0 &&
         html`<ul>
           ${others.map(
             ({ level: its, text, remedy }) => html`<li key=${text}>
-              <${Sign} level=${its} />
-              <span><b><${Name} text=${text} /></b> ${remedy && html`<${Name} text=${remedy} />`}</span>
+              <${StatusIcon} level=${its} />
+              <span><b><${UserText} text=${text} /></b> ${remedy && html`<${UserText} text=${remedy} />`}</span>
             </li>`,
           )}
         </ul>`

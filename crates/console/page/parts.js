@@ -1,10 +1,10 @@
 // Components and hooks shared by all views.
 import { useEffect, useLayoutEffect, useId, useRef, useState } from "./vendor/hooks.js";
 import { loginIsOpen } from "./api.js";
-import { exactly, moment } from "./format.js";
+import { fullTimestamp, moment } from "./format.js";
 import { html } from "./html.js";
 
-/** @import { Failure } from "./api.js" */
+/** @import { ApiError } from "./api.js" */
 /** @import { Content } from "./html.js" */
 /** @import { NoAnswer } from "./types.d.ts" */
 
@@ -15,7 +15,7 @@ const HIDDEN = /([\p{Cc}\p{Cf}\p{Zl}\p{Zp}\u{e000}-\u{f8ff}]|^ | $)/u;
  * Renders user-supplied text verbatim, with invisible characters escaped.
  * @param {{ text: string }} properties
  */
-export function Name({ text }) {
+export function UserText({ text }) {
   const pieces = text.split(HIDDEN);
   return html`<bdi>${pieces.map((piece, at) => (at % 2 ? html`<span class="hidden-char">${named(piece)}</span>` : piece))}</bdi>`;
 }
@@ -27,15 +27,15 @@ function named(character) {
 }
 
 /** @param {{ at: number }} properties */
-export function Moment({ at }) {
-  return html`<time datetime=${new Date(at).toISOString()} title=${exactly(at)}>${moment(at)}</time>`;
+export function Timestamp({ at }) {
+  return html`<time datetime=${new Date(at).toISOString()} title=${fullTimestamp(at)}>${moment(at)}</time>`;
 }
 
 /**
  * Status icon. Each level has its own shape as well as its own colour.
  * @param {{ level: string }} properties
  */
-export function Sign({ level }) {
+export function StatusIcon({ level }) {
   const drawing = {
     ok: html`<circle cx="12" cy="12" r="10" /><path class="cut" d="m7.5 12.4 3 3 6-6.6" />`,
     warning: html`<path d="M12 2.2 23 21.5H1z" /><path class="cut" d="M12 9v6m0 2.6v.6" />`,
@@ -46,19 +46,19 @@ export function Sign({ level }) {
 
 /**
  * Shows an error with its remedy, and a button to log in or retry.
- * @param {{ error?: Failure, again?: () => void, children?: Content }} properties
+ * @param {{ error?: ApiError, refresh?: () => void, children?: Content }} properties
  */
-export function Trouble({ error, again, children }) {
+export function ErrorMessage({ error, refresh, children }) {
   if (!error) return null;
   return html`<div class="trouble" role="alert">
-    <p><strong><${Name} text=${error.message} /></strong> ${error.remedy && html`<${Name} text=${error.remedy} />`} ${children}</p>
+    <p><strong><${UserText} text=${error.message} /></strong> ${error.remedy && html`<${UserText} text=${error.remedy} />`} ${children}</p>
     ${error.needsLogin && html`<button type="button" onClick=${() => loginIsOpen.set(true)}>Log in</button>`}
-    ${again && !error.needsLogin && html`<button type="button" onClick=${again}>Retry</button>`}
+    ${refresh && !error.needsLogin && html`<button type="button" onClick=${refresh}>Retry</button>`}
   </div>`;
 }
 
 /** @param {{ list?: NoAnswer[] }} properties */
-export function Missing({ list = [] }) {
+export function PartialResults({ list = [] }) {
   if (!list.length) return null;
   const failures = list.map(({ server, error }) => `server ${server}: ${error}`).join("; ");
   return html`<p class="missing">Results may be incomplete: some servers did not respond (${failures}).</p>`;
@@ -66,10 +66,10 @@ export function Missing({ list = [] }) {
 
 /**
  * Placeholder for data that has not loaded: the error, or a loading message that appears after a delay (style.css).
- * @param {{ error?: Failure, again?: () => void }} properties
+ * @param {{ error?: ApiError, refresh?: () => void }} properties
  */
-export function Waiting({ error, again }) {
-  if (error) return html`<${Trouble} error=${error} again=${again} />`;
+export function Loading({ error, refresh }) {
+  if (error) return html`<${ErrorMessage} error=${error} refresh=${refresh} />`;
   return html`<p class="waiting" role="status">Loading…</p>`;
 }
 
@@ -90,15 +90,15 @@ export function Copy({ text, what }) {
  * A group of radio buttons.
  * @param {{ label: string, options: [string, string][], value: string, choose: (value: string) => void }} properties
  */
-export function Choice({ label, options, value, choose }) {
+export function RadioGroup({ label, options, value, choose }) {
   const name = useId();
   return html`<fieldset class="choice">
     <legend class="for-readers">${label}</legend>
     ${options.map(
-      ([option, words]) =>
+      ([option, label]) =>
         html`<label key=${option}>
           <input type="radio" name=${name} checked=${option === value} onChange=${() => choose(option)} />
-          <span>${words}</span>
+          <span>${label}</span>
         </label>`,
     )}
   </fieldset>`;
@@ -140,15 +140,15 @@ export function Dialog({ title, close, children, isWide = false }) {
 
 /**
  * A form's error message and its cancel and submit buttons.
- * @param {{ verb: string, error?: Failure, isBusy: boolean, close: () => void, back?: string, isGrave?: boolean, isReady?: boolean }} properties
+ * @param {{ verb: string, error?: ApiError, isBusy: boolean, close: () => void, back?: string, isDestructive?: boolean, isReady?: boolean }} properties
  *   `back`: label of the cancel button; if set, the button stays enabled while the request is in flight
  */
-export function Buttons({ verb, error, isBusy, close, back, isGrave = false, isReady = true }) {
+export function FormButtons({ verb, error, isBusy, close, back, isDestructive = false, isReady = true }) {
   return html`
-    <${Trouble} error=${error} />
+    <${ErrorMessage} error=${error} />
     <div class="buttons">
       <button type="button" disabled=${isBusy && !back} onClick=${close}>${back ?? "Cancel"}</button>
-      <button type="submit" class=${isGrave ? "grave" : "main"} disabled=${isBusy || !isReady}>${isBusy ? "Working…" : verb}</button>
+      <button type="submit" class=${isDestructive ? "grave" : "main"} disabled=${isBusy || !isReady}>${isBusy ? "Working…" : verb}</button>
     </div>
   `;
 }
@@ -158,7 +158,7 @@ export function Buttons({ verb, error, isBusy, close, back, isGrave = false, isR
  * @param {() => Promise<unknown>} change
  */
 export function useChange(change) {
-  const [state, setState] = useState(/** @type {{ isBusy: boolean, error?: Failure }} */ ({ isBusy: false }));
+  const [state, setState] = useState(/** @type {{ isBusy: boolean, error?: ApiError }} */ ({ isBusy: false }));
   /** @param {Event} event */
   const submit = async (event) => {
     event.preventDefault();
@@ -168,7 +168,7 @@ export function useChange(change) {
       await change();
       setState({ isBusy: false });
     } catch (error) {
-      setState({ isBusy: false, error: /** @type {Failure} */ (error) });
+      setState({ isBusy: false, error: /** @type {ApiError} */ (error) });
     }
   };
   return { ...state, submit };
@@ -178,7 +178,7 @@ export function useChange(change) {
  * Returns an input handler that passes the field's value to `set`.
  * @param {(value: string) => void} set
  */
-export const typed = (set) => (/** @type {{ currentTarget: { value: string } }} */ event) => set(event.currentTarget.value);
+export const onValue = (set) => (/** @type {{ currentTarget: { value: string } }} */ event) => set(event.currentTarget.value);
 
 /** @param {string} title of the page, as tabs and bookmarks show it */
 export function useTitle(title) {

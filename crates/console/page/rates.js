@@ -1,46 +1,46 @@
 // Charts of the last ten minutes, each with its current value.
 import { useEffect, useState } from "./vendor/hooks.js";
-import { useAnswer } from "./api.js";
+import { useResource } from "./api.js";
 import { count, measure, second } from "./format.js";
 import { html } from "./html.js";
-import { Waiting, useWidth } from "./parts.js";
+import { Loading, useWidth } from "./parts.js";
 
-/** @import { Answer } from "./api.js" */
+/** @import { Resource } from "./api.js" */
 /** @import { History, Measured, Overview, ServerHistory } from "./types.d.ts" */
 
 /** @typedef {{ at: number, requests: number | null, writes: number | null, latency: number | null, clients: number | null }} Point */
 
-const KEPT_MS = 600_000;
+const WINDOW_MS = 600_000;
 const HEIGHT = 56;
 
 /** @param {{ overview: Overview }} properties */
 export function Rates({ overview }) {
-  /** @type {Answer<History>} */
-  const { data, error, again } = useAnswer("history");
+  /** @type {Resource<History>} */
+  const { data, error, refresh } = useResource("history");
   const [points, setPoints] = useState(/** @type {Point[]} */ ([]));
-  const [under, setUnder] = useState(/** @type {number | null} */ (null));
+  const [hovered, setHovered] = useState(/** @type {number | null} */ (null));
 
   useEffect(() => {
-    if (data) setPoints(gather(data));
+    if (data) setPoints(aggregate(data));
   }, [data]);
   useEffect(() => {
     if (!data) return;
     const point = now(overview);
     setPoints((old) => {
       const last = old.at(-1)?.at ?? 0;
-      return point.at > last + 500 ? [...old.filter(({ at }) => at > point.at - KEPT_MS), point] : old;
+      return point.at > last + 500 ? [...old.filter(({ at }) => at > point.at - WINDOW_MS), point] : old;
     });
   }, [overview.now_ms]);
 
-  if (!data) return html`<${Waiting} error=${error} again=${again} />`;
+  if (!data) return html`<${Loading} error=${error} refresh=${refresh} />`;
   const { rates } = overview;
-  const shared = { points, under, point: setUnder };
-  return html`<div class="rates" onPointerLeave=${() => setUnder(null)}>
-    <${Curve} ...${shared} name="Requests" unit="/s" of="requests" format=${measure} />
-    <${Curve} ...${shared} name="Writes" unit="/s" of="writes" format=${measure} />
-    <${Curve} ...${shared} name="Latency" unit=" ms" of="latency" format=${measure}
+  const shared = { points, hovered, point: setHovered };
+  return html`<div class="rates" onPointerLeave=${() => setHovered(null)}>
+    <${Chart} ...${shared} name="Requests" unit="/s" of="requests" format=${measure} />
+    <${Chart} ...${shared} name="Writes" unit="/s" of="writes" format=${measure} />
+    <${Chart} ...${shared} name="Latency" unit=" ms" of="latency" format=${measure}
       hint=${rates.fsync_p99_ms === undefined ? undefined : `fsync p99 ${measure(rates.fsync_p99_ms)} ms`} />
-    <${Curve} ...${shared} name="Clients" unit="" of="clients" format=${count} />
+    <${Chart} ...${shared} name="Clients" unit="" of="clients" format=${count} />
   </div>`;
 }
 
@@ -49,7 +49,7 @@ const known = (values) => values.filter((value) => typeof value === "number");
 /** @param {(number | null | undefined)[]} values */
 const sum = (values) => (known(values).length ? known(values).reduce((all, value) => all + value, 0) : null);
 /** Maximum, used for the write rate because every server applies every write. @param {(number | null | undefined)[]} values */
-const most = (values) => (known(values).length ? Math.max(...known(values)) : null);
+const max = (values) => (known(values).length ? Math.max(...known(values)) : null);
 
 /**
  * Returns the mean latency, weighted by request rate.
@@ -72,7 +72,7 @@ function mean(latencies, requests) {
  * @param {History} history
  * @returns {Point[]}
  */
-function gather({ every_ms, servers }) {
+function aggregate({ every_ms, servers }) {
   /** @type {Map<number, { server: ServerHistory, at: number }[]>} */
   const times = new Map();
   for (const server of servers) {
@@ -92,7 +92,7 @@ function gather({ every_ms, servers }) {
       return {
         at,
         requests: sum(requests),
-        writes: most(all("transactions_per_s")),
+        writes: max(all("transactions_per_s")),
         latency: mean(all("latency_avg_ms"), requests),
         clients: sum(all("connections")),
       };
@@ -115,9 +115,9 @@ function now({ now_ms, rates, members }) {
 
 /**
  * @param {{ name: string, unit: string, of: Exclude<keyof Point, "at">, format: (value: number) => string, hint?: string,
- *   points: Point[], under: number | null, point: (at: number | null) => void }} properties
+ *   points: Point[], hovered: number | null, point: (at: number | null) => void }} properties
  */
-function Curve({ name, unit, of, format, hint, points, under, point }) {
+function Chart({ name, unit, of, format, hint, points, hovered, point }) {
   const [box, width] = useWidth();
   const values = points.map((some) => some[of]);
   const [from, until] = [points[0]?.at ?? 0, points.at(-1)?.at ?? 1];
@@ -125,14 +125,14 @@ function Curve({ name, unit, of, format, hint, points, under, point }) {
   const top = Math.max(highest, 1e-9) * 1.08;
   const x = (/** @type {number} */ at) => ((at - from) / Math.max(until - from, 1)) * width;
   const y = (/** @type {number} */ value) => HEIGHT - 1 - (value / top) * (HEIGHT - 6);
-  const at = under === null ? -1 : points.findLastIndex((some) => some.at <= under);
+  const at = hovered === null ? -1 : points.findLastIndex((some) => some.at <= hovered);
   const shown = (at < 0 ? known(values).at(-1) : values[at]) ?? null;
   /** @param {PointerEvent & { currentTarget: Element }} event */
   const follow = (event) => {
     const place = (event.clientX - event.currentTarget.getBoundingClientRect().left) / width;
     point(from + place * (until - from));
   };
-  const lines = strokes(points, of).map((part) => part.map(([time, value]) => `${x(time).toFixed(1)} ${y(value).toFixed(1)}`));
+  const lines = segments(points, of).map((part) => part.map(([time, value]) => `${x(time).toFixed(1)} ${y(value).toFixed(1)}`));
   return html`<figure class="curve" ref=${box} onPointerMove=${follow}>
     <figcaption>
       <span>${name}</span>
@@ -157,7 +157,7 @@ function Curve({ name, unit, of, format, hint, points, under, point }) {
  * @param {Point[]} points
  * @param {Exclude<keyof Point, "at">} of
  */
-function strokes(points, of) {
+function segments(points, of) {
   /** @type {[number, number][][]} */
   const parts = [[]];
   for (const point of points) {

@@ -31,7 +31,7 @@ function decode(text) {
 export const useRoute = () => read(useStore(here));
 
 /** Returns the current route, for callbacks whose captured route may be stale. */
-export const presentRoute = () => read(here.value);
+export const currentRoute = () => read(here.value);
 
 /**
  * @param {string} view
@@ -55,7 +55,7 @@ export function changed(route, changes) {
 
 /**
  * @param {string} address
- * @param {{ replace?: boolean }} [how] `replace`: replace the current history entry instead of adding one
+ * @param {{ replace?: boolean }} [options] `replace`: replace the current history entry instead of adding one
  */
 export function go(address, { replace = false } = {}) {
   if (replace) {

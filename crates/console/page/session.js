@@ -1,23 +1,23 @@
 // Session detail view: diagnosis and timeline.
 import { useState } from "./vendor/hooks.js";
-import { ask, useAnswer } from "./api.js";
-import { causeInWords, duration, several, sideOf } from "./format.js";
+import { request, useResource } from "./api.js";
+import { causeLabel, duration, plural, sideOf } from "./format.js";
 import { html } from "./html.js";
-import { Buttons, Copy, Dialog, Missing, Moment, Name, Trouble, Waiting, useChange, useTitle } from "./parts.js";
+import { FormButtons, Copy, Dialog, PartialResults, Timestamp, UserText, ErrorMessage, Loading, useChange, useTitle } from "./parts.js";
 import { to, toZnode } from "./route.js";
 
-/** @import { Answer } from "./api.js" */
+/** @import { Resource } from "./api.js" */
 /** @import { Life, LifeEvent, OneSession } from "./types.d.ts" */
 
 /** @param {{ id: string }} properties */
 export function Session({ id }) {
-  const [isEnding, setEnding] = useState(false);
-  /** @type {Answer<OneSession>} */
-  const { data, error, again } = useAnswer(`sessions/${encodeURIComponent(id)}`, { everyMs: 5_000 });
+  const [isKilling, setKilling] = useState(false);
+  /** @type {Resource<OneSession>} */
+  const { data, error, refresh } = useResource(`sessions/${encodeURIComponent(id)}`, { everyMs: 5_000 });
   useTitle(`Session ${id}`);
   const back = html`<p class="back"><a href=${to("sessions")}>Sessions</a></p>`;
   if (!data) {
-    return html`${back}<h1 class="code">${id}</h1><${Waiting} error=${error} again=${again} />`;
+    return html`${back}<h1 class="code">${id}</h1><${Loading} error=${error} refresh=${refresh} />`;
   }
   const { life, diagnosis, events, may_end } = data;
   const { end } = life;
@@ -28,22 +28,22 @@ export function Session({ id }) {
       <header>
         <h1><span class="code">${id}</span> <${Copy} text=${id} what="session id" /></h1>
         <p class="fate">
-          <span class="side ${side}"></span>${" "}<strong>${fate(life, diagnosis.cause)}</strong>
-          ${end && html`, <${Moment} at=${end.at_ms} />`}
+          <span class="side ${side}"></span>${" "}<strong>${statusText(life, diagnosis.cause)}</strong>
+          ${end && html`, <${Timestamp} at=${end.at_ms} />`}
         </p>
       </header>
       <div class="beside">
         <section class="why">
           <h2>${end ? "Cause" : "Status"}</h2>
-          <p class="explanation"><${Name} text=${diagnosis.explanation} /></p>
-          <${Facts} session=${data} />
+          <p class="explanation"><${UserText} text=${diagnosis.explanation} /></p>
+          <${Details} session=${data} />
           ${
             life.state === "live" &&
             may_end &&
-            html`<button type="button" class="grave" onClick=${() => setEnding(true)}>Kill session…</button>`
+            html`<button type="button" class="grave" onClick=${() => setKilling(true)}>Kill session…</button>`
           }
-          <${Trouble} error=${error} />
-          <${Missing} list=${data.no_answer} />
+          <${ErrorMessage} error=${error} />
+          <${PartialResults} list=${data.no_answer} />
         </section>
         <section>
           <h2>Timeline</h2>
@@ -51,7 +51,7 @@ export function Session({ id }) {
         </section>
       </div>
     </article>
-    ${isEnding && html`<${End} session=${data} close=${() => setEnding(false)} done=${again} />`}
+    ${isKilling && html`<${KillDialog} session=${data} close=${() => setKilling(false)} done=${refresh} />`}
   `;
 }
 
@@ -59,35 +59,35 @@ export function Session({ id }) {
  * @param {Life} life
  * @param {string} cause
  */
-function fate({ state, end }, cause) {
-  const words = causeInWords(cause);
-  if (state === "live") return cause === "alive" ? "Live" : `Live: ${words}`;
-  if (end?.cause !== "expired") return sentence(words);
-  return cause === "unknown" ? "Expired" : `Expired: ${words}`;
+function statusText({ state, end }, cause) {
+  const label = causeLabel(cause);
+  if (state === "live") return cause === "alive" ? "Live" : `Live: ${label}`;
+  if (end?.cause !== "expired") return sentence(label);
+  return cause === "unknown" ? "Expired" : `Expired: ${label}`;
 }
 
 /** @param {{ session: OneSession }} properties */
-function Facts({ session }) {
+function Details({ session }) {
   const { life } = session;
   const last = life.connections.at(-1);
   const { ephemerals = 0, ephemeral_paths: paths = [] } = life.end ?? session;
   const others = ephemerals - paths.length;
   return html`<dl class="facts">
-    <dt>Client</dt><dd class="code">${last?.peer ?? "unknown"}${last?.identities && html` <${Name} text=${last.identities} />`}</dd>
+    <dt>Client</dt><dd class="code">${last?.peer ?? "unknown"}${last?.identities && html` <${UserText} text=${last.identities} />`}</dd>
     <dt>Server</dt><dd>${life.owner}</dd>
     <dt>Timeout</dt><dd>${duration(life.timeout_ms)}</dd>
     <dt>Connections</dt><dd>${life.attached}</dd>
     ${
       ephemerals > 0 &&
       html`<dt>${life.end ? "Deleted ephemerals" : "Ephemerals"}</dt>
-        <dd>${paths.map((path) => html`<a class="code path" href=${toZnode(path)}><${Name} text=${path} /></a>`)}
-          ${others > 0 && (paths.length ? `and ${several(others, "other")}` : several(others, "znode"))}</dd>`
+        <dd>${paths.map((path) => html`<a class="code path" href=${toZnode(path)}><${UserText} text=${path} /></a>`)}
+          ${others > 0 && (paths.length ? `and ${plural(others, "other")}` : plural(others, "znode"))}</dd>`
     }
   </dl>`;
 }
 
 /** State of the session after an event. @type {Record<string, string>} */
-const AFTER = {
+const STATE_AFTER = {
   opened: "connected",
   attached: "connected",
   late: "connected",
@@ -97,31 +97,31 @@ const AFTER = {
   ended: "over",
 };
 /** @type {Record<string, string>} */
-const STATE_WORDS = { connected: "connected", away: "disconnected", silent: "without a heartbeat", over: "" };
+const STATE_LABELS = { connected: "connected", away: "disconnected", silent: "without a heartbeat", over: "" };
 
 /**
  * Lists the events, with the session's state between each pair.
  * @param {{ life: Life, events: LifeEvent[] }} properties
  */
 function Timeline({ life, events }) {
-  const all = withSilence(life, events);
+  const all = withLastHeartbeat(life, events);
   let state = "connected";
   return html`<ol class="timeline">
     ${all.map((event, at) => {
       // A server stall does not change the connection state.
-      state = AFTER[event.kind] ?? state;
+      state = STATE_AFTER[event.kind] ?? state;
       const next = all[at + 1]?.at_ms ?? (life.state === "live" ? life.now_ms : undefined);
       const passed = next === undefined ? 0 : next - event.at_ms;
-      const gap = next !== undefined && passed >= 1_000 ? `${duration(passed)} ${STATE_WORDS[state] || "later"}` : "";
+      const gap = next !== undefined && passed >= 1_000 ? `${duration(passed)} ${STATE_LABELS[state] || "later"}` : "";
       return html`<li key=${`${event.at_ms} ${at}`} class="${event.kind} then-${next === undefined ? "nothing" : state}">
-        <${Moment} at=${event.at_ms} />
+        <${Timestamp} at=${event.at_ms} />
         <div>
-          <p><${Name} text=${sentence(event.text)} /></p>
+          <p><${UserText} text=${sentence(event.text)} /></p>
           ${gap && html`<p class="gap ${passed > LONG_MS ? "long" : ""}">${gap}</p>`}
         </div>
       </li>`;
     })}
-    ${life.state === "live" && html`<li class="present then-nothing"><${Moment} at=${life.now_ms} /><div><p>Now</p></div></li>`}
+    ${life.state === "live" && html`<li class="present then-nothing"><${Timestamp} at=${life.now_ms} /><div><p>Now</p></div></li>`}
   </ol>`;
 }
 
@@ -136,7 +136,7 @@ const sentence = (text) => text.charAt(0).toUpperCase() + text.slice(1);
  * @param {Life} life
  * @param {LifeEvent[]} events
  */
-function withSilence({ end }, events) {
+function withLastHeartbeat({ end }, events) {
   if (!end?.silent_ms || end.cause !== "expired") return events;
   const heard = end.last_heard_ms ?? end.at_ms - end.silent_ms;
   const isLost = events.some(({ kind, at_ms }) => kind === "disconnected" && at_ms >= heard && at_ms <= end.at_ms);
@@ -145,10 +145,10 @@ function withSilence({ end }, events) {
 }
 
 /** @param {{ session: OneSession, close: () => void, done: () => void }} properties */
-function End({ session, close, done }) {
+function KillDialog({ session, close, done }) {
   const { life } = session;
   const change = useChange(async () => {
-    await ask(`sessions/${encodeURIComponent(life.session)}`, { method: "DELETE" });
+    await request(`sessions/${encodeURIComponent(life.session)}`, { method: "DELETE" });
     close();
     done();
   });
@@ -166,15 +166,15 @@ function End({ session, close, done }) {
           : ephemerals === 0
             ? html`<p>It has no ephemeral znodes.</p>`
             : html`<p>
-                  <strong>${several(ephemerals, "ephemeral znode")} will be deleted</strong>, releasing any locks, registrations and
+                  <strong>${plural(ephemerals, "ephemeral znode")} will be deleted</strong>, releasing any locks, registrations and
                   leadership that depend on them:
                 </p>
                 <ul class="goes">
-                  ${paths.map((path) => html`<li class="code"><${Name} text=${path} /></li>`)}
-                  ${others > 0 && html`<li>and ${several(others, "other")}</li>`}
+                  ${paths.map((path) => html`<li class="code"><${UserText} text=${path} /></li>`)}
+                  ${others > 0 && html`<li>and ${plural(others, "other")}</li>`}
                 </ul>`
       }
-      <${Buttons} verb="Kill session" isGrave ...${change} close=${close} />
+      <${FormButtons} verb="Kill session" isDestructive ...${change} close=${close} />
     </form>
   <//>`;
 }

@@ -1,43 +1,43 @@
 // List of live and ended sessions. Searching, filtering and sorting happen on the server.
 import { useEffect, useState } from "./vendor/hooks.js";
-import { address, useAnswer } from "./api.js";
-import { count, duration, moment, several } from "./format.js";
+import { address, useResource } from "./api.js";
+import { count, duration, moment, plural } from "./format.js";
 import { html } from "./html.js";
 import { Losses } from "./losses.js";
-import { Choice, Missing, Moment, Name, Trouble, Waiting, typed, useTitle } from "./parts.js";
-import { changed, go, presentRoute, toSession, useRoute } from "./route.js";
+import { RadioGroup, PartialResults, Timestamp, UserText, ErrorMessage, Loading, onValue, useTitle } from "./parts.js";
+import { changed, go, currentRoute, toSession, useRoute } from "./route.js";
 
-/** @import { Answer } from "./api.js" */
+/** @import { Resource } from "./api.js" */
 /** @import { Route } from "./route.js" */
 /** @import { Session, Sessions as Page } from "./types.d.ts" */
 
 const ROWS = 100;
 /** URL parameters that filter the list. */
 const FILTERS = ["text", "server", "network", "from_ms", "until_ms"];
-/** @type {Record<string, { words: string, state: string, cause?: string }>} */
-const SHOWN = {
-  live: { words: "Live", state: "live" },
-  lost: { words: "Lost", state: "ended", cause: "expired,killed,unknown" },
-  closed: { words: "Closed by clients", state: "ended", cause: "closed" },
-  all: { words: "All", state: "all" },
+/** @type {Record<string, { label: string, state: string, cause?: string }>} */
+const TABS = {
+  live: { label: "Live", state: "live" },
+  lost: { label: "Lost", state: "ended", cause: "expired,killed,unknown" },
+  closed: { label: "Closed by clients", state: "ended", cause: "closed" },
+  all: { label: "All", state: "all" },
 };
 
 export function Sessions() {
   const route = useRoute();
   const { parameters } = route;
   const show = parameters.get("show") ?? "live";
-  const of = SHOWN[show] ?? { words: "Live", state: "live" };
+  const of = TABS[show] ?? { label: "Live", state: "live" };
   const offset = Number(parameters.get("offset") ?? 0);
   const sort = parameters.get("sort") ?? "-since";
   const filters = Object.fromEntries(FILTERS.map((name) => [name, parameters.get(name)]));
-  /** @type {Answer<Page>} */
-  const { data, error, isOld, again } = useAnswer(
+  /** @type {Resource<Page>} */
+  const { data, error, isStale, refresh } = useResource(
     address("sessions", { state: of.state, cause: of.cause, ...filters, sort, limit: ROWS, offset: offset || undefined }),
     // Poll rarely: listing 20,000 sessions loads every server.
     { everyMs: 30_000, keep: true },
   );
-  useTitle(show === "live" ? "Sessions" : `Sessions: ${of.words.toLowerCase()}`);
-  const options = Object.entries(SHOWN).map(([value, { words }]) => /** @type {[string, string]} */ ([value, words]));
+  useTitle(show === "live" ? "Sessions" : `Sessions: ${of.label.toLowerCase()}`);
+  const options = Object.entries(TABS).map(([value, { label }]) => /** @type {[string, string]} */ ([value, label]));
   // Time filters apply only to ended sessions.
   const choose = (/** @type {string} */ next) => {
     const times = next === "live" ? { from_ms: null, until_ms: null } : {};
@@ -48,16 +48,16 @@ export function Sessions() {
     <${Losses} isMain />
     <section aria-label="Session list">
       <div class="tools">
-        <${Choice} label="Session state" options=${options} value=${show} choose=${choose} />
+        <${RadioGroup} label="Session state" options=${options} value=${show} choose=${choose} />
         <${Search} route=${route} />
-        <p class="number" role="status">${data && several(data.total, "session")}</p>
+        <p class="number" role="status">${data && plural(data.total, "session")}</p>
       </div>
       <${Filters} route=${route} />
-      <${Trouble} error=${error} again=${again} />
-      ${!data && !error && html`<${Waiting} />`}
-      ${data && html`<${Table} page=${data} show=${show} sort=${sort} route=${route} isOld=${isOld} />`}
+      <${ErrorMessage} error=${error} refresh=${refresh} />
+      ${!data && !error && html`<${Loading} />`}
+      ${data && html`<${Table} page=${data} show=${show} sort=${sort} route=${route} isStale=${isStale} />`}
       ${data && data.total > ROWS && html`<${Pages} page=${data} route=${route} />`}
-      <${Missing} list=${data?.no_answer} />
+      <${PartialResults} list=${data?.no_answer} />
     </section>
   `;
 }
@@ -70,11 +70,11 @@ function Search({ route }) {
   useEffect(() => {
     if (text === given) return undefined;
     // Debounce: send the request when typing pauses.
-    const timer = setTimeout(() => go(changed(presentRoute(), { text, offset: null }), { replace: true }), 250);
+    const timer = setTimeout(() => go(changed(currentRoute(), { text, offset: null }), { replace: true }), 250);
     return () => clearTimeout(timer);
   }, [text]);
   return html`<input type="search" aria-label="Search sessions by id, address or user" placeholder="Id, address or user"
-    value=${text} onInput=${typed(setText)} />`;
+    value=${text} onInput=${onValue(setText)} />`;
 }
 
 /** Shows the active URL filters, each with a link that removes it. @param {{ route: Route }} properties */
@@ -85,26 +85,26 @@ function Filters({ route }) {
   /** @type {[string, import("./route.js").Parameters][]} */
   const filters = [];
   if (from || until) {
-    const words =
+    const label =
       from && until ? `ended ${moment(from)} to ${moment(until)}` : from ? `ended after ${moment(from)}` : `ended before ${moment(until)}`;
-    filters.push([words, { from_ms: null, until_ms: null }]);
+    filters.push([label, { from_ms: null, until_ms: null }]);
   }
   if (network) filters.push([`from ${network}`, { network: null }]);
   if (server) filters.push([`on server ${server}`, { server: null }]);
   if (!filters.length) return null;
   return html`<ul class="filters" aria-label="Filters">
     ${filters.map(
-      ([words, without]) => html`<li key=${words}>
-        ${words} <a href=${changed(route, { ...without, offset: null })} aria-label="Remove filter: ${words}">×</a>
+      ([label, without]) => html`<li key=${label}>
+        ${label} <a href=${changed(route, { ...without, offset: null })} aria-label="Remove filter: ${label}">×</a>
       </li>`,
     )}
   </ul>`;
 }
 
 /**
- * @param {{ page: Page, show: string, sort: string, route: Route, isOld: boolean }} properties
+ * @param {{ page: Page, show: string, sort: string, route: Route, isStale: boolean }} properties
  */
-function Table({ page, show, sort, route, isOld }) {
+function Table({ page, show, sort, route, isStale }) {
   if (!page.sessions.length) {
     const isFiltered = FILTERS.some((name) => route.parameters.has(name));
     const rest = changed(route, { ...Object.fromEntries(FILTERS.map((name) => [name, null])), offset: null });
@@ -114,7 +114,7 @@ function Table({ page, show, sort, route, isOld }) {
   }
   const head = { route, sort };
   const isLive = show === "live";
-  return html`<table class="list sessions ${isOld ? "old" : ""}">
+  return html`<table class="list sessions ${isStale ? "old" : ""}">
     <thead>
       <tr>
         <${Head} ...${head} by="since" name=${isLive ? "Opened" : show === "all" ? "Opened or ended" : "Ended"} />
@@ -146,11 +146,11 @@ function Row({ session: it, isLive }) {
   const since = it.ended_ms ?? it.opened_ms;
   const lived = it.ended_ms && it.opened_ms ? html`<small>after ${duration(it.ended_ms - it.opened_ms)}</small>` : null;
   return html`<tr>
-    <td class="since">${since ? html`<${Moment} at=${since} />` : "–"} ${lived}</td>
+    <td class="since">${since ? html`<${Timestamp} at=${since} />` : "–"} ${lived}</td>
     <th scope="row"><a class="code" href=${toSession(it.session)}>${it.session}</a></th>
     <td class="client">
       <span class="code">${it.peer ?? "–"}</span>${" "}
-      ${it.identities && html`<small><${Name} text=${it.identities} /></small>`}
+      ${it.identities && html`<small><${UserText} text=${it.identities} /></small>`}
     </td>
     ${!isLive && html`<td class="end ${it.cause ?? ""}">${it.state === "live" ? "live" : (it.cause ?? "ended")}</td>`}
     <td class="figure" data-name="ephemerals">${it.ephemerals ?? "–"}</td>
@@ -162,10 +162,10 @@ function Row({ session: it, isLive }) {
 /** @param {{ page: Page, route: Route }} properties */
 function Pages({ page, route }) {
   const { offset, total, sessions } = page;
-  const pageLink = (/** @type {number} */ at, /** @type {string} */ words, /** @type {boolean} */ isThere) =>
-    isThere
-      ? html`<a class="button" href=${changed(route, { offset: at || null })}>${words}</a>`
-      : html`<span class="button" aria-disabled="true">${words}</span>`;
+  const pageLink = (/** @type {number} */ at, /** @type {string} */ label, /** @type {boolean} */ isEnabled) =>
+    isEnabled
+      ? html`<a class="button" href=${changed(route, { offset: at || null })}>${label}</a>`
+      : html`<span class="button" aria-disabled="true">${label}</span>`;
   return html`<nav class="pages" aria-label="Pages">
     ${pageLink(Math.max(offset - ROWS, 0), "Previous", offset > 0)}
     <span>${count(offset + 1)} to ${count(offset + sessions.length)} of ${count(total)}</span>

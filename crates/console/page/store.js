@@ -3,7 +3,7 @@ import { useEffect, useState } from "./vendor/hooks.js";
 
 /**
  * @template T
- * @typedef {{ value: T, set: (value: T) => void, readers: Set<() => void> }} Store
+ * @typedef {{ value: T, set: (value: T) => void, listeners: Set<() => void> }} Store
  */
 
 /**
@@ -13,16 +13,16 @@ import { useEffect, useState } from "./vendor/hooks.js";
  */
 export function store(value) {
   /** @type {Store<T>} */
-  const it = {
+  const state = {
     value,
-    readers: new Set(),
+    listeners: new Set(),
     set(next) {
-      if (Object.is(it.value, next)) return;
-      it.value = next;
-      for (const read of [...it.readers]) read();
+      if (Object.is(state.value, next)) return;
+      state.value = next;
+      for (const read of [...state.listeners]) read();
     },
   };
-  return it;
+  return state;
 }
 
 /**
@@ -36,9 +36,9 @@ export function useStore(from) {
   useEffect(() => {
     const seen = from.value;
     const read = () => draw((times) => times + 1);
-    from.readers.add(read);
+    from.listeners.add(read);
     if (!Object.is(seen, from.value)) read();
-    return () => void from.readers.delete(read);
+    return () => void from.listeners.delete(read);
   }, [from]);
   return from.value;
 }
@@ -46,10 +46,10 @@ export function useStore(from) {
 /**
  * Returns a store that is persisted in localStorage, if that is available.
  * @param {string} name
- * @param {string} otherwise
+ * @param {string} fallback
  * @returns {Store<string>}
  */
-export function choice(name, otherwise) {
+export function choice(name, fallback) {
   const key = `ostler.${name}`;
   let remembered;
   try {
@@ -57,13 +57,13 @@ export function choice(name, otherwise) {
   } catch {
     // Without localStorage the value lasts until the page is reloaded.
   }
-  const it = store(remembered ?? otherwise);
-  it.readers.add(() => {
+  const state = store(remembered ?? fallback);
+  state.listeners.add(() => {
     try {
-      localStorage.setItem(key, it.value);
+      localStorage.setItem(key, state.value);
     } catch {
       // The value is not persisted if localStorage is unavailable.
     }
   });
-  return it;
+  return state;
 }

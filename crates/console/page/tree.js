@@ -1,13 +1,13 @@
 // Tree view: browse and search znodes.
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
-import { address, ask, useAnswer } from "./api.js";
-import { count, several } from "./format.js";
+import { address, request, useResource } from "./api.js";
+import { count, plural } from "./format.js";
 import { html } from "./html.js";
-import { Choice, Name, Trouble, Waiting, typed, useChange, useTitle } from "./parts.js";
+import { RadioGroup, UserText, ErrorMessage, Loading, onValue, useChange, useTitle } from "./parts.js";
 import { go, to, toZnode, useRoute } from "./route.js";
 import { Znode } from "./znode.js";
 
-/** @import { Answer, Failure } from "./api.js" */
+/** @import { Resource, ApiError } from "./api.js" */
 /** @import { Child, Children, Search as Found } from "./types.d.ts" */
 
 const ROWS = 100;
@@ -45,13 +45,13 @@ function Find({ path, find, within }) {
   };
   const choose = (/** @type {string} */ where) => go(to("tree", { path, find, in: where }));
   return html`<form class="find" role="search" onSubmit=${submit}>
-    <input type="search" value=${text} onInput=${typed(setText)} aria-label="Path to open, or text to search for"
+    <input type="search" value=${text} onInput=${onValue(setText)} aria-label="Path to open, or text to search for"
       placeholder="/path or search text" />
     <button type="submit">Search</button>
     ${
       find &&
       html`<div class="tools">
-        <${Choice} label="Search in" value=${within} choose=${choose} options=${[
+        <${RadioGroup} label="Search in" value=${within} choose=${choose} options=${[
           ["names", "Names"],
           ["data", "Data"],
           ["all", "Both"],
@@ -65,7 +65,7 @@ function Find({ path, find, within }) {
 /** @param {{ find: string, within: string, selected: string }} properties */
 function Results({ find, within, selected }) {
   const [state, setState] = useState(
-    /** @type {{ found: Found["found"], visited: number, next?: string, isBusy: boolean, error?: Failure }} */ ({
+    /** @type {{ found: Found["found"], visited: number, next?: string, isBusy: boolean, error?: ApiError }} */ ({
       found: [],
       visited: 0,
       isBusy: true,
@@ -75,7 +75,7 @@ function Results({ find, within, selected }) {
     setState((old) => ({ ...old, isBusy: true }));
     try {
       /** @type {Found} */
-      const answer = await ask(address("search", { path: "/", text: find, in: within, limit: ROWS, after }));
+      const answer = await request(address("search", { path: "/", text: find, in: within, limit: ROWS, after }));
       setState((old) => ({
         found: [...old.found, ...answer.found],
         visited: old.visited + answer.visited,
@@ -83,23 +83,23 @@ function Results({ find, within, selected }) {
         isBusy: false,
       }));
     } catch (error) {
-      setState((old) => ({ ...old, isBusy: false, error: /** @type {Failure} */ (error) }));
+      setState((old) => ({ ...old, isBusy: false, error: /** @type {ApiError} */ (error) }));
     }
   };
   useEffect(() => void search(undefined), []);
   const { found, visited, next, isBusy, error } = state;
   return html`<div class="results">
-    <p class="note" role="status">${several(found.length, "znode")} found, ${count(visited)} searched${next ? " so far" : ""}</p>
+    <p class="note" role="status">${plural(found.length, "znode")} found, ${count(visited)} searched${next ? " so far" : ""}</p>
     <ul>
       ${found.map(
         (one) => html`<li key=${`${one.in} ${one.path}`}>
           <a class="code" aria-current=${one.path === selected ? "true" : undefined}
-            href=${to("tree", { path: one.path, find, in: within })}><${Name} text=${one.path} /></a>
+            href=${to("tree", { path: one.path, find, in: within })}><${UserText} text=${one.path} /></a>
         </li>`,
       )}
     </ul>
-    <${Trouble} error=${error} />
-    ${isBusy ? html`<${Waiting} />` : next && html`<button type="button" onClick=${() => search(next)}>Continue search</button>`}
+    <${ErrorMessage} error=${error} />
+    ${isBusy ? html`<${Loading} />` : next && html`<button type="button" onClick=${() => search(next)}>Continue search</button>`}
   </div>`;
 }
 
@@ -178,7 +178,7 @@ function Branch({ path, child, level, shared }) {
       tabindex=${isSelected ? 0 : -1}
       aria-level=${level} aria-expanded=${hasChildren ? String(isOpen) : undefined} aria-selected=${String(isSelected)}>
       <span class="twist" aria-hidden="true" onClick=${hasChildren ? twist : undefined}></span>
-      <span class="leaf">${path === "/" ? "/" : html`<${Name} text=${child.name} />`}</span>
+      <span class="leaf">${path === "/" ? "/" : html`<${UserText} text=${child.name} />`}</span>
       ${kind !== "persistent" && html`<small class="kind">${kind}</small>`}
       ${path !== "/" && hasChildren && html`<small class="number">${count(children)}</small>`}
     </a>
@@ -188,19 +188,19 @@ function Branch({ path, child, level, shared }) {
 
 /** @param {{ path: string, level: number, shared: Shared }} properties */
 function Group({ path, level, shared }) {
-  /** @type {Answer<Children>} */
-  const { data, error, again } = useAnswer(address("znode/children", { path, limit: ROWS }));
+  /** @type {Resource<Children>} */
+  const { data, error, refresh } = useResource(address("znode/children", { path, limit: ROWS }));
   const [more, setMore] = useState(/** @type {{ children: Child[], next?: string } | undefined} */ (undefined));
   const next = more ? more.next : data?.next;
   const load = useChange(async () => {
     /** @type {Children} */
-    const answer = await ask(address("znode/children", { path, limit: ROWS, after: next }));
+    const answer = await request(address("znode/children", { path, limit: ROWS, after: next }));
     setMore({ children: [...(more?.children ?? []), ...answer.children], next: answer.next });
   });
   if (!data) {
     // An ARIA tree may contain only items, so hide the loading indicator from screen readers.
     const waiting = html`<span class="waiting" aria-hidden="true">…</span>`;
-    return html`<div class="indented" style=${{ "--level": level }}>${error ? html`<${Trouble} error=${error} again=${again} />` : waiting}</div>`;
+    return html`<div class="indented" style=${{ "--level": level }}>${error ? html`<${ErrorMessage} error=${error} refresh=${refresh} />` : waiting}</div>`;
   }
   const children = [...data.children, ...(more?.children ?? [])];
   const below = path === "/" ? "/" : `${path}/`;
@@ -216,7 +216,7 @@ function Group({ path, level, shared }) {
       next &&
       html`<li role="none" class="indented" style=${{ "--level": level }}>
         <button type="button" class="quiet" onClick=${load.submit}>${count(data.total - children.length)} more</button>
-        <${Trouble} error=${load.error} />
+        <${ErrorMessage} error=${load.error} />
       </li>`
     }
     ${isFar && html`<${Branch} path=${below + wanted} child=${far} level=${level} shared=${shared} />`}

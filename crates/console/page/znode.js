@@ -1,40 +1,40 @@
 // Znode detail view: data, stat, ACL and watchers.
 import { useState } from "./vendor/hooks.js";
-import { address, useAnswer } from "./api.js";
+import { address, useResource } from "./api.js";
 import { Create, Delete, Edit, EditAcl, PERMISSIONS, parentOf } from "./changes.js";
 import { Data } from "./data.js";
-import { bytes, count, duration, several } from "./format.js";
+import { bytes, count, duration, plural } from "./format.js";
 import { html } from "./html.js";
-import { Copy, Missing, Moment, Name, Trouble, Waiting } from "./parts.js";
+import { Copy, PartialResults, Timestamp, UserText, ErrorMessage, Loading } from "./parts.js";
 import { toSession, toZnode } from "./route.js";
 
-/** @import { Answer } from "./api.js" */
+/** @import { Resource } from "./api.js" */
 /** @import { Acl, Watchers as Watching, Znode as Facts } from "./types.d.ts" */
 
 /** @param {{ path: string, changed: () => void }} properties `changed`: called after znodes were created or deleted */
 export function Znode({ path, changed }) {
   // A dialog keeps the znode as it was when the dialog opened, so the version check detects concurrent changes.
   const [dialog, setDialog] = useState(/** @type {{ name: string, znode: Facts } | undefined} */ (undefined));
-  /** @type {Answer<Facts>} */
-  const { data: znode, error, again } = useAnswer(address("znode", { path }), { everyMs: 5_000 });
+  /** @type {Resource<Facts>} */
+  const { data: znode, error, refresh } = useResource(address("znode", { path }), { everyMs: 5_000 });
   const close = () => setDialog(undefined);
   const done = () => {
     close();
-    again();
+    refresh();
   };
   const leave = () => {
     close();
     changed();
   };
   const may = (/** @type {string} */ right) => znode?.may.includes(right) ?? false;
-  const action = (/** @type {string} */ name, /** @type {string} */ words, /** @type {string} */ right) => html`
+  const action = (/** @type {string} */ name, /** @type {string} */ label, /** @type {string} */ right) => html`
     <button type="button" disabled=${!may(right)} title=${may(right) ? undefined : "Permission denied by the ACL"}
-      onClick=${() => znode && setDialog({ name, znode })}>${words}</button>
+      onClick=${() => znode && setDialog({ name, znode })}>${label}</button>
   `;
   const properties = { znode: dialog?.znode, close, done };
   return html`<article class="znode">
     <header>
-      <${Trail} path=${path} />
+      <${Breadcrumbs} path=${path} />
       ${
         znode &&
         html`<div class="actions">
@@ -43,9 +43,9 @@ export function Znode({ path, changed }) {
         </div>`
       }
     </header>
-    <${Trouble} error=${error}
-      again=${again}>${error?.code === "no_node" && path !== "/" && html` <a href=${toZnode(parentOf(path))}>Open parent</a>`}<//>
-    ${!znode && !error && html`<${Waiting} />`}
+    <${ErrorMessage} error=${error}
+      refresh=${refresh}>${error?.code === "no_node" && path !== "/" && html` <a href=${toZnode(parentOf(path))}>Open parent</a>`}<//>
+    ${!znode && !error && html`<${Loading} />`}
     ${
       znode &&
       html`
@@ -53,7 +53,7 @@ export function Znode({ path, changed }) {
         <${Data} znode=${znode} />
         <${Stat} znode=${znode} />
         <div class="columns">
-          <${Rights} acl=${znode.acl} edit=${may("admin") && (() => setDialog({ name: "acl", znode }))} />
+          <${AclList} acl=${znode.acl} edit=${may("admin") && (() => setDialog({ name: "acl", znode }))} />
           <${Watchers} path=${path} />
         </div>
       `
@@ -65,13 +65,13 @@ export function Znode({ path, changed }) {
 }
 
 /** Breadcrumbs: each component of the path links to its znode. @param {{ path: string }} properties */
-function Trail({ path }) {
+function Breadcrumbs({ path }) {
   const names = path === "/" ? [] : path.slice(1).split("/");
   return html`<h2 class="trail code">
     <a href=${toZnode("/")} aria-label="root">/</a>${names.map((name, at) => {
       const whole = `/${names.slice(0, at + 1).join("/")}`;
       const isLast = at === names.length - 1;
-      return html`<a href=${toZnode(whole)} aria-current=${isLast ? "page" : undefined}><${Name} text=${name} />
+      return html`<a href=${toZnode(whole)} aria-current=${isLast ? "page" : undefined}><${UserText} text=${name} />
         </a>${!isLast && html`<wbr />/`}`;
     })}
     ${" "}<${Copy} text=${path} what="path" />
@@ -80,17 +80,17 @@ function Trail({ path }) {
 
 /** @param {{ znode: Facts }} properties */
 function Kind({ znode: { kind, owner, ttl_ms, quota } }) {
-  const words = {
+  const label = {
     persistent: "",
     ephemeral: html`Ephemeral: owned by session ${owner && html`<a class="code" href=${toSession(owner)}>${owner}</a>`}.`,
     container: "Container: deleted automatically after its last child is deleted.",
     ttl: `TTL: deleted automatically if it has no children and is not modified for ${duration(ttl_ms ?? 0)}.`,
   }[kind];
   return html`
-    ${words && html`<p class="kind-of">${words}</p>`}
+    ${label && html`<p class="kind-of">${label}</p>`}
     ${
       quota &&
-      html`<p class="kind-of">Quota of <a class="code" href=${toZnode(quota.path)}><${Name} text=${quota.path} /></a>:
+      html`<p class="kind-of">Quota of <a class="code" href=${toZnode(quota.path)}><${UserText} text=${quota.path} /></a>:
         ${" "}${part(quota.count, quota.count_limit, count)} znodes, ${part(quota.bytes, quota.byte_limit, bytes)} of data.</p>`
     }
   `;
@@ -102,24 +102,24 @@ function Kind({ znode: { kind, owner, ttl_ms, quota } }) {
  * @param {(value: number) => string} format
  */
 function part(used = 0, limit, format) {
-  const words = limit === undefined ? format(used) : `${format(used)} of ${format(limit)}`;
-  return limit !== undefined && used >= limit ? html`<strong class="attention">${words}</strong>` : words;
+  const label = limit === undefined ? format(used) : `${format(used)} of ${format(limit)}`;
+  return limit !== undefined && used >= limit ? html`<strong class="attention">${label}</strong>` : label;
 }
 
 /** @param {{ znode: Facts }} properties */
 function Stat({ znode: { stat } }) {
   if (!stat) return null;
   return html`<dl class="stat">
-    <div><dt>Modified</dt><dd><${Moment} at=${stat.mtime_ms} /> <small class="code">${stat.mzxid}</small></dd></div>
-    <div><dt>Created</dt><dd><${Moment} at=${stat.ctime_ms} /> <small class="code">${stat.czxid}</small></dd></div>
+    <div><dt>Modified</dt><dd><${Timestamp} at=${stat.mtime_ms} /> <small class="code">${stat.mzxid}</small></dd></div>
+    <div><dt>Created</dt><dd><${Timestamp} at=${stat.ctime_ms} /> <small class="code">${stat.czxid}</small></dd></div>
     <div><dt>Version</dt><dd>${stat.version} <small>ACL ${stat.aversion}, children ${stat.cversion}</small></dd></div>
     <div><dt>Children</dt><dd>${count(stat.num_children)}</dd></div>
   </dl>`;
 }
 
 /** @param {{ acl?: Acl[], edit: false | (() => void) }} properties */
-function Rights({ acl, edit }) {
-  const words = (/** @type {string} */ perms) =>
+function AclList({ acl, edit }) {
+  const label = (/** @type {string} */ perms) =>
     PERMISSIONS.every(([letter]) => perms.includes(letter))
       ? "all permissions"
       : PERMISSIONS.filter(([letter]) => perms.includes(letter))
@@ -131,8 +131,8 @@ function Rights({ acl, edit }) {
     <ul class="rows">
       ${acl?.map(
         ({ scheme, id, perms }) => html`<li key=${`${scheme} ${id} ${perms}`}>
-          ${scheme === "world" ? "Anyone" : html`<span class="code"><${Name} text=${`${scheme}:${id}`} /></span>`}
-          <small>${words(perms)}</small>
+          ${scheme === "world" ? "Anyone" : html`<span class="code"><${UserText} text=${`${scheme}:${id}`} /></span>`}
+          <small>${label(perms)}</small>
         </li>`,
       )}
     </ul>
@@ -141,24 +141,24 @@ function Rights({ acl, edit }) {
 
 /** @param {{ path: string }} properties */
 function Watchers({ path }) {
-  /** @type {Answer<Watching>} */
-  const { data, error } = useAnswer(address("znode/watchers", { path, limit: 20 }), { everyMs: 10_000 });
+  /** @type {Resource<Watching>} */
+  const { data, error } = useResource(address("znode/watchers", { path, limit: 20 }), { everyMs: 10_000 });
   const left = (data?.total ?? 0) - (data?.watchers.length ?? 0);
   return html`<section>
-    <header><h3>${data ? several(data.total, "watcher") : "Watchers"}</h3></header>
-    ${error?.needsLogin ? html`<p class="nothing">${error.message}</p>` : html`<${Trouble} error=${error} />`}
+    <header><h3>${data ? plural(data.total, "watcher") : "Watchers"}</h3></header>
+    ${error?.needsLogin ? html`<p class="nothing">${error.message}</p>` : html`<${ErrorMessage} error=${error} />`}
     <ul class="rows">
       ${data?.watchers.map(
         (watcher) => html`<li key=${`${watcher.session} ${watcher.path} ${watcher.kinds}`}>
           <a class="code" href=${toSession(watcher.session)}>${watcher.session}</a>
           <small>
             ${watcher.kinds.join(", ")}
-            ${watcher.path !== path && html` from <a class="code" href=${toZnode(watcher.path)}><${Name} text=${watcher.path} /></a>`}
+            ${watcher.path !== path && html` from <a class="code" href=${toZnode(watcher.path)}><${UserText} text=${watcher.path} /></a>`}
           </small>
         </li>`,
       )}
     </ul>
-    ${left > 0 && html`<p class="nothing">and ${several(left, "other")}</p>`}
-    <${Missing} list=${data?.no_answer} />
+    ${left > 0 && html`<p class="nothing">and ${plural(left, "other")}</p>`}
+    <${PartialResults} list=${data?.no_answer} />
   </section>`;
 }

@@ -93,11 +93,11 @@ test("20,000 sessions are searched, sorted and paged by the server, and the URL 
   const clients = await page.locator("td.client").allInnerTexts();
   assert.ok(clients.length > 0 && clients.every((client) => client.startsWith("10.1.3.7:")), clients.join());
 
-  const colleague = await openPage(page.context());
-  await colleague.goto(page.url());
-  await colleague.locator("td.client").first().waitFor();
-  assert.deepEqual(await colleague.locator("td.client").allInnerTexts(), clients);
-  assert.ok(state.world.asked.filter((name) => name === "sessions").length < 12, "the search is not debounced");
+  const secondPage = await openPage(page.context());
+  await secondPage.goto(page.url());
+  await secondPage.locator("td.client").first().waitFor();
+  assert.deepEqual(await secondPage.locator("td.client").allInnerTexts(), clients);
+  assert.ok(state.world.requested.filter((name) => name === "sessions").length < 12, "the search is not debounced");
 });
 
 test("global search opens session ids, paths and client addresses", async () => {
@@ -198,15 +198,15 @@ test("a long deletion can be stopped", async () => {
     page,
     mock: { state },
   } = await open({ at: "#/tree?path=/queue" });
-  state.world.deletesAtOnce = 100;
-  let asked = 0;
+  state.world.deleteBatchSize = 100;
+  let requests = 0;
   let release = () => {};
   const second = new Promise((resolve) => {
     page.route(/api\/v1\/znode$/, async (route) => {
-      asked += 1;
-      if (asked === 2) {
-        await new Promise((goOn) => {
-          release = () => goOn(undefined);
+      requests += 1;
+      if (requests === 2) {
+        await new Promise((resume) => {
+          release = () => resume(undefined);
           resolve(undefined);
         });
       }
@@ -222,7 +222,7 @@ test("a long deletion can be stopped", async () => {
   await page.getByText("Stopped: 200 znodes deleted. The rest were not deleted.").waitFor();
   await page.getByRole("button", { name: "Close" }).click();
   await page.getByRole("treeitem", { name: "queue 2,800" }).waitFor();
-  assert.equal(asked, 2);
+  assert.equal(requests, 2);
 });
 
 test("znodes are created, and deleted after a summary of the affected znodes", async () => {
@@ -301,10 +301,10 @@ test("polling stops while the page is hidden", async () => {
     }, isHidden);
   await show(true);
   /** @type {string[]} */
-  const asked = [];
-  page.on("request", (request) => asked.push(request.url()));
+  const requests = [];
+  page.on("request", (request) => requests.push(request.url()));
   await page.clock.runFor(60_000);
-  assert.deepEqual(asked, []);
+  assert.deepEqual(requests, []);
   const answer = page.waitForResponse(/overview/);
   await show(false);
   await answer;
@@ -332,7 +332,7 @@ test("a selected child beyond the first page is shown in the tree", async () => 
  * @param {Page} page
  * @param {string[]} rules
  */
-async function barriers(page, rules) {
+async function violationsOf(page, rules) {
   await page.evaluate(axe.source);
   return page.evaluate(async (runOnly) => {
     const { violations } = await /** @type {typeof axe} */ (/** @type {any} */ (globalThis).axe).run({ runOnly });
@@ -345,9 +345,9 @@ test("every view is accessible, in light and dark", async () => {
   for (const view of VIEWS) {
     await visit(page, view);
     await page.emulateMedia({ colorScheme: "light" });
-    assert.deepEqual(await barriers(page, ["wcag2a", "wcag2aa", "wcag21aa", "best-practice"]), [], view);
+    assert.deepEqual(await violationsOf(page, ["wcag2a", "wcag2aa", "wcag21aa", "best-practice"]), [], view);
     await page.emulateMedia({ colorScheme: "dark" });
-    assert.deepEqual(await barriers(page, ["color-contrast"]), [], `${view}, dark`);
+    assert.deepEqual(await violationsOf(page, ["color-contrast"]), [], `${view}, dark`);
   }
 });
 

@@ -13,7 +13,7 @@ const SESSIONS = 30;
 /** Timeout of the sessions that should expire, in ms. On a busy machine, a server has a third of it to accept a client. */
 const SHORT = 6_000;
 /** Settings that keep occasional one-second stalls of the machine from causing an election or a warning. */
-const CALM = ["ostler.electionTicks=20", "fsync.warningthresholdms=600000"];
+const TOLERANT_SETTINGS = ["ostler.electionTicks=20", "fsync.warningthresholdms=600000"];
 
 /** @type {Browser | undefined} */
 let browser;
@@ -26,7 +26,7 @@ const errors = [];
 
 before(async () => {
   if (!program) return;
-  ensemble = await startEnsemble(program, CALM);
+  ensemble = await startEnsemble(program, TOLERANT_SETTINGS);
   browser = await launch();
   page = await openPage(await browser.newContext());
   page.on("pageerror", (error) => errors.push(String(error)));

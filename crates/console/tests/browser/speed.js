@@ -35,8 +35,8 @@ async function timeOf(browser, view) {
       new Promise((resolve) => {
         const poll = () => {
           const isIcon = document.documentElement.localName === "svg";
-          const isThere = isIcon || (document.querySelector("main h1, main h2") && !document.querySelector("main .waiting"));
-          if (isThere) resolve(performance.now());
+          const isRendered = isIcon || (document.querySelector("main h1, main h2") && !document.querySelector("main .waiting"));
+          if (isRendered) resolve(performance.now());
           else setTimeout(poll, 1);
         };
         poll();
@@ -47,7 +47,7 @@ async function timeOf(browser, view) {
 }
 
 /** Returns the server's CPU time in seconds. */
-function computed() {
+function cpuSeconds() {
   // The process name may contain spaces.
   const fields = readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
@@ -55,9 +55,9 @@ function computed() {
 
 /** Measures the server's CPU usage, as a fraction of one core. */
 async function load() {
-  const [before, began] = [computed(), performance.now()];
+  const [before, began] = [cpuSeconds(), performance.now()];
   await new Promise((resolve) => setTimeout(resolve, Number(seconds) * 1_000));
-  return (computed() - before) / ((performance.now() - began) / 1_000);
+  return (cpuSeconds() - before) / ((performance.now() - began) / 1_000);
 }
 
 const browser = await launch();

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { SCENARIOS, history, lines, overview } from "./ensemble.js";
-import { lifeOf, listLosses, listSessions, makeSessions } from "./sessions.js";
+import { sessionDetail, listLosses, listSessions, makeSessions } from "./sessions.js";
 import { below, childOf, makeTree, znodeOf } from "./tree.js";
 
 /** @import { IncomingMessage, ServerResponse } from "node:http" */
@@ -18,7 +18,7 @@ const TYPES = {
 };
 
 /** An error response. */
-class Refusal extends Error {
+class ApiError extends Error {
   /** @param {number} status @param {string} code @param {string} message @param {string} [remedy] */
   constructor(status, code, message, remedy) {
     super(message);
@@ -28,7 +28,7 @@ class Refusal extends Error {
 }
 
 /** State of the mock, which tests may modify. */
-class World {
+class MockState {
   /** @param {string} name of a scenario */
   constructor(name) {
     const found = SCENARIOS[name];
@@ -40,29 +40,29 @@ class World {
     /** @type {{ since_ms: number, text: string, joining?: number[] } | undefined} */
     this.change = undefined;
     this.isLocked = false;
-    this.deletesAtOnce = Infinity;
+    this.deleteBatchSize = Infinity;
     this.isLoggedIn = false;
     /** Log of the requested resources. @type {string[]} */
-    this.asked = [];
+    this.requested = [];
   }
 }
 
-/** @param {URLSearchParams} asked @param {World} world */
-function nodeOf(asked, world) {
-  const path = asked.get("path") ?? "/";
+/** @param {URLSearchParams} query @param {MockState} world */
+function nodeOf(query, world) {
+  const path = query.get("path") ?? "/";
   const node = world.tree.find(path);
-  if (!node) throw new Refusal(404, "no_node", `Znode ${path} not found.`);
+  if (!node) throw new ApiError(404, "no_node", `Znode ${path} not found.`);
   return { path, node };
 }
 
-/** @param {World} world */
-function demandLogin(world) {
+/** @param {MockState} world */
+function requireLogin(world) {
   if (world.isLocked && !world.isLoggedIn) {
-    throw new Refusal(401, "login_needed", "Permission denied.", "Log in as the super user or a user in ostler.admins.");
+    throw new ApiError(401, "login_needed", "Permission denied.", "Log in as the super user or a user in ostler.admins.");
   }
 }
 
-/** @type {Record<string, (world: World, asked: URLSearchParams, body: any) => unknown>} */
+/** @type {Record<string, (world: MockState, query: URLSearchParams, body: any) => unknown>} */
 const RESOURCES = {
   "GET overview": (world) => overview(world.scenario, Date.now()),
   "GET history": (world) => history(world.scenario, Date.now()),
@@ -75,7 +75,7 @@ const RESOURCES = {
     logins: ["digest"],
   }),
   "POST login": (world, _, { password }) => {
-    if (password !== "secret") throw new Refusal(401, "login_failed", "Invalid user name or password.");
+    if (password !== "secret") throw new ApiError(401, "login_failed", "Invalid user name or password.");
     world.isLoggedIn = true;
     return {};
   },
@@ -83,28 +83,28 @@ const RESOURCES = {
     world.isLoggedIn = false;
     return {};
   },
-  "GET sessions": (world, asked) => {
-    demandLogin(world);
-    return listSessions(world.sessions, asked, Date.now());
+  "GET sessions": (world, query) => {
+    requireLogin(world);
+    return listSessions(world.sessions, query, Date.now());
   },
-  "GET losses": (world, asked) => {
-    demandLogin(world);
-    return listLosses(world.losses, world.sessions, asked, Date.now());
+  "GET losses": (world, query) => {
+    requireLogin(world);
+    return listLosses(world.losses, world.sessions, query, Date.now());
   },
-  "GET znode": (world, asked) => {
-    const { path, node } = nodeOf(asked, world);
+  "GET znode": (world, query) => {
+    const { path, node } = nodeOf(query, world);
     return znodeOf(path, node);
   },
-  "GET znode/children": (world, asked) => {
-    const { path, node } = nodeOf(asked, world);
-    const [limit, after] = [Number(asked.get("limit") ?? 100), asked.get("after")];
+  "GET znode/children": (world, query) => {
+    const { path, node } = nodeOf(query, world);
+    const [limit, after] = [Number(query.get("limit") ?? 100), query.get("after")];
     const all = [...node.children.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
     const rest = after ? all.filter(({ name }) => name > after) : all;
     const shown = rest.slice(0, limit);
     return { path, total: all.length, children: shown.map(childOf), next: rest.length > limit ? shown.at(-1)?.name : undefined };
   },
-  "GET znode/watchers": (world, asked) => {
-    const { path } = nodeOf(asked, world);
+  "GET znode/watchers": (world, query) => {
+    const { path } = nodeOf(query, world);
     const watchers =
       path === "/"
         ? []
@@ -116,8 +116,8 @@ const RESOURCES = {
           }));
     return { path, total: path === "/app/config" ? 4_000 : watchers.length, watchers, no_answer: [] };
   },
-  "GET znode/subtree": (world, asked) => {
-    const { path, node } = nodeOf(asked, world);
+  "GET znode/subtree": (world, query) => {
+    const { path, node } = nodeOf(query, world);
     const all = below(path, node);
     const ephemerals = all.filter((one) => one.node.kind === "ephemeral");
     return {
@@ -130,9 +130,9 @@ const RESOURCES = {
       is_complete: true,
     };
   },
-  "GET search": (world, asked) => {
-    const text = (asked.get("text") ?? "").toLowerCase();
-    const within = asked.get("in") ?? "names";
+  "GET search": (world, query) => {
+    const text = (query.get("text") ?? "").toLowerCase();
+    const within = query.get("in") ?? "names";
     const all = below("/", world.tree.root);
     const found = all.filter(
       ({ node }) =>
@@ -146,14 +146,14 @@ const RESOURCES = {
     };
   },
   "POST znode": (world, _, { path, text, kind }) => {
-    if (world.tree.find(path)) throw new Refusal(409, "node_exists", `${path} already exists.`, "Choose another name.");
+    if (world.tree.find(path)) throw new ApiError(409, "node_exists", `${path} already exists.`, "Choose another name.");
     world.tree.add(path, text, { kind, version: 0 });
     return { path };
   },
   "PUT znode": (world, _, { path, text, base64, version }) => {
     const { node } = nodeOf(new URLSearchParams({ path }), world);
     if (version !== undefined && version !== node.version) {
-      throw new Refusal(
+      throw new ApiError(
         409,
         "bad_version",
         `${path} has version ${node.version}, not ${version}: it was modified concurrently.`,
@@ -172,7 +172,7 @@ const RESOURCES = {
   },
   "DELETE znode": (world, _, { path }) => {
     const { node } = nodeOf(new URLSearchParams({ path }), world);
-    const some = [...node.children.keys()].slice(0, world.deletesAtOnce);
+    const some = [...node.children.keys()].slice(0, world.deleteBatchSize);
     if (some.length < node.children.size) {
       for (const name of some) node.children.delete(name);
       return { deleted: some.length, is_complete: false };
@@ -194,7 +194,7 @@ const RESOURCES = {
   },
 };
 
-/** @param {World} world @returns {Hot} */
+/** @param {MockState} world @returns {Hot} */
 function hot({ scenario, sessions }) {
   if (!scenario.live) return { now_ms: Date.now(), busiest_paths: [], slowest_paths: [], busiest_clients: [], most_watched: [] };
   const paths = [
@@ -248,22 +248,22 @@ function file(response, name) {
   response.end(readFileSync(new URL(name, page)));
 }
 
-/** @param {World} world @param {IncomingMessage} request */
+/** @param {MockState} world @param {IncomingMessage} request */
 async function answer(world, request) {
   const { pathname, searchParams } = new URL(request.url ?? "", "http://mock");
   const name = pathname.replace("/api/v1/", "");
-  world.asked.push(name);
+  world.requested.push(name);
   const id = name.startsWith("sessions/") ? decodeURIComponent(name.slice(9)) : undefined;
   if (id) {
     const session = world.sessions.find((one) => one.session === id);
     if (!session)
-      throw new Refusal(404, "no_session", `Session ${id} not found.`, "It never existed, or its record is no longer retained.");
+      throw new ApiError(404, "no_session", `Session ${id} not found.`, "It never existed, or its record is no longer retained.");
     if (request.method === "DELETE")
       Object.assign(session, { state: "ended", cause: "killed", ended_ms: Date.now(), why: "killed_by_operator" });
-    return lifeOf(session, Date.now());
+    return sessionDetail(session, Date.now());
   }
   const resource = RESOURCES[`${request.method} ${name}`];
-  if (!resource) throw new Refusal(404, "not_found", `Resource ${name} not found.`);
+  if (!resource) throw new ApiError(404, "not_found", `Resource ${name} not found.`);
   return resource(world, searchParams, await bodyOf(request));
 }
 
@@ -273,7 +273,7 @@ async function answer(world, request) {
  * @param {number} [port]
  */
 export async function startMock(scenario, port = 0) {
-  const state = { world: new World(scenario) };
+  const state = { world: new MockState(scenario) };
   const server = createServer(async (request, response) => {
     const path = (request.url ?? "").split("?")[0] ?? "";
     try {
@@ -282,7 +282,7 @@ export async function startMock(scenario, port = 0) {
       const body = JSON.stringify(await answer(state.world, request));
       response.writeHead(200, { "Content-Type": "application/json" }).end(body);
     } catch (error) {
-      const { status = 404, body = { error: { code: "not_found", message: String(error) } } } = /** @type {Refusal} */ (error);
+      const { status = 404, body = { error: { code: "not_found", message: String(error) } } } = /** @type {ApiError} */ (error);
       response.writeHead(status, { "Content-Type": "application/json" }).end(JSON.stringify(body));
     }
     return undefined;

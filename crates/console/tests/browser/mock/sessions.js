@@ -73,17 +73,17 @@ export function makeSessions(now, live, losses) {
 
 /**
  * @param {Session[]} all
- * @param {URLSearchParams} asked
+ * @param {URLSearchParams} query
  * @param {number} now
  * @returns {Sessions}
  */
-export function listSessions(all, asked, now) {
-  const text = (asked.get("text") ?? "").toLowerCase();
-  const state = asked.get("state") ?? "live";
-  const causes = asked.get("cause")?.split(",");
-  const network = asked.get("network")?.replace(/\d+\/\d+$/, "");
-  const [from, until] = [Number(asked.get("from_ms") ?? 0), Number(asked.get("until_ms") ?? Infinity)];
-  const server = asked.get("server");
+export function listSessions(all, query, now) {
+  const text = (query.get("text") ?? "").toLowerCase();
+  const state = query.get("state") ?? "live";
+  const causes = query.get("cause")?.split(",");
+  const network = query.get("network")?.replace(/\d+\/\d+$/, "");
+  const [from, until] = [Number(query.get("from_ms") ?? 0), Number(query.get("until_ms") ?? Infinity)];
+  const server = query.get("server");
   const found = all.filter(
     (it) =>
       (state === "all" || it.state === state) &&
@@ -93,7 +93,7 @@ export function listSessions(all, asked, now) {
       (state === "live" || !from || ((it.ended_ms ?? 0) >= from && (it.ended_ms ?? 0) <= until)) &&
       `${it.session} ${it.peer} ${it.identities ?? ""}`.toLowerCase().includes(text),
   );
-  const sort = asked.get("sort") ?? "since";
+  const sort = query.get("sort") ?? "since";
   const key = (/** @type {Session} */ it) =>
     ({
       since: it.ended_ms ?? it.opened_ms ?? 0,
@@ -106,20 +106,20 @@ export function listSessions(all, asked, now) {
     })[sort.replace("-", "")] ?? 0;
   const sign = sort.startsWith("-") ? -1 : 1;
   found.sort((a, b) => (key(a) < key(b) ? -sign : key(a) > key(b) ? sign : 0));
-  const offset = Number(asked.get("offset") ?? 0);
-  const limit = Number(asked.get("limit") ?? 100);
+  const offset = Number(query.get("offset") ?? 0);
+  const limit = Number(query.get("limit") ?? 100);
   return { now_ms: now, total: found.length, offset, sessions: found.slice(offset, offset + limit), no_answer: [] };
 }
 
 /**
  * @param {Loss[]} losses
  * @param {(Session & { why?: string })[]} all
- * @param {URLSearchParams} asked
+ * @param {URLSearchParams} query
  * @param {number} now
  * @returns {Losses}
  */
-export function listLosses(losses, all, asked, now) {
-  const from = Number(asked.get("from_ms") ?? now - 1_440 * MINUTE);
+export function listLosses(losses, all, query, now) {
+  const from = Number(query.get("from_ms") ?? now - 1_440 * MINUTE);
   const every = Math.max(Math.round((now - from) / 144 / MINUTE) * MINUTE, MINUTE);
   /** @type {Map<number, Record<string, number>>} */
   const points = new Map();
@@ -175,7 +175,7 @@ const EXPLANATIONS = {
  * @param {Session & { why?: string }} session
  * @param {number} now
  */
-export function lifeOf(session, now) {
+export function sessionDetail(session, now) {
   const { peer = "", owner, opened_ms: opened = now, ended_ms: ended, timeout_ms, cause, why = "client_gone" } = session;
   const who = session.identities ? ` as ${session.identities}` : "";
   const move = opened + Math.floor(((ended ?? now) - opened) * 0.4);

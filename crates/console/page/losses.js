@@ -86,7 +86,7 @@ function Events({ losses }) {
       (hidden > 0 || others > 0) &&
       html`<p class="more">
         ${hidden > 0 && html`<button type="button" class="quiet" onClick=${() => showAll(true)}>${plural(hidden, "more event")}</button>`}
-        ${others > 0 && html`<a href=${toSessions(losses)}>${plural(others, "isolated session")} lost</a>`}
+        ${others > 0 && html`<a href=${toSessions(losses)}>${plural(others, "other session")} lost individually</a>`}
       </p>`
     }
   `;
@@ -102,7 +102,7 @@ function Event({ event }) {
   const took = until_ms - from_ms;
   const [example] = examples;
   return html`<li>
-    <p class="when"><${Timestamp} at=${from_ms} />${took >= 1_000 && html`<small>over ${duration(took)}</small>`}</p>
+    <p class="when"><${Timestamp} at=${from_ms} />${took >= 1_000 && html`<small>lasted ${duration(took)}</small>`}</p>
     <div class="what">
       <p><span class="side ${sideOf(cause)}"></span>${" "}<a href=${toSessions(event)}><bdi>${summary}</bdi></a></p>
       <small>

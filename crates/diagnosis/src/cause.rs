@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::format::{Several, counted, seconds, times};
 use crate::record::{Connection, End, Life, Stall, State};
-use crate::words::{Several, counted, seconds, times};
 
 /// What a session's end, or its present state, comes from. The names are what `--json` prints.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -20,17 +20,17 @@
 //! ```
 
 mod cause;
+mod format;
 pub mod health;
 mod losses;
 mod record;
 mod timeline;
-mod words;
 
 pub use cause::{Cause, Diagnosis, diagnose};
+pub use format::{Several, counted, seconds};
 pub use losses::{Loss, MassLoss, mass_losses};
 pub use record::{
     CameBack, Connection, End, LateHeartbeats, Life, List, Listed, Record, Stall, State, VERSION, Witness,
     merge,
 };
 pub use timeline::{Event, EventKind, timeline};
-pub use words::{Several, counted, seconds};

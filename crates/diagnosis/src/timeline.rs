@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
+use crate::format::{Several, seconds, times};
 use crate::record::{Connection, End, Life};
-use crate::words::{Several, seconds, times};
 
 /// Something that happened to a session.
 #[derive(Clone, Debug, PartialEq, Serialize)]

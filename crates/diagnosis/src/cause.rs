@@ -1,97 +1,99 @@
-//! From what was recorded to the most probable cause, and what to do about it.
+//! Determines the most probable cause of a session's end from its records, and suggests a remedy.
 
 use serde::{Deserialize, Serialize};
 
 use crate::format::{Several, counted, seconds, times};
 use crate::record::{Connection, End, Life, Stall, State};
 
-/// What a session's end, or its present state, comes from. The names are what `--json` prints.
+/// The cause of a session's end, or the state of a live session. `--json` prints these names.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// It lives and has a connection, as far as is known.
+    /// The session is live and, as far as the records show, connected.
     Alive,
-    /// It lives and has a connection, and no heartbeat has come when one was due.
+    /// The session is live and connected, but a heartbeat is overdue.
     Silent,
-    /// It lives, and its client is away.
+    /// The session is live, but its client is disconnected.
     Disconnected,
     ClosedByClient,
-    /// An operator ended it.
+    /// An operator killed the session.
     KilledByOperator,
-    /// Its program had died, and has started again.
+    /// The client process died and restarted with a new session.
     ReplacedByRestart,
-    /// Its connection stayed open, and nothing came on it any more.
+    /// The connection stayed open, but heartbeats stopped.
     ClientSilent,
-    /// Its connection was closed, and the client never came back.
+    /// The connection was closed, and the client never reconnected.
     ClientGone,
-    /// Its connection was closed, and the client came back when it was too late.
+    /// The connection was closed, and the client reconnected after the session had expired.
     ClientLate,
-    /// The server stood still, and the client was lost over it.
+    /// The server stalled, and the client did not reconnect in time.
     ServerStalled,
-    /// Its server was stopped or died, and the client found no other one in time.
+    /// The server stopped or crashed, and the client did not fail over in time.
     ServerStopped,
-    /// Its server lost the majority, or was behind, and the client found no other one in time.
+    /// The server lost contact with the quorum or fell behind, and the client did not fail over in time.
     ServerCutOff,
-    /// The server closed the connection because of what the client did.
+    /// The server closed the connection because of a client error.
     ClientMisbehaved,
-    /// Nobody who answered has seen the end.
+    /// No responding server recorded the cause.
     Unknown,
 }
 
 impl Cause {
-    /// Why a session has expired, as far as the end of its last connection tells. None is one that stayed open.
+    /// Infers the cause of an expiry from the end code of the session's last connection. `None` means that the
+    /// connection stayed open.
     pub fn of_last_end(end: Option<&str>) -> Cause {
         match end {
             None | Some("session_expired") => Cause::ClientSilent,
             Some("peer_closed" | "socket_error") => Cause::ClientGone,
             Some("shutdown" | "server_ended") => Cause::ServerStopped,
             Some("lease_over" | "snapshot_installed") => Cause::ServerCutOff,
-            Some(end) if misdeed(end).is_some() => Cause::ClientMisbehaved,
+            Some(end) if client_error(end).is_some() => Cause::ClientMisbehaved,
             Some(_) => Cause::Unknown,
         }
     }
 }
 
-/// The answer to "why?".
+/// The result of [`diagnose`].
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Diagnosis {
     pub cause: Cause,
-    /// One paragraph: the cause and what to do.
+    /// One paragraph that gives the cause and the remedy.
     pub explanation: String,
 }
 
-/// A server that was started again says from then on that it has heard its sessions, all within this time, milliseconds.
+/// A restarted server resets the last contact time of its sessions within this many milliseconds of starting.
 const RESTART_MS: i64 = 1_000;
 
-/// A client that loses its connection within this time after a stall of the server has lost it to that, milliseconds:
-/// clients look at their connections every third of a timeout or so.
-fn aftermath_ms(life: &Life) -> i64 {
+/// Returns the time after a server stall, in milliseconds, within which a disconnect is attributed to the stall.
+/// Clients check their connections about every third of the session timeout.
+fn stall_window_ms(life: &Life) -> i64 {
     i64::from(life.timeout_ms) / 3
 }
 
-/// The most probable cause of a session's end, or of its present state.
+/// Returns the most probable cause of a session's end, or the state of a live session.
 pub fn diagnose(life: &Life) -> Diagnosis {
     let (cause, mut explanation) = match (&life.end, life.state) {
-        (None, _) | (_, State::Live) => living(life),
+        (None, _) | (_, State::Live) => live_session(life),
         (Some(end), State::Ended) => match &*end.cause {
             "closed" => closed(life),
             "killed" => (
                 Cause::KilledByOperator,
-                "An operator ended the session: the super user deleted its record, as `ostler session kill` does. The \
-                 client did nothing wrong; it has to open a new session. Ask who administers the ensemble."
+                "An operator killed the session: the super user deleted its record, for example with \
+                 `ostler session kill`. The client is not at fault, but must open a new session. Contact the \
+                 ensemble's administrator."
                     .to_owned(),
             ),
             "replaced" => (
                 Cause::ReplacedByRestart,
-                "The session belonged to a ClickHouse server that ended without closing it. The server has started again and \
-                 has a new session, so the old one did not have to expire."
+                "The session belonged to a ClickHouse server that exited without closing it. That server \
+                 restarted and opened a new session, so the old one was removed before its timeout."
                     .to_owned(),
             ),
             "expired" => expired(life, end),
             _ => (
                 Cause::Unknown,
-                "The servers that answered were behind when the session ended and have not seen why. Ask the others of \
-                 the ensemble too, or look for the session's id in their logs."
+                "The servers that responded were lagging when the session ended and did not record the \
+                 cause. Query the other servers, or search their logs for the session id."
                     .to_owned(),
             ),
         },
@@ -100,34 +102,35 @@ pub fn diagnose(life: &Life) -> Diagnosis {
     Diagnosis { cause, explanation }
 }
 
-fn living(life: &Life) -> (Cause, String) {
+fn live_session(life: &Life) -> (Cause, String) {
     let timeout = seconds(life.timeout_ms.into());
     let away = |since: String| {
         (
             Cause::Disconnected,
             format!(
-                "The session lives, but its client has no connection{since} Unless it comes back to any server \
-                 of the ensemble, the session expires {timeout} after it was last heard. See that the client runs and \
-                 that its connection string names all servers."
+                "The session is live, but its client has no connection{since} Unless the client reconnects \
+                 to any server, the session expires {timeout} after the last contact. Check that the client is \
+                 running and that its connection string lists all servers."
             ),
         )
     };
     match life.last_connection() {
         Some(Connection { closed_ms: Some(closed_ms), end, server, .. }) => away(match end.as_deref() {
-            // When that was is known only roughly.
-            Some("server_ended") => format!(" since server {server} ended."),
-            Some(why) if let Some(misdeed) = misdeed(why) => format!(
-                ": server {server} closed the last one {} ago because {misdeed}.",
+            // The time of the exit is only approximate.
+            Some("server_ended") => format!(" since server {server} stopped."),
+            Some(why) if let Some(client_error) = client_error(why) => format!(
+                ": server {server} closed the last one {} ago because {client_error}.",
                 seconds(life.now_ms - closed_ms)
             ),
-            _ => format!(", for {} now.", seconds(life.now_ms - closed_ms)),
+            _ => format!(": it disconnected {} ago.", seconds(life.now_ms - closed_ms)),
         }),
         Some(last) if life.now_ms - last.heard_ms.unwrap_or(life.now_ms) > i64::from(life.timeout_ms) / 2 => {
             (
                 Cause::Silent,
                 format!(
-                    "The session lives, but its client at {} has not been heard for {}, and its timeout is {timeout}: the \
-                 process stands still, or the network drops its packets. Unless it is heard in time, the session expires.",
+                    "The session is live, but its client at {} has sent no heartbeat for {} (timeout \
+                     {timeout}). The client process is paused, or the network is dropping its packets. The \
+                     session will expire unless heartbeats resume.",
                     last.peer,
                     seconds(life.now_ms - last.heard_ms.unwrap_or(life.now_ms))
                 ),
@@ -136,17 +139,17 @@ fn living(life: &Life) -> (Cause, String) {
         Some(last) => (
             Cause::Alive,
             format!(
-                "The session lives. Server {} serves it to {}; its timeout is {timeout}.",
-                last.server, last.peer
+                "The session is live. Client {} is connected to server {}; the timeout is {timeout}.",
+                last.peer, last.server
             ),
         ),
         None if life.witness(life.owner).is_some() => {
-            away(format!(" to server {}, which had it last.", life.owner))
+            away(format!(" to server {}, the session's last owner.", life.owner))
         }
         None => (
             Cause::Alive,
             format!(
-                "The session lives, on server {}, which did not answer; its timeout is {timeout}.",
+                "The session is live on server {}, which did not respond; the timeout is {timeout}.",
                 life.owner
             ),
         ),
@@ -154,16 +157,16 @@ fn living(life: &Life) -> (Cause, String) {
 }
 
 fn closed(life: &Life) -> (Cause, String) {
-    let who = match life.last_connection() {
+    let client = match life.last_connection() {
         Some(last) => format!("The client at {}", last.peer),
         None => "The client".to_owned(),
     };
     (
         Cause::ClosedByClient,
         format!(
-            "{who} closed the session itself; it did not expire. If that was not intended, look in the application for \
-             what closes the client: the end of the program or of a scope, a shutdown hook, or a library that replaces \
-             its client after an error."
+            "{client} closed the session; it did not expire. If this was unintended, check where the \
+             application closes its client: at process exit, at the end of a scope, in a shutdown hook, or in \
+             a library that replaces its client after an error."
         ),
     )
 }
@@ -177,16 +180,16 @@ fn expired(life: &Life, end: &End) -> (Cause, String) {
     let heard_ms = end.last_heard_ms.unwrap_or(lost_ms);
     let stayed_open = last.end.as_deref().is_none_or(|end| end == "session_expired");
     let stalled = stalled_ms(life, *server, |stall| {
-        // A client that was heard again on the same connection, or opened it later, was not lost because of the stall.
-        let aftermath_ms = if stayed_open { 0 } else { aftermath_ms(life) };
+        // The stall is not the cause if the client opened the connection after it, or sent a later heartbeat on it.
+        let stall_window_ms = if stayed_open { 0 } else { stall_window_ms(life) };
         stall.began_ms() <= lost_ms
             && stall.until_ms > last.opened_ms
-            && stall.until_ms + aftermath_ms >= heard_ms
+            && stall.until_ms + stall_window_ms >= heard_ms
     });
     if let Some(stalled_ms) = stalled {
-        return lost_over_a_stall(life, end, *server, stalled_ms);
+        return caused_by_stall(life, end, *server, stalled_ms);
     }
-    let back = came_back(end);
+    let back = reconnect_remark(end);
     let away = seconds(end.at_ms - lost_ms);
     let last_end = last.end.as_deref();
     let cause = Cause::of_last_end(last_end);
@@ -194,174 +197,180 @@ fn expired(life: &Life, end: &End) -> (Cause, String) {
         Cause::ClientSilent => (
             cause,
             format!(
-                "The client at {peer} fell silent: its connection to server {server} stayed open, but nothing came on it for \
-                 {silent}, not even a heartbeat, and the timeout was {timeout}. Either the process stood still (garbage \
-                 collection, a suspended machine, no CPU, a callback that blocks the client's thread) or the network \
-                 dropped its packets without a word (a firewall that forgets idle connections, a host or cable \
-                 lost).{back} Look at the client's own log and its machine at that time; if it pauses that long in ordinary \
-                 life, ask for a longer session timeout."
+                "The client at {peer} stopped sending heartbeats: its connection to server {server} stayed \
+                 open, but nothing arrived for {silent} (timeout {timeout}). Either the process was paused \
+                 (garbage collection, a suspended host, CPU starvation, a callback blocking the client's \
+                 thread) or the network silently dropped its packets (a firewall that drops idle connections, \
+                 a failed host or link).{back} Check the client's log and host at that time. If such pauses \
+                 are normal, increase the session timeout."
             ),
         ),
         Cause::ClientGone if end.came_back.is_some() => (
             Cause::ClientLate,
             format!(
-                "The client at {peer} lost or closed its connection to server {server} and did not reach any server for \
-                 {away}, which was too long for its timeout of {timeout}.{back} See what kept it: a connection string \
-                 that does not name all servers, slow name resolution, a network that was down, long pauses between \
-                 attempts."
+                "The client at {peer} disconnected from server {server} and did not reach any server for \
+                 {away}, too long for its timeout of {timeout}.{back} Check for a connection string that does \
+                 not list all servers, slow DNS resolution, a network outage, or a long delay between retries."
             ),
         ),
         Cause::ClientGone => (
             cause,
             format!(
-                "The client at {peer} went away without closing its session: its connection to server {server} was closed \
-                 from its side, and within the timeout of {timeout} it did not come back to any server. Most often the \
-                 process ended: it crashed, was killed, or left without closing its client. If it still ran, it could not \
-                 reach the servers: look at its log, and at the network between them."
+                "The client at {peer} disconnected without closing its session: its connection to server \
+                 {server} was closed from the client side, and it did not reconnect within the timeout of \
+                 {timeout}. Usually the process crashed, was killed, or exited without closing its client. If \
+                 it was still running, it could not reach the servers: check its log and the network."
             ),
         ),
         Cause::ServerStopped => (
             cause,
             format!(
-                "Server {server} ended while it held the session, and the client at {peer} did not reach another one within \
-                 its timeout of {timeout}.{back} See that its connection string names all servers, that it can reach them, \
-                 and that they are not restarted faster than clients can move."
+                "Server {server} stopped while it owned the session, and the client at {peer} did not fail \
+                 over within its timeout of {timeout}.{back} Check that its connection string lists all \
+                 servers, that it can reach them, and that servers are not restarted faster than clients can \
+                 fail over."
             ),
         ),
         Cause::ServerCutOff => (
             cause,
             format!(
-                "Server {server} was out of touch with the majority, or behind it, and sent its clients away; the one at \
-                 {peer} did not reach another server within its timeout of {timeout}.{back} Look at the network between \
-                 the servers, and see that the client's connection string names all of them."
+                "Server {server} lost contact with the quorum or fell behind, and disconnected its clients. \
+                 The client at {peer} did not fail over within its timeout of {timeout}.{back} Check the \
+                 network between the servers, and that the client's connection string lists all of them."
             ),
         ),
-        _ if let Some(misdeed) = last_end.and_then(misdeed) => (
+        _ if let Some(client_error) = last_end.and_then(client_error) => (
             cause,
             format!(
-                "Server {server} closed the connection of the client at {peer} because {misdeed}, and within the timeout of \
-                 {timeout} no server got on with it better.{back}"
+                "Server {server} disconnected the client at {peer} because {client_error}. The client did not \
+                 establish a working connection within the timeout of {timeout}.{back}"
             ),
         ),
         _ => (
             cause,
             format!(
-                "The last connection that is known of ended on server {server} ({}), and nothing was heard for {silent}. \
-                 Ask the other servers too.",
+                "The last recorded connection ended on server {server} ({}), and no heartbeat arrived for \
+                 {silent}. Query the other servers too.",
                 last_end.unwrap_or_default()
             ),
         ),
     }
 }
 
-/// For how long a server stood still in such stalls, if clients leave it for that.
+/// Returns the total duration of the stalls of `server` that `counts` accepts, if it is long enough to make clients
+/// disconnect.
 fn stalled_ms(life: &Life, server: i64, counts: impl Fn(&Stall) -> bool) -> Option<i64> {
     let stalled = life.stalls.iter().filter(|stall| stall.server == server && counts(stall));
     let stalled_ms = stalled.map(|stall| i64::from(stall.for_ms)).sum();
-    (stalled_ms >= aftermath_ms(life)).then_some(stalled_ms)
+    (stalled_ms >= stall_window_ms(life)).then_some(stalled_ms)
 }
 
-fn lost_over_a_stall(life: &Life, end: &End, server: i64, stalled_ms: i64) -> (Cause, String) {
-    let (stalled, timeout, back) = (seconds(stalled_ms), seconds(life.timeout_ms.into()), came_back(end));
+fn caused_by_stall(life: &Life, end: &End, server: i64, stalled_ms: i64) -> (Cause, String) {
+    let (stalled, timeout, back) =
+        (seconds(stalled_ms), seconds(life.timeout_ms.into()), reconnect_remark(end));
     let at = life.connections.last().map(|last| format!(" at {}", last.peer)).unwrap_or_default();
     (
         Cause::ServerStalled,
         format!(
-            "Server {server} stood still for {stalled} while it held the session, and its client{at} was lost over it: \
-             clients leave a server that does not answer. Servers get such time back for their sessions, but the \
-             client did not return within its timeout of {timeout}.{back} Look at that server's machine: CPU, swapping, a \
-             suspended or migrated virtual machine. See that the client's connection string names all servers."
+            "Server {server} stalled for {stalled} while it owned the session, and the client{at} \
+             disconnected because the server was unresponsive. Stalls do not count against session timeouts, \
+             but the client did not reconnect within its timeout of {timeout}.{back} Check that server's host \
+             for CPU starvation, swapping, or a suspended or migrated virtual machine. Check that the \
+             client's connection string lists all servers."
         ),
     )
 }
 
-fn came_back(end: &End) -> String {
+fn reconnect_remark(end: &End) -> String {
     match &end.came_back {
-        Some(back) => format!(" It came back {} after the end.", seconds(back.first_ms - end.at_ms)),
+        Some(back) => format!(
+            " The client reconnected {} after the session expired.",
+            seconds(back.first_ms - end.at_ms)
+        ),
         None => String::new(),
     }
 }
 
-/// Nobody who answered remembers the last connection.
+/// Diagnoses an expiry when no responding server has a record of the last connection.
 fn without_connection(life: &Life, end: &End) -> (Cause, String) {
     let owner = life.owner;
     let heard_ms = end.last_heard_ms.unwrap_or(end.at_ms);
-    // A client that tries again while the server stands still has given up before the server gets to see it.
+    // A client that retries during a stall gives up before the server accepts the connection, so no record exists.
     let stalled = stalled_ms(life, owner, |stall| {
-        stall.began_ms() <= end.at_ms && stall.until_ms + aftermath_ms(life) >= heard_ms
+        stall.began_ms() <= end.at_ms && stall.until_ms + stall_window_ms(life) >= heard_ms
     });
     if let Some(stalled_ms) = stalled {
-        return lost_over_a_stall(life, end, owner, stalled_ms);
+        return caused_by_stall(life, end, owner, stalled_ms);
     }
     let silent = seconds(end.silent_ms.unwrap_or(i64::from(life.timeout_ms)));
     let timeout = seconds(life.timeout_ms.into());
-    let what = format!("Nothing was heard from the client for {silent}, and its timeout was {timeout}.");
-    let advice = "See that the client's connection string names all servers, and that it can reach them.";
+    let symptom = format!("The client sent no heartbeat for {silent} (timeout {timeout}).");
+    let advice = "Check that the client's connection string lists all servers and that it can reach them.";
     match life.witness(owner) {
         Some(witness) if witness.up_since_ms + RESTART_MS >= heard_ms => (
             Cause::ServerStopped,
             format!(
-                "Server {owner}, which had held the session, went down and was started again, and within the timeout of \
-                 {timeout} the client reached neither it nor another one. {advice}"
+                "Server {owner}, which owned the session, went down and restarted. The client did not \
+                 reconnect to any server within the timeout of {timeout}. {advice}"
             ),
         ),
         Some(_) => (
             Cause::Unknown,
             format!(
-                "{what} Server {owner}, which held it, has forgotten how its last connection fared: look for the session's \
-                 id in its log."
+                "{symptom} Server {owner}, which owned the session, no longer has a record of the last \
+                 connection. Search its log for the session id."
             ),
         ),
         None => (
             Cause::ServerStopped,
             format!(
-                "{what} Server {owner}, which held the session, does not answer now. If it went down at that time, that is \
-                 the cause: the client did not reach another one before the session expired. {advice} Otherwise ask again \
-                 when that server answers: it alone knows how the last connection fared."
+                "{symptom} Server {owner}, which owned the session, is not responding. If it went down at that \
+                 time, the session expired because the client did not fail over. {advice} Otherwise, retry \
+                 when that server is available: only it has the record of the last connection."
             ),
         ),
     }
 }
 
-/// What the client had done if a connection ended so, and what to do about it.
-fn misdeed(end: &str) -> Option<&'static str> {
+/// Describes the client error behind a connection end code, with its remedy. Returns `None` for other codes.
+fn client_error(end: &str) -> Option<&'static str> {
     Some(match end {
         "bad_frame" => {
-            "it sent what is no request (look for what else connects to this port, or for a faulty client)"
+            "it sent an invalid request (check for a faulty client, or another program using this port)"
         }
-        "auth_failed" => "it could not show who it is (look at its credentials)",
-        "not_reading" => "it did not take what it was sent (look for what blocks the client's thread)",
+        "auth_failed" => "it failed to authenticate (check its credentials)",
+        "not_reading" => "it stopped reading responses (check whether its thread is blocked)",
         "read_too_large" => "a read exceeded the limits for long reads (read fewer znodes at once)",
         "client_ahead" => {
-            "it had seen newer data than the server has, as after a restore, or with servers of different ensembles in \
-             its connection string (start the client anew)"
+            "it had seen newer data than the server has, which happens after a restore or when the \
+             connection string mixes ensembles (restart the client)"
         }
         _ => return None,
     })
 }
 
-/// What else was noticed, each with its remedy.
+/// Returns sentences about additional findings, each with its remedy.
 fn remarks(life: &Life, cause: Cause) -> String {
     let sum = |count: fn(&Connection) -> u32| life.connections.iter().map(count).sum::<u32>();
     let mut remarks = String::new();
     let oversized = sum(|connection| connection.oversized);
     if oversized > 0 {
         remarks.push_str(&format!(
-            " The client sent {} larger than jute.maxbuffer, and the server refused that (BADARGUMENTS): split large \
-             data, or raise jute.maxbuffer on all servers and clients.",
+            " The server refused {} larger than jute.maxbuffer (BADARGUMENTS): split large data, or raise \
+             jute.maxbuffer on all servers and clients.",
             counted(oversized as usize, "request")
         ));
     }
     let throttled = sum(|connection| connection.throttled);
     if throttled > 0 {
         remarks.push_str(&format!(
-            " The server refused {} for which there was no room on a disk or in memory (THROTTLEDOP): `ostler status` names the \
-             cause.",
+            " The server refused {} for lack of disk space or memory (THROTTLEDOP): run `ostler status` for \
+             the cause.",
             counted(throttled as usize, "write")
         ));
     }
     let late = life.connections.iter().filter_map(|connection| {
-        // Nobody is heard by a server that stands still.
+        // Heartbeats delayed by a server stall are not the client's fault.
         connection.late_heartbeats.as_ref().filter(|late| {
             !life.stalls.iter().any(|stall| {
                 stall.server == connection.server
@@ -374,7 +383,8 @@ fn remarks(life: &Life, cause: Cause) -> String {
         late.fold((0, 0), |(times, longest), late| (times + late.times, longest.max(late.longest_ms)));
     if late_times > 0 && cause != Cause::ServerStalled {
         remarks.push_str(&format!(
-            " Its heartbeats had been late {} before, with up to {} without a sign of life: it pauses, or its network does.",
+            " Heartbeats had been late {} before, with gaps of up to {}: this indicates client pauses or \
+             network delays.",
             times(late_times),
             seconds(longest.into())
         ));
@@ -383,7 +393,7 @@ fn remarks(life: &Life, cause: Cause) -> String {
     {
         let paths = Several(ephemeral_paths, *ephemerals as usize);
         remarks.push_str(&format!(
-            " With the session went {}: {paths}.",
+            " Ending the session deleted {}: {paths}.",
             counted(*ephemerals as usize, "ephemeral znode")
         ));
     }
@@ -397,7 +407,7 @@ mod tests {
     use super::*;
     use crate::record::Record;
 
-    /// What server 1 or 2 says of a session with a timeout of 9 s that was last heard at 20 s and expired at 30 s.
+    /// Returns one server's record of a session with a timeout of 9 s, last contact at 20 s and expiry at 30 s.
     fn record(server: i64, changes: Value) -> Record {
         let mut record = json!({
             "version": 1, "session": "0x1", "state": "ended", "server": server, "up_since_ms": 0, "now_ms": 60_000,
@@ -437,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_the_last_connection_ended_tells_the_cause() {
+    fn the_end_of_the_last_connection_determines_the_cause() {
         for (end, expected) in [
             (None, Cause::ClientSilent),
             (Some(("session_expired", 30_001)), Cause::ClientSilent),
@@ -461,28 +471,29 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_came_back_too_late_was_not_gone() {
-        let mut told = connection(Some(("peer_closed", 20_010)));
-        merge(&mut told, json!({ "end": { "came_back": { "first_ms": 31_000, "times": 1 } } }));
-        assert_eq!(cause(vec![record(1, told.clone())]), Cause::ClientLate);
-        // It may have asked another server than the one it was connected to.
-        let (connected, asked) = (record(1, connection(Some(("peer_closed", 20_010)))), record(2, told));
+    fn a_client_that_reconnected_after_expiry_is_late_not_gone() {
+        let mut reconnected = connection(Some(("peer_closed", 20_010)));
+        merge(&mut reconnected, json!({ "end": { "came_back": { "first_ms": 31_000, "times": 1 } } }));
+        assert_eq!(cause(vec![record(1, reconnected.clone())]), Cause::ClientLate);
+        // The client may reconnect to a different server.
+        let (connected, asked) =
+            (record(1, connection(Some(("peer_closed", 20_010)))), record(2, reconnected));
         assert_eq!(cause(vec![connected, Record { connections: Vec::new(), ..asked }]), Cause::ClientLate);
     }
 
     #[test]
-    fn a_stall_of_the_server_counts_if_the_client_was_lost_over_it() {
+    fn a_server_stall_is_the_cause_if_the_client_disconnected_during_it() {
         let with_stall = |until_ms: i64, for_ms: u32| {
-            let mut told = connection(Some(("peer_closed", 24_000)));
-            merge(&mut told, json!({ "stalls": [{ "until_ms": until_ms, "for_ms": for_ms }] }));
-            told
+            let mut reconnected = connection(Some(("peer_closed", 24_000)));
+            merge(&mut reconnected, json!({ "stalls": [{ "until_ms": until_ms, "for_ms": for_ms }] }));
+            reconnected
         };
         assert_eq!(cause(vec![record(1, with_stall(26_000, 6_000))]), Cause::ServerStalled);
         for (until_ms, for_ms) in [(26_000, 600), (10_000, 6_000), (31_000, 6_000)] {
             let cause = cause(vec![record(1, with_stall(until_ms, for_ms))]);
             assert_eq!(cause, Cause::ClientGone, "{for_ms} ms until {until_ms}");
         }
-        // Another server's does not.
+        // A stall of another server is not the cause.
         let other = Record { connections: Vec::new(), ..record(2, with_stall(26_000, 6_000)) };
         assert_eq!(
             cause(vec![record(1, connection(Some(("peer_closed", 24_000)))), other]),
@@ -491,14 +502,14 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_does_not_count_if_the_client_was_well_after_it() {
+    fn a_stall_does_not_count_if_the_client_was_active_after_it() {
         let stalls = json!({ "stalls": [{ "until_ms": 19_000, "for_ms": 6_000 }] });
-        // It came back after the stall, and was closed then.
+        // The client reconnected after the stall, and that connection was closed later.
         let mut came_later = connection(Some(("peer_closed", 20_010)));
         came_later["connections"][0]["opened_ms"] = json!(19_500);
         merge(&mut came_later, stalls.clone());
         assert_eq!(cause(vec![record(1, came_later)]), Cause::ClientGone);
-        // Its connection stayed open, and it was heard again.
+        // The connection stayed open, and heartbeats resumed.
         let mut silent = connection(None);
         merge(&mut silent, stalls);
         assert_eq!(cause(vec![record(1, silent.clone())]), Cause::ClientSilent);
@@ -507,22 +518,22 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_that_a_standing_server_did_not_hear_were_not_late() {
+    fn heartbeats_delayed_by_a_server_stall_are_not_late() {
         let remarks = |stalled_until_ms: i64| {
-            let mut told = connection(Some(("peer_closed", 20_010)));
-            told["connections"][0]["late_heartbeats"] =
+            let mut reconnected = connection(Some(("peer_closed", 20_010)));
+            reconnected["connections"][0]["late_heartbeats"] =
                 json!({ "times": 1, "longest_ms": 7_000, "longest_until_ms": 10_000 });
-            merge(&mut told, json!({ "stalls": [{ "until_ms": stalled_until_ms, "for_ms": 6_000 }] }));
-            diagnose(&Life::of("0x1".to_owned(), vec![record(1, told)]).unwrap()).explanation
+            merge(&mut reconnected, json!({ "stalls": [{ "until_ms": stalled_until_ms, "for_ms": 6_000 }] }));
+            diagnose(&Life::of("0x1".to_owned(), vec![record(1, reconnected)]).unwrap()).explanation
         };
         assert!(!remarks(9_900).contains("late"));
         assert!(remarks(2_000).contains("late"));
     }
 
     #[test]
-    fn without_the_owners_word_its_absence_speaks() {
+    fn a_missing_or_restarted_owner_counts_as_stopped() {
         assert_eq!(cause(vec![record(2, json!({}))]), Cause::ServerStopped);
-        // A server that is started says that it has heard everybody.
+        // A server resets the last contact time of all its sessions when it starts.
         for up_since_ms in [25_000, 19_990] {
             assert_eq!(cause(vec![record(1, json!({ "up_since_ms": up_since_ms }))]), Cause::ServerStopped);
         }
@@ -532,29 +543,29 @@ mod tests {
     }
 
     #[test]
-    fn who_lives_is_told_from_who_is_away() {
-        let living = |end| {
-            let mut told = connection(end);
-            merge(&mut told, json!({ "state": "live", "end": null }));
-            told
+    fn live_sessions_are_classified_by_their_connection() {
+        let live_session = |end| {
+            let mut reconnected = connection(end);
+            merge(&mut reconnected, json!({ "state": "live", "end": null }));
+            reconnected
         };
-        assert_eq!(cause(vec![record(1, living(None))]), Cause::Alive);
-        assert_eq!(cause(vec![record(1, living(Some(("peer_closed", 50_000))))]), Cause::Disconnected);
+        assert_eq!(cause(vec![record(1, live_session(None))]), Cause::Alive);
+        assert_eq!(cause(vec![record(1, live_session(Some(("peer_closed", 50_000))))]), Cause::Disconnected);
         let ahead = diagnose(
-            &Life::of("0x1".into(), vec![record(1, living(Some(("client_ahead", 50_000))))]).unwrap(),
+            &Life::of("0x1".into(), vec![record(1, live_session(Some(("client_ahead", 50_000))))]).unwrap(),
         );
         assert!(ahead.cause == Cause::Disconnected && ahead.explanation.contains("newer data"), "{ahead:?}");
-        // A server that has the session and knows no connection of it says so.
+        // The owner responded but has no connection for the session.
         let unknown = json!({ "state": "live", "end": null });
         assert_eq!(cause(vec![record(1, unknown.clone())]), Cause::Disconnected);
         assert_eq!(cause(vec![record(2, unknown)]), Cause::Alive);
-        let mut silent = living(None);
+        let mut silent = live_session(None);
         merge(&mut silent, json!({ "now_ms": 40_000 }));
         silent["connections"][0]["heard_ms"] = json!(35_000);
         assert_eq!(cause(vec![record(1, silent.clone())]), Cause::Silent);
         silent["connections"][0]["heard_ms"] = json!(36_000);
         assert_eq!(cause(vec![record(1, silent)]), Cause::Alive);
-        // A server that has not heard of the end yet does not count.
-        assert_eq!(cause(vec![record(1, living(None)), record(2, json!({}))]), Cause::ClientSilent);
+        // A server that has not applied the end yet is ignored.
+        assert_eq!(cause(vec![record(1, live_session(None)), record(2, json!({}))]), Cause::ClientSilent);
     }
 }

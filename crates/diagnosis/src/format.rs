@@ -1,8 +1,8 @@
-//! Durations and lists as people say them.
+//! Formatting of durations, counts and lists.
 
 use std::fmt;
 
-/// Milliseconds as people say them: `0.3 s`, `12 s`.
+/// Formats milliseconds as seconds: `0.3 s`, `12 s`.
 pub fn seconds(ms: i64) -> String {
     let ms = ms.max(0);
     if ms % 1_000 == 0 || ms >= 60_000 {
@@ -12,17 +12,17 @@ pub fn seconds(ms: i64) -> String {
     }
 }
 
-/// How often: `once`, `3 times`.
+/// Formats a number of occurrences: `once`, `3 times`.
 pub(crate) fn times(count: u32) -> String {
     if count == 1 { "once".to_owned() } else { format!("{count} times") }
 }
 
-/// A number of things: `1 request`, `3 requests`.
+/// Formats a count with its noun: `1 request`, `3 requests`.
 pub fn counted(count: usize, thing: &str) -> String {
     if count == 1 { format!("1 {thing}") } else { format!("{count} {thing}s") }
 }
 
-/// Some of several things.
+/// Displays the first items of a list, given its total length: `/a, /b and 3 more`.
 pub struct Several<'a>(pub &'a [String], pub usize);
 
 impl fmt::Display for Several<'_> {

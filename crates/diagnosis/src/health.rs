@@ -1,22 +1,21 @@
-//! What is wrong with an ensemble, worst first. Servers tell it to the console and commands tell it in a terminal: these are
-//! the sentences of both.
+//! Health assessment of an ensemble: its problems, most severe first. The console and the CLI both show these messages.
 
 use std::fmt;
 
 use serde::Serialize;
 
-/// A server so many transactions behind is more than a moment late.
+/// Lag, in transactions, at which a server is reported as behind.
 const FAR_BEHIND: u64 = 10_000;
-/// What [`Service::No`] says if the server has not told more.
-pub const NOT_READY: &str = "no majority, or not ready yet";
-/// How a note about [`Notes::trouble`] begins if clients can change nothing.
+/// Default reason for [`Service::No`] when the server reports none.
+pub const NOT_READY: &str = "no quorum, or not ready yet";
+/// Prefix of [`Notes::trouble`] when the server refuses all writes.
 pub const WRITES_REFUSED: &str = "writes are refused";
-/// How it begins if clients can add nothing.
+/// Prefix of [`Notes::trouble`] when the server refuses only writes that add data.
 pub const GROWTH_REFUSED: &str = "creates are refused";
-/// In the sentence of [`about_to_expire`].
+/// Substring that identifies a note from [`about_to_expire`].
 const ABOUT_TO_EXPIRE: &str = "about to expire";
 
-/// How bad something is.
+/// Severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
@@ -25,105 +24,105 @@ pub enum Level {
     Critical,
 }
 
-/// One thing that is wrong.
+/// A problem and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Problem {
     pub level: Level,
-    /// The server that it is about, if it is one with a number.
+    /// Id of the affected server, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<i64>,
     pub text: String,
     pub remedy: String,
 }
 
-/// How an ensemble is.
+/// Overall health of an ensemble.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Health {
     pub level: Level,
-    /// The worst of the problems, or that there are none.
+    /// Text of the most severe problem, or a statement that there is none.
     pub summary: String,
     pub problems: Vec<Problem>,
 }
 
-/// What people call a server.
+/// Display name of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Name {
-    /// Its number in the ensemble.
+    /// The server id.
     Number(i64),
-    /// Where it was asked, if that is all that is known.
+    /// The address that was queried, if the id is unknown.
     Address(String),
 }
 
-/// What a server does for its clients.
+/// Level of service that a server provides to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Service {
-    /// Everything. The leader and a server alone lead.
+    /// Serves reads and writes. `leads` is set for the leader and for a standalone server.
     Full { leads: bool },
-    /// Reads alone, for clients that accept it: it has no majority.
+    /// Has no quorum and serves only reads, to clients that accept read-only mode.
     ReadOnly,
-    /// Nothing, for a reason that not every server tells.
+    /// Not serving. Not every server reports a reason.
     No { reason: Option<String> },
-    /// It is there, and has not told whether it serves, for this reason: "it ...".
+    /// Reachable, but did not report its status. `why` is a clause that starts with "it".
     Untold { why: String },
-    /// It does not answer.
+    /// Unreachable.
     Silent,
 }
 
-/// What a server says about itself when something is wrong: the lines that `srvr` has only then.
+/// Problems that a server reports about itself. `srvr` includes these lines only when they apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notes {
-    /// What keeps it from doing all of its work.
+    /// A condition that prevents the server from doing all of its work.
     pub trouble: Option<String>,
-    /// What is to be done soon.
+    /// Conditions that need attention soon.
     pub warnings: Vec<String>,
-    /// What happens to the ensemble's sessions. The leader tells it.
+    /// Mass expiry or loss of sessions in the ensemble. Only the leader reports these.
     pub sessions: Vec<String>,
-    /// That the members of the ensemble are being changed. Nothing is wrong then, but it is no time to stop a server.
+    /// Set during a membership change. This is not a fault, but no server should be stopped until it completes.
     pub members: Option<String>,
 }
 
-/// A server as it is judged here.
+/// Status of one server, the input to [`Health::of`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
     pub name: Name,
-    /// Whether it counts for the majority.
+    /// Whether the server counts toward the quorum.
     pub votes: bool,
     pub service: Service,
-    /// The last transaction that it has applied, if it told.
+    /// Last applied transaction, if the server reported it.
     pub zxid: Option<u64>,
     pub notes: Notes,
 }
 
-/// Which servers are judged.
+/// The set of servers that an assessment covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// All servers of an ensemble, so that it is known whether there is a majority.
+    /// The whole ensemble, so the quorum can be checked.
     Ensemble,
-    /// Some servers that somebody has named.
+    /// Only the servers that the user listed.
     Some,
 }
 
-/// The note of every server while a change of members is under way.
-pub const MEMBERS_CHANGE: &str = "a change is under way";
+/// The note that every server reports during a membership change.
+pub const MEMBERS_CHANGE: &str = "a change is in progress";
 
-/// The note of a leader while many clients are silent.
+/// Returns the leader's note for when many clients have stopped sending heartbeats.
 pub fn about_to_expire(sessions: usize) -> String {
     format!(
-        "{sessions} sessions are {ABOUT_TO_EXPIRE}, because nothing has been heard from their clients for long; look at the \
-         network between clients and servers, and at the clients' machines"
+        "{sessions} sessions are {ABOUT_TO_EXPIRE} because their clients stopped sending heartbeats; \
+         check the client hosts and the network between clients and servers"
     )
 }
 
-/// The note of a leader when many sessions have ended that nobody had closed.
+/// Returns the leader's note for when many sessions ended without being closed by their clients.
 pub fn lost(sessions: usize, minutes: i64) -> String {
     format!(
-        "{sessions} sessions were lost in the last {minutes} minutes; the console and `ostler session list` tell which, and \
-         `ostler session explain` why"
+        "{sessions} sessions were lost in the last {minutes} minutes; list them in the console or with \
+         `ostler session list`, and run `ostler session explain` for the cause"
     )
 }
 
 impl Notes {
-    /// From the lines of `srvr`.
+    /// Parses the notes from a `srvr` response.
     pub fn read(answer: &str) -> Notes {
         let all = |name: &str| -> Vec<String> {
             answer.lines().filter_map(|line| line.strip_prefix(name)).map(str::to_owned).collect()
@@ -136,14 +135,14 @@ impl Notes {
         }
     }
 
-    /// What is wrong now: without what can wait, and without news of what is over.
+    /// Returns only the urgent notes, omitting warnings and reports of past session losses.
     pub fn pressing(&self) -> Notes {
         let sessions = self.sessions.iter().filter(|note| note.contains(ABOUT_TO_EXPIRE)).cloned();
         Notes { warnings: Vec::new(), sessions: sessions.collect(), ..self.clone() }
     }
 }
 
-/// As lines of `srvr`.
+/// Formats the notes as `srvr` lines.
 impl fmt::Display for Notes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.trouble.iter().try_for_each(|trouble| writeln!(f, "Trouble: {trouble}"))?;
@@ -163,7 +162,7 @@ impl fmt::Display for Name {
 }
 
 impl Name {
-    /// In a list of servers.
+    /// Returns the name without the "Server" prefix, for use in lists.
     fn short(&self) -> String {
         match self {
             Name::Number(number) => number.to_string(),
@@ -173,7 +172,7 @@ impl Name {
 }
 
 impl Server {
-    /// As far as is known: one that has told nothing may well serve.
+    /// Returns whether the server counts as serving. A server of unknown status does.
     fn serves(&self) -> bool {
         matches!(self.service, Service::Full { .. } | Service::Untold { .. })
     }
@@ -186,38 +185,38 @@ impl Server {
         Problem { level, server, text, remedy: remedy.into() }
     }
 
-    /// What is wrong with its service. `me` is who has asked it.
+    /// Returns the server's availability problem, if any. `me` names the host or server that queried it.
     pub fn outage(&self, is_alone: bool, me: &str) -> Option<Problem> {
         let name = if is_alone { "The server".to_owned() } else { self.name.to_string() };
         let level = if is_alone { Level::Critical } else { Level::Warning };
         match &self.service {
             Service::Full { .. } => None,
             Service::ReadOnly => {
-                let text = format!("{name} serves reads alone: it is out of touch with a majority.");
-                Some(self.problem(level, text, "Look at the other servers and the network between them."))
+                let text = format!("{name} is read-only: it has lost contact with the quorum.");
+                Some(self.problem(level, text, "Check the other servers and the network between them."))
             }
             Service::No { reason } => {
-                let text = format!("{name} does not serve: {}.", reason.as_deref().unwrap_or(NOT_READY));
-                let remedy = "Wait until it has read its log, and look whether it reaches the other servers. Its own log tells \
-                              how far it is.";
+                let text = format!("{name} is not serving: {}.", reason.as_deref().unwrap_or(NOT_READY));
+                let remedy = "Wait until it has replayed its transaction log, and check that it can reach the \
+                              other servers. Its server log shows the progress.";
                 Some(self.problem(level, text, remedy))
             }
             Service::Untold { why } => {
-                let text = format!("{name} has not told whether it serves: {why}.");
-                Some(self.problem(Level::Warning, text, "Ask it itself, from its own machine."))
+                let text = format!("{name} did not report its status: {why}.");
+                Some(self.problem(Level::Warning, text, "Query it directly from its own host."))
             }
             Service::Silent => {
-                let text = format!("{name} does not answer.");
+                let text = format!("{name} is unreachable.");
                 Some(self.problem(
                     level,
                     text,
-                    format!("See whether it runs, and whether {me} can reach it."),
+                    format!("Check that it is running and that {me} can reach it."),
                 ))
             }
         }
     }
 
-    /// What it says itself.
+    /// Converts the server's own notes to problems.
     pub fn notes(&self) -> impl Iterator<Item = Problem> {
         let Notes { trouble, warnings, sessions, members: _ } = &self.notes;
         let level = |note: &str| {
@@ -226,27 +225,27 @@ impl Server {
         };
         let own = trouble.iter().chain(warnings);
         let own = own.map(move |note| {
-            let (what, remedy) = halves(note);
-            self.problem(level(note), format!("{}: {what}.", self.name), remedy)
+            let (condition, remedy) = split_remedy(note);
+            self.problem(level(note), format!("{}: {condition}.", self.name), remedy)
         });
         let of_sessions = sessions.iter().map(move |note| {
-            let (what, remedy) = halves(note);
-            Problem { level: level(note), server: None, text: format!("{what}."), remedy }
+            let (condition, remedy) = split_remedy(note);
+            Problem { level: level(note), server: None, text: format!("{condition}."), remedy }
         });
         own.chain(of_sessions)
     }
 }
 
-/// What is wrong, and as a sentence of its own what to do about it: a note has both, with a semicolon in between.
-fn halves(note: &str) -> (&str, String) {
-    let Some((what, remedy)) = note.split_once("; ") else { return (note, String::new()) };
+/// Splits a note of the form `condition; remedy`, and turns the remedy into a sentence.
+fn split_remedy(note: &str) -> (&str, String) {
+    let Some((condition, remedy)) = note.split_once("; ") else { return (note, String::new()) };
     let mut letters = remedy.chars();
     let first = letters.next().map(|first| first.to_uppercase().to_string()).unwrap_or_default();
-    (what, format!("{first}{}.", letters.as_str()))
+    (condition, format!("{first}{}.", letters.as_str()))
 }
 
 impl Health {
-    /// Of these servers, as `me` sees them.
+    /// Assesses `servers`. `me` names the host or server that queried them.
     pub fn of(servers: &[Server], scope: Scope, me: &str) -> Health {
         let is_alone = servers.len() == 1;
         let mut problems: Vec<Problem> = match scope {
@@ -256,25 +255,25 @@ impl Health {
         };
         problems.extend(servers.iter().filter_map(|server| server.outage(is_alone, me)));
         problems.extend(servers.iter().flat_map(Server::notes));
-        problems.extend(late(servers));
+        problems.extend(lagging(servers));
         problems.sort_by_key(|problem| std::cmp::Reverse(problem.level));
         let number = servers.len();
-        // Of some servers it is not known whether all is well.
-        let well = match (is_alone, scope) {
-            _ if servers.is_empty() => "There is no server.".to_owned(),
-            (true, Scope::Ensemble) => "All is well: the server serves.".to_owned(),
-            (true, Scope::Some) => "The server serves.".to_owned(),
-            (false, Scope::Ensemble) => format!("All is well: {number} of {number} servers serve."),
-            (false, Scope::Some) => format!("{number} of {number} servers serve."),
+        // A subset of the servers is not enough to call the ensemble healthy.
+        let healthy = match (is_alone, scope) {
+            _ if servers.is_empty() => "No servers found.".to_owned(),
+            (true, Scope::Ensemble) => "Healthy: the server is up.".to_owned(),
+            (true, Scope::Some) => "The server is up.".to_owned(),
+            (false, Scope::Ensemble) => format!("Healthy: {number} of {number} servers are up."),
+            (false, Scope::Some) => format!("{number} of {number} servers are up."),
         };
         Health {
             level: problems.first().map_or(Level::Ok, |problem| problem.level),
-            summary: problems.first().map_or(well, |problem| problem.text.clone()),
+            summary: problems.first().map_or(healthy, |problem| problem.text.clone()),
             problems,
         }
     }
 
-    /// The summary and what to do, then the other problems: a line for each.
+    /// Returns one line per problem with its remedy, most severe first, or the summary if there are no problems.
     pub fn lines(&self) -> Vec<String> {
         if self.problems.is_empty() {
             return vec![self.summary.clone()];
@@ -284,70 +283,74 @@ impl Health {
     }
 }
 
-/// Whether there is a majority, and would be one with a server less.
+/// Reports a quorum that is lost, or that one more failure would lose.
 fn quorum(servers: &[Server]) -> Option<Problem> {
     let voters = || servers.iter().filter(|server| server.votes);
     let (all, up) = (voters().count(), voters().filter(|server| server.serves()).count());
     let majority = all / 2 + 1;
-    let (level, text) = match up {
-        _ if up == all || up > majority => return None,
-        _ if up == majority => (
-            Level::Warning,
-            format!("{up} of {all} servers that vote serve: if one more is lost, nothing can be changed."),
-        ),
-        0 => {
-            (Level::Critical, format!("None of the {all} servers that vote serves: nothing can be changed."))
-        }
-        _ => (
-            Level::Critical,
-            format!(
-                "Only {up} of {all} servers that vote serve, and {majority} are needed: nothing can be changed."
-            ),
-        ),
+    if up == all || up > majority {
+        return None;
+    }
+    let missing: Vec<&Server> = voters().filter(|server| !server.serves()).collect();
+    let unreachable: Vec<&Server> = voters().filter(|server| server.service == Service::Silent).collect();
+    let (level, text) = if up == majority {
+        let state = if unreachable.len() == missing.len() { "down" } else { "not serving" };
+        (Level::Warning, format!("Server{} {state}. One more failure loses the quorum.", subject(&missing)))
+    } else if all - unreachable.len() < majority {
+        // The remaining voters stop serving as a consequence, so they are not listed.
+        (Level::Critical, format!("Quorum lost: server{} unreachable.", subject(&unreachable)))
+    } else {
+        (Level::Critical, format!("Quorum lost: server{} not serving.", subject(&missing)))
     };
-    let missing: Vec<String> =
-        voters().filter(|server| !server.serves()).map(|server| server.name.short()).collect();
-    let missing = missing.join(", ");
-    let remedy =
-        format!("Start what is down: {missing}. Look at these machines and the network between them.");
+    let remedy = format!(
+        "Writes need {majority} of {all} voting servers. Start any stopped server, and check the hosts and the \
+         network between them."
+    );
     Some(Problem { level, server: None, text, remedy })
 }
 
-/// While a leader is elected, nothing can be changed although all servers are there.
+/// Returns the text that follows the word "server" in a sentence about `servers`: ` 3 is`, `s 1 and 3 are`.
+fn subject(servers: &[&Server]) -> String {
+    let mut names: Vec<String> = servers.iter().map(|server| server.name.short()).collect();
+    let last = names.pop().unwrap_or_default();
+    if names.is_empty() { format!(" {last} is") } else { format!("s {} and {last} are", names.join(", ")) }
+}
+
+/// Reports an election in progress: the servers are up, but none is the leader, so writes are unavailable.
 pub fn leaderless(servers: &[Server]) -> Option<Problem> {
     let follows = |server: &Server| server.service == Service::Full { leads: false };
     (!servers.is_empty() && servers.iter().all(follows)).then(|| Problem {
         level: Level::Critical,
         server: None,
-        text: "No server leads: nothing can be changed until one does.".to_owned(),
-        remedy: "They elect a leader within seconds. If they do not, look at the network between them."
+        text: "No leader: writes are unavailable until one is elected.".to_owned(),
+        remedy: "Elections normally take seconds. If this persists, check the network between the servers."
             .to_owned(),
     })
 }
 
-/// How many of some servers serve, if it is not all of them.
+/// Reports the number of listed servers that are serving, unless all of them are.
 fn outages(servers: &[Server]) -> Option<Problem> {
     let (up, all) = (servers.iter().filter(|server| server.serves()).count(), servers.len());
     let (level, text) = match up {
         _ if up == all => return None,
-        0 => (Level::Critical, format!("None of these {all} servers serves.")),
-        _ => (Level::Warning, format!("{up} of these {all} servers serve.")),
+        0 => (Level::Critical, format!("None of these {all} servers is serving.")),
+        _ => (Level::Warning, format!("{up} of these {all} servers are serving.")),
     };
-    let remedy = "`ostler members` tells what that means for the ensemble.".to_owned();
+    let remedy = "Run `ostler members` to check the quorum.".to_owned();
     Some(Problem { level, server: None, text, remedy })
 }
 
-/// Servers that serve old data.
-fn late(servers: &[Server]) -> impl Iterator<Item = Problem> {
+/// Reports servers that lag behind and so serve stale data.
+fn lagging(servers: &[Server]) -> impl Iterator<Item = Problem> {
     let newest = servers.iter().filter_map(|server| server.zxid).max().unwrap_or(0);
     servers.iter().filter_map(move |server| {
-        // Of different leaders only the order is known.
+        // Lag can be computed only between zxids of the same epoch.
         let zxid = server.zxid.filter(|zxid| zxid >> 32 == newest >> 32)?;
         let behind = newest - zxid;
-        let is_late = behind >= FAR_BEHIND && matches!(server.service, Service::Full { .. });
-        is_late.then(|| {
+        let is_lagging = behind >= FAR_BEHIND && matches!(server.service, Service::Full { .. });
+        is_lagging.then(|| {
             let text = format!("{} is {behind} transactions behind.", server.name);
-            let remedy = "It catches up by itself. If it does not, look at its disk and its network.";
+            let remedy = "It should catch up automatically. If it does not, check its disk and network.";
             server.problem(Level::Warning, text, remedy)
         })
     })
@@ -372,37 +375,34 @@ mod tests {
     }
 
     #[test]
-    fn the_worst_is_said_first() {
-        let well = health([LEADS, FOLLOWS, FOLLOWS]);
-        assert_eq!((well.level, &*well.summary), (Level::Ok, "All is well: 3 of 3 servers serve."));
-        assert_eq!(health([LEADS]).lines(), ["All is well: the server serves."]);
+    fn the_most_severe_problem_comes_first() {
+        let healthy = health([LEADS, FOLLOWS, FOLLOWS]);
+        assert_eq!((healthy.level, &*healthy.summary), (Level::Ok, "Healthy: 3 of 3 servers are up."));
+        assert_eq!(health([LEADS]).lines(), ["Healthy: the server is up."]);
 
         let down = health([LEADS, FOLLOWS, Service::Silent]);
         assert_eq!(down.level, Level::Warning);
         assert_eq!(
             down.lines(),
             [
-                "2 of 3 servers that vote serve: if one more is lost, nothing can be changed. Start what is down: 3. Look at \
-                 these machines and the network between them.",
-                "Server 3 does not answer. See whether it runs, and whether server 1 can reach it."
+                "Server 3 is down. One more failure loses the quorum. Writes need 2 of 3 voting servers. Start \
+                 any stopped server, and check the hosts and the network between them.",
+                "Server 3 is unreachable. Check that it is running and that server 1 can reach it."
             ]
         );
         let lost = health([Service::No { reason: None }, Service::Silent, Service::Silent, FOLLOWS]);
         assert_eq!(
             (lost.level, &*lost.summary),
-            (
-                Level::Critical,
-                "Only 1 of 4 servers that vote serve, and 3 are needed: nothing can be changed."
-            )
+            (Level::Critical, "Quorum lost: servers 2 and 3 are unreachable.")
         );
     }
 
     #[test]
-    fn all_is_well_only_if_every_server_serves() {
+    fn healthy_only_if_every_server_is_serving() {
         let no = || Service::No { reason: None };
-        let untold = Service::Untold { why: "it is busy".into() };
-        for bad in [no(), Service::ReadOnly, untold, Service::Silent] {
-            // With five there is a majority to spare, and an observer does not count.
+        let unknown = Service::Untold { why: "it is busy".into() };
+        for bad in [no(), Service::ReadOnly, unknown, Service::Silent] {
+            // Five voters tolerate a second failure, and an observer does not count toward the quorum.
             let five = health([LEADS, FOLLOWS, FOLLOWS, FOLLOWS, bad.clone()]);
             assert!(five.level == Level::Warning && five.summary.starts_with("Server 5 "), "{five:?}");
             let observer = Server { votes: false, ..server(2, bad.clone()) };
@@ -411,12 +411,16 @@ mod tests {
             let alone = health([bad]);
             assert!(alone.level > Level::Ok && alone.summary.starts_with("The server "), "{alone:?}");
         }
-        assert_eq!(health([FOLLOWS, FOLLOWS]).level, Level::Critical, "nobody leads");
-        assert!(health([no(), no(), no()]).summary.starts_with("None of the 3 servers"));
+        assert_eq!(health([FOLLOWS, FOLLOWS]).level, Level::Critical, "no leader");
+        assert_eq!(health([no(), no(), no()]).summary, "Quorum lost: servers 1, 2 and 3 are not serving.");
+        let isolated = health([Service::Silent, no(), Service::Silent]);
+        assert_eq!(isolated.summary, "Quorum lost: servers 1 and 3 are unreachable.");
+        let starting = health([LEADS, FOLLOWS, no()]);
+        assert_eq!(starting.summary, "Server 3 is not serving. One more failure loses the quorum.");
     }
 
     #[test]
-    fn nothing_is_claimed_of_servers_that_nobody_has_asked() {
+    fn a_subset_of_servers_gives_no_verdict_on_the_ensemble() {
         let named = |services: &[Service]| {
             let servers: Vec<Server> = services
                 .iter()
@@ -424,14 +428,14 @@ mod tests {
                 .collect();
             Health::of(&servers, Scope::Some, "this machine").summary
         };
-        assert_eq!(named(&[FOLLOWS]), "The server serves.");
-        assert_eq!(named(&[FOLLOWS, FOLLOWS]), "2 of 2 servers serve.");
-        assert_eq!(named(&[FOLLOWS, Service::Silent]), "1 of these 2 servers serve.");
-        assert_eq!(named(&[Service::Silent]), "The server does not answer.");
+        assert_eq!(named(&[FOLLOWS]), "The server is up.");
+        assert_eq!(named(&[FOLLOWS, FOLLOWS]), "2 of 2 servers are up.");
+        assert_eq!(named(&[FOLLOWS, Service::Silent]), "1 of these 2 servers are serving.");
+        assert_eq!(named(&[Service::Silent]), "The server is unreachable.");
     }
 
     #[test]
-    fn what_servers_say_counts_and_goes_through_srvr() {
+    fn notes_round_trip_through_srvr_and_become_problems() {
         let notes = Notes {
             trouble: Some("writes are refused: the disk of dataLogDir is full; free some space".into()),
             warnings: vec!["a certificate of this server has ended; renew it".into(), "odd".into()],
@@ -439,9 +443,9 @@ mod tests {
             members: Some(MEMBERS_CHANGE.into()),
         };
         assert_eq!(Notes::read(&format!("Mode: leader\n{notes}")), notes);
-        let told =
+        let report =
             Health::of(&[server(1, FOLLOWS), Server { notes, ..server(2, LEADS) }], Scope::Ensemble, "");
-        let lines = told.lines();
+        let lines = report.lines();
         assert_eq!(
             lines[..3],
             [
@@ -451,10 +455,10 @@ mod tests {
             ]
         );
         assert!(
-            lines[3].starts_with("400 sessions were lost in the last 10 minutes. The console"),
+            lines[3].starts_with("400 sessions were lost in the last 10 minutes. List them"),
             "{lines:?}"
         );
-        assert_eq!(told.level, Level::Critical);
+        assert_eq!(report.level, Level::Critical);
         let silent = Notes { sessions: vec![lost(400, 10), about_to_expire(7)], ..Notes::default() };
         assert_eq!(silent.pressing().sessions, [about_to_expire(7)]);
         let silent = Health::of(&[Server { notes: silent, ..server(1, LEADS) }], Scope::Ensemble, "");
@@ -462,10 +466,10 @@ mod tests {
     }
 
     #[test]
-    fn lag_is_told_within_an_epoch() {
+    fn lag_is_reported_within_an_epoch() {
         let late = Server { zxid: Some(1 << 32 | 5), ..server(2, FOLLOWS) };
-        let told = Health::of(&[server(1, LEADS), late], Scope::Ensemble, "");
-        assert_eq!(told.summary, "Server 2 is 19995 transactions behind.");
+        let report = Health::of(&[server(1, LEADS), late], Scope::Ensemble, "");
+        assert_eq!(report.summary, "Server 2 is 19995 transactions behind.");
         let before = Server { zxid: Some(30_000), ..server(2, FOLLOWS) };
         assert_eq!(Health::of(&[server(1, LEADS), before], Scope::Ensemble, "").level, Level::Ok);
     }

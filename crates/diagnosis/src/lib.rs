@@ -1,10 +1,10 @@
-//! Explains to people why a session ended, from the records of servers, and [what is wrong](health) with an ensemble, from
-//! the servers' own accounts.
+//! Diagnoses why a session ended, from the servers' session records, and assesses the [health] of an ensemble, from the
+//! servers' status reports.
 //!
 //! ```
 //! use ostler_diagnosis::{Life, Record, diagnose, timeline};
 //!
-//! // As a server answers it (docs/reference/protocol.md, "Records of sessions").
+//! // A server's response (docs/reference/protocol.md, "Records of sessions").
 //! let record: Record = serde_json::from_str(
 //!     r#"{"version": 1, "state": "live", "server": 1, "up_since_ms": 0, "now_ms": 9000, "owner": 1,
 //!         "timeout_ms": 30000, "attached": 1, "stalls": [],
@@ -13,7 +13,7 @@
 //! let life = Life::of("0x1".to_owned(), vec![record]).expect("there is a record");
 //! assert_eq!(
 //!     diagnose(&life).explanation,
-//!     "The session lives. Server 1 serves it to 10.0.0.7:4711; its timeout is 30 s."
+//!     "The session is live. Client 10.0.0.7:4711 is connected to server 1; the timeout is 30 s."
 //! );
 //! assert_eq!(timeline(&life)[0].text, "opened on server 1 by 10.0.0.7:4711, timeout 30 s");
 //! # Ok::<(), serde_json::Error>(())

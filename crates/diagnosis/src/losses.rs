@@ -1,4 +1,4 @@
-//! Sessions that were lost together: at one time, for one cause, mostly from one network.
+//! Groups lost sessions into events by time and cause, and finds the network that most of their clients share.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -7,19 +7,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::cause::Cause;
 
-/// Losses that are further apart do not belong together, milliseconds.
-const GAP_MS: i64 = 30_000;
-/// What goes on for longer is told in parts.
-const LONGEST_MS: i64 = 600_000;
-/// Fewer losses are no mass.
-const FEWEST: usize = 5;
-/// A network is named if it has so many in a hundred of the clients.
-const MOST_PERCENT: usize = 90;
-/// Sessions named as examples.
+/// Maximum gap between two losses of the same event, in milliseconds.
+const MAX_GAP_MS: i64 = 30_000;
+/// Maximum duration of an event. Longer runs of losses are split.
+const MAX_DURATION_MS: i64 = 600_000;
+/// Minimum number of losses in an event.
+const MIN_SESSIONS: usize = 5;
+/// Percentage of the clients that a network must contain to be reported.
+const NETWORK_PERCENT: usize = 90;
+/// Number of session ids listed as examples.
 const EXAMPLES: usize = 5;
-/// Something is over when there was no loss for so long.
+/// An event is over after this long without a loss.
 const QUIET_MS: i64 = 60_000;
-/// Bits of the networks that are tried, the smallest network first.
+/// Prefix lengths to try, smallest network first.
 const V4_BITS: [u32; 4] = [32, 24, 16, 8];
 const V6_BITS: [u32; 4] = [128, 64, 48, 32];
 
@@ -29,37 +29,37 @@ pub struct Loss {
     pub session: String,
     pub at_ms: i64,
     pub cause: Cause,
-    /// The server that had it last.
+    /// The server that last owned the session.
     pub server: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
     pub ephemerals: u32,
-    /// Whether its client has come back since.
+    /// Whether the client has reconnected since.
     pub has_returned: bool,
 }
 
-/// Many that belong together.
+/// A group of sessions lost at about the same time for the same cause.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct MassLoss {
     pub from_ms: i64,
     pub until_ms: i64,
     pub sessions: usize,
     pub cause: Cause,
-    /// Where nearly all of the clients are, as `10.1.7.0/24`.
+    /// The network that contains nearly all of the clients, such as `10.1.7.0/24`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
     pub servers: Vec<i64>,
     pub ephemerals: u64,
-    /// How many clients have come back since.
+    /// Number of clients that have reconnected since.
     pub returned: usize,
-    /// A sentence for people.
+    /// Human-readable description, one sentence.
     pub summary: String,
-    /// Whether there have been no more for a minute.
+    /// Whether a minute has passed since the last loss.
     pub is_over: bool,
     pub examples: Vec<String>,
 }
 
-/// The groups among these losses, the newest first.
+/// Groups `losses` into events, newest first.
 pub fn mass_losses(losses: &[Loss], now_ms: i64) -> Vec<MassLoss> {
     let mut by_cause: BTreeMap<Cause, Vec<&Loss>> = BTreeMap::new();
     losses.iter().for_each(|loss| by_cause.entry(loss.cause).or_default().push(loss));
@@ -68,11 +68,12 @@ pub fn mass_losses(losses: &[Loss], now_ms: i64) -> Vec<MassLoss> {
         all.sort_by_key(|loss| loss.at_ms);
         let mut begin = 0;
         for end in 1..=all.len() {
-            let goes_on = all.get(end).is_some_and(|next| {
-                next.at_ms - all[end - 1].at_ms <= GAP_MS && next.at_ms - all[begin].at_ms <= LONGEST_MS
+            let continues = all.get(end).is_some_and(|next| {
+                next.at_ms - all[end - 1].at_ms <= MAX_GAP_MS
+                    && next.at_ms - all[begin].at_ms <= MAX_DURATION_MS
             });
-            if !goes_on {
-                if end - begin >= FEWEST {
+            if !continues {
+                if end - begin >= MIN_SESSIONS {
                     found.push(MassLoss::of(&all[begin..end], now_ms));
                 }
                 begin = end;
@@ -84,15 +85,16 @@ pub fn mass_losses(losses: &[Loss], now_ms: i64) -> Vec<MassLoss> {
 }
 
 impl MassLoss {
-    /// Of some losses with the same cause, in their order.
+    /// Builds an event from losses that have the same cause and are sorted by time.
     fn of(losses: &[&Loss], now_ms: i64) -> MassLoss {
         let (first, last) = (losses[0], losses[losses.len() - 1]);
         let mut servers: Vec<i64> = losses.iter().map(|loss| loss.server).collect();
         servers.sort_unstable();
         servers.dedup();
         let network = network(losses);
-        let whose = network.as_ref().map(|network| format!(" of {network}")).unwrap_or_default();
-        let summary = format!("{} sessions{whose} ended: {}.", losses.len(), reason(first.cause, &servers));
+        let origin = network.as_ref().map(|network| format!(" from {network}")).unwrap_or_default();
+        let summary =
+            format!("{} sessions{origin} were lost: {}.", losses.len(), reason(first.cause, &servers));
         MassLoss {
             from_ms: first.at_ms,
             until_ms: last.at_ms,
@@ -109,42 +111,44 @@ impl MassLoss {
     }
 }
 
-/// The end of a sentence about many sessions.
+/// Returns the clause of a summary that describes the cause.
 fn reason(cause: Cause, servers: &[i64]) -> String {
     let which: Vec<String> = servers.iter().map(i64::to_string).collect();
     let server = match &which[..] {
         [one] => format!("server {one}"),
         all => format!("servers {}", all.join(", ")),
     };
-    let late = "and their clients did not reach another one in time";
+    let late = "and their clients did not fail over in time";
     match cause {
-        Cause::ClientSilent | Cause::Silent => "their clients or their network went silent".to_owned(),
+        Cause::ClientSilent | Cause::Silent => {
+            "heartbeats stopped (client pause or network fault)".to_owned()
+        }
         Cause::ClientGone | Cause::Disconnected => {
-            "their connections were closed, and their clients did not come back".to_owned()
+            "their connections were closed, and their clients did not reconnect".to_owned()
         }
-        Cause::ClientLate => "their clients lost their connections and came back too late".to_owned(),
+        Cause::ClientLate => "their clients were disconnected and reconnected too late".to_owned(),
         Cause::ClientMisbehaved => {
-            format!("{server} closed their connections because of what the clients did")
+            format!("{server} closed their connections because of client errors")
         }
-        Cause::ServerStalled => format!("{server} stood still, {late}"),
+        Cause::ServerStalled => format!("{server} stalled, {late}"),
         Cause::ServerStopped => format!("{server} stopped, {late}"),
-        Cause::ServerCutOff => format!("{server} had lost touch with the majority, {late}"),
-        Cause::KilledByOperator => "an operator ended them".to_owned(),
+        Cause::ServerCutOff => format!("{server} lost contact with the quorum, {late}"),
+        Cause::KilledByOperator => "an operator killed them".to_owned(),
         Cause::ClosedByClient => "their clients closed them".to_owned(),
-        Cause::ReplacedByRestart => "their programs have started again".to_owned(),
-        Cause::Alive | Cause::Unknown => "nobody who answered has seen why".to_owned(),
+        Cause::ReplacedByRestart => "their client processes restarted".to_owned(),
+        Cause::Alive | Cause::Unknown => "no reachable server recorded the cause".to_owned(),
     }
 }
 
-/// The smallest network with nearly all of the clients.
+/// Returns the smallest network that contains nearly all of the clients.
 fn network(losses: &[&Loss]) -> Option<String> {
     let addresses: Vec<IpAddr> =
         losses.iter().filter_map(|loss| loss.address).map(|address| address.to_canonical()).collect();
     (0..V4_BITS.len()).find_map(|size| {
         let mut counts: BTreeMap<(IpAddr, u32), usize> = BTreeMap::new();
-        addresses.iter().for_each(|address| *counts.entry(within(*address, size)).or_default() += 1);
+        addresses.iter().for_each(|address| *counts.entry(network_prefix(*address, size)).or_default() += 1);
         let (&(address, bits), &most) = counts.iter().max_by_key(|(_, count)| **count)?;
-        (most * 100 >= losses.len() * MOST_PERCENT).then(|| match bits {
+        (most * 100 >= losses.len() * NETWORK_PERCENT).then(|| match bits {
             32 if address.is_ipv4() => address.to_string(),
             128 => address.to_string(),
             _ => format!("{address}/{bits}"),
@@ -152,7 +156,7 @@ fn network(losses: &[&Loss]) -> Option<String> {
     })
 }
 
-fn within(address: IpAddr, size: usize) -> (IpAddr, u32) {
+fn network_prefix(address: IpAddr, size: usize) -> (IpAddr, u32) {
     match address {
         IpAddr::V4(v4) => {
             let bits = V4_BITS[size];
@@ -182,11 +186,11 @@ mod tests {
     }
 
     #[test]
-    fn a_rack_that_falls_silent_is_one_event() {
+    fn a_rack_outage_is_one_event() {
         let silent =
             |n: i64| loss(n, 1_000_000 + n * 10, &format!("10.1.7.{}", n % 250), Cause::ClientSilent);
         let mut losses: Vec<Loss> = (0..400).map(silent).collect();
-        // Others, at other times or for other causes.
+        // Unrelated losses, at other times or with other causes.
         losses.push(loss(900, 1_001_000, "10.9.9.9", Cause::ClientSilent));
         losses.extend((0..4).map(|n| loss(n, 1_000_000 + n, "10.1.7.1", Cause::ClientGone)));
         losses.extend((0..20).map(|n| loss(n, 2_000_000 + n * 40_000, "10.1.7.1", Cause::ClientSilent)));
@@ -199,12 +203,12 @@ mod tests {
         assert_eq!((rack.from_ms, rack.until_ms, rack.is_over), (1_000_000, 1_003_990, true));
         assert_eq!(
             rack.summary,
-            "401 sessions of 10.1.7.0/24 ended: their clients or their network went silent."
+            "401 sessions from 10.1.7.0/24 were lost: heartbeats stopped (client pause or network fault)."
         );
         assert_eq!((found[0].network.as_deref(), found[0].is_over), (None, false));
         assert_eq!(
             found[0].summary,
-            "5 sessions ended: server 1 stopped, and their clients did not reach another one in time."
+            "5 sessions were lost: server 1 stopped, and their clients did not fail over in time."
         );
     }
 
@@ -223,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_ends_is_told_in_parts() {
+    fn a_long_run_of_losses_is_split() {
         let losses: Vec<Loss> =
             (0..400).map(|n| loss(n, n * 10_000, "10.0.0.1", Cause::ClientGone)).collect();
         assert_eq!(mass_losses(&losses, 0).len(), 7);

@@ -1,10 +1,11 @@
-//! What servers answer about sessions (docs/reference/protocol.md, "Records of sessions"), and the one life it makes together.
+//! Session records as servers report them (docs/reference/protocol.md, "Records of sessions"), and their merge into one
+//! session history.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Newest version of the documents that is understood.
+/// Newest supported version of the record format.
 pub const VERSION: u32 = 1;
 
 /// One server's record of a session.
@@ -12,7 +13,7 @@ pub const VERSION: u32 = 1;
 pub struct Record {
     pub version: u32,
     pub state: State,
-    /// The server that reports it.
+    /// Id of the reporting server.
     pub server: i64,
     pub up_since_ms: i64,
     pub now_ms: i64,
@@ -33,7 +34,7 @@ pub enum State {
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct End {
-    /// closed, expired, killed or unknown.
+    /// One of `closed`, `expired`, `killed`, `replaced` or `unknown`.
     pub cause: String,
     pub at_ms: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -59,7 +60,7 @@ pub struct CameBack {
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Connection {
-    /// Which server had it; not in a server's own answer.
+    /// Id of the server that held the connection. Absent from a server's own response.
     #[serde(default)]
     pub server: i64,
     pub attach: u32,
@@ -68,7 +69,7 @@ pub struct Connection {
     pub identities: Option<String>,
     pub timeout_ms: u32,
     pub opened_ms: i64,
-    /// When the client was last heard, or a little before that; only while the connection is open.
+    /// Time of the last contact with the client, or slightly earlier. Set only while the connection is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heard_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,7 +95,7 @@ pub struct LateHeartbeats {
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct Stall {
-    /// Which server stood still; not in a server's own answer.
+    /// Id of the server that stalled. Absent from a server's own response.
     #[serde(default)]
     pub server: i64,
     pub until_ms: i64,
@@ -107,14 +108,14 @@ impl Stall {
     }
 }
 
-/// A server that answered.
+/// A server that responded to the query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Witness {
     pub server: i64,
     pub up_since_ms: i64,
 }
 
-/// A session as all servers know it together.
+/// History of a session, merged from the records of all servers.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Life {
     pub session: String,
@@ -122,7 +123,7 @@ pub struct Life {
     pub now_ms: i64,
     pub owner: i64,
     pub timeout_ms: u32,
-    /// How many connections have had it.
+    /// Number of connections that have attached to the session.
     pub attached: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub end: Option<End>,
@@ -133,9 +134,9 @@ pub struct Life {
 }
 
 impl Life {
-    /// Puts together what several servers say; nothing if there is nothing.
+    /// Merges the records of several servers. Returns `None` if `records` is empty.
     pub fn of(session: String, records: Vec<Record>) -> Option<Life> {
-        // A server that lags behind may not know yet that a session has ended, nor how often it was attached.
+        // A lagging server may not have applied the session's end or its latest attach yet.
         let ended = records.iter().any(|record| record.state == State::Ended);
         let newest =
             records.iter().filter(|record| (record.state == State::Ended) == ended).max_by_key(|record| {
@@ -165,9 +166,9 @@ impl Life {
             let server = record.server;
             life.witnesses.push(Witness { server, up_since_ms: record.up_since_ms });
             for connection in record.connections {
-                // One that was turned away has not been counted, and came later.
-                let place = (connection.attach, connection.opened_ms, server);
-                connections.insert(place, Connection { server, ..connection });
+                // A rejected connection does not increment `attach`, so the open time breaks the tie.
+                let key = (connection.attach, connection.opened_ms, server);
+                connections.insert(key, Connection { server, ..connection });
             }
             life.stalls.extend(record.stalls.into_iter().map(|stall| Stall { server, ..stall }));
         }
@@ -176,12 +177,12 @@ impl Life {
         Some(life)
     }
 
-    /// This server, if it answered.
+    /// Returns the entry for `server`, if that server responded.
     pub fn witness(&self, server: i64) -> Option<&Witness> {
         self.witnesses.iter().find(|witness| witness.server == server)
     }
 
-    /// The last connection that had the session, if its server has told of it.
+    /// Returns the session's last connection, if the server that held it reported it.
     pub fn last_connection(&self) -> Option<&Connection> {
         self.connections.last().filter(|last| u64::from(last.attach) == self.attached & u64::from(u32::MAX))
     }
@@ -192,7 +193,7 @@ impl Life {
 pub struct List {
     pub version: u32,
     pub sessions: Vec<Listed>,
-    /// Names of the parts that go on from here.
+    /// Names of the pages that continue this list.
     #[serde(default)]
     pub next: Vec<String>,
 }
@@ -213,21 +214,21 @@ pub struct Listed {
     pub cause: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ended_ms: Option<i64>,
-    /// Its ephemeral znodes, or those that went with it.
+    /// Number of ephemeral znodes that the session owns, or that were deleted when it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ephemerals: Option<u32>,
 }
 
-/// Each session once, as the server with the most complete record tells it: living sessions first.
+/// Merges session lists, keeping the most complete entry for each session. Live sessions come first.
 pub fn merge(all: impl Iterator<Item = Listed>) -> Vec<Listed> {
     let mut merged: BTreeMap<String, Listed> = BTreeMap::new();
-    // An ended session is over, even if some servers have not heard of the end yet.
-    let knows = |listed: &Listed| (listed.state == State::Ended, listed.peer.is_some());
+    // An ended entry takes precedence, because some servers may not have applied the end yet.
+    let rank = |listed: &Listed| (listed.state == State::Ended, listed.peer.is_some());
     for listed in all {
         let known = merged.entry(listed.session.clone()).or_insert_with(|| listed.clone());
-        // Only the server that opened the session knows this, and the session may have moved since.
+        // Only the server that opened the session records this time, and the session may have moved since.
         let opened_ms = known.opened_ms.or(listed.opened_ms);
-        if knows(&listed) > knows(known) {
+        if rank(&listed) > rank(known) {
             *known = listed;
         }
         known.opened_ms = opened_ms;
@@ -244,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_is_listed_once_with_what_the_server_says_that_knows_most() {
+    fn a_session_is_listed_once_with_its_most_complete_entry() {
         let listed = |more: Value| {
             let mut whole = json!({ "session": "0x1", "state": "live", "owner": 1, "timeout_ms": 4_000 });
             whole.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -252,7 +253,11 @@ mod tests {
         };
         let merged = |all: &[Value]| {
             let forth = merge(all.iter().cloned().map(listed));
-            assert_eq!(forth, merge(all.iter().rev().cloned().map(listed)), "whoever answers first");
+            assert_eq!(
+                forth,
+                merge(all.iter().rev().cloned().map(listed)),
+                "the order of responses must not matter"
+            );
             serde_json::to_value(forth).unwrap()
         };
         let moved =
@@ -268,6 +273,6 @@ mod tests {
             json!({ "session": "0x3" }),
         ]);
         let order: Vec<_> = all.as_array().unwrap().iter().map(|listed| &listed["session"]).collect();
-        assert_eq!(order, ["0x3", "0x2", "0x1"], "the living first, then who has ended last");
+        assert_eq!(order, ["0x3", "0x2", "0x1"], "live sessions first, then the most recently ended");
     }
 }

@@ -1,20 +1,20 @@
-//! A session's life as a list of events.
+//! Converts a session's history to a list of events.
 
 use serde::Serialize;
 
 use crate::format::{Several, seconds, times};
 use crate::record::{Connection, End, Life};
 
-/// Something that happened to a session.
+/// An event in a session's history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Event {
     /// Unix milliseconds.
     pub at_ms: i64,
     pub kind: EventKind,
-    /// The server that it happened on.
+    /// Id of the server on which the event occurred.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<i64>,
-    /// A line for people.
+    /// Human-readable description, one line.
     pub text: String,
 }
 
@@ -22,32 +22,31 @@ pub struct Event {
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
     Opened,
-    /// The client came back on another connection.
+    /// The client reconnected.
     Attached,
-    /// The client was heard again after a silence.
+    /// A heartbeat arrived late.
     Late,
     Disconnected,
-    /// The server stood still.
+    /// The server stalled.
     Stalled,
     Ended,
-    /// The client came back after the end.
+    /// The client reconnected after the session had ended.
     CameBack,
 }
 
-/// Everything that happened, in the order it did.
+/// Returns the session's events in chronological order.
 pub fn timeline(life: &Life) -> Vec<Event> {
     let mut events: Vec<Event> = life.connections.iter().flat_map(of_connection).collect();
     events.extend(life.stalls.iter().map(|stall| Event {
         at_ms: stall.until_ms,
         kind: EventKind::Stalled,
         server: Some(stall.server),
-        text: format!("server {} had stood still for {}", stall.server, seconds(stall.for_ms.into())),
+        text: format!("server {} resumed after a stall of {}", stall.server, seconds(stall.for_ms.into())),
     }));
     if let Some(end) = &life.end {
         events.push(Event { at_ms: end.at_ms, kind: EventKind::Ended, server: None, text: ended(end) });
         if let Some(back) = &end.came_back {
-            let text =
-                format!("the client came back and was told that it had expired ({})", times(back.times));
+            let text = format!("client reconnected and was notified of the expiry ({})", times(back.times));
             events.push(Event { at_ms: back.first_ms, kind: EventKind::CameBack, server: None, text });
         }
     }
@@ -58,20 +57,20 @@ pub fn timeline(life: &Life) -> Vec<Event> {
 fn of_connection(connection: &Connection) -> Vec<Event> {
     let Connection { server, attach, peer, opened_ms, timeout_ms, .. } = connection;
     let event = |at_ms, kind, text| Event { at_ms, kind, server: Some(*server), text };
-    let who = connection.identities.as_ref().map(|who| format!(" as {who}")).unwrap_or_default();
+    let user = connection.identities.as_ref().map(|user| format!(" as {user}")).unwrap_or_default();
     let timeout = seconds((*timeout_ms).into());
-    let (kind, what) = match attach {
+    let (kind, verb) = match attach {
         1 => (EventKind::Opened, "opened on"),
         _ => (EventKind::Attached, "attached to"),
     };
-    let opened = format!("{what} server {server} by {peer}{who}, timeout {timeout}");
+    let opened = format!("{verb} server {server} by {peer}{user}, timeout {timeout}");
     let mut events = vec![event(*opened_ms, kind, opened)];
     if let Some(late) = &connection.late_heartbeats {
         let (times, longest) = (late.times, seconds(late.longest_ms.into()));
-        let text = format!("heard again after {longest}; late heartbeats on this connection: {times}");
+        let text = format!("heartbeats resumed after {longest}; late heartbeats on this connection: {times}");
         events.push(event(late.longest_until_ms, EventKind::Late, text));
     }
-    // The end of the session tells that it ended with the session.
+    // A connection that closed with its session needs no event of its own.
     let end = connection.end.as_ref().filter(|end| !end.starts_with("session_"));
     if let (Some(closed_ms), Some(end)) = (connection.closed_ms, end) {
         events.push(event(closed_ms, EventKind::Disconnected, disconnected(connection, end)));
@@ -83,13 +82,15 @@ fn disconnected(connection: &Connection, end: &str) -> String {
     let Connection { server, silent_ms, oversized, throttled, .. } = connection;
     let silent = seconds(silent_ms.unwrap_or(0).into());
     let mut text = if end == "server_ended" {
-        format!("last known of the connection to server {server}, which ended later without warning")
+        format!("last record of the connection to server {server}, which later exited unexpectedly")
     } else {
-        format!("connection to server {server} ended: {}; last heard {silent} before", meaning(end))
+        format!("connection to server {server} lost: {}; last contact {silent} earlier", describe_end(end))
     };
-    for (count, what) in [(oversized, "too large"), (throttled, "refused, no room")] {
+    for (count, outcome) in
+        [(oversized, "too large"), (throttled, "refused for lack of disk space or memory")]
+    {
         if *count > 0 {
-            text.push_str(&format!("; requests {what}: {count}"));
+            text.push_str(&format!("; requests {outcome}: {count}"));
         }
     }
     text
@@ -98,37 +99,40 @@ fn disconnected(connection: &Connection, end: &str) -> String {
 fn ended(end: &End) -> String {
     let mut text = match &*end.cause {
         "closed" => "closed by its client".to_owned(),
-        "killed" => "ended by an operator".to_owned(),
-        "replaced" => "replaced: its ClickHouse server has started again".to_owned(),
-        "expired" => format!("expired: nothing heard for {}", seconds(end.silent_ms.unwrap_or(0))),
-        _ => "gone by now; nobody who answered saw how".to_owned(),
+        "killed" => "killed by an operator".to_owned(),
+        "replaced" => "replaced: its ClickHouse server restarted".to_owned(),
+        "expired" => format!("expired: no heartbeat for {}", seconds(end.silent_ms.unwrap_or(0))),
+        _ => "ended; no reachable server recorded the cause".to_owned(),
     };
     if let Some(stalled_ms) = end.stalled_ms.filter(|&ms| ms > 0) {
-        text.push_str(&format!(", of which {} were credited for stalls", seconds(stalled_ms.into())));
+        text.push_str(&format!(
+            ", of which {} did not count because the server stalled",
+            seconds(stalled_ms.into())
+        ));
     }
     if let Some(zxid) = &end.zxid {
         text.push_str(&format!(" (zxid {zxid})"));
     }
     if end.ephemerals > 0 {
         let paths = Several(&end.ephemeral_paths, end.ephemerals as usize);
-        text.push_str(&format!("; ephemerals gone: {paths}"));
+        text.push_str(&format!("; ephemerals deleted: {paths}"));
     }
     text
 }
 
-/// The meaning of a [`Connection::end`].
-fn meaning(end: &str) -> &str {
+/// Describes a [`Connection::end`] code.
+fn describe_end(end: &str) -> &str {
     match end {
-        "peer_closed" => "closed by the client, or by the network",
-        "socket_error" => "reset by the client, or by the network",
-        "bad_frame" => "the client sent what is no request",
+        "peer_closed" => "closed by the client or the network",
+        "socket_error" => "reset by the client or the network",
+        "bad_frame" => "the client sent an invalid request",
         "client_ahead" => "the client had seen newer data than the server has",
-        "moved" => "the client came back on another connection",
-        "auth_failed" => "the client could not show who it is",
-        "not_reading" => "the client did not take what it was sent",
-        "read_too_large" => "a read of the client exceeded the limits for long reads",
-        "lease_over" => "the server was out of touch with the majority, or its disk was full",
-        "snapshot_installed" => "the server was behind and got a snapshot",
+        "moved" => "the client reconnected on a new connection",
+        "auth_failed" => "authentication failed",
+        "not_reading" => "the client stopped reading responses",
+        "read_too_large" => "a read exceeded the limits for long reads",
+        "lease_over" => "the server lost contact with the quorum, or its disk was full",
+        "snapshot_installed" => "the server fell behind and installed a snapshot",
         "shutdown" => "the server was stopped",
         other => other,
     }
@@ -140,7 +144,7 @@ mod tests {
     use crate::record::Record;
 
     #[test]
-    fn events_are_told_in_their_order() {
+    fn events_are_in_chronological_order() {
         let record: Record = serde_json::from_value(serde_json::json!({
             "version": 1, "state": "ended", "server": 2, "up_since_ms": 0, "now_ms": 60_000, "owner": 2,
             "timeout_ms": 9_000, "attached": 2,
@@ -161,8 +165,12 @@ mod tests {
         let kinds: Vec<EventKind> = events.iter().map(|event| event.kind).collect();
         use EventKind::{Attached, CameBack, Disconnected, Ended, Opened, Stalled};
         assert_eq!(kinds, [Opened, Disconnected, Stalled, Attached, Ended, CameBack]);
-        assert!(events[1].text.ends_with("requests refused, no room: 3"), "{}", events[1].text);
-        let ended = "expired: nothing heard for 10 s (zxid 0x5); ephemerals gone: /a and 1 more";
+        assert!(
+            events[1].text.ends_with("requests refused for lack of disk space or memory: 3"),
+            "{}",
+            events[1].text
+        );
+        let ended = "expired: no heartbeat for 10 s (zxid 0x5); ephemerals deleted: /a and 1 more";
         assert_eq!(events[4].text, ended);
     }
 }

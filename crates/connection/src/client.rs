@@ -16,7 +16,7 @@ use crate::handshake::{self, Greeted, Session};
 use crate::stream::Stream;
 use crate::task::{self, Command};
 
-/// How to connect.
+/// Options for [`Client::connect`].
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -33,9 +33,9 @@ use crate::task::{self, Command};
 /// ```
 #[derive(Clone, Debug)]
 pub struct ConnectOptions {
-    /// The session timeout to ask for. The server adjusts it to its own limits.
+    /// The session timeout to request. The server clamps it to its own limits.
     pub session_timeout: Duration,
-    /// Time limit for the connection and the handshake together.
+    /// Timeout for connecting and the handshake together.
     pub connect_timeout: Duration,
     /// The session to resume; `None` for a new one.
     pub resume: Option<Session>,
@@ -43,14 +43,14 @@ pub struct ConnectOptions {
     pub last_zxid_seen: Option<Zxid>,
     /// Whether a server in read-only mode is acceptable. `None` leaves the flag out, as clients before 3.4 do.
     pub read_only: Option<bool>,
-    /// Whether to send a heartbeat when nothing else was sent for a third of the session timeout, and to give up the
-    /// connection when nothing was received for two thirds of it.
+    /// Whether to send a heartbeat after a third of the session timeout without sending, and to close the connection
+    /// after two thirds of it without receiving.
     pub keep_alive: bool,
     /// The xid of the first request.
     pub first_xid: i32,
-    /// Longest frame to accept, in bytes.
+    /// Maximum size of a received frame, in bytes.
     pub max_frame_bytes: usize,
-    /// Most requests that may wait for replies. Further ones wait in this process.
+    /// Maximum number of requests in flight. Further requests are queued locally.
     pub max_outstanding: usize,
 }
 
@@ -70,7 +70,7 @@ impl Default for ConnectOptions {
     }
 }
 
-/// The event of a watch.
+/// A watch event.
 ///
 /// ```
 /// # ostler_doctest::connection(async |client, mut events| {
@@ -85,9 +85,9 @@ impl Default for ConnectOptions {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The transaction that fired it, or -1 if the server noticed the change while serving setWatches.
+    /// The transaction that triggered the event, or -1 if the server detected the change during setWatches.
     pub zxid: Zxid,
-    /// What happened.
+    /// The type of the event.
     pub kind: EventType,
     /// The znode's path.
     pub path: String,
@@ -116,7 +116,7 @@ pub struct Reply {
     pub arrival: u64,
 }
 
-/// A request under way. The future resolves to its reply. Dropping it does not take the request back.
+/// A request in flight. The future resolves to its reply. Dropping it does not cancel the request.
 ///
 /// ```
 /// # ostler_doctest::connection(async |client, _events| {
@@ -126,7 +126,7 @@ pub struct Reply {
 /// for path in ["/", "/zookeeper", "/zookeeper/quota"] {
 ///     pending.push(client.start(&Request::Exists { path: path.into(), watch: false }).await);
 /// }
-/// // All three are under way.
+/// // All three are in flight.
 /// for reply in pending {
 ///     println!("{:?}", reply.await?.response);
 /// }
@@ -139,15 +139,15 @@ impl Future for Pending {
     type Output = Result<Reply, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // The connection answers every request before it ends. If there is no answer, its task was cancelled with the
-        // runtime, and the outcome is unknown.
+        // The connection task resolves every request before it exits. A missing result means that the task was
+        // cancelled with its runtime, so the outcome is unknown.
         let lost = |_| Err(Error::OutcomeUnknown(LossCause::ClosedHere));
         Pin::new(&mut self.0).poll(context).map(|reply| reply.unwrap_or_else(lost))
     }
 }
 
-/// A session on one connection. Clones share it. Dropping the last one ends the connection, but not the session: see
-/// [`close`](Self::close).
+/// A session on a single connection. Clones share the connection. Dropping the last clone closes the connection but not
+/// the session; see [`close`](Self::close).
 ///
 /// ```
 /// # ostler_doctest::connection(async |client, _events| {
@@ -155,7 +155,7 @@ impl Future for Pending {
 ///
 /// let other = client.clone();
 /// client.disconnect().await;
-/// // It does not connect again by itself.
+/// // It does not reconnect automatically.
 /// assert!(matches!(other.get_data("/", false).await, Err(Error::NotSent(_))));
 /// # Ok(()) });
 /// ```
@@ -170,8 +170,8 @@ pub struct Client {
 impl Client {
     /// Connects, opens or resumes a session, and starts the task that runs the connection.
     ///
-    /// Events arrive in the order in which the server sent them, each before any later reply resolves. They are kept
-    /// until they are received, or until the receiver is dropped.
+    /// Events are delivered in the order in which the server sent them, each before any later reply resolves. They are
+    /// buffered until they are received or the receiver is dropped.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
@@ -196,13 +196,13 @@ impl Client {
         Ok(Client::begin(handshake::connect(address, options).await?, options))
     }
 
-    /// Like [`connect`](Self::connect), over a connection to the server that is there already.
+    /// Like [`connect`](Self::connect), but over an established stream.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {
     /// use ostler_connection::{Client, ConnectOptions};
     ///
-    /// // The documentation of `Stream` shows another one than TCP.
+    /// // The documentation of `Stream` shows a stream other than TCP.
     /// let stream = tokio::net::TcpStream::connect(servers).await?;
     /// let (client, _events) = Client::over(Box::new(stream), &ConnectOptions::default()).await?;
     /// assert!(client.exists("/", false).await?.is_some());
@@ -224,7 +224,7 @@ impl Client {
     fn begin(greeted: Greeted, options: &ConnectOptions) -> (Client, mpsc::UnboundedReceiver<Event>) {
         let session = greeted.session.clone();
         let (command_sender, commands) = mpsc::channel(1024);
-        // Unbounded: holding back events would hold back replies too, and their callers may be the ones that read the
+        // Unbounded: backpressure on events would also block replies, whose callers may be the tasks that read the
         // events.
         let (events, event_receiver) = mpsc::unbounded_channel();
         let (zxid_sender, last_zxid_seen) = watch::channel(options.last_zxid_seen.unwrap_or(Zxid::ZERO));
@@ -254,7 +254,7 @@ impl Client {
         &self.session
     }
 
-    /// The newest transaction that a reply has shown.
+    /// Returns the highest zxid seen in a reply.
     ///
     /// ```
     /// # ostler_doctest::connection(async |client, _events| {
@@ -267,8 +267,8 @@ impl Client {
         *self.last_zxid_seen.borrow()
     }
 
-    /// Sends a request and returns without waiting for its reply. Requests are sent, carried out and answered in the
-    /// order in which these futures are first polled. A future waits only while too many requests are unanswered.
+    /// Sends a request without waiting for its reply. Requests are sent, executed and answered in the order in which
+    /// these futures are first polled. The future waits only while too many requests are in flight.
     ///
     /// ```
     /// # ostler_doctest::connection(async |client, _events| {
@@ -319,7 +319,7 @@ impl Client {
         self.start(request).await.await
     }
 
-    /// Ends the connection but not the session, as a crash would. Requests without a reply resolve to
+    /// Closes the connection but not the session, as a crash would. Requests without a reply resolve to
     /// [`Error::OutcomeUnknown`] or [`Error::NotSent`].
     ///
     /// ```
@@ -335,12 +335,12 @@ impl Client {
     /// # Ok(()) });
     /// ```
     pub async fn disconnect(&self) {
-        // An error means that the connection has already ended.
+        // An error means that the connection is already closed.
         let _ = self.commands.send(Command::Disconnect).await;
         self.ended().await;
     }
 
-    /// Waits until the connection has ended, and returns the cause.
+    /// Waits until the connection is closed and returns the cause.
     ///
     /// ```
     /// # ostler_doctest::connection(async |client, _events| {

@@ -1,4 +1,4 @@
-//! Errors, separated by what a caller may conclude from them.
+//! Error types, distinguished by what they imply about a request's outcome.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use ostler_wire::multi::OpResult;
 
 use crate::exchange::ProtocolError;
 
-/// Why connecting failed.
+/// An error while connecting.
 ///
 /// ```
 /// # ostler_doctest::serve(async |_| {
@@ -26,27 +26,27 @@ use crate::exchange::ProtocolError;
 /// ```
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The address does not resolve, nobody listens there, or the socket failed.
+    /// The address does not resolve, the connection was refused, or the socket failed.
     #[error("cannot connect: {0}")]
     Io(#[from] io::Error),
-    /// The server did not answer in time.
-    #[error("no answer within {0:?}")]
+    /// The server did not respond within the timeout.
+    #[error("timeout: no answer within {0:?}")]
     TimedOut(Duration),
-    /// The server closed the connection instead of answering: it is not serving, is behind what this client has seen,
-    /// or does not accept this kind of client.
+    /// The server closed the connection during the handshake: it is not serving, is behind the last zxid that this
+    /// client has seen, or does not accept this kind of client.
     #[error(
-        "server closed the connection instead of answering: it may have no majority, no room for more clients or on its disk, or not be ready"
+        "server closed the connection during the handshake: it may have no quorum, be at its connection limit, be out of disk space, or not be ready"
     )]
     Refused,
     /// The session to resume no longer exists, or the password is wrong.
     #[error("session has expired")]
     SessionExpired,
-    /// The answer is not a valid handshake.
-    #[error("server's answer is not a handshake: {0}")]
+    /// The response is not a valid handshake.
+    #[error("invalid handshake response from the server: {0}")]
     Protocol(#[from] ProtocolError),
 }
 
-/// Why a request failed.
+/// An error from a request.
 ///
 /// ```
 /// # ostler_doctest::connection(async |client, _events| {
@@ -61,13 +61,13 @@ pub enum ConnectError {
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The server refused the request, so it was not carried out.
+    /// The server rejected the request, so it was not applied.
     #[error("{0}")]
     Server(ErrorCode),
-    /// Like [`Server`](Self::Server), with an error code that this crate does not know.
+    /// Like [`Server`](Self::Server), with an error code that this crate does not recognize.
     #[error("unknown error code {0}")]
     ServerCode(i32),
-    /// One operation of a multi failed, so none was carried out.
+    /// One operation of a multi failed, so none was applied.
     #[error("operation {index} of the multi failed with code {code}")]
     Multi {
         /// Index of the operation, from 0.
@@ -77,13 +77,13 @@ pub enum Error {
         /// One result per operation, as received.
         results: Vec<OpResult>,
     },
-    /// The connection ended before the reply came: **the request may or may not have been carried out.**
+    /// The connection closed before the reply arrived: **the request may or may not have been applied.**
     #[error("connection lost, the request's outcome is unknown: {0}")]
     OutcomeUnknown(LossCause),
-    /// The connection ended before any byte of the request was sent: it has not been carried out.
+    /// The connection closed before any byte of the request was sent, so it was not applied.
     #[error("connection lost before the request was sent: {0}")]
     NotSent(LossCause),
-    /// The request was carried out, but its reply cannot be decoded.
+    /// The request was applied, but its reply cannot be decoded.
     #[error("reply could not be decoded: {0}")]
     Reply(DecodeError),
 }
@@ -108,7 +108,7 @@ impl Error {
     }
 }
 
-/// Why a connection ended.
+/// The reason why a connection closed.
 ///
 /// ```
 /// use std::time::Duration;
@@ -122,17 +122,17 @@ impl Error {
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LossCause {
-    /// The server closed it.
+    /// The server closed the connection.
     #[error("closed by the server")]
     ClosedByServer,
-    /// This client closed it, or dropped the last handle on it.
+    /// This client closed the connection, or dropped its last handle.
     #[error("closed by this client")]
     ClosedHere,
-    /// The session ended before a server could be asked for the request's outcome.
-    #[error("its session ended before a server could be asked")]
+    /// The session ended before the request's outcome could be queried from a server.
+    #[error("its session ended before the outcome could be queried")]
     SessionEnded,
-    /// The session was to be closed, but there was no connection.
-    #[error("there is no connection; the session ends after its timeout")]
+    /// The session could not be closed because there was no connection.
+    #[error("there is no connection; the session expires after its timeout")]
     NotConnected,
     /// The socket failed.
     #[error("{0}")]
@@ -140,15 +140,15 @@ pub enum LossCause {
     /// Nothing, not even the reply to a heartbeat, arrived for this long.
     #[error("nothing received for {0:?}")]
     Silence(Duration),
-    /// The server broke the protocol.
+    /// The server violated the protocol.
     #[error("{0}")]
     Protocol(ProtocolError),
-    /// The client left a server that only reads for one that takes writes.
-    #[error("left for a server that takes writes")]
+    /// The client moved from a read-only server to one that accepts writes.
+    #[error("moved to a server that accepts writes")]
     LeftForBetter,
-    /// The server refused, for now, something that the client needs on every connection, its watches for instance. The
-    /// next connection may accept it. The number is the error code.
-    #[error("the server refused what the client needs on every connection: {}", name(*.0))]
+    /// The server temporarily rejected a request that the client sends on every new connection, such as restoring its
+    /// watches. The next connection may succeed. Holds the error code.
+    #[error("the server refused a connection setup request: {}", name(*.0))]
     Refused(i32),
 }
 

@@ -11,7 +11,7 @@ use ostler_wire::{DecodeError, OpCode, ReplyHeader, WatchEvent, in_doubt};
 /// use ostler_types::Zxid;
 /// use ostler_connection::exchange::{Exchange, ProtocolError};
 ///
-/// // A reply comes although nothing was asked.
+/// // A reply arrives although no request was sent.
 /// let mut exchange = Exchange::<()>::new(1, Zxid::ZERO);
 /// let wrong = exchange.receive(&[0; 16]).unwrap_err();
 /// assert!(matches!(wrong, ProtocolError::UnexpectedXid { expected: None, .. }));
@@ -35,16 +35,16 @@ pub enum ProtocolError {
         /// The xid of the oldest unanswered request.
         expected: Option<Xid>,
     },
-    /// A reply shows an older state than an earlier one did. That server must not serve this client.
-    #[error("a reply shows the state of {got}, older than {seen}, which this client has seen")]
+    /// A reply has a lower zxid than an earlier one. That server must not serve this client.
+    #[error("stale reply: zxid {got} is older than {seen}, which this client has seen")]
     ZxidWentBack {
         /// The reply's zxid.
         got: Zxid,
         /// The newest zxid before it.
         seen: Zxid,
     },
-    /// The handshake grants another session than the one asked for, or none at all.
-    #[error("the handshake grants session {got}, asked for was {asked}")]
+    /// The handshake returned a different session than the requested one, or none.
+    #[error("the handshake returned session {got}, expected {asked}")]
     WrongSession {
         /// The granted session.
         got: SessionId,
@@ -69,16 +69,16 @@ pub enum Incoming<'a, T> {
     },
     /// A watch fired.
     Event {
-        /// The transaction that fired it, or -1 if the server noticed the change while serving setWatches.
+        /// The transaction that triggered the event, or -1 if the server detected the change during setWatches.
         zxid: Zxid,
         /// The event.
         event: WatchEvent<'a>,
     },
 }
 
-/// The requests of one connection that wait for their replies.
+/// Tracks the requests in flight on one connection.
 ///
-/// Replies come in the order of the requests. Only those to auth, SASL and pings may overtake others.
+/// Replies arrive in request order, except that replies to auth, SASL and pings may overtake others.
 ///
 /// ```
 /// use ostler_connection::exchange::{Exchange, Incoming};
@@ -135,8 +135,8 @@ impl<T> Exchange<T> {
         }
     }
 
-    /// Makes every xid carry the number of earlier writes that wait for their replies. Servers that remember the
-    /// outcome of writes need this ([`in_doubt`]); for others an xid is just a number.
+    /// Encodes in every xid the number of earlier writes still in flight. Servers that record the outcome of writes
+    /// require this ([`in_doubt`]); other servers treat the xid as opaque.
     ///
     /// ```
     /// # use ostler_connection::exchange::Exchange;
@@ -222,8 +222,8 @@ impl<T> Exchange<T> {
         Ok(Incoming::Reply { tag, op, header, body })
     }
 
-    /// Takes back the last reply: its request waits again in its old place. Not for requests whose replies may
-    /// overtake.
+    /// Undoes the last reply, returning its request to the front of the queue. Must not be used for requests whose
+    /// replies may overtake.
     ///
     /// ```
     /// # use ostler_connection::exchange::{Exchange, Incoming};
@@ -242,7 +242,7 @@ impl<T> Exchange<T> {
         self.in_order.push_front(Waiting { xid, op, tag });
     }
 
-    /// The newest transaction that a reply has shown. A client sends it when it connects again.
+    /// Returns the highest zxid seen in a reply. A client sends it when it reconnects.
     ///
     /// ```
     /// # use ostler_connection::exchange::{Exchange, Incoming};
@@ -289,7 +289,7 @@ impl<T> Exchange<T> {
         self.writes
     }
 
-    /// The tag of the newest request that waits for a reply, without those whose replies may overtake.
+    /// Returns the tag of the newest request in flight, ignoring those whose replies may overtake.
     ///
     /// ```
     /// # use ostler_connection::exchange::{Exchange, Incoming};
@@ -304,7 +304,7 @@ impl<T> Exchange<T> {
         self.in_order.back_mut().map(|waiting| &mut waiting.tag)
     }
 
-    /// The tag of the oldest request that waits for a reply, without those whose replies may overtake.
+    /// Returns the tag of the oldest request in flight, ignoring those whose replies may overtake.
     ///
     /// ```
     /// # use ostler_connection::exchange::{Exchange, Incoming};
@@ -334,8 +334,8 @@ impl<T> Exchange<T> {
         self.in_order.iter().chain(&self.overtaking).map(|waiting| &waiting.tag)
     }
 
-    /// Ends the exchange. Returns the xids and tags of all requests without a reply, oldest first; those whose replies
-    /// may overtake come last.
+    /// Consumes the exchange and returns the xids and tags of all requests without a reply, oldest first. Those whose
+    /// replies may overtake are last.
     ///
     /// ```
     /// # use ostler_connection::exchange::{Exchange, Incoming};

@@ -1,4 +1,4 @@
-//! Finds frames in received bytes, and knows where their parts are.
+//! Splits received bytes into frames, and defines offsets within a request frame.
 
 use ostler_wire::frame::{self, Scan};
 
@@ -9,7 +9,7 @@ pub const XID_AT: std::ops::Range<usize> = 4..8;
 /// Position of the body in the frame of a request.
 pub const BODY_AT: usize = 12;
 
-/// Received bytes, and how many of them have been handed out.
+/// A receive buffer that yields complete frames.
 #[derive(Debug)]
 pub struct FrameBuffer {
     /// The received bytes. Append new ones at the end.
@@ -19,7 +19,7 @@ pub struct FrameBuffer {
 }
 
 impl FrameBuffer {
-    /// An empty buffer that refuses longer frames.
+    /// Creates an empty buffer that rejects frames longer than `max_frame_bytes`.
     pub fn new(max_frame_bytes: usize) -> Self {
         FrameBuffer { bytes: Vec::new(), consumed: 0, max_frame_bytes }
     }
@@ -38,13 +38,13 @@ impl FrameBuffer {
         }
     }
 
-    /// Removes the frames that have been handed out.
+    /// Discards the frames already returned.
     pub fn compact(&mut self) {
         self.bytes.drain(..self.consumed);
         self.consumed = 0;
     }
 
-    /// Whether all received bytes have been handed out.
+    /// Whether all received bytes have been consumed.
     pub fn is_empty(&self) -> bool {
         self.consumed == self.bytes.len()
     }

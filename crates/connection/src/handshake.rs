@@ -26,7 +26,7 @@ use crate::stream::{self, Stream};
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct Session {
-    /// Its id, which others see as the owner of its ephemeral znodes.
+    /// The session id, which is also the ephemeral owner of its znodes.
     pub id: SessionId,
     /// The secret that proves ownership.
     pub password: Vec<u8>,
@@ -50,12 +50,12 @@ impl fmt::Debug for Session {
 /// A connection on which a session was opened or resumed.
 pub(crate) struct Greeted {
     pub(crate) stream: Box<dyn Stream>,
-    /// Bytes that came after the answer.
+    /// Bytes received after the handshake response.
     pub(crate) input: FrameBuffer,
     pub(crate) session: Session,
 }
 
-/// Connects and shakes hands, within the time limit of the options.
+/// Connects and performs the handshake, within the connect timeout.
 pub(crate) async fn connect(
     address: impl ToSocketAddrs,
     options: &ConnectOptions,
@@ -68,7 +68,7 @@ pub(crate) async fn connect(
     in_time(attempt, options).await
 }
 
-/// Shakes hands on a connection that is there.
+/// Performs the handshake on an established stream.
 pub(crate) async fn over(stream: Box<dyn Stream>, options: &ConnectOptions) -> Result<Greeted, ConnectError> {
     in_time(shake_hands(stream, options), options).await
 }
@@ -96,7 +96,7 @@ async fn shake_hands(stream: Box<dyn Stream>, options: &ConnectOptions) -> Resul
     let mut bytes = Vec::new();
     request.encode(&mut bytes);
     let mut input = FrameBuffer::new(options.max_frame_bytes);
-    // Anything but an unfinished frame is enough: an answer, or what is none.
+    // Stop reading at a complete frame or an invalid length.
     let is_whole =
         |received: &[u8]| !matches!(frame::scan(received, options.max_frame_bytes), Scan::NeedMore(_));
     match stream::exchange(&*stream, &bytes, &mut input.bytes, is_whole).await {
@@ -107,7 +107,7 @@ async fn shake_hands(stream: Box<dyn Stream>, options: &ConnectOptions) -> Resul
         Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Err(ConnectError::Refused),
         Err(error) => return Err(error.into()),
     }
-    let payload = input.next_frame()?.expect("it is whole");
+    let payload = input.next_frame()?.expect("the frame is complete");
     let response = ConnectResponse::decode(&input.bytes[payload])
         .map_err(|error| ConnectError::Protocol(error.into()))?;
     if response.is_expired() {

@@ -1,13 +1,13 @@
-//! One connection with a session. It does not reconnect or set watches again by itself, so its user sees every loss.
-//! Load generators, fault tests and tools want that; programs use `ostler_client::Client`.
+//! A single ZooKeeper connection with a session. It does not reconnect or restore watches, so the caller observes every
+//! connection loss. It is meant for load generators, fault tests and tools; applications should use
+//! `ostler_client::Client`.
 //!
-//! [`Client`] is the connection. It uses [`exchange`] to match replies to requests, and [`frames`] to find frames in
-//! received bytes. [`subtree`] reads and removes whole subtrees. [`raw`] is a plain socket for tests that must send
-//! what no client sends. A [`Stream`] carries the bytes: TCP, or what its user brings, such as TLS.
+//! [`Client`] is the connection. It uses [`exchange`] to match replies to requests and [`frames`] to split received
+//! bytes into frames. [`subtree`] reads and removes whole subtrees. [`raw`] is a plain socket for tests that send
+//! invalid input. The transport is a [`Stream`]: TCP, or a custom implementation such as TLS.
 //!
-//! **Connection loss is not failure.** A request that was on its way when the connection ended may or may not
-//! have been carried out: [`Error::OutcomeUnknown`]. Only [`Error::NotSent`] and [`Error::Server`] say that it
-//! was not.
+//! **Connection loss is not failure.** A request that was in flight when the connection closed may or may not have been
+//! applied: [`Error::OutcomeUnknown`]. Only [`Error::NotSent`] and [`Error::Server`] guarantee that it was not.
 //!
 //! ```
 //! # ostler_doctest::serve(async |servers| {

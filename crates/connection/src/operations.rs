@@ -1,5 +1,5 @@
-//! One method per operation of the protocol. Each sends its request and waits for the reply. [`Client::start`] keeps
-//! several requests under way.
+//! One method per protocol operation. Each sends its request and waits for the reply. Use [`Client::start`] to pipeline
+//! requests.
 //!
 //! `version` is the version that the znode must have, or -1 for any. `watch` sets a one-shot watch, whose event arrives
 //! on the channel that [`Client::connect`] returned.
@@ -13,12 +13,12 @@ use ostler_wire::{AclEntry, Create, CreateForm, Request, Response, SetWatches};
 use crate::client::Client;
 use crate::error::Error;
 
-/// Takes the value out of a reply. Decoding has made its type fit the request.
+/// Extracts the value from a reply. Decoding guarantees that the variant matches the request.
 macro_rules! expect {
     ($reply:expr, $pattern:pat => $value:expr) => {
         match $reply.response {
             $pattern => Ok($value),
-            other => unreachable!("decoding chose {other:?} by another operation"),
+            other => unreachable!("{other:?} does not match the request's operation"),
         }
     };
 }
@@ -280,7 +280,7 @@ impl Client {
     /// ```
     /// # ostler_doctest::connection(async |client, _events| {
     /// client.sync("/").await?;
-    /// // This read is as new as the leader was a moment ago.
+    /// // This read sees every write committed before the sync.
     /// client.get_data("/", false).await?;
     /// # Ok(()) });
     /// ```
@@ -289,7 +289,7 @@ impl Client {
         expect!(reply, Response::Path { .. } => ())
     }
 
-    /// Carries out all of `ops` or none. Returns one result for each.
+    /// Applies all of `ops` atomically. Returns one result per operation.
     ///
     /// ```
     /// # ostler_doctest::connection(async |client, _events| {
@@ -320,7 +320,7 @@ impl Client {
         }
     }
 
-    /// Carries out all of `ops`. Returns a result or an error for each.
+    /// Executes all reads in `ops`. Returns a result or an error for each.
     ///
     /// ```
     /// # ostler_doctest::connection(async |client, _events| {
@@ -338,7 +338,7 @@ impl Client {
         expect!(reply, Response::Multi { results } => results)
     }
 
-    /// Changes the ensemble's members by difference, and returns the new configuration.
+    /// Changes the ensemble's membership incrementally and returns the new configuration.
     ///
     /// ```
     /// # ostler_doctest::connection(async |client, _events| {
@@ -416,7 +416,7 @@ impl Client {
         expect!(reply, Response::Empty => ())
     }
 
-    /// Sets one-shot watches again on a new connection.
+    /// Restores one-shot watches on a new connection.
     ///
     /// ```
     /// # ostler_doctest::connection(async |client, mut events| {
@@ -426,7 +426,7 @@ impl Client {
     ///
     /// let relative_zxid = client.last_zxid_seen();
     /// client.create("/app", b"", &open_acl(), CreateMode::Persistent).await?;
-    /// // The znode was missing when the watch was set, on an earlier connection. So the event comes at once.
+    /// // The znode was missing when the watch was set, on an earlier connection. The event fires immediately.
     /// let exist = vec!["/app".into()];
     /// client.set_watches(SetWatches { relative_zxid, data: vec![], exist, child: vec![] }).await?;
     /// assert_eq!(events.try_recv()?.kind, EventType::NodeCreated);
@@ -437,7 +437,7 @@ impl Client {
         expect!(reply, Response::Empty => ())
     }
 
-    /// Sets one-shot and persistent watches again on a new connection.
+    /// Restores one-shot and persistent watches on a new connection.
     ///
     /// ```
     /// # ostler_doctest::connection(async |client, _events| {
@@ -508,7 +508,7 @@ impl Client {
         expect!(reply, Response::Empty => ())
     }
 
-    /// Ends the session. The server deletes its ephemeral znodes and closes the connection.
+    /// Closes the session. The server deletes its ephemeral znodes and closes the connection.
     ///
     /// ```
     /// # ostler_doctest::serve(async |servers| {

@@ -1,4 +1,4 @@
-//! A socket that sends any bytes and reads frames, for tests that must send what no client sends.
+//! A raw socket for tests that send input no regular client would send.
 
 use std::io;
 
@@ -10,7 +10,7 @@ use tokio::net::{TcpStream, ToSocketAddrs};
 use crate::exchange::ProtocolError;
 use crate::frames::FrameBuffer;
 
-/// A connection that sends any bytes and reads frames.
+/// A connection that sends arbitrary bytes and reads frames.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -28,14 +28,14 @@ pub struct RawConnection {
     input: FrameBuffer,
 }
 
-/// Why a frame could not be read.
+/// An error while reading a frame.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
 /// use ostler_connection::raw::{RawConnection, ReadError};
 ///
 /// let mut connection = RawConnection::connect(servers).await?;
-/// // The answer is text. Its first four bytes are taken for the length of a frame.
+/// // The reply is text, so its first four bytes are misread as a frame length.
 /// connection.send(b"ruok").await?;
 /// let error = connection.read_frame().await.unwrap_err();
 /// assert!(matches!(error, ReadError::Io(_)));
@@ -64,7 +64,7 @@ impl RawConnection {
     /// ```
     ///
     /// # Errors
-    /// If the address does not resolve or nobody listens there.
+    /// If the address does not resolve or the connection is refused.
     pub async fn connect(address: impl ToSocketAddrs) -> io::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
@@ -189,8 +189,7 @@ impl RawConnection {
     /// ```
     ///
     /// # Errors
-    /// [`ReadError`]; an `UnexpectedEof` if the connection was closed inside a frame. Dropping the future loses
-    /// nothing.
+    /// [`ReadError`]; `UnexpectedEof` if the connection closed in the middle of a frame. This method is cancel safe.
     pub async fn read_frame(&mut self) -> Result<Option<&[u8]>, ReadError> {
         loop {
             if let Some(range) = self.input.next_frame()? {

@@ -1,4 +1,4 @@
-//! What carries the bytes of a connection: TCP, or TLS on it.
+//! The transport of a connection: TCP, or TLS over TCP.
 
 use std::io;
 use std::task::{Context, Poll, ready};
@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 /// A connection to a server. Dropping it closes it.
 ///
-/// Only one task uses it, so an implementation has to remember only one waker.
+/// Only one task uses a stream, so an implementation needs to store only one waker.
 ///
 /// ```
 /// # ostler_doctest::serve(async |servers| {
@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 /// use ostler_connection::{Client, ConnectOptions, Stream};
 /// use tokio::net::TcpStream;
 ///
-/// /// Prints what is sent.
+/// /// Prints the outgoing bytes.
 /// struct Shown(TcpStream);
 ///
 /// impl Stream for Shown {
@@ -47,13 +47,13 @@ pub trait Stream: Send + Sync + 'static {
     /// [`io::ErrorKind::WouldBlock`] if nothing has arrived. Every other error ends the connection.
     fn try_read(&self, buffer: &mut Vec<u8>) -> io::Result<usize>;
 
-    /// Takes the first of `bytes` and returns their number.
+    /// Writes a prefix of `bytes` and returns its length.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if there is no room. Every other error ends the connection.
+    /// [`io::ErrorKind::WouldBlock`] if the send buffer is full. Any other error closes the connection.
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize>;
 
-    /// Becomes ready when reading would not block, or writing if that is wanted.
+    /// Becomes ready when the stream is readable, or writable if `wants_to_write` is set.
     fn poll_ready(&self, context: &mut Context<'_>, wants_to_write: bool) -> Poll<()>;
 }
 
@@ -76,12 +76,13 @@ impl Stream for TcpStream {
     }
 }
 
-/// Waits until `stream` can be read, or written if that is wanted, or has failed.
+/// Waits until `stream` is readable, has failed, or is writable if `wants_to_write` is set.
 pub(crate) async fn ready(stream: &dyn Stream, wants_to_write: bool) {
     std::future::poll_fn(|context| stream.poll_ready(context, wants_to_write)).await;
 }
 
-/// Sends all of `unsent`, and appends to `received` until it has `enough` or the server closes. Returns whether it has.
+/// Sends all of `unsent` and appends to `received` until `enough` returns true or the server closes. Returns whether
+/// enough was received.
 pub(crate) async fn exchange(
     stream: &dyn Stream,
     mut unsent: &[u8],
@@ -97,7 +98,7 @@ pub(crate) async fn exchange(
             match stream.try_write(unsent) {
                 Ok(count) => unsent = &unsent[count..],
                 Err(error) if is_later(&error) => {}
-                // The server may have said why before it closed.
+                // The server may have sent the reason before it closed.
                 Err(error) => match stream.try_read(received) {
                     Err(reason) if !is_later(&reason) => return Err(reason),
                     _ => return Err(error),
@@ -114,7 +115,7 @@ pub(crate) async fn exchange(
     }
 }
 
-/// The answer to a [four-letter word], a question that needs no session: at most `max_bytes` of it.
+/// Sends a [four-letter word], a command that needs no session, and returns at most `max_bytes` of the reply.
 ///
 /// [four-letter word]: https://zookeeper.apache.org/doc/r3.9.4/zookeeperAdmin.html#sc_4lw
 ///
@@ -127,7 +128,7 @@ pub(crate) async fn exchange(
 /// ```
 ///
 /// # Errors
-/// If the stream fails. A server that closes without an answer has an empty one.
+/// If the stream fails. If the server closes without replying, the result is empty.
 pub async fn ask(stream: &dyn Stream, word: &[u8; 4], max_bytes: usize) -> io::Result<Vec<u8>> {
     let mut answer = Vec::new();
     exchange(stream, word, &mut answer, |answer| answer.len() >= max_bytes).await?;

@@ -1,4 +1,4 @@
-//! Reads, compares and removes whole subtrees, with many requests at a time.
+//! Reads, compares and removes whole subtrees with pipelined requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -22,9 +22,9 @@ use crate::error::Error;
 /// ```
 pub type Subtree = BTreeMap<String, (Option<Vec<u8>>, Stat)>;
 
-/// Most requests under way at a time.
+/// Maximum number of requests in flight.
 const BATCH: usize = 1000;
-/// Most differences to show.
+/// Maximum number of differences to report.
 const TOLD: usize = 5;
 
 /// Reads a znode and everything below it, level by level. Znodes that are deleted meanwhile are left out.
@@ -109,7 +109,7 @@ pub async fn remove(client: &Client, top: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// `None` if the znode no longer exists.
+/// Waits for the reply; returns `None` if the znode no longer exists.
 async fn if_there(reply: Pending) -> Result<Option<Response>, Error> {
     match reply.await {
         Ok(reply) => Ok(Some(reply.response)),

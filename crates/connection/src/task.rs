@@ -21,11 +21,11 @@ use crate::stream::{Stream, ready};
 pub(crate) enum Command {
     /// Send `frame` after filling in its xid.
     Request { op: OpCode, frame: Vec<u8>, reply: oneshot::Sender<Result<Reply, Error>> },
-    /// End the connection.
+    /// Close the connection.
     Disconnect,
 }
 
-/// The connection's ends of the channels to its handles.
+/// The task's ends of the channels to the client handles.
 pub(crate) struct Ends {
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) events: mpsc::UnboundedSender<Event>,
@@ -63,7 +63,7 @@ pub(crate) fn spawn(greeted: Greeted, options: &ConnectOptions, ends: Ends) {
     tokio::spawn(async move {
         let cause = connection.run(&mut commands).await;
         connection.end(cause.clone());
-        // From here on `start` fails by itself. Requests that were queued before are answered below.
+        // From here on `start` fails immediately. Requests queued earlier are failed below.
         ends.end.send_replace(Some(cause.clone()));
         commands.close();
         while let Some(command) = commands.recv().await {
@@ -104,7 +104,7 @@ struct Connection {
 }
 
 impl Connection {
-    /// Runs until the connection ends.
+    /// Runs until the connection closes.
     async fn run(&mut self, commands: &mut mpsc::Receiver<Command>) -> LossCause {
         let mut batch = Vec::new();
         loop {
@@ -114,7 +114,7 @@ impl Connection {
             let outcome = tokio::select! {
                 () = ready(&*self.stream, self.written < self.output.len()) => {
                     let written = self.write();
-                    // A server may have said something before it closed.
+                    // The server may have sent data before it closed.
                     self.read().and(written)
                 }
                 taken = commands.recv_many(&mut batch, room.min(1024)), if take_commands => {
@@ -143,7 +143,7 @@ impl Connection {
         self.unanswered_ping.is_none().then_some(self.last_sent + timeout / 3)
     }
 
-    /// When to give up the connection. A heartbeat gets time for its answer even if this process was stalled.
+    /// Returns the read deadline. A heartbeat gets time for its reply even if this process was stalled.
     fn silent_at(&self, timeout: Duration) -> Instant {
         let silent_at = self.last_received + timeout * 2 / 3;
         self.unanswered_ping.map_or(silent_at, |sent| silent_at.max(sent + timeout / 3))
@@ -258,7 +258,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Answers every request that has no reply.
+    /// Fails every request that has no reply.
     fn end(self, cause: LossCause) {
         let written = self.written_total;
         for (_, waiter) in self.exchange.into_waiting() {

@@ -1,4 +1,4 @@
-//! The client against a scripted server: what it sends, and what it concludes from answers and from missing ones.
+//! Tests the client against a scripted server: the requests it sends, and its handling of replies and missing replies.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -174,7 +174,7 @@ async fn a_lost_connection_leaves_outcomes_unknown() {
 
 #[tokio::test]
 async fn a_request_that_was_never_written_is_reported_as_not_sent() {
-    // With one request at a time, the second one is still here when the connection ends.
+    // With one request in flight at a time, the second is still queued when the connection closes.
     let options = ConnectOptions { max_outstanding: 1, ..ConnectOptions::default() };
     let (client, _events, mut server) = pair(options, 30_000).await;
     let request = Request::Sync { path: Some("/".into()) };

@@ -1,12 +1,12 @@
-//! Stands for election, and works while it leads.
+//! Takes part in a leader election and does work while it is the leader.
 //!
 //! ```text
 //! cargo run -p ostler-recipes --example leader -- 127.0.0.1:2181 /leader alice
 //! ```
 //!
-//! Start several, and end the leader. After Ctrl-C the next one follows at once, after `kill -9` when the session's
-//! timeout has passed. Or stop the leader with `kill -STOP`, and continue it with `kill -CONT` after that timeout: its
-//! next write is refused.
+//! Start several instances and stop the leader. After Ctrl-C the next one takes over immediately; after `kill -9`, once
+//! the session has timed out. Or pause the leader with `kill -STOP` and resume it with `kill -CONT` after that timeout:
+//! its next write is rejected.
 
 use std::time::Duration;
 

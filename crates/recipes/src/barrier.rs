@@ -1,4 +1,4 @@
-//! Barriers, at which programs wait.
+//! Barriers that synchronize programs.
 
 use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, Version};
 
@@ -7,8 +7,8 @@ use crate::error::Error;
 use crate::fence::Held;
 use crate::place::{Place, create_above, is_connection_loss, join, retried, unique_id};
 
-/// A barrier that holds back all programs that wait at it, while it is raised. A raised barrier is a persistent znode,
-/// so it outlives the program that raised it.
+/// A barrier that blocks all waiting programs while it is raised. A raised barrier is a persistent znode, so it
+/// outlives the program that raised it.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -24,7 +24,7 @@ use crate::place::{Place, create_above, is_connection_loss, join, retried, uniqu
 /// # Ok(()) });
 /// ```
 ///
-/// Curator's `DistributedBarrier` and kazoo's `Barrier` work the same way and can take part.
+/// Compatible with Curator's `DistributedBarrier` and kazoo's `Barrier`.
 #[derive(Clone, Debug)]
 pub struct Barrier {
     client: Client,
@@ -32,12 +32,12 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    /// The barrier at `path`. The znode exists while the barrier is raised. Nothing is sent yet.
+    /// Creates a handle for the barrier at `path`. The znode exists while the barrier is raised. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
     /// let barrier = ostler_recipes::Barrier::new(&client, "/migration");
-    /// // It is not raised, so nobody waits.
+    /// // It is not raised, so this returns immediately.
     /// barrier.wait().await?;
     /// # Ok(()) });
     /// ```
@@ -73,7 +73,7 @@ impl Barrier {
         }
     }
 
-    /// Lowers the barrier, so that everybody goes on.
+    /// Lowers the barrier, which unblocks all waiting programs.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -114,7 +114,7 @@ impl Barrier {
     pub async fn wait(&self) -> Result<(), Error> {
         loop {
             match retried(|| self.client.get_data_and_watch(&self.path)).await {
-                // If the watch has ended without an event, the next request says why.
+                // If the watch ended without an event, the next request returns the error.
                 Ok((_, _, changed)) => drop(changed.await),
                 Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => return Ok(()),
                 Err(error) => return Err(error.into()),
@@ -139,8 +139,8 @@ impl Barrier {
 /// # Ok(()) });
 /// ```
 ///
-/// Each round needs a path of its own, or must begin after all members have left the previous one. Curator's
-/// `DistributedDoubleBarrier` and kazoo's `DoubleBarrier` can take part.
+/// Each round needs its own path, or must start after all members have left the previous round. Compatible with
+/// Curator's `DistributedDoubleBarrier` and kazoo's `DoubleBarrier`.
 #[derive(Clone, Debug)]
 pub struct DoubleBarrier {
     client: Client,
@@ -148,11 +148,11 @@ pub struct DoubleBarrier {
     members: usize,
 }
 
-/// The znode that says that all members have entered.
+/// The znode that signals that all members have entered.
 const READY: &str = "ready";
 
 impl DoubleBarrier {
-    /// The barrier at `path`, a znode that need not exist, for this many members. Nothing is sent yet.
+    /// Creates a handle for a barrier of `members` members at `path`. The znode need not exist. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -170,7 +170,7 @@ impl DoubleBarrier {
     /// ```
     /// # ostler_doctest::run(async |client| {
     /// let barrier = ostler_recipes::DoubleBarrier::new(&client, "/computation-17", 2);
-    /// // Neither gets any further without the other.
+    /// // Each blocks until the other has entered.
     /// let (one, other) = tokio::try_join!(barrier.enter(), barrier.enter())?;
     /// # Ok(()) });
     /// ```
@@ -213,14 +213,14 @@ fn members(names: &[String]) -> Vec<&str> {
     members
 }
 
-/// What a member has to do to leave.
+/// The next step for a member that is leaving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Leaving<'a> {
-    /// It is the last member, or all have left. It leaves, and the round is over.
+    /// The member is the last, or all have left. It leaves and the round is complete.
     Last,
-    /// It is the lowest, which all others watch, so it leaves last. It waits until this member has left.
+    /// The member is the lowest, which all others watch, so it leaves last. It waits until the named member has left.
     StayUntilGone(&'a str),
-    /// It leaves, and then waits until this member, the lowest, has left.
+    /// The member leaves, then waits until the named member, the lowest, has left.
     GoAndWaitFor(&'a str),
 }
 
@@ -245,7 +245,7 @@ fn leaving<'a>(members: &[&'a str], own: &str) -> Leaving<'a> {
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "dropping it is leaving"]
+#[must_use = "dropping it leaves the barrier"]
 pub struct Entered {
     held: Held,
     path: String,
@@ -288,7 +288,7 @@ impl Entered {
             };
             match retried(|| session.get_data_and_watch(&join(&self.path, watched))).await {
                 Ok((_, _, changed)) => tokio::select! {
-                    // The next look tells what has changed.
+                    // The next iteration reads the new state.
                     _ = changed => {}
                     end = session.session_ended() => return Err(ClientError::SessionEnded(end).into()),
                 },

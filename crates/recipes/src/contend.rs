@@ -1,4 +1,4 @@
-//! Contenders for a lock, a lease or the leadership: each waits until it is its turn.
+//! The queueing protocol shared by locks, semaphores and elections.
 
 use ostler_client::{Client, CreateMode, Error, ErrorCode, EventType, OneshotWatch};
 
@@ -6,8 +6,8 @@ use crate::fence::Held;
 use crate::order::{Turn, in_order, turn};
 use crate::place::{Place, join, retried, unique_id};
 
-/// The names of a recipe's znodes. All contenders are recognized, whatever their names, but other programs recognize
-/// only names of their own layout.
+/// The naming scheme for a recipe's znodes. This crate recognizes contenders of every layout, but other libraries
+/// recognize only their own.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -27,18 +27,18 @@ pub enum Layout {
 }
 
 impl Layout {
-    /// A unique name without its number. `marker` is one of those that `order` knows.
+    /// Returns a unique name prefix, without the sequence number. `marker` must be one that `order` recognizes.
     pub(crate) fn stem(self, session: &Client, marker: &str) -> String {
         let id = unique_id(session);
         match self {
-            // Curator finds its own znodes by this beginning.
+            // Curator finds its own znodes by this prefix.
             Layout::Curator => format!("_c_{id}-{marker}"),
             Layout::Kazoo => format!("{}{marker}", id.simple()),
         }
     }
 }
 
-/// Everything a contender needs to take part.
+/// The parameters with which a client contends for a lock, lease or leadership.
 #[derive(Clone, Debug)]
 pub(crate) struct Contest {
     pub(crate) client: Client,
@@ -49,7 +49,7 @@ pub(crate) struct Contest {
     pub(crate) data: Vec<u8>,
 }
 
-/// A holder, or a program that waits to become one.
+/// A holder of a lock, lease or leadership, or a program waiting for it.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -66,7 +66,7 @@ pub(crate) struct Contest {
 pub struct Contender {
     /// The path of its znode.
     pub path: String,
-    /// The data it has set; empty if this client may not read them.
+    /// The contender's data; empty if this client may not read it.
     pub data: Vec<u8>,
 }
 
@@ -76,7 +76,7 @@ impl Contender {
         client: &Client,
         paths: impl Iterator<Item = String>,
     ) -> Result<Vec<Contender>, Error> {
-        // All requests are sent before the first answer comes.
+        // Pipelined: all requests are sent before the first reply is awaited.
         let asked: Vec<_> =
             paths.map(|path| (path.clone(), retried(move || client.get_data(&path)))).collect();
         let mut contenders = Vec::with_capacity(asked.len());
@@ -116,7 +116,7 @@ impl Contest {
         };
     }
 
-    /// Waits for its turn. If the session ends meanwhile, it starts again in the next one, if there is one.
+    /// Waits until this contender is first. If the session ends meanwhile, restarts in the successor session, if any.
     pub(crate) async fn win(&self) -> Result<Held, Error> {
         loop {
             let session = self.client.wait_for_session().await?;
@@ -132,7 +132,7 @@ impl Contest {
         loop {
             match self.look(&place).await? {
                 Look::Now => return Ok(Held::new(place)),
-                // Somebody has deleted the znode.
+                // The znode was deleted externally.
                 Look::Gone => place = self.enter(session).await?,
                 Look::Next(path) => {
                     if self.succeed(&mut place, &path).await? {
@@ -141,7 +141,7 @@ impl Contest {
                 }
                 Look::After(path) => {
                     if let Some(changed) = self.watch(session, &path).await? {
-                        // The next look tells what has changed.
+                        // The next iteration reads the new state.
                         event(changed, session).await?;
                     }
                 }
@@ -149,20 +149,20 @@ impl Contest {
         }
     }
 
-    /// Waits for the only contender before this one. Returns whether this one has the turn now for certain. That saves a
-    /// look while nobody has the lock.
+    /// Waits for the only predecessor to leave. Returns whether this contender is now certain to be first, which saves
+    /// a round trip while the lock is free.
     async fn succeed(&self, place: &mut Place, path: &str) -> Result<bool, Error> {
         let session = place.session().clone();
         let mut status = session.status();
         status.mark_unchanged();
-        // Both requests are sent before the first answer comes.
+        // Pipelined: both requests are sent before the first reply is awaited.
         let own_path = place.path();
         let own = retried(|| session.exists_and_watch(&own_path));
         let left = self.watch(&session, path).await?;
         place.watch(own.await);
         let Some(left) = left else { return Ok(false) };
         let has_left = event(left, &session).await? == Some(EventType::NodeDeleted);
-        // Events tell of changes in their order, but not those that a new connection makes up for.
+        // Events arrive in the order of the changes, except those replayed after a reconnect.
         let is_in_order = !status.has_changed().unwrap_or(true);
         Ok(has_left && is_in_order && place.is_untouched().await)
     }
@@ -172,7 +172,7 @@ impl Contest {
         match retried(|| session.exists_and_watch(path)).await {
             Ok((stat, changed)) => return Ok(stat.map(|_| changed)),
             // Since ZooKeeper 3.9.2 (ZOOKEEPER-2590) `exists` needs READ on the znode. READ on the parent is enough to
-            // watch its children, but then every contender that comes or leaves wakes this one.
+            // watch its children, but then every contender that joins or leaves wakes this one.
             Err(Error::Server { code: ErrorCode::NoAuth, .. }) => {}
             Err(error) => return Err(error),
         }
@@ -186,7 +186,7 @@ impl Contest {
         }
     }
 
-    /// Wins only if it need not wait.
+    /// Acquires without waiting; returns `None` if that is not possible.
     pub(crate) async fn try_win(&self) -> Result<Option<Held>, Error> {
         let place = self.enter(&self.client.wait_for_session().await?).await?;
         match self.look(&place).await? {

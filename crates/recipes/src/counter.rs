@@ -1,4 +1,4 @@
-//! A counter that many programs change.
+//! A distributed counter.
 
 use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, LossCause, Version};
 
@@ -17,8 +17,8 @@ use crate::place::{create_above, retried};
 /// # Ok(()) });
 /// ```
 ///
-/// Every change is a write that the whole ensemble agrees on, and of changes at the same time all but one have to try
-/// again. So a counter is good for some changes a second, not for thousands.
+/// Every change is a replicated write, and of several concurrent changes all but one must retry. A counter therefore
+/// suits a few changes per second, not thousands.
 #[derive(Clone, Debug)]
 pub struct Counter {
     client: Client,
@@ -48,7 +48,7 @@ pub enum CounterFormat {
 }
 
 impl CounterFormat {
-    /// Empty data mean 0, as with Curator and kazoo.
+    /// Decodes the value. Empty data means 0, as in Curator and kazoo.
     fn read(self, data: &[u8]) -> Option<i64> {
         if data.is_empty() {
             return Some(0);
@@ -71,7 +71,7 @@ impl CounterFormat {
 }
 
 impl Counter {
-    /// The counter at `path`, a znode that need not exist: the value is then 0. Nothing is sent yet.
+    /// Creates a handle for the counter at `path`. A missing znode counts as 0. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -99,7 +99,7 @@ impl Counter {
         self
     }
 
-    /// The value, as far as the current server knows it.
+    /// Returns the value as seen by the connected server.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -141,9 +141,9 @@ impl Counter {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Client`]. If that is [`OutcomeUnknown`](ClientError::OutcomeUnknown), the connection was lost, with
-    /// servers of Ostler the session too, and nobody can say whether the amount was added: the number does not show who
-    /// has changed it. Also [`Error::OutOfRange`] and [`Error::NotANumber`].
+    /// [`Error::Client`]. With [`OutcomeUnknown`](ClientError::OutcomeUnknown), the connection was lost (on Ostler
+    /// servers, the session too) and the amount may or may not have been added: the value does not record which client
+    /// changed it. Also [`Error::OutOfRange`] and [`Error::NotANumber`].
     pub async fn add(&self, amount: i64) -> Result<i64, Error> {
         loop {
             let there = self.look().await?;
@@ -164,7 +164,7 @@ impl Counter {
                 Err(ClientError::Server { code: ErrorCode::NoNode, .. }) if there.is_none() => {
                     create_above(&self.client, &self.path).await?;
                 }
-                // Another program was faster.
+                // A concurrent update won; retry.
                 Err(ClientError::Server {
                     code: ErrorCode::BadVersion | ErrorCode::NodeExists | ErrorCode::NoNode,
                     ..

@@ -1,4 +1,4 @@
-//! An election: one of many candidates leads.
+//! Leader election.
 
 use ostler_client::Client;
 use tokio::sync::watch;
@@ -8,9 +8,9 @@ use crate::contend::{Contender, Contest, Layout};
 use crate::error::{Error, cancelled};
 use crate::fence::{Fence, Held};
 
-/// One of many candidates is the leader. The others wait to take its place, in the order in which they came.
+/// Elects one leader among many candidates. The others wait to take over, in the order in which they joined.
 ///
-/// [`campaign`](Self::campaign) waits for one term, for programs that want to lead now and then.
+/// [`campaign`](Self::campaign) waits for a single term, for programs that lead only occasionally.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -28,21 +28,22 @@ use crate::fence::{Fence, Held};
 /// # Ok(()) });
 /// ```
 ///
-/// [`join`](Self::join) stands for election all the time, for programs that check now and then whether they lead.
+/// [`join`](Self::join) runs for election continuously, for programs that periodically check whether they are the
+/// leader.
 #[derive(Clone, Debug)]
 pub struct Election {
     contest: Contest,
 }
 
 impl Election {
-    /// The election at `path`, a znode that need not exist. Nothing is sent yet.
+    /// Creates a handle for the election at `path`. The znode need not exist. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
     /// use ostler_recipes::Election;
     ///
     /// let election = Election::new(&client, "/app/leader");
-    /// // Looking is not taking part.
+    /// // Querying does not join the election.
     /// assert_eq!(election.leader().await?, None);
     /// # Ok(()) });
     /// ```
@@ -50,7 +51,7 @@ impl Election {
         Election { contest: Contest::new(client, path, "latch-") }
     }
 
-    /// Uses other names for the znodes than Curator's `LeaderLatch`, so that programs with other recipes can take part.
+    /// Sets the znode naming scheme, to interoperate with recipes other than Curator's `LeaderLatch`.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -89,8 +90,8 @@ impl Election {
         self
     }
 
-    /// Waits until this candidate leads. It leads until the returned value is dropped or lost. Dropping the future
-    /// gives up.
+    /// Waits until this candidate is the leader. Leadership lasts until the returned value is dropped or lost. Dropping
+    /// the future withdraws the candidate.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -112,8 +113,8 @@ impl Election {
         Ok(self.contest.win().await?)
     }
 
-    /// Stands for election in the background, until the returned candidate is dropped. It stands again after each term,
-    /// and in the next session after the end of one, if there is a next one.
+    /// Runs for election in the background until the returned candidate is dropped. The candidate rejoins after each
+    /// term, and in the successor session, if any, when a session ends.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -124,7 +125,7 @@ impl Election {
     /// first.elected().await?;
     /// let mut second = election.join();
     /// assert!(second.leading().is_none());
-    /// // The first candidate resigns, and the second one follows.
+    /// // The first candidate resigns, and the second one takes over.
     /// drop(first);
     /// second.elected().await?;
     /// # Ok(()) });
@@ -179,7 +180,7 @@ impl Election {
     }
 }
 
-/// The recipe of the other programs that take part in an [`Election`].
+/// The recipe that an [`Election`] interoperates with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ElectionLayout {
     /// Apache Curator's `LeaderLatch`.
@@ -214,15 +215,15 @@ pub enum ElectionLayout {
 /// ```
 #[derive(Clone, Debug)]
 pub enum Term {
-    /// It waits. Another candidate leads, or none yet.
+    /// The candidate is waiting. Another candidate is the leader, or there is none yet.
     Waiting,
-    /// It leads.
+    /// The candidate is the leader.
     Leading(Fence),
-    /// It no longer stands for election: there will be no further session, or a server refuses it.
+    /// The candidate has stopped: there will be no further session, or a server rejected its request.
     Over(Error),
 }
 
-/// A candidate in an [`Election`]. Dropping it ends its part in the election.
+/// A candidate in an [`Election`]. Dropping it withdraws from the election.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -232,21 +233,21 @@ pub enum Term {
 /// let mut candidate = Election::new(&client, "/app/leader").id("host-1:8080").join();
 /// let first = candidate.elected().await?;
 /// # client.delete(first.path(), Version::Any).await?;
-/// // Somebody has deleted the candidate's znode.
+/// // Another client has deleted the candidate's znode.
 /// println!("no longer the leader: {}", first.lost().await);
-/// // It stands again by itself.
+/// // The candidate rejoins automatically.
 /// assert!(candidate.elected().await?.token() > first.token());
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
-#[must_use = "dropping it ends its part in the election"]
+#[must_use = "dropping it withdraws from the election"]
 pub struct Candidate {
     term: watch::Receiver<Term>,
     task: JoinHandle<()>,
 }
 
 impl Candidate {
-    /// The fence to write with if this candidate leads, as far as it knows.
+    /// Returns the fence for writes if this candidate is the leader, according to its local state.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -254,7 +255,7 @@ impl Candidate {
     ///
     /// let mut candidate = Election::new(&client, "/app/leader").join();
     /// # candidate.elected().await?;
-    /// // Ask this before work that only the leader does.
+    /// // Check this before work that only the leader does.
     /// if let Some(fence) = candidate.leading() {
     ///     fence.multi().create("/app/cleaned", b"", ostler_client::CreateMode::Persistent).commit().await?;
     /// }
@@ -299,7 +300,7 @@ impl Candidate {
         }
     }
 
-    /// The candidate's state, now and whenever it changes.
+    /// Returns a receiver for the candidate's current state and its changes.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -319,7 +320,7 @@ impl Candidate {
 
 impl Drop for Candidate {
     fn drop(&mut self) {
-        // This also releases what the task holds.
+        // Aborting the task also releases its znode.
         self.task.abort();
     }
 }
@@ -341,7 +342,7 @@ async fn stand(contest: Contest, term: watch::Sender<Term>) {
     }
 }
 
-/// Ends the leadership in the published state when the task is dropped. Nobody must see a dropped candidate lead.
+/// Clears the published leadership when the task is dropped, so that a dropped candidate never appears to lead.
 struct Publisher(watch::Sender<Term>);
 
 impl Drop for Publisher {

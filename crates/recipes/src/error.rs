@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ostler_client::{LossCause, RequestName, SessionEnd};
 
-/// Why a recipe has failed.
+/// An error from a recipe.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -22,13 +22,13 @@ use ostler_client::{LossCause, RequestName, SessionEnd};
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The program no longer holds the lock, the lease or the like, and the write was not carried out.
+    /// The lock, lease or leadership is no longer held, and the write was not applied.
     #[error("{0}")]
     Lost(#[from] Lost),
-    /// A request failed. [`ostler_client::Error::outcome`] says whether it may have been carried out.
+    /// A request failed. [`ostler_client::Error::outcome`] indicates whether it may have been applied.
     #[error(transparent)]
     Client(#[from] ostler_client::Error),
-    /// Other programs use another limit for this semaphore.
+    /// Other programs use a different limit for this semaphore.
     #[error(
         "the semaphore's limit is {there}, not {asked}: use the same everywhere, or delete its znode to change it"
     )]
@@ -38,17 +38,17 @@ pub enum Error {
         /// The limit in the znode.
         there: usize,
     },
-    /// The name of a member or an instance has a slash. It must be the name of a single znode.
-    #[error("the name {name:?} must not have a \"/\"")]
+    /// The name of a member or instance contains a slash. It must be a single path component.
+    #[error("the name {name:?} must not contain a \"/\"")]
     Name {
         /// The name.
         name: String,
     },
-    /// Somebody has removed the watch of a cache, or a server refused to set it again.
+    /// The cache's watch was removed, or a server refused to restore it.
     #[error("the cache's watch was removed")]
     WatchRemoved,
     /// The znode does not hold a number in the counter's format.
-    #[error("{path} holds no number of the counter's format")]
+    #[error("{path} does not contain a number in the counter's format")]
     NotANumber {
         /// The znode's path.
         path: String,
@@ -66,7 +66,7 @@ pub(crate) fn cancelled() -> ostler_client::Error {
     ostler_client::Error::NotSent { cause: LossCause::ClosedHere, request: RequestName::default() }
 }
 
-/// How a lock, a lease or the like was lost.
+/// The reason why a lock, lease or leadership was lost.
 ///
 /// ```
 /// # ostler_doctest::trouble(async |client, trouble| {
@@ -82,10 +82,10 @@ pub(crate) fn cancelled() -> ostler_client::Error {
 /// ```
 #[derive(Clone, Debug)]
 pub enum Lost {
-    /// The session has ended, and everything it owned is gone. If no server can be asked, the client's own clock
-    /// decides this.
+    /// The session ended, and everything it owned is gone. If no server is reachable, the client decides this by its
+    /// own clock.
     SessionEnded(Arc<SessionEnd>),
-    /// The znode that stands for it is gone: it was released, or somebody deleted it.
+    /// The holder's znode no longer exists: it was released, or another client deleted it.
     Deleted,
 }
 

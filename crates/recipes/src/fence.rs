@@ -1,4 +1,4 @@
-//! Locks and the like while they are held, and protection against writes after they are lost.
+//! Held locks, and fencing of writes after a lock is lost.
 
 use std::future::Future;
 use std::ops::Deref;
@@ -11,11 +11,11 @@ use ostler_client::{Client, CreateOptions, ErrorCode, Multi, Version, WriteResul
 use crate::error::{Error, Lost};
 use crate::place::{Place, retried};
 
-/// Pause before a request is repeated that could not be answered.
+/// Delay before retrying a request that failed temporarily.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
-/// A lock, a lease or the leadership. It is held until this is dropped, [`release`](Self::release)d or lost. All
-/// methods of [`Fence`] are available too.
+/// A held lock, lease or leadership. It is held until this value is dropped, [`release`](Self::release)d or lost.
+/// Dereferences to [`Fence`].
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -40,7 +40,7 @@ impl Held {
         Held { fence, place }
     }
 
-    /// Releases it, and waits until that is done. Dropping does the same without waiting; so does dropping this future.
+    /// Releases the lock and waits for completion. Dropping this value, or this future, releases it without waiting.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -48,14 +48,14 @@ impl Held {
     ///
     /// let lock = Lock::new(&client, "/locks/report");
     /// lock.acquire().await?.release().await?;
-    /// // Without the wait, this could come before the release.
+    /// // Without the wait, this could run before the release.
     /// assert!(lock.try_acquire().await?.is_some());
     /// # Ok(()) });
     /// ```
     ///
     /// # Errors
-    /// [`Error::Client`] if a server refuses to remove the znode, which then stays until the session ends. Problems
-    /// that pass by themselves, such as a lost connection, are not errors here.
+    /// [`Error::Client`] if a server refuses to delete the znode, which then remains until the session ends. Transient
+    /// failures such as a connection loss are retried.
     pub async fn release(self) -> Result<(), Error> {
         Ok(self.place.remove().await?)
     }
@@ -88,20 +88,18 @@ impl Deref for Held {
     }
 }
 
-/// Proves that a lock or the like is held, and refuses writes when it is not. A copy of the fence does not hold the
-/// lock.
+/// A fencing handle for a lock, lease or leadership: writes through it are rejected once the lock is lost. A clone of
+/// the fence does not keep the lock held.
 ///
-/// A program cannot know at every instant that it still holds a lock. It may be suspended right after it has checked,
-/// and go on when its session has expired and another program has the lock. So the check belongs where the writes are
-/// carried out:
+/// A program can never be sure that it still holds a lock. It may be paused right after checking, and resume when its
+/// session has expired and another program has the lock. The check must therefore happen where the writes are applied:
 ///
-/// * Writes to ZooKeeper go through [`multi`](Self::multi). The server carries them out only if the lock is still held,
-///   in the same step.
-/// * Writes to other services carry the [`token`](Self::token). The service must remember the highest token it has seen
-///   and refuse lower ones. Then a late write cannot come after a write of the next holder. It can still come before
-///   the next holder's first write, and a service that does not compare tokens is not protected.
-/// * [`while_held`](Self::while_held) stops work soon after the lock is lost. That saves work but protects nothing by
-///   itself.
+/// * Write to ZooKeeper through [`multi`](Self::multi). The server atomically checks that the lock is still held.
+/// * Send the [`token`](Self::token) with writes to other services. The service must store the highest token it has
+///   seen and reject lower ones. A late write then cannot follow a write of the next holder. It can still precede the
+///   next holder's first write, and a service that does not compare tokens is not protected.
+/// * [`while_held`](Self::while_held) cancels work soon after the lock is lost. This avoids wasted work but gives no
+///   safety guarantee.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -138,9 +136,9 @@ impl Fence {
         self.is_lost.load(Ordering::Relaxed)
     }
 
-    /// The fencing token. It is greater than that of every earlier holder, because it is the zxid of the znode's
-    /// creation. So it also grows if the lock's own znode is deleted and created again. Leases of a semaphore are held
-    /// at the same time, and so are read locks: their tokens say nothing about an order between the holders.
+    /// Returns the fencing token: the zxid that created the holder's znode. It is greater than that of every earlier
+    /// holder, even if the lock's own znode was deleted and recreated. Semaphore leases and read locks are held
+    /// concurrently, so their tokens imply no order between the holders.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -156,7 +154,7 @@ impl Fence {
         self.token
     }
 
-    /// The path of the znode that stands for the lock or the like.
+    /// Returns the path of the holder's znode.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -168,15 +166,15 @@ impl Fence {
         &self.path
     }
 
-    /// A handle on the session that holds the lock. Its requests fail when that session has ended, even if there is a
-    /// successor. They check nothing else.
+    /// Returns a client pinned to the session that holds the lock. Its requests fail once that session has ended, even
+    /// if there is a successor. They do not check the lock itself.
     ///
     /// ```
     /// # ostler_doctest::trouble(async |client, trouble| {
     /// use ostler_client::CreateMode;
     ///
     /// let held = ostler_recipes::Lock::new(&client, "/locks/report").acquire().await?;
-    /// // This znode goes with the session, as the lock does.
+    /// // This znode is deleted with the session, like the lock.
     /// held.session().create("/busy", b"", CreateMode::Ephemeral).await?;
     /// # trouble.oversleep();
     /// // The session expires, and another one follows.
@@ -189,7 +187,7 @@ impl Fence {
         &self.session
     }
 
-    /// Starts a multi that is carried out only if the lock is still held.
+    /// Starts a multi that is applied only if the lock is still held.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -215,10 +213,10 @@ impl Fence {
         FencedMulti { fence: self, multi: self.session.multi().check(&self.path, Version::Any) }
     }
 
-    /// Waits until the lock is lost, and returns how.
+    /// Waits until the lock is lost and returns the cause.
     ///
-    /// Without a connection the lock counts as held until the session's timeout has passed by the client's own clock,
-    /// because no server gives it to others earlier. This needs
+    /// While disconnected, the lock counts as held until the session timeout has passed on the client's clock, because
+    /// no server grants it to others earlier. This requires
     /// [`Options::expire_by_clock`](ostler_client::Options::expire_by_clock), which is on by default.
     ///
     /// ```
@@ -227,7 +225,7 @@ impl Fence {
     /// use ostler_recipes::{Lock, Lost};
     ///
     /// let held = Lock::new(&client, "/locks/report").acquire().await?;
-    /// // For instance, an operator does not want to wait any longer.
+    /// // For instance, an operator releases the lock by force.
     /// client.delete(held.path(), Version::Any).await?;
     /// assert!(matches!(held.lost().await, Lost::Deleted));
     /// # Ok(()) });
@@ -247,7 +245,7 @@ impl Fence {
         loop {
             match retried(|| self.session.exists_and_watch(&self.path)).await {
                 Ok((Some(_), changed)) => {
-                    // The next look tells what has changed.
+                    // The next iteration reads the new state.
                     let _ = changed.await;
                 }
                 Ok((None, _)) => return Lost::Deleted,
@@ -274,7 +272,7 @@ impl Fence {
     /// [`Lost`]
     pub async fn while_held<T>(&self, work: impl Future<Output = T>) -> Result<T, Lost> {
         tokio::select! {
-            // Checked first, so that no work is done that is known to be too late.
+            // Poll the loss first, so that no work runs after it is known.
             biased;
             lost = self.lost() => Err(lost),
             done = work => Ok(done),
@@ -282,7 +280,7 @@ impl Fence {
     }
 }
 
-/// Writes that are carried out only if a lock or the like is still held: [`Fence::multi`].
+/// Writes that are applied only if the lock is still held. Created by [`Fence::multi`].
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -323,7 +321,7 @@ impl<'a> FencedMulti<'a> {
     ///
     /// client.ensure_path("/report").await?;
     /// let held = ostler_recipes::Lock::new(&client, "/locks/report").acquire().await?;
-    /// // The lock keeps others away, so any version will do.
+    /// // The lock excludes other writers, so any version will do.
     /// held.multi().set_data("/report", b"done", Version::Any).commit().await?;
     /// # Ok(()) });
     /// ```
@@ -395,7 +393,7 @@ impl<'a> FencedMulti<'a> {
                 Err(ClientError::Multi { index: index - 1, code, request }.into())
             }
             Err(ClientError::SessionEnded(end)) => Err(Lost::SessionEnded(end).into()),
-            // The reply was lost, and the server does not remember which operation of a long multi has failed.
+            // The reply was lost, and the server did not record which operation of a long multi failed.
             Err(error @ ClientError::Server { code: ErrorCode::NoNode, .. }) => {
                 match retried(|| self.fence.session.exists(&self.fence.path)).await {
                     Ok(None) => Err(Lost::Deleted.into()),

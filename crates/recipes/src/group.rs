@@ -1,4 +1,4 @@
-//! Groups, whose members are visible to all.
+//! Group membership.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,8 @@ use crate::error::Error;
 use crate::place::{join, retried};
 use crate::presence::Presence;
 
-/// The members of a group, or the instances of a service. Each exists as long as its program runs, and everybody can
-/// see them.
+/// The members of a group, or the instances of a service. A member exists as long as its program runs and is visible to
+/// all clients.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -33,7 +33,7 @@ pub struct Group {
 }
 
 impl Group {
-    /// The group at `path`, a znode that need not exist. Nothing is sent yet.
+    /// Creates a handle for the group at `path`. The znode need not exist. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -45,7 +45,7 @@ impl Group {
         Group { client: client.clone(), path: path.to_owned() }
     }
 
-    /// Becomes a member in the background, until the returned [`Presence`] is dropped. Names must be unique: while
+    /// Joins the group in the background, until the returned [`Presence`] is dropped. Names must be unique: while
     /// another member has this name, the new one waits.
     ///
     /// ```
@@ -69,7 +69,7 @@ impl Group {
         Presence::new(&self.client, &join(&self.path, name), data)
     }
 
-    /// Names and data of all members. Data that this client may not read are empty.
+    /// Returns the names and data of all members. Data that this client may not read is returned empty.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -95,7 +95,7 @@ impl Group {
         Ok(members.into_iter().map(|member| (name(&member.path), member.data)).collect())
     }
 
-    /// A cache that follows the members. It also contains the group's own znode.
+    /// Returns a cache that tracks the members. It also contains the group's own znode.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {

@@ -10,7 +10,7 @@
 //! // "zk1:2181,zk2:2181,zk3:2181", for instance.
 //! let client = Client::connect(servers).await?;
 //! let held = Lock::new(&client, "/locks/report").acquire().await?;
-//! // Carried out only if the lock is still held.
+//! // Applied only if the lock is still held.
 //! held.multi().set_data("/report", b"done", Version::Any).commit().await?;
 //! held.release().await?;
 //! # Ok(()) });
@@ -21,32 +21,32 @@
 //! | let one program at a time do something | [`Lock`] |
 //! | let many programs read, or one write | [`ReadWriteLock`] |
 //! | let a limited number of programs work at a time | [`Semaphore`] |
-//! | have one leader, and others ready to follow it | [`Election`] |
-//! | know the members of a group | [`Group`] |
+//! | have one leader, and others ready to take over | [`Election`] |
+//! | track the members of a group | [`Group`] |
 //! | keep an ephemeral znode in place | [`Presence`] |
 //! | find the instances of services | [`Services`] |
 //! | start or finish together | [`Barrier`], [`DoubleBarrier`] |
 //! | hand out work to free workers | [`Queue`] |
 //! | keep a copy of a subtree up to date | [`Cache`] |
-//! | count together | [`Counter`] |
+//! | share a counter | [`Counter`] |
 //!
-//! # What to know
+//! # Guarantees and limits
 //!
-//! **A lock can be lost**, with its session or because somebody deletes its znode; so can a lease or the leadership. A
-//! recipe gives its holder a [`Held`], which reports the loss: [`Fence::lost`], [`Fence::while_held`]. That alone does
-//! not keep two holders from writing at once. [`Fence`] explains what does.
+//! **A lock can be lost**, when its session ends or another client deletes its znode. The same applies to leases and
+//! leadership. The holder gets a [`Held`], which reports the loss: [`Fence::lost`], [`Fence::while_held`]. That alone
+//! does not prevent two holders from writing at once; see [`Fence`] for the protection that does.
 //!
-//! **Dropping is releasing.** Every future that waits can be dropped, with `tokio::time::timeout` or `select!`. It
-//! leaves neither a znode that others would wait for, nor a watch, even without a connection. A lost connection does
-//! not end the wait.
+//! **Dropping releases.** Every waiting future can be cancelled, for example by `tokio::time::timeout` or `select!`. It
+//! leaves behind neither a watch nor a znode that others would wait for, even while disconnected. A connection loss
+//! does not interrupt the wait.
 //!
-//! **No herds.** Each contender watches one other, and a release wakes only those contenders that can go on.
+//! **No herd effect.** Each contender watches one other, and a release wakes only the contenders that can proceed.
 //!
-//! **Access is up to the client.** Recipes create their znodes, parents included, with the client's default ACL.
-//! [`Client::with_default_acl`](ostler_client::Client::with_default_acl) keeps strangers out.
+//! **Access control comes from the client.** Recipes create their znodes, including parents, with the client's default
+//! ACL. Use [`Client::with_default_acl`](ostler_client::Client::with_default_acl) to restrict access.
 //!
-//! **Other programs can take part** in the same locks and elections, with the recipes of Apache Curator or kazoo; see
-//! [`Layout`].
+//! **Interoperability.** Programs that use the recipes of Apache Curator or kazoo can share the same locks and
+//! elections; see [`Layout`].
 
 #![warn(missing_docs)]
 

@@ -1,4 +1,4 @@
-//! Locks: one for a single holder, and one for many readers or a single writer.
+//! An exclusive lock and a read-write lock.
 
 use ostler_client::Client;
 
@@ -6,7 +6,7 @@ use crate::contend::{Contender, Contest, Layout};
 use crate::error::Error;
 use crate::fence::Held;
 
-/// A lock with one holder at a time, in the order of asking.
+/// A fair, exclusive lock: contenders acquire it in request order.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -31,7 +31,7 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// The lock at `path`, a znode that need not exist. Nothing is sent yet.
+    /// Creates a handle for the lock at `path`. The znode need not exist. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -47,7 +47,7 @@ impl Lock {
         Lock { contest: Contest::new(client, path, "lock-") }
     }
 
-    /// Uses other names for the znodes than Curator, so that programs with other recipes can take part.
+    /// Sets the znode naming scheme, to interoperate with libraries other than Curator.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -81,10 +81,10 @@ impl Lock {
         self
     }
 
-    /// Waits for the lock. Dropping the future gives up and leaves nothing behind.
+    /// Waits for the lock. Dropping the future cancels the attempt and removes its znode.
     ///
     /// If the session ends meanwhile and [`Options::successor`](ostler_client::Options::successor) is set, the wait
-    /// goes on in the next session, behind the contenders that are there by then.
+    /// continues in the next session, at the back of the queue.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -95,7 +95,7 @@ impl Lock {
     ///
     /// let lock = Lock::new(&client, "/locks/report");
     /// let held = lock.acquire().await?;
-    /// // A contender that gives up is not in the way of others.
+    /// // A contender that gives up does not block others.
     /// assert!(timeout(Duration::from_millis(50), lock.acquire()).await.is_err());
     /// held.release().await?;
     /// lock.acquire().await?;
@@ -108,7 +108,7 @@ impl Lock {
         Ok(self.contest.win().await?)
     }
 
-    /// Takes the lock if nobody holds it or waits for it.
+    /// Acquires the lock if it has no holder and no waiting contender.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -146,8 +146,8 @@ impl Lock {
     }
 }
 
-/// A lock that many can hold to read, or one to write, in the order of asking. Readers that come after a waiting writer
-/// wait for it.
+/// A fair read-write lock, held by many readers or one writer in request order. Readers that arrive after a waiting
+/// writer wait for it.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -158,7 +158,7 @@ impl Lock {
 /// # Ok(()) });
 /// ```
 ///
-/// The lock is not re-entrant: a reader that asks to write waits for itself.
+/// The lock is not re-entrant: a reader that requests the write lock deadlocks.
 #[derive(Clone, Debug)]
 pub struct ReadWriteLock {
     read: Contest,
@@ -166,7 +166,7 @@ pub struct ReadWriteLock {
 }
 
 impl ReadWriteLock {
-    /// The lock at `path`, a znode that need not exist. Nothing is sent yet.
+    /// Creates a handle for the lock at `path`. The znode need not exist. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -184,7 +184,7 @@ impl ReadWriteLock {
         }
     }
 
-    /// Uses other names for the znodes than Curator, so that programs with other recipes can take part.
+    /// Sets the znode naming scheme, to interoperate with libraries other than Curator.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -220,7 +220,7 @@ impl ReadWriteLock {
         self
     }
 
-    /// Waits until no earlier contender holds the lock to write, or waits to. Otherwise like [`Lock::acquire`].
+    /// Acquires the read lock, waiting for all earlier writers. Otherwise like [`Lock::acquire`].
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -237,7 +237,7 @@ impl ReadWriteLock {
         Ok(self.read.win().await?)
     }
 
-    /// Waits until no earlier contender holds the lock or waits for it. Otherwise like [`Lock::acquire`].
+    /// Acquires the write lock, waiting for all earlier contenders. Otherwise like [`Lock::acquire`].
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -256,7 +256,7 @@ impl ReadWriteLock {
         Ok(self.write.win().await?)
     }
 
-    /// Takes the lock to read, if nobody holds it to write or waits to.
+    /// Acquires the read lock if no writer holds the lock or waits for it.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -276,7 +276,7 @@ impl ReadWriteLock {
         Ok(self.read.try_win().await?)
     }
 
-    /// Takes the lock to write, if nobody holds it or waits for it.
+    /// Acquires the write lock if the lock has no holder and no waiting contender.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {

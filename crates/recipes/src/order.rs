@@ -1,6 +1,6 @@
-//! The order of contenders: whose turn it is, and which contender the others watch. There is no I/O here.
+//! Orders contenders by sequence number and selects the predecessor that each one watches. No I/O.
 
-/// What a contender wants. Shared claims can be granted together, an exclusive one only alone.
+/// The access that a contender requests. Shared claims can be granted together, an exclusive one only alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Claim {
     Shared,
@@ -37,8 +37,8 @@ impl<'a> Contender<'a> {
         })
     }
 
-    /// How many numbers this contender comes after `other`; negative if it comes before. After 2^31-1 numbers go on at
-    /// -2^31. The result is right as long as the oldest contender is at most 2^31 creations old.
+    /// Returns the sequence distance from `other` to this contender; negative if this one is earlier. Sequence numbers
+    /// wrap from 2^31-1 to -2^31. The result is correct as long as the oldest contender is at most 2^31 creations old.
     fn after(&self, other: &Contender<'_>) -> i32 {
         self.number.wrapping_sub(other.number)
     }
@@ -47,14 +47,14 @@ impl<'a> Contender<'a> {
 /// The position of a contender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Turn<'a> {
-    /// It has to wait for nobody.
+    /// No earlier contender blocks this one.
     Now,
-    /// It has to wait for this contender alone. Nobody who comes later can get before it.
+    /// Only the named contender blocks this one. Later contenders cannot overtake.
     Next(&'a str),
-    /// It has to wait at least until this contender has left. Of those it has to wait for, this is the last, so
-    /// watching it alone wakes the contender once, unless this one gives up early.
+    /// Several contenders block this one, and the named one is the last of them. Watching only that one causes a single
+    /// wakeup, unless it withdraws early.
     After(&'a str),
-    /// Its znode does not exist.
+    /// The contender's znode does not exist.
     Gone,
 }
 
@@ -145,9 +145,9 @@ mod tests {
     }
 
     proptest! {
-        /// Contenders leave in random order. One of the rest always has the turn, an exclusive claim never has it
-        /// together with others, and only readers watch the same contender. After its end a contender has the turn if
-        /// it has waited for that one alone.
+        /// Contenders leave in random order. One of the rest is always granted, an exclusive claim is never granted
+        /// together with others, and only readers watch the same contender. A contender with a single predecessor is
+        /// granted when that one leaves.
         #[test]
         fn somebody_has_the_turn_and_exclusive_claims_never_share_it(
             claims in prop::collection::vec(any::<bool>(), 1..20),

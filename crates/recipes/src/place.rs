@@ -1,5 +1,5 @@
-//! An ephemeral znode with a unique name, which stands for a place in a lock, an election or the like. It is found
-//! again if the connection was lost during its creation, and it is never left behind.
+//! A uniquely named ephemeral znode that represents a contender in a lock, election or similar recipe. It is recovered
+//! if the connection is lost during its creation, and is never leaked.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -13,12 +13,12 @@ use crate::contend::Layout;
 use crate::error::cancelled;
 use crate::fence::PAUSE;
 
-/// An ephemeral znode of this program. Dropping this removes it.
+/// An ephemeral znode owned by this program. Dropping the value deletes the znode.
 #[derive(Debug)]
 pub(crate) struct Place {
     /// `None` once its removal has begun.
     entry: Option<Entry>,
-    /// Of the znode, if somebody wanted to know whether it stays.
+    /// Watch on the znode, if the caller set one to detect its deletion.
     watch: Option<OneshotWatch>,
     /// Runs the removal, even if this is dropped outside the runtime.
     runtime: Handle,
@@ -29,12 +29,12 @@ struct Entry {
     /// Pinned to the session that owns the znode.
     session: Client,
     parent: String,
-    /// The unique beginning of the znode's name.
+    /// The unique prefix of the znode's name.
     stem: String,
     /// The whole name, once it is known.
     name: String,
     created_by: i64,
-    /// Whether there may be further znodes with this stem, or one although none is known.
+    /// Set if znodes with this prefix may exist whose names are unknown.
     is_in_doubt: bool,
 }
 
@@ -55,7 +55,7 @@ impl Place {
             stem,
             name: String::new(),
             created_by: 0,
-            // Until the answer is there. If this future is dropped before, the removal looks for the znode.
+            // In doubt until the reply arrives. If this future is dropped earlier, the removal searches for the znode.
             is_in_doubt: true,
         };
         let mut place = Place { entry: Some(entry.clone()), watch: None, runtime: Handle::current() };
@@ -95,7 +95,7 @@ impl Place {
     }
 
     fn entry(&self) -> &Entry {
-        self.entry.as_ref().expect("it is only taken by what consumes the place")
+        self.entry.as_ref().expect("the entry is taken only when self is consumed")
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -115,25 +115,25 @@ impl Place {
         self.entry().created_by
     }
 
-    /// Whether `name` comes from an earlier attempt to create this place, whose answer was lost.
+    /// Whether `name` is a duplicate from an earlier create attempt whose reply was lost.
     pub(crate) fn is_double(&self, name: &str) -> bool {
         name != self.name() && name.starts_with(&self.entry().stem)
     }
 
-    /// Watches the znode with what `exists_and_watch` has answered.
+    /// Stores the watch from the result of `exists_and_watch`.
     pub(crate) fn watch(&mut self, answer: Result<(Option<Stat>, OneshotWatch), Error>) {
         self.watch = answer.ok().and_then(|(stat, watch)| stat.map(|_| watch));
     }
 
-    /// Whether the znode is watched, and no event has come.
+    /// Whether the znode is watched and the watch has not fired.
     pub(crate) async fn is_untouched(&mut self) -> bool {
         let Some(watch) = &mut self.watch else { return false };
         let look = poll_fn(|context| Poll::Ready(Pin::new(&mut *watch).poll(context).is_pending()));
-        // Otherwise tokio hides the event now and then, to give other tasks a turn.
+        // Otherwise tokio's cooperative scheduling may report a fired watch as pending.
         tokio::task::coop::unconstrained(look).await
     }
 
-    /// Removes the znode. The removal goes on if this future is dropped.
+    /// Deletes the znode. The deletion continues if this future is dropped.
     pub(crate) async fn remove(mut self) -> Result<(), Error> {
         let Some(entry) = self.entry.take() else { return Ok(()) };
         let removal = entry.remove(self.watch.take());
@@ -174,7 +174,7 @@ impl Entry {
         }
     }
 
-    /// Looks for the znode after an attempt whose answer was lost.
+    /// Searches for the znode after a create attempt whose reply was lost.
     async fn find(&self) -> Result<Option<Entry>, Error> {
         for name in self.names().await? {
             if let Some(stat) = retried(|| self.session.exists(&self.path(&name))).await? {
@@ -184,8 +184,8 @@ impl Entry {
         Ok(None)
     }
 
-    /// Removes all znodes with this stem, however long it takes. The end of the session removes them too. To drop the
-    /// watch before would take a request.
+    /// Deletes all znodes with this prefix, retrying until it succeeds or the session ends, which deletes them too.
+    /// Holds the watch until then, because dropping it earlier would cost a request.
     async fn remove(self, _watch: Option<OneshotWatch>) -> Result<(), Error> {
         loop {
             let names = match self.is_in_doubt {
@@ -217,22 +217,22 @@ impl Entry {
     }
 }
 
-/// Whether a request has failed only because its connection did. If it is repeated, it goes to the next connection, or
-/// its error says that there will be none.
+/// Whether a request failed only because of a connection loss. A retry goes to the next connection, or fails with an
+/// error that no connection will follow.
 pub(crate) fn is_connection_loss(error: &Error) -> bool {
     match error {
         Error::OutcomeUnknown { .. } | Error::ReplyForgotten { .. } => true,
-        // The client is closed for good.
+        // `ClosedHere` means that the client is closed permanently.
         Error::NotSent { cause, .. } => !matches!(cause, LossCause::ClosedHere),
         _ => false,
     }
 }
 
-/// A read that breaks every connection must fail in the end.
+/// Retry limit, so that a read that breaks every connection eventually fails.
 const READ_ATTEMPTS: usize = 8;
 
-/// Sends a read at once, and again whenever its reply is lost. The client does not repeat a read that a later write has overtaken, and on a
-/// shared session any task may have sent such a write. The recipes do not depend on that order.
+/// Sends a read immediately and retries whenever its reply is lost. The client does not retry a read that a later write
+/// has overtaken, and on a shared session any task may have sent such a write. The recipes do not depend on that order.
 pub(crate) fn retried<T, F: Future<Output = Result<T, Error>>>(
     send: impl Fn() -> F,
 ) -> impl Future<Output = Result<T, Error>> {
@@ -253,19 +253,19 @@ fn is_there(error: &Error) -> bool {
     matches!(error, Error::Server { code: ErrorCode::NodeExists, .. })
 }
 
-/// Whether a request was refused only for now.
+/// Whether a request was rejected only temporarily.
 pub(crate) fn is_passing(error: &Error) -> bool {
     match error {
         Error::Busy { .. } => true,
-        // The client leaves a server without a majority as soon as it finds a better one.
+        // The client leaves a server without a quorum as soon as it finds a writable one.
         Error::Server { code: ErrorCode::ThrottledOp | ErrorCode::NotReadOnly, .. } => true,
         _ => false,
     }
 }
 
-/// Creates the parent of a recipe's znodes, and everything missing above it. In Curator's layouts it is a container, as
-/// in Curator, which is deleted when it has not been used for a while. kazoo's objects check only once whether it
-/// exists, so there it is persistent.
+/// Creates the parent of a recipe's znodes and any missing ancestors. In Curator's layouts the parent is a container,
+/// which is deleted after a period without use. In kazoo's it is persistent, because kazoo's objects check its
+/// existence only once.
 pub(crate) async fn create_parent(session: &Client, layout: Layout, path: &str) -> Result<(), Error> {
     // The root is missing only if a chroot is.
     if layout == Layout::Kazoo || path == "/" {

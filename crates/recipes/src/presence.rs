@@ -8,9 +8,9 @@ use crate::error::{Error, cancelled};
 use crate::fence::{Fence, PAUSE};
 use crate::place::{create_above, is_connection_loss, is_passing, retried};
 
-/// An ephemeral znode at a fixed path that exists as long as this value does. It is created again if somebody deletes
-/// it, and in the next session if [`Options::successor`](ostler_client::Options::successor) is set. It is good for the
-/// address of a service, for instance.
+/// An ephemeral znode at a fixed path that exists as long as this value does. It is recreated if another client deletes
+/// it, and in the next session if [`Options::successor`](ostler_client::Options::successor) is set. A typical use is to
+/// publish the address of a service.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -58,11 +58,11 @@ pub struct Presence {
 /// ```
 #[derive(Clone, Debug)]
 pub enum Announced {
-    /// The znode does not exist, or no longer.
+    /// The znode does not currently exist.
     No,
     /// The znode exists.
     Yes(Fence),
-    /// The znode will not exist again: there will be no further session, or a server refuses it.
+    /// The znode will not be recreated: there will be no further session, or a server rejected the request.
     Over(Error),
 }
 
@@ -115,7 +115,7 @@ impl Presence {
     /// let mut presence = Presence::new(&client, "/here", "idle");
     /// presence.announced().await?;
     /// presence.set_data("busy");
-    /// // Others who follow the znode see this soon.
+    /// // Clients that watch the znode see this soon.
     /// let mut cache = Cache::node(&client, "/here").await?;
     /// while cache.get("/here").is_none_or(|node| node.data != b"busy") {
     ///     cache.next().await?;
@@ -153,7 +153,7 @@ impl Presence {
         }
     }
 
-    /// The state, now and whenever it changes.
+    /// Returns a receiver for the current state and its changes.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -188,7 +188,7 @@ impl Presence {
     }
 }
 
-/// Keeps the znode in existence.
+/// The background task that creates, updates and recreates the znode.
 struct Keeper {
     client: Client,
     path: String,
@@ -200,12 +200,12 @@ struct Keeper {
     created: Created,
 }
 
-/// Whether the last session has created the znode. The owner alone does not tell: other parts of this program may use
-/// the same session and want the same path.
+/// Whether this task created the znode in the last session. The ephemeral owner is not enough to decide that: other
+/// parts of the program may use the same session and path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Created {
     No,
-    /// The attempt is under way, or its answer was lost.
+    /// The create request is in flight, or its reply was lost.
     Perhaps,
     /// It was created by the transaction with this zxid.
     By(i64),
@@ -244,7 +244,7 @@ impl Keeper {
         }
     }
 
-    /// Creates the znode and looks after it until it is gone.
+    /// Creates the znode and keeps its data current until it is deleted.
     async fn keep_in(&mut self, session: &Client) -> Result<(), ClientError> {
         let data = self.wanted.borrow_and_update().clone();
         // If this future is dropped, the znode may still be created.
@@ -322,7 +322,7 @@ impl Keeper {
     async fn try_remove(&self, session: &Client) -> Result<(), ClientError> {
         match self.created {
             Created::No => return Ok(()),
-            // The creation may still be on its way.
+            // The create request may still be in flight.
             Created::Perhaps => session.sync(&self.path).await?,
             Created::By(_) => {}
         }

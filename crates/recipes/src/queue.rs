@@ -1,4 +1,4 @@
-//! A queue of work. An entry that its consumer does not finish goes to the next one.
+//! A work queue. An entry that its consumer does not finish is redelivered.
 
 use std::collections::BTreeSet;
 
@@ -24,11 +24,11 @@ use crate::place::{create_parent, is_connection_loss, is_passing, join, retried,
 /// # Ok(()) });
 /// ```
 ///
-/// If a consumer dies or drops its entry, the next consumer gets it. So an entry may be worked on twice, but is never
-/// forgotten. kazoo's `LockingQueue` can take part.
+/// If a consumer crashes or drops its entry, the next consumer receives it. Delivery is at least once: an entry may be
+/// processed twice but is never lost. Compatible with kazoo's `LockingQueue`.
 ///
-/// ZooKeeper is not a message broker: all entries are in the memory of every server, and each costs several writes.
-/// Some thousands at a time are fine.
+/// ZooKeeper is not a message broker: every server keeps all entries in memory, and each entry costs several writes. A
+/// few thousand entries at a time are fine.
 #[derive(Clone, Debug)]
 pub struct Queue {
     /// The lock whose holder may take the next free entry. The other consumers need not watch the entries.
@@ -40,7 +40,7 @@ pub struct Queue {
 const PRIORITY: u16 = 100;
 
 impl Queue {
-    /// The queue at `path`, a znode that need not exist. Nothing is sent yet.
+    /// Creates a handle for the queue at `path`. The znode need not exist. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -51,7 +51,7 @@ impl Queue {
         Queue { gate: Contest::new(client, &join(path, "takers"), "lock-"), path: path.to_owned() }
     }
 
-    /// Adds an entry behind the others.
+    /// Appends an entry to the queue.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -63,14 +63,14 @@ impl Queue {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Client`]. If that is [`OutcomeUnknown`](ClientError::OutcomeUnknown), the connection was lost, with
-    /// servers of Ostler the session too, and the entry may or may not be in the queue. Put it again if twice is better
-    /// than never.
+    /// [`Error::Client`]. With [`OutcomeUnknown`](ClientError::OutcomeUnknown), the connection was lost (on Ostler
+    /// servers, the session too) and the entry may or may not be in the queue. Retry if a duplicate is better than a
+    /// lost entry.
     pub async fn put(&self, data: &[u8]) -> Result<(), Error> {
         self.put_with_priority(data, PRIORITY).await
     }
 
-    /// Adds an entry with a priority from 0 to 999. Lower numbers come first, and entries of equal priority in their
+    /// Adds an entry with a priority from 0 to 999. Lower numbers are delivered first, equal priorities in insertion
     /// order. [`put`](Self::put) uses 100.
     ///
     /// ```
@@ -141,7 +141,7 @@ impl Queue {
                 continue;
             }
             tokio::select! {
-                // The next look tells what has changed.
+                // The next iteration reads the new state.
                 _ = entries_changed => {}
                 _ = taken_changed => {}
                 end = session.session_ended() => return Err(ClientError::SessionEnded(end).into()),
@@ -290,7 +290,8 @@ impl Entry {
         &self.data
     }
 
-    /// A handle on the session that owns the entry. Its writes are refused once another consumer may have the entry.
+    /// Returns a client pinned to the session that owns the entry. Its writes are rejected once another consumer may
+    /// have the entry.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -308,7 +309,7 @@ impl Entry {
         &self.claim.session
     }
 
-    /// Removes the entry from the queue, so that nobody gets it again.
+    /// Removes the entry from the queue, so that it is not delivered again.
     ///
     /// ```
     /// # ostler_doctest::trouble(async |client, trouble| {
@@ -348,7 +349,7 @@ impl Entry {
     }
 }
 
-/// The ephemeral znode that says which consumer has an entry. Dropping this removes it, if it is ours.
+/// The ephemeral znode that records which consumer owns an entry. Dropping the value deletes the znode if it is ours.
 #[derive(Debug)]
 struct Claim {
     /// Pinned to the session that owns the znode.
@@ -395,7 +396,7 @@ impl Drop for Claim {
                     Err(error) if is_connection_loss(&error) => {}
                     Err(error) if is_passing(&error) => tokio::time::sleep(PAUSE).await,
                     Err(error) => {
-                        return tracing::warn!(path, %error, "cannot give back an entry: it stays taken until the session ends");
+                        return tracing::warn!(path, %error, "cannot release a queue entry: it stays taken until the session ends");
                     }
                 }
             }

@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::fence::{Fence, Held};
 use crate::place::{Place, create_above, is_connection_loss, join, retried};
 
-/// A limited number of leases, given in the order of asking.
+/// A fair counting semaphore: grants a limited number of leases in request order.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -19,8 +19,8 @@ use crate::place::{Place, create_above, is_connection_loss, join, retried};
 /// # Ok(()) });
 /// ```
 ///
-/// All programs must use the same limit. To get a lease, a program first takes a lock and then waits until there are
-/// fewer leases than the limit. So a returned lease wakes one program, however many wait.
+/// All programs must use the same limit. A program first acquires an internal lock, then waits until there are fewer
+/// leases than the limit. Releasing a lease therefore wakes only one program, however many are waiting.
 #[derive(Clone, Debug)]
 pub struct Semaphore {
     /// The lock whose holder may take the next free lease.
@@ -30,7 +30,7 @@ pub struct Semaphore {
 }
 
 impl Semaphore {
-    /// The semaphore at `path`, a znode that need not exist. Nothing is sent yet.
+    /// Creates a handle for the semaphore at `path`. The znode need not exist. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -46,7 +46,7 @@ impl Semaphore {
         Semaphore { gate, path: path.to_owned(), limit }
     }
 
-    /// Uses other znodes than Curator's `InterProcessSemaphoreV2`, so that programs with other recipes can take part.
+    /// Sets the znode layout, to interoperate with recipes other than Curator's `InterProcessSemaphoreV2`.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -83,7 +83,7 @@ impl Semaphore {
         self
     }
 
-    /// Waits for a lease. Dropping the future gives up and leaves nothing behind.
+    /// Waits for a lease. Dropping the future cancels the attempt and removes its znodes.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -110,14 +110,14 @@ impl Semaphore {
             };
             match lease.await {
                 Ok(Some(lease)) => return Ok(lease),
-                // Start again, behind the others or in the next session if there is one.
+                // Retry at the back of the queue, in the successor session if necessary.
                 Ok(None) | Err(Error::Client(ClientError::SessionEnded(_))) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Takes a lease if one is free and nobody waits for it.
+    /// Acquires a lease if one is free and no other program is waiting.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -185,7 +185,7 @@ impl Semaphore {
                 return Ok(None);
             }
             tokio::select! {
-                // The next look tells what has changed.
+                // The next iteration reads the new state.
                 _ = changed => {}
                 end = session.session_ended() => return Err(ClientError::SessionEnded(end).into()),
             }
@@ -196,13 +196,12 @@ impl Semaphore {
         };
         let stem = self.gate.layout.stem(session, marker);
         let lease = Place::take(session, self.gate.layout, &leases, stem, &self.gate.data, mode).await?;
-        // If somebody has deleted the gate's znode, another program may have counted the leases before this one
-        // existed.
+        // If the gate's znode was deleted, another program may have counted the leases before this one existed.
         let has_gate = retried(|| session.exists(gate.path())).await?.is_some();
         Ok(has_gate.then(|| Held::new(lease)))
     }
 
-    /// kazoo's programs compare their limits with the one in the znode, so this does too.
+    /// Checks the limit against the one stored in the znode, as kazoo does.
     async fn agree(&self, session: &Client) -> Result<(), Error> {
         let asked = self.limit;
         loop {
@@ -211,7 +210,7 @@ impl Semaphore {
                     let there = std::str::from_utf8(&data).ok().and_then(|text| text.parse().ok());
                     return match there {
                         Some(there) if there != asked => Err(Error::Limit { asked, there }),
-                        // kazoo takes data that are not a number for something else, and ignores them.
+                        // kazoo ignores data that is not a number.
                         Some(_) | None => Ok(()),
                     };
                 }

@@ -1,4 +1,4 @@
-//! Services, and the addresses of their instances.
+//! Service discovery.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,7 +10,7 @@ use crate::group::Group;
 use crate::place::join;
 use crate::presence::Presence;
 
-/// Services by name, with the addresses of their instances.
+/// A registry of named services and the addresses of their instances.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -43,7 +43,7 @@ pub struct Services {
 /// instance.payload = "eu-west".into();
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-// Curator's type for an instance that goes with its session. Instances of Curator's other types are read as this one.
+// Curator's type for an instance that is deleted with its session. Curator's other types are read as this one.
 #[serde(tag = "serviceType", rename = "DYNAMIC", rename_all = "camelCase", default)]
 pub struct Instance {
     /// The service's name.
@@ -52,19 +52,19 @@ pub struct Instance {
     pub id: String,
     /// A host's name or address.
     pub address: Option<String>,
-    /// Its port.
+    /// The instance's port.
     pub port: Option<u16>,
-    /// Its port for TLS.
+    /// The instance's TLS port.
     pub ssl_port: Option<u16>,
     /// Any further information. Curator's programs expect the class of a Java object in `@class`.
     pub payload: serde_json::Value,
-    /// When it was registered, in milliseconds since 1970.
+    /// Registration time, in milliseconds since the Unix epoch.
     #[serde(rename = "registrationTimeUTC")]
     pub registration_time_ms: u64,
 }
 
 impl Instance {
-    /// An instance that listens at a port.
+    /// Creates an instance that listens on `address` and `port`.
     ///
     /// ```
     /// let instance = ostler_recipes::Instance::new("web", "host-1", "10.0.0.1", 8080);
@@ -82,8 +82,8 @@ impl Instance {
         }
     }
 
-    /// Reads an instance from a znode's data, for programs that follow a service with a [`Cache`](crate::Cache). `None`
-    /// if the data are something else.
+    /// Parses an instance from a znode's data, for programs that track a service with a [`Cache`](crate::Cache).
+    /// Returns `None` if the data is not an instance.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -105,7 +105,7 @@ impl Instance {
 }
 
 impl Services {
-    /// The services below `path`, a znode that need not exist. Nothing is sent yet.
+    /// Creates a handle for the services below `path`. The znode need not exist. Sends no request.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -138,7 +138,7 @@ impl Services {
             registration_time_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
             ..instance.clone()
         };
-        let data = serde_json::to_vec(&instance).expect("its keys are strings, and nothing in it can refuse");
+        let data = serde_json::to_vec(&instance).expect("serialization cannot fail: all keys are strings");
         self.service(&instance.name).join(&instance.id, data)
     }
 
@@ -162,7 +162,7 @@ impl Services {
         Ok(members.values().filter_map(|data| Instance::from_data(data)).collect())
     }
 
-    /// The instances of a service as a group, for instance to follow them.
+    /// Returns the instances of a service as a group, for example to watch them.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {

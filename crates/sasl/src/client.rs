@@ -1,4 +1,4 @@
-//! The client's side of a login, whatever the mechanism.
+//! Client side of a SASL login, independent of the mechanism.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::gssapi;
 use crate::jaas::Section;
 use crate::{Failure, SectionError};
 
-/// With what a client logs in.
+/// Credentials that a client logs in with.
 #[derive(Clone, Debug)]
 pub struct Credentials(Kind);
 
@@ -19,18 +19,18 @@ enum Kind {
     Gssapi(Arc<gssapi::client::Login>),
 }
 
-/// What to do with the server's answer to a token.
+/// The client's next action after a reply from the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientStep {
-    /// Send this token, which may be empty but not null, and wait for the answer.
+    /// Send this token, which may be empty but not null, and wait for the reply.
     Send(Vec<u8>),
-    /// The connection is logged in.
+    /// The login succeeded.
     Done,
-    /// It is not.
+    /// The login failed.
     Failed(Failure),
 }
 
-/// The login of one connection.
+/// Client-side login state of one connection.
 #[derive(Debug)]
 pub struct ClientSession(Exchange);
 
@@ -43,12 +43,12 @@ enum Exchange {
 }
 
 impl Credentials {
-    /// A name and its password in the JAAS file of the server.
+    /// Creates credentials from a user name and password listed in the server's JAAS file.
     pub fn password(user: &str, password: &str) -> Credentials {
         Credentials(Kind::DigestMd5(Arc::new(Login { user: user.to_owned(), password: password.to_owned() })))
     }
 
-    /// What a section of a JAAS file has for a client, usually `Client`.
+    /// Reads the credentials from a section of a JAAS file, usually `Client`.
     pub fn of_client(section: &Section) -> Result<Credentials, SectionError> {
         if section.kerberos().is_some() {
             return Credentials::kerberos(section);
@@ -72,8 +72,8 @@ impl Credentials {
 }
 
 impl ClientSession {
-    /// The login of a new connection to `host`. Only Kerberos wants to know it: as a name, not an address, or as a whole principal
-    /// such as `zookeeper/host.example.com@EXAMPLE.COM`.
+    /// Starts the login of a new connection to `host`. Only Kerberos uses `host`, which must be a host name (not an
+    /// address) or a full principal such as `zookeeper/host.example.com@EXAMPLE.COM`.
     #[cfg_attr(not(feature = "gssapi"), allow(unused_variables))]
     pub fn new(credentials: &Credentials, host: &str, nonce: Nonce) -> ClientSession {
         ClientSession(match &credentials.0 {
@@ -85,8 +85,8 @@ impl ClientSession {
         })
     }
 
-    /// Takes the token in the server's answer, an empty one for null. Call it first with an empty token, which gives the token
-    /// to begin with.
+    /// Processes the token from the server's reply; pass an empty token for null. The first call takes an empty token
+    /// and returns the initial token to send.
     pub fn step(&mut self, token: &[u8]) -> ClientStep {
         let step = match &mut self.0 {
             Exchange::DigestMd5(exchange) => exchange.step(token),

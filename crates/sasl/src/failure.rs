@@ -1,73 +1,73 @@
-//! Why a login fails.
+//! Login errors.
 
-/// Why a login failed, for the log or the user of the side that noticed. The other side learns only that it failed.
+/// The cause of a failed login, for the local log or user. The peer is only notified that the login failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Failure {
-    /// Nobody of that name may log in.
-    #[error("there is no user {} in the JAAS file of the server", shown(.user))]
+    /// The user does not exist.
+    #[error("user {} not found in the JAAS file of the server", shown(.user))]
     UnknownUser {
-        /// As the client wrote it: any text.
+        /// User name as sent by the client; untrusted text.
         user: String,
     },
-    /// The client used another password than the server has.
-    #[error("user {} has another password", shown(.user))]
+    /// The password is wrong.
+    #[error("wrong password for user {}", shown(.user))]
     WrongPassword { user: String },
-    /// The client answered another challenge than its own: somebody plays back what he has heard.
-    #[error("the login of user {} answers an earlier challenge, and a login cannot be repeated", shown(.user))]
+    /// The response is for a different challenge, which indicates a replayed login.
+    #[error("replayed login of user {} rejected: it responds to an earlier challenge", shown(.user))]
     Repeated {
-        /// The user, as the client wrote it.
+        /// User name as sent by the client.
         user: String,
     },
-    /// The client wants to log in to something that is not ZooKeeper.
+    /// The client named a service other than ZooKeeper.
     #[error(
-        "user {} logs in to another service: the client needs the service name 'zookeeper' and the host and realm 'zk-sasl-md5'",
+        "wrong service in the login of user {}: the client must use the service name 'zookeeper' and the host and realm 'zk-sasl-md5'",
         shown(.user)
     )]
     OtherService {
-        /// The user, as the client wrote it.
+        /// User name as sent by the client.
         user: String,
     },
-    /// The client begins in the way of another mechanism than the server's.
-    #[error("the client does not use {mechanism}, which the JAAS file of the server asks for")]
+    /// The client's first token belongs to a different mechanism than the server's.
+    #[error("the client does not use {mechanism}, which the JAAS file of the server requires")]
     OtherMechanism {
-        /// The server's.
+        /// The server's mechanism.
         mechanism: &'static str,
     },
-    /// Kerberos does not let the client in.
-    #[error("Kerberos refuses the login: {0}")]
+    /// Kerberos authentication failed.
+    #[error("Kerberos authentication failed: {0}")]
     Kerberos(String),
-    /// Kerberos knows the client, and ZooKeeper's settings do not say who that is.
-    #[error("no rule in security.auth_to_local fits the principal {}", shown(.principal))]
+    /// Kerberos authenticated the client, but no rule maps its principal to a user.
+    #[error("no rule in security.auth_to_local matches the principal {}", shown(.principal))]
     NoRule {
         /// The client's principal.
         principal: String,
     },
-    /// More bytes than any honest login needs.
-    #[error("a token of {bytes} bytes is too long: the most are {limit}")]
+    /// The token exceeds the size limit of the mechanism.
+    #[error("a token of {bytes} bytes is too long: the limit is {limit}")]
     TooLong {
-        /// Its length.
+        /// Length of the token.
         bytes: usize,
-        /// The greatest length.
+        /// Maximum length.
         limit: usize,
     },
-    /// A token that is not what the mechanism wants at this point.
-    #[error("the token of the other side is malformed: {0}")]
+    /// The token is not valid at this step of the mechanism.
+    #[error("malformed token from the peer: {0}")]
     Malformed(&'static str),
-    /// A token after the login succeeded or failed.
-    #[error("a token came after the end of the login")]
+    /// A token arrived after the login succeeded or failed.
+    #[error("unexpected token after the login finished")]
     AfterEnd,
-    /// The client did not wait for the server's answer.
-    #[error("a token came before the answer to the last one")]
+    /// The client did not wait for the server's reply.
+    #[error("unexpected token before the reply to the previous one")]
     TooEarly,
-    /// The server answered the client's first token with none.
-    #[error("the server takes no SASL logins: its JAAS file is missing, or has no section for the server")]
+    /// The server replied to the client's first token without a token.
+    #[error("SASL is not enabled on the server: its JAAS file is missing, or has no section for the server")]
     NoLogins,
-    /// The server answered the login itself with an empty token: it tolerates clients whose login fails.
-    #[error("the server refused the login, and serves the connection without a user")]
+    /// The server replied to the credentials with an empty token: it allows clients whose login fails.
+    #[error("the server refused the login; the connection continues unauthenticated")]
     Refused,
-    /// The server could not show that it knows the password.
-    #[error("the server does not know the password: it is not the server it should be")]
+    /// The server failed to prove that it has the password.
+    #[error("server authentication failed: it does not have the password and may be an impostor")]
     Impostor,
 }
 
@@ -83,7 +83,7 @@ impl From<&'static str> for Failure {
     }
 }
 
-/// A stranger's text on one line of a log, without the rest of a long one.
+/// Escapes and truncates untrusted text so that it fits on one log line.
 fn shown(text: &str) -> String {
     const MOST: usize = 64;
     match text.char_indices().nth(MOST) {

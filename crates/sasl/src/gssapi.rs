@@ -1,5 +1,5 @@
-//! GSSAPI (RFC 4752): Kerberos, by the system's library. That library reads key files, ticket caches and `krb5.conf` by itself, and
-//! a client's first step may ask the Kerberos server: a step can take as long as a file or a network.
+//! GSSAPI (RFC 4752): Kerberos through the system library. The library reads keytabs, ticket caches and `krb5.conf`
+//! itself, and a client's first step may contact the KDC, so a step can block on file or network I/O.
 //!
 //! ```text
 //! client                                server
@@ -16,13 +16,13 @@ pub(crate) mod server;
 
 use crate::{Failure, SectionError};
 
-/// The registered name.
+/// IANA name of the mechanism.
 pub(crate) const NAME: &str = "GSSAPI";
 
 /// Active Directory lets a ticket grow to 65,535 bytes (its setting MaxTokenSize).
 const MAX_TOKEN_BYTES: usize = 1 << 16;
 
-/// Both the offer and the choice: bit 1 for "no security layer", and no buffer for a layer.
+/// Security layer message, for both offer and choice: bit 1 for "no security layer", and a buffer size of 0.
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
 impl From<libgssapi::error::Error> for Failure {
@@ -31,20 +31,20 @@ impl From<libgssapi::error::Error> for Failure {
     }
 }
 
-/// What the library says, on one line.
+/// Formats the library's error on one line.
 fn message(error: &libgssapi::error::Error) -> String {
     cause(&error.to_string()).replace(char::is_control, " ")
 }
 
-/// What is in the brackets, where the words before them say only that there is something in the brackets.
+/// Extracts the cause in parentheses if the text before it is only the generic GSS message.
 fn cause(text: &str) -> &str {
     const EMPTY_WORDS: &str = "Unspecified GSS failure.  Minor code may provide more information";
     let in_brackets = || text.strip_prefix(EMPTY_WORDS)?.trim().strip_prefix('(')?.strip_suffix(')');
     in_brackets().filter(|cause| !cause.is_empty()).unwrap_or(text)
 }
 
-/// The library looks for a file where `variable` says, and nobody can tell it another place. So the file that the JAAS file
-/// names has to be that one.
+/// Checks that the file named in the JAAS file matches the environment variable `variable`, which is the only way to
+/// pass a path to the library.
 fn check_file(section: &str, file: Option<&str>, variable: &'static str) -> Result<(), SectionError> {
     let Some(file) = file else { return Ok(()) };
     let path = |text: &str| text.strip_prefix("FILE:").unwrap_or(text).to_owned();

@@ -1,4 +1,4 @@
-//! The file in which Java programs keep their logins, and ZooKeeper's server its users: a *JAAS* file.
+//! Parser for JAAS files, which hold the login configuration of Java programs and the users of a ZooKeeper server.
 //!
 //! ```
 //! use ostler_sasl::jaas::JaasFile;
@@ -16,8 +16,8 @@
 //! # Ok::<(), ostler_sasl::jaas::JaasError>(())
 //! ```
 //!
-//! Every file that Java takes is read as Java reads it ([`Configuration`]). Where Java refuses, the error says what to write
-//! instead. No error repeats a value: it may be a password.
+//! Every file that Java accepts is parsed the same way ([`Configuration`]). For files that Java rejects, the error
+//! explains the fix. Errors never include values, which may be passwords.
 //!
 //! [`Configuration`]: https://docs.oracle.com/en/java/javase/17/docs/api/java.base/javax/security/auth/login/Configuration.html
 
@@ -30,17 +30,17 @@ use std::io::{self, Read};
 
 use tokens::{Token, Tokens};
 
-/// Far more than any such file has.
+/// Size limit, far above any real JAAS file.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// The text of a JAAS file, for [`JaasFile::parse`].
+/// Reads the text of a JAAS file, for [`JaasFile::parse`].
 ///
 /// # Errors
-/// It cannot be read, is not UTF-8, or is longer than any such file.
+/// If the file cannot be read, is not UTF-8, or is larger than 1 MiB.
 pub fn text(file: impl Read) -> io::Result<String> {
     let mut text = String::new();
     if file.take(MAX_BYTES + 1).read_to_string(&mut text)? as u64 > MAX_BYTES {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "it is longer than 1 MiB"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is larger than 1 MiB"));
     }
     Ok(text)
 }
@@ -51,28 +51,28 @@ pub struct JaasFile {
     sections: Vec<Section>,
 }
 
-/// What stands between `Name {` and `};`.
+/// A section: the text between `Name {` and `};`.
 #[derive(Clone, Debug)]
 pub struct Section {
     /// Such as `Server` or `Client`.
     pub name: String,
-    /// Ways to log in. Nearly always one.
+    /// Login modules. There is usually exactly one.
     pub modules: Vec<Module>,
 }
 
-/// One way to log in: a Java class and its options, up to a `;`.
+/// A login module: a Java class and its options, terminated by `;`.
 #[derive(Clone)]
 pub struct Module {
-    /// The name of the class, with its package.
+    /// Fully qualified class name.
     pub class: String,
     options: BTreeMap<String, String>,
 }
 
-/// Why a file cannot be read.
+/// A syntax error in a JAAS file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct JaasError {
-    /// Counted from 1.
+    /// Line number, starting at 1.
     pub line: usize,
     problem: String,
 }
@@ -84,19 +84,22 @@ impl JaasError {
 }
 
 impl JaasFile {
-    /// Reads `text`. `property` tells the value of a system property, which stands in the file as `${name}`.
+    /// Parses `text`. `property` returns the value of a system property, which the file references as `${name}`.
     pub fn parse(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<JaasFile, JaasError> {
-        // Editors on Windows put a byte order mark in front.
+        // Windows editors prepend a byte order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut parser = Parser { tokens: Tokens::new(text), property };
         let mut sections: Vec<Section> = Vec::new();
         while let (line, Some(token)) = parser.tokens.next()? {
             let Token::Text(name) = token else {
-                return Err(JaasError::new(line, "a section begins with its name, such as Server or Client"));
+                return Err(JaasError::new(
+                    line,
+                    "a section must begin with its name, such as Server or Client",
+                ));
             };
             let section = parser.section(name)?;
             if sections.iter().any(|earlier| earlier.name == section.name) {
-                let problem = format!("there is a section {:?} further up: make them one", section.name);
+                let problem = format!("duplicate section {:?}: merge the two", section.name);
                 return Err(JaasError::new(line, problem));
             }
             sections.push(section);
@@ -104,7 +107,7 @@ impl JaasFile {
         Ok(JaasFile { sections })
     }
 
-    /// The section of that name. Upper and lower case differ. An empty section counts as none, as in Java.
+    /// Returns the section with this case-sensitive name. An empty section is treated as missing, as in Java.
     pub fn section(&self, name: &str) -> Option<&Section> {
         self.sections.iter().find(|section| section.name == name && !section.modules.is_empty())
     }
@@ -113,13 +116,13 @@ impl JaasFile {
         self.sections.iter().map(|section| section.name.as_str())
     }
 
-    /// Whether there is a password in it. Kerberos has its secrets in other files.
+    /// Whether the file contains a password. Kerberos keeps its secrets in other files.
     pub fn has_passwords(&self) -> bool {
         let mut options = self.sections.iter().flat_map(|section| &section.modules).flat_map(Module::options);
         options.any(|(name, _)| name == "password" || name.starts_with("user_"))
     }
 
-    /// The sections in words, for the error that one is missing.
+    /// Lists the section names, for the error message about a missing section.
     pub fn sections_found(&self) -> String {
         let names: Vec<_> = self.section_names().map(|name| format!("{name:?}")).collect();
         if names.is_empty() { "none".to_owned() } else { names.join(", ") }
@@ -127,7 +130,7 @@ impl JaasFile {
 }
 
 impl Module {
-    /// The value of an option. Upper and lower case differ.
+    /// Returns the value of the option with this case-sensitive name.
     pub fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(String::as_str)
     }
@@ -138,7 +141,7 @@ impl Module {
     }
 }
 
-/// Shows no values: they may be passwords.
+/// Omits the values, which may be passwords.
 impl fmt::Debug for Module {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<&String> = self.options.keys().collect();
@@ -152,7 +155,8 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    /// What follows a section's name. Errors do not repeat it: outside a section it may be anything.
+    /// Parses the rest of a section after its name. Errors omit the name, because text outside a section may be
+    /// anything.
     fn section(&mut self, name: String) -> Result<Section, JaasError> {
         self.expect(Token::Open, "put { between the name of the section and its login module")?;
         let mut modules = Vec::new();
@@ -163,16 +167,16 @@ impl Parser<'_> {
                 (line, _) => {
                     return Err(JaasError::new(
                         line,
-                        "a login module begins with its class; the section ends with };",
+                        "expected the class of a login module, or }; to close the section",
                     ));
                 }
             }
         }
-        self.expect(Token::Semicolon, "put a semicolon behind the } that ends the section")?;
+        self.expect(Token::Semicolon, "put a semicolon after the } that ends the section")?;
         Ok(Section { name, modules })
     }
 
-    /// What follows a module's class.
+    /// Parses the rest of a module after its class name.
     fn module(&mut self, class: String) -> Result<Module, JaasError> {
         const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
         match self.tokens.next()? {
@@ -195,7 +199,7 @@ impl Parser<'_> {
                 (line, Some(Token::Close) | None) => {
                     return Err(JaasError::new(
                         line,
-                        "put a semicolon behind the last option of the login module",
+                        "put a semicolon after the last option of the login module",
                     ));
                 }
                 (line, _) => {
@@ -208,9 +212,9 @@ impl Parser<'_> {
         }
     }
 
-    /// What follows an option's name.
+    /// Parses `=` and the value after an option's name.
     fn value(&mut self, option: &str) -> Result<String, JaasError> {
-        // The name is not repeated: without '=' it may be the second half of a password.
+        // The error omits the name: without '=' it may be the second half of a password.
         self.expect(
             Token::Equals,
             "an option is written name=\"value\"; a value with spaces needs the quotes",

@@ -1,8 +1,9 @@
-//! How clients of ZooKeeper log in by SASL: tokens in, tokens out, for both sides. Nothing here opens a socket or a file.
+//! SASL authentication for ZooKeeper clients and servers. The crate consumes and produces tokens; it opens no sockets
+//! or files.
 //!
-//! Users and passwords come from a [JAAS file](jaas). Its section `Server` makes a [`Mechanism`], and each connection gets a
-//! [`ServerSession`] with it; its section `Client` makes [`Credentials`] for a [`ClientSession`]. Tokens travel in requests
-//! of type 102 and their replies.
+//! Users and passwords come from a [JAAS file](jaas). The `Server` section configures a [`Mechanism`], from which each
+//! connection gets a [`ServerSession`]. The `Client` section provides [`Credentials`] for a [`ClientSession`]. Tokens
+//! are sent in requests of type 102 and their replies.
 //!
 //! The mechanism is DIGEST-MD5: a name and a password. With the feature `gssapi` and a section for `Krb5LoginModule` it is
 //! GSSAPI: Kerberos.

@@ -1,6 +1,7 @@
-//! Who a Kerberos principal is to ZooKeeper: `nn/host1@EXAMPLE.COM` may be `nn/host1@EXAMPLE.COM`, `hdfs@EXAMPLE.COM` or `hdfs`.
+//! Maps Kerberos principals to ZooKeeper users: `nn/host1@EXAMPLE.COM` may become `nn/host1@EXAMPLE.COM`,
+//! `hdfs@EXAMPLE.COM` or `hdfs`.
 //!
-//! The rules are those of `security.auth_to_local`, in Hadoop's syntax. The first that fits gives the short name:
+//! The rules come from `security.auth_to_local`, in Hadoop's syntax. The first matching rule produces the short name:
 //!
 //! ```
 //! use ostler_sasl::principal::PrincipalRules;
@@ -17,19 +18,19 @@ mod rule;
 
 use rule::Rule;
 
-/// A principal in its parts: `service/host@REALM`. A name without a realm is a service alone.
+/// A parsed principal: `service/host@REALM`. A name without a realm is only a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal<'a> {
-    /// The first part, for people their name.
+    /// The first component: a service or user name.
     pub service: &'a str,
-    /// The part behind the slash.
+    /// The component after the slash.
     pub host: Option<&'a str>,
-    /// The part behind the at sign.
+    /// The component after the at sign.
     pub realm: Option<&'a str>,
 }
 
 impl<'a> Principal<'a> {
-    /// `None` if it has more parts. Identities in `sasl` ACLs are valid if they can be parsed so.
+    /// Returns `None` if `name` has too many components. An identity in a `sasl` ACL is valid if it parses.
     pub fn parse(name: &'a str) -> Option<Principal<'a>> {
         let Some((parts, realm)) = name.split_once('@') else {
             return Some(Principal { service: name, host: None, realm: None });
@@ -43,7 +44,7 @@ impl<'a> Principal<'a> {
     }
 }
 
-/// How principals become users.
+/// Rules that map principals to users.
 #[derive(Clone, Debug)]
 pub struct PrincipalRules {
     rules: Vec<Rule>,
@@ -54,16 +55,16 @@ pub struct PrincipalRules {
     pub remove_realm: bool,
 }
 
-/// A rule that cannot be read.
+/// An invalid rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("security.auth_to_local has a wrong rule: {problem}, at {rest:?}")]
+#[error("invalid rule in security.auth_to_local: {problem}, at {rest:?}")]
 pub struct RuleError {
     problem: &'static str,
     rest: String,
 }
 
 impl PrincipalRules {
-    /// Reads the rules, separated by blanks or nothing. ZooKeeper's default is `DEFAULT`.
+    /// Parses the rules, which may be separated by whitespace. ZooKeeper's default is `DEFAULT`.
     pub fn parse(auth_to_local: &str, default_realm: &str) -> Result<PrincipalRules, RuleError> {
         let mut rules = Vec::new();
         let mut rest = auth_to_local.trim();
@@ -86,10 +87,10 @@ impl PrincipalRules {
         realm.clone_into(&mut self.default_realm);
     }
 
-    /// The user that a principal is, or `None` if no rule fits, as for one of another realm. (ZooKeeper then believes the client
-    /// who it is.)
+    /// Returns the user for a principal, or `None` if no rule matches, for example for a foreign realm. (In that case
+    /// ZooKeeper trusts the identity that the client claims.)
     pub fn user(&self, principal: &str) -> Option<String> {
-        // A backslash hides a slash or an at sign that belongs to a part.
+        // A backslash escapes a slash or an at sign within a component.
         let principal = Principal::parse(principal).filter(|_| !principal.contains('\\'))?;
         let short = match principal.realm {
             Some(realm) => {
@@ -135,9 +136,9 @@ mod tests {
             ("RULE:[1:$1](b)", "bob@ELSEWHERE", None),
             ("RULE:[1:$1]s/(b)o/$1$1\\$/g", "bobo@X", Some("bb$bb$@X")),
             ("RULE:[1:$1]s/b/c/", "bob@X", Some("cob@X")),
-            // The name would pass for another principal's.
+            // The result could be mistaken for another principal.
             ("RULE:[1:$1@$0]", "bob@ELSEWHERE", None),
-            // What a client is called is not read as part of a rule.
+            // The client's name is not interpreted as rule syntax.
             ("RULE:[1:$1x]", "$0@X", Some("$0x@X")),
         ] {
             assert_eq!(user(rules, principal).as_deref(), expected, "{rules:?} {principal}");
@@ -160,12 +161,12 @@ mod tests {
             ("DEFAULT RULE:[1:$1", "the ] is missing"),
             ("RULE:[1]", "no colon"),
             ("RULE:[a:$1]", "number of parts"),
-            ("RULE:[1:$2]", "no part"),
-            ("RULE:[1:$]", "no part"),
+            ("RULE:[1:$2]", "does not refer to a part"),
+            ("RULE:[1:$]", "does not refer to a part"),
             ("RULE:[1:$1](a", "the ) is missing"),
-            ("RULE:[1:$1](*)", "no regular expression"),
+            ("RULE:[1:$1](*)", "invalid regular expression"),
             ("RULE:[1:$1]s/a/b", "s/from/to/"),
-            ("RULE:[1:$1]s/a/$1/", "no group"),
+            ("RULE:[1:$1]s/a/$1/", "does not refer to a group"),
             ("RULE:[1:$1]s/a/b/L", "DEFAULT or begins with RULE:["),
         ] {
             let error = PrincipalRules::parse(rules, "EXAMPLE.COM").expect_err(rules).to_string();

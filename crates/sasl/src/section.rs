@@ -1,70 +1,70 @@
-//! What sections of JAAS files ask for.
+//! Validation of JAAS sections.
 
 use crate::jaas::{Module, Section};
 use crate::principal::RuleError;
 
-/// Why nobody can log in by a section of a JAAS file.
+/// The reason why a JAAS section cannot be used for logins.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SectionError {
-    /// A server's has no users.
+    /// The server section has no users.
     #[error(
         "section {section:?} of the JAAS file has no users: add user_NAME=\"password\" to its login module"
     )]
     NoUsers {
-        /// Its name.
+        /// Name of the section.
         section: String,
     },
-    /// A client's has no password.
+    /// The client section has no password.
     #[error(
         "section {section:?} of the JAAS file needs username=\"...\" and password=\"...\" in one login module"
     )]
     NoPassword {
-        /// Its name.
+        /// Name of the section.
         section: String,
     },
-    /// It asks for Kerberos, and this program was built without it.
+    /// The section requires Kerberos, and this program was built without it.
     #[error(
         "section {section:?} of the JAAS file asks for Kerberos (Krb5LoginModule), and this program was built without it: \
          use DigestLoginModule, or build with the feature 'gssapi'"
     )]
     NoKerberos {
-        /// Its name.
+        /// Name of the section.
         section: String,
     },
-    /// A server's for Kerberos does not say who the server is.
+    /// The server's Kerberos section has no principal.
     #[error("section {section:?} of the JAAS file needs principal=\"zookeeper/HOST@REALM\"")]
     NoPrincipal {
-        /// Its name.
+        /// Name of the section.
         section: String,
     },
-    /// It names a file that the Kerberos library finds by its environment alone.
+    /// The section names a file that the Kerberos library can locate only through an environment variable.
     #[error(
         "section {section:?} of the JAAS file names {value:?}: start the program with {variable}={value} in its environment"
     )]
     Environment {
-        /// Its name.
+        /// Name of the section.
         section: String,
-        /// The environment's variable.
+        /// Name of the environment variable.
         variable: &'static str,
-        /// What it should be.
+        /// The value that the variable must have.
         value: String,
     },
-    /// There is no key with which a server could prove who it is.
+    /// No key was found for the server's principal.
     #[error("Kerberos has no key for the principal in section {section:?} of the JAAS file: {problem}")]
     NoKey {
-        /// Its name.
+        /// Name of the section.
         section: String,
-        /// What the Kerberos library says.
+        /// Error message from the Kerberos library.
         problem: String,
     },
-    /// A setting that belongs to it is wrong.
+    /// A related setting is invalid.
     #[error(transparent)]
     Rule(#[from] RuleError),
 }
 
 impl Section {
-    /// Its login module for Kerberos, Java's or IBM's. A server that has one takes no passwords.
+    /// Returns the Kerberos login module (Java's or IBM's), if any. A server with such a module accepts no passwords.
     pub(crate) fn kerberos(&self) -> Option<&Module> {
         self.modules.iter().find(|module| module.class.ends_with(".Krb5LoginModule"))
     }

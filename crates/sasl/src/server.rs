@@ -1,4 +1,4 @@
-//! The server's side of a login, whatever the mechanism.
+//! Server side of a SASL login, independent of the mechanism.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::jaas::Section;
 use crate::principal::PrincipalRules;
 use crate::{Failure, SectionError};
 
-/// How clients of a server log in. A server has one mechanism for all: ZooKeeper's protocol does not negotiate.
+/// The SASL mechanism of a server. All clients use the same one, because ZooKeeper's protocol has no negotiation.
 #[derive(Clone, Debug)]
 pub struct Mechanism(Kind);
 
@@ -20,7 +20,7 @@ enum Kind {
     Gssapi(Arc<gssapi::server::Acceptor>),
 }
 
-/// What `zoo.cfg` adds to the section of a server.
+/// Settings from `zoo.cfg` that supplement the server's JAAS section.
 #[derive(Clone, Default)]
 pub struct ServerSettings {
     /// `SASLAuthenticationProvider.superPassword`: replaces the password of the user `super`, if the section has that user.
@@ -33,7 +33,7 @@ pub struct ServerSettings {
     pub remove_realm: bool,
 }
 
-/// What to answer a client's token.
+/// The server's next action after a token from the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Send this token and wait for the next.
@@ -45,11 +45,11 @@ pub enum Step {
         /// The user who has logged in.
         user: String,
     },
-    /// Tell the client that authentication failed, and nothing of the reason.
+    /// Report an authentication failure to the client, without the reason.
     Failed(Failure),
 }
 
-/// The login of one connection.
+/// Server-side login state of one connection.
 #[derive(Debug)]
 pub struct ServerSession(Exchange);
 
@@ -62,7 +62,7 @@ enum Exchange {
 }
 
 impl Mechanism {
-    /// What a section of the JAAS file asks for, usually `Server`.
+    /// Creates the mechanism configured in a section of the JAAS file, usually `Server`.
     pub fn of_server(section: &Section, settings: &ServerSettings) -> Result<Mechanism, SectionError> {
         let rules = settings.principal_rules()?;
         if section.kerberos().is_some() {
@@ -88,7 +88,7 @@ impl Mechanism {
         Err(SectionError::NoKerberos { section: section.name.clone() })
     }
 
-    /// Whether a step of a login may wait for a file or for the network. Then it must not hold up others.
+    /// Whether a login step may block on file or network I/O. Such steps must not delay other connections.
     pub fn may_wait(&self) -> bool {
         match self.0 {
             Kind::DigestMd5(_) => false,
@@ -97,7 +97,7 @@ impl Mechanism {
         }
     }
 
-    /// Its registered name.
+    /// Returns the IANA name of the mechanism.
     pub fn name(&self) -> &'static str {
         match self.0 {
             Kind::DigestMd5(_) => digest_md5::NAME,
@@ -117,7 +117,7 @@ impl ServerSettings {
 }
 
 impl ServerSession {
-    /// The login of a connection that has not sent a token yet.
+    /// Starts the login of a connection that has not sent a token yet.
     pub fn new(mechanism: &Mechanism, nonce: Nonce) -> ServerSession {
         ServerSession(match &mechanism.0 {
             Kind::DigestMd5(users) => {
@@ -128,7 +128,7 @@ impl ServerSession {
         })
     }
 
-    /// Takes the client's next token, an empty one for null.
+    /// Processes the client's next token; pass an empty token for null.
     pub fn step(&mut self, token: &[u8]) -> Step {
         let step = match &mut self.0 {
             Exchange::DigestMd5(exchange) => exchange.step(token),

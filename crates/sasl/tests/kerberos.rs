@@ -7,7 +7,7 @@ use ostler_sasl::{
     Step,
 };
 
-/// A section with these options for Kerberos. `${NAME}` is a variable of the environment.
+/// Parses a Kerberos section with these options. `${NAME}` expands an environment variable.
 fn parse(options: &str) -> JaasFile {
     let text = format!("S {{ com.sun.security.auth.module.Krb5LoginModule required {options}; }};");
     JaasFile::parse(&text, &|name| std::env::var(name).ok()).unwrap()
@@ -17,7 +17,7 @@ fn mechanism(options: &str, settings: &ServerSettings) -> Result<Mechanism, Sect
     Mechanism::of_server(parse(options).section("S").unwrap(), settings)
 }
 
-/// Without the realm, which is the default one.
+/// Omits the realm, so the default realm applies.
 const SERVER: &str =
     r#"useKeyTab=true storeKey=true keyTab="${KRB5_KTNAME}" principal="zookeeper/localhost""#;
 
@@ -30,7 +30,7 @@ fn client(principal: &str, host: &str) -> ClientSession {
     ClientSession::new(&Credentials::of_client(parse(&options).section("S").unwrap()).unwrap(), host, [2; 16])
 }
 
-/// Who the server takes the client for.
+/// Returns the user name that the server assigns to the client.
 fn log_in(mut client: ClientSession, settings: &ServerSettings) -> Result<String, Failure> {
     let (mut server, mut answer, mut logged_in) = (server(settings), Vec::new(), None);
     loop {

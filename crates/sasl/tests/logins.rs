@@ -1,4 +1,4 @@
-//! Logins that fail, and what each side says of it.
+//! Failed logins and the error that each side reports.
 
 use ostler_sasl::jaas::JaasFile;
 use ostler_sasl::{
@@ -26,14 +26,14 @@ fn client(user: &str, password: &str) -> ClientSession {
     client
 }
 
-/// What `client` answers to the challenge of `server`.
+/// Returns the response of `client` to the challenge of `server`.
 fn answer(server: &mut ServerSession, client: &mut ClientSession) -> Vec<u8> {
     let Step::Continue(challenge) = server.step(b"") else { panic!("no challenge") };
     let ClientStep::Send(answer) = client.step(&challenge) else { panic!("no answer") };
     answer
 }
 
-/// Why the server refuses bob's answer after `change`.
+/// Returns the server's error for bob's response after `change` is applied to it.
 fn failure_of(change: impl Fn(String) -> String) -> Failure {
     let mut server = server();
     let answer = String::from_utf8(answer(&mut server, &mut client("bob", "hunter2"))).unwrap();
@@ -48,9 +48,9 @@ fn failure_of(change: impl Fn(String) -> String) -> Failure {
 #[test]
 fn the_log_tells_a_wrong_name_from_a_wrong_password() {
     for (user, password, line) in [
-        ("bob", "hunter3", r#"user "bob" has another password"#),
-        ("Bob", "hunter2", r#"there is no user "Bob" in the JAAS file of the server"#),
-        ("a\nb", "hunter2", r#"there is no user "a\nb" in the JAAS file of the server"#),
+        ("bob", "hunter3", r#"wrong password for user "bob""#),
+        ("Bob", "hunter2", r#"user "Bob" not found in the JAAS file of the server"#),
+        ("a\nb", "hunter2", r#"user "a\nb" not found in the JAAS file of the server"#),
     ] {
         let mut server = server();
         let answer = answer(&mut server, &mut client(user, password));
@@ -129,7 +129,7 @@ fn the_super_users_password_may_come_from_a_setting() {
     assert!(!log_in("M required user_bob=b", "super", "hunter4"), "the file has no such user");
 }
 
-/// What is wrong with a section that has this login module: as a server's, as a client's.
+/// Returns the errors for a section with this login module, used as a server and as a client section.
 fn section_errors(module: &str) -> [String; 2] {
     let file = JaasFile::parse(&format!("S {{ {module} required; }};"), &|_| None).unwrap();
     let section = file.section("S").unwrap();

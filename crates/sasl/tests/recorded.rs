@@ -1,4 +1,4 @@
-//! Logins of other implementations to this server's challenge, and what they took for the server's proof.
+//! Recorded responses of other implementations to this server's challenge, with the server proofs they accepted.
 
 use ostler_sasl::jaas::JaasFile;
 use ostler_sasl::{Mechanism, ServerSession, ServerSettings, Step};
@@ -8,7 +8,7 @@ const USERS: &str = r#"Server {
     user_bob="secret" "user_jörg \"q\\"="päss,wörd\"\\ " user_日本="パス";
 };"#;
 
-/// Client, user, its answer to the nonce of 16 sevens, and the server's last token that it accepted.
+/// Client, user, response to the nonce of 16 sevens, and the server's final token that the client accepted.
 const RECORDED: [(&str, &str, &str, &str); 9] = [
     (
         "Java 17",

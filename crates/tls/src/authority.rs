@@ -1,4 +1,4 @@
-//! Making certificates: a private authority, and certificates for servers and clients that it signs.
+//! A private certificate authority that issues server and client certificates.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,13 +15,13 @@ use crate::error::{Problem, TlsError};
 use crate::secret::Secret;
 use crate::store::StoreFile;
 
-/// Clocks of other machines may be behind by this much when a new certificate comes into use.
+/// New certificates are backdated by this much to tolerate clock skew.
 const EARLY: Duration = Duration::from_secs(3600);
 
-/// Far from the year 9999, with which dates in certificates end.
+/// Maximum lifetime. Keeps dates well below the year 9999, the limit of X.509.
 const LONGEST: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
-/// A private authority. Everybody who trusts its certificate trusts all that it has signed.
+/// A private certificate authority (CA). Trusting its certificate means trusting every certificate it has signed.
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -29,10 +29,10 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// A new one with a new key, under a name that people see in error messages.
+    /// Creates an authority with a new key. `name` appears in error messages.
     pub fn new(name: &str, lifetime: Duration) -> Result<Self, TlsError> {
         let mut params = params(name, &[], lifetime)?;
-        // Its certificates sign no further authorities.
+        // Path length 0: no intermediate authorities.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = new_key()?;
@@ -40,11 +40,9 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), certificate })
     }
 
-    /// An existing one, from a key store with its key and its certificate.
+    /// Loads an authority from a key store that holds its key and certificate.
     pub fn load(store: &StoreFile) -> Result<Self, TlsError> {
-        let unfit = |_| {
-            Problem::Damaged("this is no authority that can sign certificates".to_owned()).at(&store.path)
-        };
+        let unfit = |_| Problem::Damaged("not a certificate authority".to_owned()).at(&store.path);
         let (key, mut chain) = store.own_key()?;
         let certificate = chain.swap_remove(0);
         let is_authority = certificate::parse(&certificate).is_ok_and(|it| it.is_ca());
@@ -56,7 +54,7 @@ impl Authority {
         Ok(Self { issuer, certificate })
     }
 
-    /// Its certificate and key: to be kept where no server is.
+    /// Returns the authority's own certificate and key. Do not store them on a server.
     pub fn issued(&self) -> Issued {
         Issued {
             key: self.issuer.key().serialize_der(),
@@ -65,8 +63,8 @@ impl Authority {
         }
     }
 
-    /// A certificate for a server that is reached by these host names and addresses; the first becomes its Common Name. Servers of an
-    /// ensemble are each other's clients too, so it is good for both.
+    /// Issues a server certificate for these host names and addresses; the first becomes the Common Name. It is also
+    /// valid for client authentication, because the servers of an ensemble connect to each other.
     pub fn server(&self, names: &[String], lifetime: Duration) -> Result<Issued, TlsError> {
         let Some(name) = names.first() else {
             return Err(TlsError::Setting(
@@ -77,7 +75,7 @@ impl Authority {
         self.issue(params(name, names, lifetime)?, usages)
     }
 
-    /// A certificate for a client. ACLs know it as `x509:CN=name`.
+    /// Issues a client certificate. Its identity in ACLs is `x509:CN=name`.
     pub fn client(&self, name: &str, lifetime: Duration) -> Result<Issued, TlsError> {
         self.issue(params(name, &[], lifetime)?, vec![ExtendedKeyUsagePurpose::ClientAuth])
     }
@@ -96,12 +94,12 @@ impl Authority {
         Ok(Issued { key: key.serialize_der(), certificate, authority: Some(self.certificate.clone()) })
     }
 
-    /// A trust store with this authority alone, in PEM.
+    /// Returns a PEM trust store that contains only this authority.
     pub fn trust_pem(&self) -> String {
         pem("CERTIFICATE", &self.certificate)
     }
 
-    /// The trust store for Java clients.
+    /// Returns a PKCS#12 trust store for Java clients.
     pub fn trust_pkcs12(&self, password: &Secret) -> Result<Vec<u8>, TlsError> {
         let mut store = KeyStore::new();
         store.add_entry("authority", KeyStoreEntry::Certificate(java(&self.certificate)?));
@@ -118,12 +116,12 @@ pub struct Issued {
 }
 
 impl Issued {
-    /// A key store in PEM: the key, in PKCS#8 as ZooKeeper wants it, and the certificate.
+    /// Returns a PEM key store: the key, in PKCS#8 as ZooKeeper requires, and the certificate.
     pub fn pem(&self) -> Secret {
         Secret::new(pem("PRIVATE KEY", &self.key) + &self.certificate_pem())
     }
 
-    /// The certificate alone, which is no secret.
+    /// Returns only the certificate, which is public.
     pub fn certificate_pem(&self) -> String {
         pem("CERTIFICATE", &self.certificate)
     }
@@ -138,24 +136,25 @@ impl Issued {
         store.writer(password.reveal()).write().map_err(impossible)
     }
 
-    /// What it says, and when it ends.
+    /// Returns the certificate's subject, names and validity period.
     pub fn info(&self) -> Result<CertificateInfo, TlsError> {
         Ok(CertificateInfo::read(&self.certificate).map_err(rustls::Error::from)?)
     }
 }
 
-/// P-256: `ring` is much quicker with it in every handshake than with P-384, which is rcgen's default.
+/// Generates a P-256 key. Handshakes in `ring` are much faster with it than with P-384, rcgen's default.
 fn new_key() -> Result<KeyPair, TlsError> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(impossible)
 }
 
 fn params(common_name: &str, names: &[String], lifetime: Duration) -> Result<CertificateParams, TlsError> {
-    let bad_name = |_| TlsError::Setting(format!("{names:?}: one of these is no host name and no address"));
+    let bad_name =
+        |_| TlsError::Setting(format!("{names:?}: one of these is not a valid host name or address"));
     let mut params = CertificateParams::new(names).map_err(bad_name)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     if lifetime > LONGEST {
-        return Err(TlsError::Setting("a certificate is made for a hundred years at most".to_owned()));
+        return Err(TlsError::Setting("a certificate's lifetime must not exceed 100 years".to_owned()));
     }
     let now = SystemTime::now();
     params.not_before = OffsetDateTime::from(now - EARLY);
@@ -172,7 +171,7 @@ fn java(certificate: &CertificateDer<'_>) -> Result<Certificate, TlsError> {
     Certificate::from_der(certificate).map_err(impossible)
 }
 
-/// Libraries refuse nothing that is made here, except when the operating system has no random numbers.
+/// Wraps a library error. With the inputs used here, one occurs only if the system's random number generator fails.
 fn impossible(error: impl std::fmt::Display) -> TlsError {
-    TlsError::Setting(format!("the certificate cannot be made: {error}"))
+    TlsError::Setting(format!("failed to create the certificate: {error}"))
 }

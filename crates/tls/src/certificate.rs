@@ -1,4 +1,4 @@
-//! Reading certificates.
+//! Certificate parsing.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,16 +12,16 @@ use x509_parser::time::ASN1Time;
 
 use crate::{identity, names};
 
-/// What people want to know of a certificate.
+/// Summary of a certificate, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
-    /// Whose it is, spelt as in ACLs: `CN=zk1.example.com,O=Example`.
+    /// The subject, formatted as in ACLs: `CN=zk1.example.com,O=Example`.
     pub subject: String,
-    /// Hosts and addresses that it is for.
+    /// Host names and addresses that the certificate is valid for.
     pub names: Vec<String>,
-    /// It is not valid before.
+    /// Start of the validity period.
     pub begins: SystemTime,
-    /// It is not valid after.
+    /// End of the validity period.
     pub ends: SystemTime,
 }
 
@@ -37,24 +37,24 @@ impl CertificateInfo {
         })
     }
 
-    /// Why it is not valid at `now`: "expired on 2026-01-31".
+    /// Returns the reason if the certificate is not valid at `now`, such as "expired on 2026-01-31".
     pub fn out_of_date(&self, now: SystemTime) -> Option<String> {
         if now > self.ends {
             Some(format!("expired on {}", day(self.ends)))
         } else if now < self.begins {
-            Some(format!("is valid from {} on", day(self.begins)))
+            Some(format!("is not valid before {}", day(self.begins)))
         } else {
             None
         }
     }
 }
 
-/// A time that a certificate or a list says, as a date in UTC.
+/// Formats a time from a certificate or revocation list as a UTC date.
 pub(crate) fn day(time: SystemTime) -> String {
     OffsetDateTime::from(time).date().to_string()
 }
 
-/// A certificate of any version, as a view of its bytes.
+/// Parses a certificate of any X.509 version without copying.
 pub(crate) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, CertificateError> {
     match X509Certificate::from_der(der) {
         Ok(([], certificate)) => Ok(certificate),
@@ -62,12 +62,12 @@ pub(crate) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'
     }
 }
 
-/// Its public key, in the form that signature checks take.
+/// Returns the certificate's public key in the form needed for signature checks.
 pub(crate) fn public_key(certificate: &X509Certificate<'_>) -> SubjectPublicKeyInfoDer<'static> {
     SubjectPublicKeyInfoDer::from(certificate.public_key().raw.to_vec())
 }
 
-/// Whether `now` lies between its two dates, as rustls words it.
+/// Checks that `now` is within the validity period, using rustls's error types.
 pub(crate) fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     let validity = certificate.validity();
@@ -85,7 +85,7 @@ pub(crate) fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> R
     Ok(())
 }
 
-/// Its subject alternative names, none if that extension is missing or damaged.
+/// Returns the subject alternative names; none if the extension is missing or malformed.
 pub(crate) fn alternative_names<'a>(
     certificate: &'a X509Certificate<'_>,
 ) -> impl Iterator<Item = &'a GeneralName<'a>> {

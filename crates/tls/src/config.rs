@@ -1,4 +1,4 @@
-//! From settings to configurations of rustls.
+//! Builds rustls configurations from settings.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::verify::{ClientTrust, ClientVerifier, ServerVerifier};
 /// Whether clients need a certificate: ZooKeeper's `clientAuth`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// Clients are not asked for one.
+    /// Client certificates are not requested.
     None,
-    /// A client may have none. One that it has must be good.
+    /// A certificate is optional, but must be valid if presented.
     Want,
-    /// Every client must have a good one.
+    /// Every client must present a valid certificate.
     #[default]
     Need,
 }
@@ -44,7 +44,7 @@ impl std::str::FromStr for ClientAuth {
     }
 }
 
-/// All there is to set, as plain data. Nothing is read before [`TlsSettings::server`] or [`TlsSettings::client`].
+/// All TLS settings, as plain data. No file is read until [`TlsSettings::server`] or [`TlsSettings::client`] is called.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TlsSettings {
     /// This side's key and certificates. A server must have one.
@@ -53,13 +53,13 @@ pub struct TlsSettings {
     pub trust_store: Option<StoreFile>,
     /// A file of certificate revocation lists, in PEM or DER.
     pub revoked: Option<PathBuf>,
-    /// Names as in Java, `TLSv1.2` and `TLSv1.3`; both if empty.
+    /// Protocols by their Java names, `TLSv1.2` and `TLSv1.3`. Empty enables both.
     pub protocols: Vec<String>,
-    /// Names as in Java, the preferred first; all that rustls has if empty.
+    /// Cipher suites by their Java names, in order of preference. Empty enables all that rustls supports.
     pub cipher_suites: Vec<String>,
-    /// What a server asks of its clients.
+    /// Whether a server requires client certificates.
     pub client_auth: ClientAuth,
-    /// Whether a client checks that the server's certificate is for the host it means: ZooKeeper's `hostnameVerification`.
+    /// Whether a client verifies the host name in the server's certificate: ZooKeeper's `hostnameVerification`.
     pub verify_server_name: bool,
 }
 
@@ -77,22 +77,22 @@ impl Default for TlsSettings {
     }
 }
 
-/// A configuration made from files, and what there is to say about them.
+/// A configuration loaded from files, with certificate details and warnings.
 #[derive(Debug)]
 pub struct Loaded<C> {
-    /// For each new connection. Existing ones keep theirs.
+    /// Configuration for new connections. Existing connections keep their old one.
     pub config: Arc<C>,
-    /// The certificate that peers are shown, if any.
+    /// The certificate presented to peers, if any.
     pub certificate: Option<CertificateInfo>,
-    /// When peers stop accepting that certificate: it or one that vouches for it has ended.
+    /// Earliest expiry in the certificate's chain, after which peers reject it.
     pub ends: Option<SystemTime>,
-    /// What works, but deserves a line in the log.
+    /// Non-fatal problems that should be logged.
     pub warnings: Vec<String>,
 }
 
 impl TlsSettings {
-    /// Reads the files and makes what a server needs. Tickets for resumed sessions are good with this very configuration only: a
-    /// session that another one admitted, perhaps by a certificate revoked since, is not resumed.
+    /// Reads the files and builds a server configuration. Session tickets are valid only for this configuration, so a
+    /// session that an earlier one admitted, perhaps with a since-revoked certificate, is not resumed.
     pub fn server(&self) -> Result<Loaded<ServerConfig>, TlsError> {
         let mut warnings = Vec::new();
         let Some(key_store) = &self.key_store else {
@@ -116,7 +116,7 @@ impl TlsSettings {
         Ok(Loaded { config: Arc::new(config), certificate: Some(certificate), ends: Some(ends), warnings })
     }
 
-    /// Reads the files and makes what a client needs.
+    /// Reads the files and builds a client configuration.
     pub fn client(&self) -> Result<Loaded<ClientConfig>, TlsError> {
         let mut warnings = Vec::new();
         let provider = suites::provider(&self.cipher_suites, &mut warnings)?;
@@ -142,7 +142,7 @@ impl TlsSettings {
         Ok(Loaded { config: Arc::new(config), certificate: Some(certificate), ends: Some(ends), warnings })
     }
 
-    /// Reads the trust store and the revocation lists, to check certificates that clients have shown on another port.
+    /// Reads the trust store and the revocation lists, to verify certificates that clients presented on another port.
     pub(crate) fn client_trust(&self) -> Result<Loaded<ClientTrust>, TlsError> {
         let mut warnings = Vec::new();
         let provider = suites::provider(&self.cipher_suites, &mut warnings)?;
@@ -152,7 +152,7 @@ impl TlsSettings {
 
     fn trust(&self, provider: &CryptoProvider, warnings: &mut Vec<String>) -> Result<Arc<Trust>, TlsError> {
         let Some(store) = &self.trust_store else {
-            let missing = "peers' certificates are to be checked, and no trust store is set";
+            let missing = "peer certificates must be verified, but no trust store is set";
             return Err(TlsError::Setting(missing.to_owned()));
         };
         let mut revoked = Revoked::default();
@@ -160,7 +160,7 @@ impl TlsSettings {
             revoked = Revoked::read(path)?;
             if let Some(due) = revoked.due.filter(|due| *due < SystemTime::now()) {
                 warnings.push(format!(
-                    "{}: newer lists of revoked certificates were due on {}",
+                    "{}: the certificate revocation list is out of date: an update was due on {}",
                     path.display(),
                     certificate::day(due)
                 ));
@@ -172,7 +172,7 @@ impl TlsSettings {
         Ok(Arc::new(Trust::new(store.trusted()?, revoked, provider.signature_verification_algorithms)))
     }
 
-    /// Every file that the configuration is made from.
+    /// Returns all files that the configuration is loaded from.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         let mut files: Vec<PathBuf> = self.revoked.iter().cloned().collect();
         files.extend(self.key_store.as_ref().and_then(StoreFile::key_beside));
@@ -186,7 +186,7 @@ impl TlsSettings {
     }
 }
 
-/// The one reason for which rustls refuses protocols.
+/// Maps the only error that rustls returns for a protocol selection.
 fn no_suite(_: rustls::Error) -> TlsError {
     TlsError::Setting(
         "none of the cipher suites set belongs to an enabled protocol; enable both, or set others".to_owned(),

@@ -1,15 +1,15 @@
-//! The frame around every DER value: tag and length.
+//! DER tag and length encoding.
 
 pub(crate) const SEQUENCE: u8 = 0x30;
 
-/// What follows the tag and the length of a value.
+/// Returns the contents of a value, without its tag and length.
 pub(crate) fn inside(value: &[u8]) -> Option<&[u8]> {
     let length = *value.get(1)?;
     let more = if length < 0x80 { 0 } else { usize::from(length & 0x7f) };
     value.get(2 + more..)
 }
 
-/// A value made of `parts`, which are shorter than 4 GiB.
+/// Encodes a value from `parts`, which must total less than 4 GiB.
 pub(crate) fn wrap(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let bytes = (length as u32).to_be_bytes();

@@ -1,62 +1,62 @@
-//! What can be wrong with files and settings, for the person who has to put it right.
+//! Errors in TLS files and settings, worded for the operator.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A configuration that cannot be made, with cause and remedy. It never holds a password or a key.
+/// A configuration error, with cause and remedy. It never contains a password or a key.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file is missing, damaged or of no use.
+    /// A file is missing, corrupt or unusable.
     #[error("{}: {problem}", path.display())]
     File {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The problem with the file.
         problem: Problem,
     },
-    /// A setting that cannot be honoured, or one that is missing.
+    /// A setting is invalid or missing.
     #[error("{0}")]
     Setting(String),
-    /// The TLS library refused; nothing in files or settings is known to cause that.
-    #[error("the TLS library: {0}")]
+    /// An error from the TLS library. No file or setting is known to cause one.
+    #[error("TLS library error: {0}")]
     Library(#[from] rustls::Error),
 }
 
-/// What is wrong with a file.
+/// A problem with a file.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("{0}")]
     Unreadable(io::Error),
-    /// It is longer than any such file.
+    /// The file exceeds the size limit.
     #[error("is larger than {} MiB; is this the right file?", crate::store::MAX_FILE_BYTES >> 20)]
     TooLarge,
-    /// Its checksum does not fit the password.
-    #[error("the password does not open it; if it is the right one, the file is damaged")]
+    /// The file's checksum does not match the password.
+    #[error("wrong password, or the file is corrupt")]
     WrongPassword,
-    /// It is encrypted, and there is no password.
-    #[error("it is encrypted, and no password is set")]
+    /// The file is encrypted and no password is set.
+    #[error("the file is encrypted, but no password is set")]
     PasswordMissing,
     /// A key store without a key.
     #[error("has no private key; a key store holds the key and its certificates")]
     NoKey,
     /// A key store whose key belongs to none of its certificates.
     #[error(
-        "has no certificate that fits its private key; put both into one file, the key's own certificate first"
+        "has no certificate that matches its private key; put both into one file, the key's own certificate first"
     )]
     KeyWithoutCertificate,
-    /// A trust store that trusts nobody.
+    /// A trust store without trusted certificates.
     #[error("has no certificate to trust; import the authority's, or the peers' own")]
     NothingTrusted,
-    /// A format, kind of key or encryption that is known and not supported.
+    /// A recognized but unsupported format, key type or encryption.
     #[error("{what}; {remedy}")]
     Unsupported {
-        /// What it is.
+        /// Description of the unsupported feature.
         what: &'static str,
         remedy: &'static str,
     },
-    /// Bytes that make no sense.
-    #[error("cannot be understood: {0}")]
+    /// The file cannot be parsed.
+    #[error("invalid content: {0}")]
     Damaged(String),
 }
 
@@ -66,7 +66,7 @@ impl Problem {
     }
 }
 
-/// Text from a file or a peer as one line, which cannot forge another in a log or speak to a terminal.
+/// Sanitizes text from a file or peer into one line, to prevent forged log lines and terminal escape sequences.
 pub(crate) fn one_line(text: &str) -> String {
     text.chars().fold(String::with_capacity(text.len()), |mut line, c| {
         if c.is_control() {

@@ -1,4 +1,4 @@
-//! Why a handshake failed, in a sentence for the person who has to put it right.
+//! Explains handshake failures to the operator.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, OtherErr
 use crate::certificate;
 use crate::error::one_line;
 
-/// The side that has the error.
+/// The side on which the error occurred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// A server; its peer is a client.
@@ -26,7 +26,7 @@ impl Side {
     }
 }
 
-/// Cause and remedy of a failed handshake. `trust_store` is the file that this side trusts, for the message.
+/// Returns the cause and remedy of a failed handshake. `trust_store` is this side's trust store path, for the message.
 pub fn explain(error: &Error, side: Side, trust_store: &str) -> String {
     let peer = side.peer();
     match error {
@@ -44,7 +44,7 @@ pub fn explain(error: &Error, side: Side, trust_store: &str) -> String {
             PeerIncompatible::NoCipherSuitesInCommon | PeerIncompatible::NoKxGroupsInCommon,
         ) => format!("the {peer} has no cipher suite in common with this side; compare the cipher suites set on both"),
         Error::PeerIncompatible(reason) => format!(
-            "the {peer} does not speak TLS as this side does ({reason:?}); TLSv1.2 or TLSv1.3 must be enabled on both"
+            "the {peer} uses an incompatible TLS configuration ({reason:?}); TLSv1.2 or TLSv1.3 must be enabled on both"
         ),
         other => format!("the TLS handshake with the {peer} failed: {other}"),
     }
@@ -53,7 +53,9 @@ pub fn explain(error: &Error, side: Side, trust_store: &str) -> String {
 /// Explains a connection that its peer closed in the middle of a handshake, for which rustls has no error.
 pub fn explain_closed(side: Side) -> &'static str {
     match side {
-        Side::Server => "the client closed the connection during the TLS handshake; its own log says why",
+        Side::Server => {
+            "the client closed the connection during the TLS handshake; see its log for the cause"
+        }
         Side::Client => {
             "the server closed the connection during the TLS handshake; perhaps this is its plain port, or it is overloaded"
         }
@@ -71,15 +73,15 @@ fn not_accepted(error: &CertificateError, peer: &str, trust_store: &str) -> Stri
             format!("{whose} expired on {}; renew it", day(*not_after))
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
-            format!("{whose} is valid from {} on; compare the clocks of both machines", day(*not_before))
+            format!("{whose} is not valid before {}; compare the clocks of both machines", day(*not_before))
         }
         CertificateError::BadSignature => format!(
-            "{whose} or the handshake has a wrong signature; \
-             an authority in the trust store {trust_store} may have been made anew under its old name"
+            "{whose} or the handshake has an invalid signature; \
+             an authority in the trust store {trust_store} may have been recreated under its old name"
         ),
         CertificateError::UnsupportedSignatureAlgorithmContext { .. } => format!(
-            "{whose} or one above it has a signature or a key of a kind that is not accepted, such as SHA-1, RSA with 1024 bits or P-521; \
-             issue it anew with SHA-256 and RSA with 2048 bits or P-256"
+            "{whose} or one in its chain has an unsupported signature or key type, such as SHA-1, RSA with 1024 bits or P-521; \
+             reissue it with SHA-256 and RSA with 2048 bits or P-256"
         ),
         CertificateError::Revoked => format!("{whose} has been revoked"),
         CertificateError::InvalidPurpose => format!(
@@ -96,7 +98,7 @@ fn not_accepted(error: &CertificateError, peer: &str, trust_store: &str) -> Stri
             if matches!(reason.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) =>
         {
             format!(
-                "{whose} says that it is an authority's (CA:TRUE); issue it without that, \
+                "{whose} is marked as a CA certificate (CA:TRUE); issue it without that, \
                  or import it into the trust store {trust_store}"
             )
         }
@@ -105,7 +107,7 @@ fn not_accepted(error: &CertificateError, peer: &str, trust_store: &str) -> Stri
     }
 }
 
-/// The first few names: a certificate may have thousands, of any content.
+/// Formats the first few names. A certificate may contain thousands, with arbitrary content.
 fn some_of(names: &[String]) -> String {
     const SHOWN: usize = 5;
     match names.len() {
@@ -117,7 +119,7 @@ fn some_of(names: &[String]) -> String {
     }
 }
 
-/// What an alert of the peer's says about this side.
+/// Explains an alert received from the peer.
 fn refused(alert: AlertDescription, side: Side) -> String {
     let peer = side.peer();
     let own = match side {
@@ -132,16 +134,16 @@ fn refused(alert: AlertDescription, side: Side) -> String {
             Side::Server => "the client does not accept this server's certificate; its trust store needs that certificate or its \
                 authority's, and the certificate must be for the name by which the client connects"
                 .to_owned(),
-            // Java says so of a missing certificate too.
+            // Java sends this alert for a missing certificate too.
             Side::Client => "the server does not accept this client's certificate, or requires one and got none; \
                 set a key store here, and import its certificate or its authority's into the server's trust store"
                 .to_owned(),
         },
         AlertDescription::CertificateExpired => {
-            format!("the {peer} says that {own} certificate has expired; renew it")
+            format!("the {peer} reports that {own} certificate has expired; renew it")
         }
         AlertDescription::CertificateRevoked => {
-            format!("the {peer} says that {own} certificate has been revoked")
+            format!("the {peer} reports that {own} certificate has been revoked")
         }
         AlertDescription::CertificateRequired => {
             format!("the {peer} requires a certificate, and none was sent; set a key store")
@@ -154,7 +156,7 @@ fn refused(alert: AlertDescription, side: Side) -> String {
         AlertDescription::HandshakeFailure => format!(
             "the {peer} found nothing in common with this side: a cipher suite, a protocol, or a certificate that it requires"
         ),
-        other => format!("the {peer} ended the TLS handshake: {other:?}"),
+        other => format!("the {peer} aborted the TLS handshake: {other:?}"),
     }
 }
 

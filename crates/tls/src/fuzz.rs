@@ -1,4 +1,4 @@
-//! The way in for the fuzzer: bytes from files and from peers, without files and peers.
+//! Fuzzing entry points, which take file contents and peer certificates as bytes.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use crate::store::Contents;
 use crate::trust::{Purpose, Trust};
 use crate::{CertificateInfo, is_for_client, suites, x509_id};
 
-/// Reads a store, and shows what is in it to itself as to a peer.
+/// Parses a store and verifies its certificates against itself, as if a peer had presented them.
 pub fn store(bytes: &[u8], password: &str) {
     let Ok(contents) = Contents::parse(bytes, password) else { return };
     let Ok(trusted) = contents.trusted() else { return };
@@ -22,7 +22,7 @@ pub fn store(bytes: &[u8], password: &str) {
     }
 }
 
-/// Judges a peer's certificate by this trust store and these revocation lists.
+/// Verifies a peer's certificate against this trust store and these revocation lists.
 pub fn peer(certificate: &[u8], trusted: &[CertificateDer<'static>], revoked: &[u8]) {
     let certificate = CertificateDer::from(certificate);
     let provider = suites::provider(&[], &mut Vec::new()).expect("nothing is set");

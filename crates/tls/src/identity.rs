@@ -1,7 +1,7 @@
-//! Who a client is: the subject of its certificate, spelt as Java does.
+//! Client identity: the subject of its certificate, formatted as in Java.
 //!
-//! ACLs of the scheme `x509` hold this text and are compared with it as text, so every character counts. The rules are those of
-//! `X500Principal.getName()`, RFC 2253 with more escapes (`AVA.java` of OpenJDK, `toRFC2253String`).
+//! ACLs of the `x509` scheme are compared with this text, so it must match exactly. The rules are those of
+//! `X500Principal.getName()`: RFC 2253 with additional escapes (`AVA.java` of OpenJDK, `toRFC2253String`).
 
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Tag, ToDer};
@@ -9,13 +9,14 @@ use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 use crate::certificate;
 
-/// The `x509` identity of the client with this certificate, such as `CN=app,O=Example,C=DE`: ZooKeeper's
-/// `X509AuthenticationProvider`. `None` if the bytes are no certificate, which no handshake lets pass.
+/// Returns the `x509` identity for this certificate, such as `CN=app,O=Example,C=DE`, like ZooKeeper's
+/// `X509AuthenticationProvider`. Returns `None` if the bytes are not a certificate, which cannot happen after a
+/// handshake.
 pub fn x509_id(certificate: &CertificateDer<'_>) -> Option<String> {
     certificate::parse(certificate).ok().map(|certificate| name(certificate.subject()))
 }
 
-/// The most specific part first, the reverse of the order in the certificate.
+/// Formats a name with the most specific part first, the reverse of the order in the certificate.
 pub(crate) fn name(name: &X509Name<'_>) -> String {
     let parts: Vec<&_> = name.iter_rdn().collect();
     let text = |part: &&_| {

@@ -1,13 +1,14 @@
-//! TLS for servers and clients: everything between files of keys and certificates and configurations of rustls.
+//! TLS for servers and clients: builds rustls configurations from key and certificate files.
 //!
-//! rustls turns bytes into other bytes and leaves sockets to its caller; so does this crate. What it decides is whom to trust and what
-//! to show: the way in is [`TlsSettings`], plain data with paths and passwords. [`TlsSettings::server`] and [`TlsSettings::client`] read
-//! the files and give a configuration, or an error that names file, cause and remedy.
+//! Like rustls, this crate leaves socket I/O to the caller. It decides which certificates to trust and which to
+//! present. The entry point is [`TlsSettings`], plain data with paths and passwords. [`TlsSettings::server`] and
+//! [`TlsSettings::client`] read the files and return a configuration, or an error that names the file, cause and
+//! remedy.
 //!
-//! An ensemble that was secured for Apache ZooKeeper works with its files as they are. Key stores and trust stores may be PEM,
-//! PKCS#12 or JKS, whatever their names. The certificates that Java accepts are accepted, and an [`x509_id`] is spelt as in its ACLs.
+//! Files set up for Apache ZooKeeper work unchanged. Key stores and trust stores may be PEM, PKCS#12 or JKS, regardless
+//! of file name. Certificates that Java accepts are accepted, and an [`x509_id`] is formatted as in ZooKeeper's ACLs.
 //!
-//! [`Reloader`] notices new files. [`explain`] says why a handshake failed. [`Authority`] makes certificates:
+//! [`Reloader`] detects changed files. [`explain`] describes why a handshake failed. [`Authority`] issues certificates:
 //!
 //! ```
 //! use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Whether a certificate is for a host: Java's rules for HTTPS (`HostnameChecker.java` of OpenJDK), which ZooKeeper's client uses.
+//! Host name verification by Java's rules for HTTPS (`HostnameChecker.java` of OpenJDK), which ZooKeeper's client uses.
 //!
-//! A host name must be among the DNS names; if there is none, the most specific Common Name counts, since `keytool` and
-//! ZooKeeper's instructions make certificates without alternative names. An address must be among the addresses.
+//! A host name must match one of the DNS names. If there are none, the most specific Common Name is used, because
+//! `keytool` and ZooKeeper's instructions produce certificates without alternative names. An IP address must match one
+//! of the addresses.
 
 use std::net::IpAddr;
 
@@ -11,7 +12,7 @@ use x509_parser::extensions::GeneralName;
 
 use crate::certificate;
 
-/// Whether a server that was reached by `name` may have this certificate.
+/// Whether the certificate is valid for a server reached by `name`.
 pub(crate) fn is_for_server(certificate: &X509Certificate<'_>, name: &ServerName<'_>) -> bool {
     match name {
         ServerName::DnsName(name) => {
@@ -26,11 +27,11 @@ pub(crate) fn is_for_server(certificate: &X509Certificate<'_>, name: &ServerName
     }
 }
 
-/// Whether a client at `address` may have this certificate: ZooKeeper's `clientHostnameVerification`. `host` is the name that reverse
-/// DNS gives for the address, if the caller may look it up.
+/// Whether the certificate is valid for a client at `address`: ZooKeeper's `clientHostnameVerification`. `host` is the
+/// reverse DNS name of the address, if the caller is allowed to resolve it.
 ///
-/// The rules are those of `ZKHostnameVerifier.java`: the address or the name must be among the alternative names; without any, the
-/// Common Name counts for both.
+/// The rules are those of `ZKHostnameVerifier.java`: the address or the name must be among the alternative names. If
+/// there are none, both are compared with the Common Name.
 pub fn is_for_client(certificate: &CertificateDer<'_>, address: IpAddr, host: Option<&str>) -> bool {
     let Ok(certificate) = certificate::parse(certificate) else { return false };
     let address = address.to_canonical();
@@ -44,8 +45,8 @@ pub fn is_for_client(certificate: &CertificateDer<'_>, address: IpAddr, host: Op
         || host.is_some_and(|host| dns_names(&certificate).any(|pattern| matches(host, pattern)))
 }
 
-/// Whether a server that is at `host`, a name or an address, may have this certificate, by the rules of [`is_for_client`]. It may be the one
-/// that connects.
+/// Whether the certificate is valid for the server at `host`, a name or an address, by the rules of [`is_for_client`].
+/// That server may be the connecting side.
 pub fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
     if let Ok(address) = host.parse() {
         return is_for_client(certificate, address, None);
@@ -54,7 +55,8 @@ pub fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
     all(&certificate).iter().any(|pattern| matches(host, pattern))
 }
 
-/// Whether a certificate may be a server's: it says so, or not what it is for. One authority often signs for clients too.
+/// Whether the certificate allows server authentication, explicitly or by not restricting its usage. The same authority
+/// often signs client certificates too.
 pub fn may_be_server(certificate: &CertificateDer<'_>) -> bool {
     certificate::parse(certificate).is_ok_and(|certificate| match certificate.extended_key_usage() {
         Ok(usage) => usage.is_none_or(|usage| usage.value.server_auth || usage.value.any),
@@ -67,7 +69,7 @@ pub fn host_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     certificate::parse(certificate).map(|certificate| all(&certificate)).unwrap_or_default()
 }
 
-/// The names that a message can show: what the certificate is for.
+/// Returns the names that the certificate is valid for, for use in messages.
 pub(crate) fn all(certificate: &X509Certificate<'_>) -> Vec<String> {
     let names = certificate::alternative_names(certificate).filter_map(|name| match name {
         GeneralName::DNSName(name) => Some((*name).to_owned()),
@@ -85,7 +87,7 @@ fn dns_names<'a>(certificate: &'a X509Certificate<'_>) -> impl Iterator<Item = &
     })
 }
 
-/// The most specific part of a name stands last in a certificate.
+/// Returns the most specific Common Name, which is the last in a certificate.
 fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> Option<&'a str> {
     certificate.subject().iter_common_name().last()?.as_str().ok()
 }
@@ -100,7 +102,7 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
-/// Compares label by label. A `*` stands for a label or for a part of one, and never in the last label.
+/// Compares label by label. A `*` matches a label or part of one, except in the last label.
 fn matches(name: &str, pattern: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let last_is_plain = pattern.rsplit('.').next().is_some_and(|label| !label.contains('*'));

@@ -1,6 +1,7 @@
-//! New keys and certificates without a restart.
+//! Reloads keys and certificates without a restart.
 //!
-//! Contents are compared, not names or times: Kubernetes changes a link two directories up, and some file systems report nothing.
+//! Changes are detected by content, not by name or modification time: Kubernetes swaps a symlink two directories up,
+//! and some file systems report no events.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
@@ -12,26 +13,26 @@ use crate::error::TlsError;
 use crate::store::read_file;
 use crate::verify::ClientTrust;
 
-/// Notices when the files of a configuration have changed.
+/// Detects changes to the files of a configuration.
 #[derive(Debug)]
 pub struct Reloader<C> {
     settings: TlsSettings,
     load: fn(&TlsSettings) -> Result<Loaded<C>, TlsError>,
-    /// Contents that the newest configuration, or failure to make one, came from.
+    /// Hash of the file contents at the last load attempt, successful or not.
     judged: u64,
-    /// Contents at the last look.
+    /// Hash of the file contents at the last poll.
     seen: u64,
 }
 
 impl Reloader<ServerConfig> {
-    /// Makes a server's first configuration, and what watches its files.
+    /// Loads the initial server configuration and returns it with a reloader for its files.
     pub fn server(settings: TlsSettings) -> Result<(Loaded<ServerConfig>, Self), TlsError> {
         Self::start(settings, TlsSettings::server)
     }
 }
 
 impl Reloader<ClientConfig> {
-    /// Makes a client's first configuration, and what watches its files.
+    /// Loads the initial client configuration and returns it with a reloader for its files.
     pub fn client(settings: TlsSettings) -> Result<(Loaded<ClientConfig>, Self), TlsError> {
         Self::start(settings, TlsSettings::client)
     }
@@ -54,8 +55,9 @@ impl<C> Reloader<C> {
         Ok((loaded, Self { settings, load, judged: contents, seen: contents }))
     }
 
-    /// Looks at the files: to be called every few seconds. Files count once they are the same at two looks, so that one that is being
-    /// written is not taken for broken. An error means: go on with the old configuration, and say why. It comes once for each change.
+    /// Polls the files; call this every few seconds. Changed files are loaded once they are identical in two
+    /// consecutive polls, so a partially written file is not reported as corrupt. On an error, log it and keep the old
+    /// configuration. Each change yields at most one error.
     pub fn check(&mut self) -> Option<Result<Loaded<C>, TlsError>> {
         let contents = contents(&self.settings);
         let settled = contents == self.seen;
@@ -68,7 +70,7 @@ impl<C> Reloader<C> {
     }
 }
 
-/// A hash of the content of all files. A file that cannot be read counts as such.
+/// Hashes the contents of all files. An unreadable file is hashed as unreadable.
 fn contents(settings: &TlsSettings) -> u64 {
     let mut hasher = DefaultHasher::new();
     for path in settings.files() {

@@ -1,7 +1,8 @@
-//! Ends the resumption of sessions when a certificate expires.
+//! Stops session resumption when a certificate expires.
 //!
-//! rustls checks no certificate in a resumed handshake, and issues a new ticket each time. A client that keeps reconnecting would
-//! never show its certificate again. A session that is withheld here causes a full handshake, which checks both certificates.
+//! rustls verifies no certificate in a resumed handshake and issues a new ticket each time, so a client that keeps
+//! reconnecting would never present its certificate again. Withholding the session forces a full handshake, which
+//! verifies both certificates.
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -1,7 +1,7 @@
-//! Certificates that are no longer to be accepted: a file of revocation lists from the operator.
+//! Certificate revocation lists (CRLs), read from a file that the operator provides.
 //!
-//! ZooKeeper has no such setting: Java fetches lists from the addresses that certificates name. Nothing is fetched here, and a
-//! certificate that no list names is accepted. A list whose next issue is overdue still counts, with a warning.
+//! ZooKeeper has no such setting: Java fetches CRLs from the URLs in certificates. This module fetches nothing and
+//! accepts any certificate that is not listed. A CRL whose update is overdue still applies, with a warning.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -15,12 +15,12 @@ use x509_parser::revocation_list::CertificateRevocationList;
 use crate::error::{Problem, TlsError, one_line};
 use crate::store::read_file;
 
-/// What all lists of a file say together.
+/// The union of all CRLs in a file.
 #[derive(Debug, Default)]
 pub(crate) struct Revoked {
     /// Issuer and serial number of each revoked certificate, in DER.
     certificates: HashSet<(Vec<u8>, Vec<u8>)>,
-    /// The first time at which one of the lists should have been replaced by a newer one.
+    /// Earliest time at which one of the CRLs is due for an update.
     pub(crate) due: Option<SystemTime>,
 }
 
@@ -40,7 +40,7 @@ impl Revoked {
             pem::parse_many(bytes).map_err(|error| Problem::Damaged(one_line(&error.to_string())))?;
         let lists: Vec<_> = sections.iter().filter(|section| section.tag() == "X509 CRL").collect();
         if lists.is_empty() {
-            return Err(Problem::Damaged("it has no certificate revocation list".to_owned()));
+            return Err(Problem::Damaged("no certificate revocation list found".to_owned()));
         }
         lists.iter().try_for_each(|list| revoked.add(list.contents()))?;
         Ok(revoked)
@@ -48,7 +48,7 @@ impl Revoked {
 
     fn add(&mut self, der: &[u8]) -> Result<(), Problem> {
         let Ok(([], list)) = CertificateRevocationList::from_der(der) else {
-            return Err(Problem::Damaged("it is no certificate revocation list".to_owned()));
+            return Err(Problem::Damaged("not a certificate revocation list".to_owned()));
         };
         if list
             .extensions()
@@ -56,7 +56,7 @@ impl Revoked {
             .any(|extension| extension.critical && !is_for_one_issuer(extension.parsed_extension()))
         {
             return Err(Problem::Unsupported {
-                what: "has a list of changes, or one for several authorities",
+                what: "contains a delta or indirect revocation list",
                 remedy: "put each authority's complete list into the file",
             });
         }
@@ -76,7 +76,7 @@ impl Revoked {
     }
 }
 
-/// Whether a critical extension leaves the list as it is: one authority's, and complete for some of its certificates.
+/// Whether a CRL with this critical extension still covers one issuer only and is complete within its scope.
 fn is_for_one_issuer(extension: &ParsedExtension<'_>) -> bool {
     matches!(extension, ParsedExtension::IssuingDistributionPoint(point) if !point.indirect_crl)
 }

@@ -1,4 +1,4 @@
-//! Passwords: where they are, and text that is never shown.
+//! Password sources, and a string type that is never printed.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -11,12 +11,12 @@ use crate::store::read_file;
 pub struct Secret(String);
 
 impl Secret {
-    /// Hides `text`.
+    /// Wraps `text` as a secret.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// The text, for the one place that needs it.
+    /// Returns the secret text.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -28,7 +28,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A warning if every user of this machine can read this file, in which there is `what`.
+/// Returns a warning if this file is world-readable. `what` describes its content.
 pub fn exposed(file: &Path, what: &str) -> Option<String> {
     let warning = || format!("every user of this machine can read {what}; chmod o-r prevents that");
     is_readable_by_all(file).then(warning)
@@ -48,18 +48,18 @@ fn is_readable_by_all(_file: &Path) -> bool {
 /// The password of a key store or trust store: ZooKeeper's `…password` and `…passwordPath`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Password {
-    /// None was set. Stores are then opened with the empty password.
+    /// No password is set. Stores are opened with the empty password.
     #[default]
     Empty,
     /// The password itself.
     Text(Secret),
-    /// A file in UTF-8 that holds it, and perhaps a line separator behind it.
+    /// A UTF-8 file that contains the password, optionally followed by a line separator.
     File(PathBuf),
 }
 
 impl Password {
-    /// Reads the file, if that is where the password is. As in ZooKeeper one line separator at the end is dropped and nothing
-    /// else, since blanks may belong to a password.
+    /// Returns the password, reading its file if necessary. As in ZooKeeper, only one trailing line separator is
+    /// removed, since whitespace may be part of a password.
     pub(crate) fn read(&self) -> Result<Secret, TlsError> {
         let path = match self {
             Self::Empty => return Ok(Secret::default()),

@@ -1,7 +1,7 @@
-//! Signatures in handshakes and of certificates.
+//! Verification of handshake and certificate signatures.
 //!
-//! rustls's ready functions parse the peer's certificate with `webpki`, which refuses version 1. Here the public key is taken out
-//! first, for certificates of all versions alike.
+//! rustls's helper functions parse the peer's certificate with `webpki`, which rejects X.509 version 1. This module
+//! extracts the public key first, so it works for all versions.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -24,7 +24,7 @@ pub(crate) fn check_tls13(
     verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
 }
 
-/// TLS 1.2 names a scheme that several algorithms may fit: ECDSA with SHA-256 goes with every curve.
+/// A TLS 1.2 scheme can match several algorithms: ECDSA with SHA-256 applies to every curve.
 pub(crate) fn check_tls12(
     message: &[u8],
     der: &CertificateDer<'_>,
@@ -39,13 +39,13 @@ pub(crate) fn check_tls12(
     Ok(HandshakeSignatureValid::assertion())
 }
 
-/// Whether the owner of `issuer` has signed this certificate, by one of the algorithms that `webpki` takes for any other.
+/// Verifies that `issuer` signed this certificate with one of the algorithms that `webpki` accepts.
 pub(crate) fn check_certificate(
     certificate: &X509Certificate<'_>,
     issuer: &SubjectPublicKeyInfoDer<'_>,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> Result<(), Error> {
-    // The algorithm stands outside the signed part and again inside it.
+    // The algorithm appears both outside and inside the signed part.
     if certificate.signature_algorithm != certificate.tbs_certificate.signature {
         return Err(CertificateError::BadEncoding.into());
     }
@@ -60,7 +60,7 @@ pub(crate) fn check_certificate(
     check(issuer, &candidates, certificate.tbs_certificate.as_ref(), &certificate.signature_value.data)
 }
 
-/// Checks with the first candidate that suits the key.
+/// Verifies with the first candidate algorithm that matches the key.
 fn check(
     key: &SubjectPublicKeyInfoDer<'_>,
     candidates: &[&'static dyn SignatureVerificationAlgorithm],

@@ -1,6 +1,6 @@
-//! Key stores and trust stores: files with private keys and certificates, told apart by their first bytes.
+//! Key stores and trust stores. The format is detected from the first bytes of the file.
 //!
-//! Names say little: most files called `.jks` are PKCS#12, which `keytool` writes since Java 9.
+//! File extensions are unreliable: most `.jks` files are PKCS#12, which `keytool` writes since Java 9.
 
 mod chain;
 mod ec_key;
@@ -21,8 +21,7 @@ use crate::der::inside;
 use crate::error::{Problem, TlsError};
 use crate::secret::{Password, Secret};
 
-/// The largest store there is any reason for. All public authorities together take a quarter of a megabyte; a list of a hundred
-/// thousand revoked certificates takes four.
+/// Maximum file size. All public authorities together take 0.25 MB; a list of 100,000 revoked certificates takes 4 MB.
 pub(crate) const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// A key store or a trust store.
@@ -30,7 +29,7 @@ pub(crate) const MAX_FILE_BYTES: u64 = 16 << 20;
 pub struct StoreFile {
     /// PEM, PKCS#12 or JKS.
     pub path: PathBuf,
-    /// Of the store and of the key in it.
+    /// Password of both the store and its key.
     pub password: Password,
 }
 
@@ -45,13 +44,13 @@ impl StoreFile {
         Self { password, ..self }
     }
 
-    /// What the certificates in it say, in the order of the file.
+    /// Returns a summary of each certificate, in file order.
     pub fn certificates(&self) -> Result<Vec<CertificateInfo>, TlsError> {
         let certificates = self.contents()?.certificates;
         Ok(certificates.iter().filter_map(|der| CertificateInfo::read(der).ok()).collect())
     }
 
-    /// The key in it with its certificates, the key's own first.
+    /// Returns the private key and its certificate chain, leaf first.
     pub(crate) fn own_key(&self) -> Result<KeyAndChain, TlsError> {
         let mut contents = self.contents()?;
         if let Some(path) = self.key_beside().filter(|_| contents.keys.is_empty()) {
@@ -60,7 +59,7 @@ impl StoreFile {
         contents.own_key().map_err(|problem| problem.at(&self.path))
     }
 
-    /// Where the key of `tls.crt` is, as Kubernetes and cert-manager write it: in `tls.key`.
+    /// Returns the path of `tls.key` if the store is `tls.crt`, the layout of Kubernetes and cert-manager.
     pub(crate) fn key_beside(&self) -> Option<PathBuf> {
         let beside = self.path.with_extension("key");
         (self.path.extension()? == "crt" && beside.exists()).then_some(beside)
@@ -82,11 +81,11 @@ impl StoreFile {
     }
 }
 
-/// What a store holds, whatever its format.
+/// The contents of a store, independent of its format.
 #[derive(Default)]
 pub(crate) struct Contents {
     keys: Vec<PrivateKeyDer<'static>>,
-    /// All of them, the trusted ones too.
+    /// All certificates, including the trusted ones.
     certificates: Vec<CertificateDer<'static>>,
     trusted: Vec<CertificateDer<'static>>,
 }
@@ -100,11 +99,11 @@ impl Contents {
         if self.trusted.is_empty() { Err(Problem::NothingTrusted) } else { Ok(self.trusted.clone()) }
     }
 
-    /// Reads a store of any format, all of whose certificates must be some.
+    /// Parses a store of any format and checks that all its certificates are well-formed.
     pub(crate) fn parse(bytes: &[u8], password: &str) -> Result<Self, Problem> {
         let contents = Self::parse_format(bytes, password)?;
         match contents.certificates.iter().position(|der| certificate::parse(der).is_err()) {
-            Some(at) => Err(Problem::Damaged(format!("certificate {} in it is damaged", at + 1))),
+            Some(at) => Err(Problem::Damaged(format!("certificate {} is corrupt", at + 1))),
             None => Ok(contents),
         }
     }
@@ -142,10 +141,10 @@ impl Contents {
 }
 
 fn unknown_format() -> Problem {
-    Problem::Damaged("it is neither PEM nor PKCS#12 nor JKS".to_owned())
+    Problem::Damaged("not a PEM, PKCS#12 or JKS file".to_owned())
 }
 
-/// The content of a file of bounded size.
+/// Reads a file, enforcing the size limit.
 pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
     let mut bytes = Vec::new();
     File::open(path)

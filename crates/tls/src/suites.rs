@@ -1,4 +1,4 @@
-//! Protocols and cipher suites by the names that Java has for them.
+//! Protocols and cipher suites, by their Java names.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use rustls::{CipherSuite, SupportedCipherSuite, SupportedProtocolVersion};
 
 use crate::error::TlsError;
 
-/// Protocols that Java knows and rustls, for good reasons, does not.
+/// Insecure protocols that Java recognizes and rustls does not support.
 const OLD_PROTOCOLS: [&str; 5] = ["TLSv1.1", "TLSv1", "SSLv3", "SSLv2", "SSLv2Hello"];
 
-/// The protocols with these names, both if there are none. Old ones are left out with a warning: files often list them beside newer
-/// ones.
+/// Returns the protocols with these names, or both if the list is empty. Obsolete protocols are skipped with a warning,
+/// because configurations often list them next to newer ones.
 pub(crate) fn protocols(
     names: &[String],
     warnings: &mut Vec<String>,
@@ -24,11 +24,11 @@ pub(crate) fn protocols(
             "TLSv1.3" => chosen.push(&TLS13),
             "TLSv1.2" => chosen.push(&TLS12),
             old if OLD_PROTOCOLS.contains(&old) => {
-                warnings.push(format!("the protocol {old} is not offered: it is broken"))
+                warnings.push(format!("the protocol {old} is not offered: it is insecure"))
             }
             other => {
                 return Err(TlsError::Setting(format!(
-                    "there is no protocol {other:?}; TLSv1.2 and TLSv1.3 can be enabled"
+                    "unknown protocol {other:?}; TLSv1.2 and TLSv1.3 can be enabled"
                 )));
             }
         }
@@ -43,17 +43,19 @@ pub(crate) fn protocols(
     }
 }
 
-/// `ring`: small, quick to build, and no C compiler beyond the usual one. rustls marks it as deprecated since it has no key exchange
-/// that withstands quantum computers; `aws-lc-rs` has, for a larger and slower build.
+/// Returns the `ring` provider, which is small, builds quickly and needs only an ordinary C compiler. rustls deprecates
+/// it for lacking post-quantum key exchange; `aws-lc-rs` has that, at the cost of a larger and slower build.
 #[expect(deprecated)]
 pub fn cryptography() -> CryptoProvider {
-    // rustls would rather use P-384, a slow curve. Java and OpenSSL know it but begin with another, which costs them a second round trip.
+    // Omit P-384, which is slow and which rustls would prefer. Java and OpenSSL support it but send a key share for
+    // another group, so selecting it costs a second round trip.
     let kx_groups = vec![X25519, SECP256R1];
     CryptoProvider { kx_groups, ..ring::default_provider() }
 }
 
-/// The cryptography, reduced to the cipher suites with these names if there are any, in that order. Suites that rustls lacks (CBC,
-/// static RSA, finite-field Diffie-Hellman) are left out with a warning: ZooKeeper's documented list has some.
+/// Returns the provider restricted to the named cipher suites, if any, in that order. Suites that rustls lacks (CBC,
+/// static RSA, finite-field Diffie-Hellman) are skipped with a warning, because ZooKeeper's documented list includes
+/// some.
 pub(crate) fn provider(
     names: &[String],
     warnings: &mut Vec<String>,
@@ -71,7 +73,7 @@ pub(crate) fn provider(
             }
             None => {
                 return Err(TlsError::Setting(format!(
-                    "there is no cipher suite {name:?}; {}",
+                    "unknown cipher suite {name:?}; {}",
                     offer(&provider)
                 )));
             }
@@ -91,10 +93,10 @@ pub(crate) fn provider(
 fn offer(provider: &CryptoProvider) -> String {
     let names: Vec<&str> =
         provider.cipher_suites.iter().filter_map(|suite| java_name(suite.suite())).collect();
-    format!("there are {}", names.join(", "))
+    format!("supported suites: {}", names.join(", "))
 }
 
-/// rustls marks the suites of TLS 1.3 in their names, Java does not.
+/// Returns the Java name of a suite. Unlike Java, rustls marks TLS 1.3 suites in their names.
 fn java_name(suite: CipherSuite) -> Option<&'static str> {
     let name = suite.as_str()?;
     Some(match name.strip_prefix("TLS13_") {
@@ -105,7 +107,7 @@ fn java_name(suite: CipherSuite) -> Option<&'static str> {
     })
 }
 
-/// Whether there is a suite with this name, in rustls's list of numbers or among the ones that Java still calls SSL.
+/// Whether `name` is a cipher suite in rustls's registry or one that Java still prefixes with SSL.
 fn is_known(name: &str) -> bool {
     name.starts_with("SSL_")
         || (0..=u16::MAX).any(|number| CipherSuite::from(number).as_str().is_some_and(|known| known == name))
@@ -145,7 +147,7 @@ mod tests {
     fn a_list_without_any_supported_suite_is_refused() {
         for (name, reason) in [
             ("TLS_RSA_WITH_AES_128_CBC_SHA", "none of the cipher suites"),
-            ("TLS_RSA_WITH_AES_128_CBC_SHAH", "no cipher suite \"TLS_RSA"),
+            ("TLS_RSA_WITH_AES_128_CBC_SHAH", "unknown cipher suite \"TLS_RSA"),
         ] {
             let error = provider(&texts(&[name]), &mut Vec::new()).unwrap_err().to_string();
             assert!(error.contains(reason) && error.contains("TLS_AES_128_GCM_SHA256"), "{error}");
@@ -161,6 +163,8 @@ mod tests {
         assert!(
             protocols(&texts(&["TLSv1"]), &mut warnings).unwrap_err().to_string().contains("none of the")
         );
-        assert!(protocols(&texts(&["1.3"]), &mut warnings).unwrap_err().to_string().contains("no protocol"));
+        assert!(
+            protocols(&texts(&["1.3"]), &mut warnings).unwrap_err().to_string().contains("unknown protocol")
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Which certificates are accepted: those that Java accepts with the same trust store.
+//! Certificate validation. Accepts the same certificates as Java does with the same trust store.
 //!
 //! `webpki` builds paths. It is stricter than Java about the peer's own certificate, so two cases are decided here, in this order:
 //!
@@ -8,8 +8,8 @@
 //! 2. A certificate of version 1 has no extensions. `openssl x509 -req` made such for years. It is accepted if an authority in the
 //!    trust store has signed it directly.
 //!
-//! A certificate in the trust store that is no authority vouches for itself alone: `webpki` would let it sign others. So would Java if
-//! it is of version 1 and cannot say that it is none; here such a one is an authority only if it has signed itself.
+//! A trusted certificate that is not a CA is valid only for itself, although `webpki` would let it sign others. Java
+//! allows that for version 1 certificates, which have no CA flag; here they count as a CA only if self-signed.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ use crate::der::inside;
 use crate::revoked::Revoked;
 use crate::signature;
 
-/// A trust store, ready to judge.
+/// A loaded trust store that validates certificates.
 #[derive(Debug)]
 pub(crate) struct Trust {
     certificates: Vec<CertificateDer<'static>>,
@@ -53,7 +53,7 @@ impl Trust {
         Self { certificates, authorities, revoked, algorithms }
     }
 
-    /// Judges a peer's certificate, given the others that it sent.
+    /// Validates a peer's certificate, given the intermediates that it sent.
     pub(crate) fn check(
         &self,
         der: &CertificateDer<'_>,
@@ -80,7 +80,7 @@ impl Trust {
         check_names_are_comparable(&leaf, &path)
     }
 
-    /// Accepts what an authority of the trust store has signed itself. Paths through other authorities are left to `webpki`.
+    /// Accepts a version 1 certificate signed directly by a trusted authority. Longer paths are left to `webpki`.
     fn check_old_version(&self, leaf: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
         if !leaf.extensions().is_empty() {
             return Err(CertificateError::BadEncoding.into());
@@ -88,8 +88,8 @@ impl Trust {
         certificate::check_dates(leaf, now)?;
         let mut refusal = CertificateError::UnknownIssuer.into();
         for authority in &self.authorities {
-            // An anchor's subject lacks the tag and the length around it. An authority that may sign certain names only cannot vouch
-            // for a certificate that cannot say which names it is for.
+            // An anchor's subject lacks the DER tag and length. A name-constrained authority cannot vouch for a
+            // certificate without alternative names.
             let is_issuer = inside(leaf.issuer().as_raw()) == Some(&authority.subject[..]);
             if !is_issuer || authority.name_constraints.is_some() {
                 continue;
@@ -111,8 +111,8 @@ impl Trust {
     }
 }
 
-/// Whether a trusted certificate is an authority. One of version 3 says so, and its key may sign certificates if it says what its key
-/// is for.
+/// Whether a trusted certificate is a CA. A version 3 certificate needs the CA flag, and certificate signing in its key
+/// usage if it has that extension.
 fn may_sign(certificate: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgorithms) -> bool {
     if certificate.version() == X509Version::V3 {
         let usage =
@@ -120,14 +120,14 @@ fn may_sign(certificate: &X509Certificate<'_>, algorithms: &WebPkiSupportedAlgor
         return certificate.is_ca() && usage.unwrap_or(false);
     }
     let own_key = certificate::public_key(certificate);
-    // An old authority's signature on itself may be of a kind that nobody accepts any more, and does not matter.
+    // The self-signature of an old root may use an obsolete algorithm, which is harmless.
     let by_another = Error::from(CertificateError::BadSignature);
     certificate.subject().as_raw() == certificate.issuer().as_raw()
         && signature::check_certificate(certificate, &own_key, algorithms) != Err(by_another)
 }
 
-/// `webpki` holds an authority's name constraints against alternative names only, while a Common Name counts here as well. So a
-/// certificate without a DNS name is refused where names are constrained.
+/// Rejects a certificate without a DNS name under a name-constrained authority. `webpki` applies constraints only to
+/// alternative names, but this crate also accepts the Common Name.
 fn check_names_are_comparable(leaf: &X509Certificate<'_>, path: &VerifiedPath<'_>) -> Result<(), Error> {
     let constrains = |der: &CertificateDer<'_>| {
         certificate::parse(der).map_or(true, |it| !matches!(it.name_constraints(), Ok(None)))
@@ -142,14 +142,14 @@ fn check_names_are_comparable(leaf: &X509Certificate<'_>, path: &VerifiedPath<'_
     Ok(())
 }
 
-/// What a peer uses its certificate for, as an object identifier without tag and length.
+/// An extended key usage, as an object identifier without tag and length.
 #[derive(Clone, Copy)]
 pub(crate) struct Purpose(&'static [u8]);
 
 impl Purpose {
     pub(crate) const SERVER: Self = Self(&[0x2b, 6, 1, 5, 5, 7, 3, 1]);
     pub(crate) const CLIENT: Self = Self(&[0x2b, 6, 1, 5, 5, 7, 3, 2]);
-    /// anyExtendedKeyUsage, which Java takes for every purpose and `webpki`'s own `KeyUsage` for none.
+    /// anyExtendedKeyUsage, which Java accepts for every purpose and `webpki`'s `KeyUsage` for none.
     const ANY: Self = Self(&[0x55, 0x1d, 0x25, 0]);
 }
 
@@ -171,7 +171,7 @@ impl ExtendedKeyUsageValidator for Purpose {
     }
 }
 
-/// In rustls's words, from which it chooses the alert for the peer.
+/// Converts to a rustls error, which determines the alert sent to the peer.
 pub(crate) fn refusal(error: webpki::Error) -> Error {
     use webpki::Error as From;
     let error = match error {
@@ -193,7 +193,7 @@ pub(crate) fn refusal(error: webpki::Error) -> Error {
     error.into()
 }
 
-/// For a signature that is too weak, or of a kind that `ring` lacks.
+/// Returns the error for a signature that is too weak or unsupported by `ring`.
 pub(crate) fn unsupported(signature_algorithm_id: Vec<u8>) -> CertificateError {
     CertificateError::UnsupportedSignatureAlgorithmContext {
         signature_algorithm_id,

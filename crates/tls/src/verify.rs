@@ -1,4 +1,4 @@
-//! rustls's questions about a peer's certificate, answered by the trust store.
+//! rustls certificate verifiers backed by the trust store.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use crate::trust::{Purpose, Trust};
 use crate::{certificate, names, signature};
 
-/// Judges clients.
+/// Verifies client certificates.
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
     pub(crate) trust: Arc<Trust>,
-    /// Whether a client must have a certificate. One that it shows must be good in any case.
+    /// Whether a client must present a certificate. A presented certificate must always be valid.
     pub(crate) required: bool,
 }
 
@@ -30,11 +30,11 @@ impl ClientTrust {
     }
 }
 
-/// Judges servers.
+/// Verifies server certificates.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     pub(crate) trust: Arc<Trust>,
-    /// Whether the certificate must be for the host that the client meant.
+    /// Whether to verify the host name.
     pub(crate) check_name: bool,
 }
 
@@ -43,8 +43,8 @@ impl ClientCertVerifier for ClientVerifier {
         self.required
     }
 
-    /// None: a Java client that finds its own authority missing here would send no certificate, although the server may have the
-    /// certificate itself in its trust store.
+    /// Sends no hints: a Java client whose authority is not listed would send no certificate, even if the server trusts
+    /// that certificate directly.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -1,4 +1,4 @@
-//! Files and certificates that are cut or changed anywhere: refused or not, they are survived.
+//! Truncated or corrupted files and certificates must never cause a panic.
 
 mod common;
 
@@ -8,7 +8,7 @@ use ostler_tls::rustls::pki_types::CertificateDer;
 use ostler_tls::rustls::pki_types::pem::PemObject;
 use sha1::{Digest, Sha1};
 
-/// Every beginning of it, and every byte changed.
+/// Yields every prefix of `bytes`, and a copy with each byte changed.
 fn damaged(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> + '_ {
     let cut = (0..bytes.len()).map(|end| bytes[..end].to_vec());
     cut.chain((0..bytes.len()).map(|at| {

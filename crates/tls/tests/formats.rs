@@ -1,4 +1,4 @@
-//! Key stores and trust stores as people's tools write them; `tests/stores/make` has the commands.
+//! Key stores and trust stores written by common tools; `tests/stores/make` has the commands.
 
 mod common;
 
@@ -39,11 +39,11 @@ fn a_store_of_no_use_is_refused_with_cause_and_remedy() {
     let no_password = |name| store(name).with_password(Password::Empty);
     for (key_store, reason) in [
         (store("missing.p12"), "No such file"),
-        (other_password("zk1-pkcs12.jks"), "the password does not open it"),
-        (other_password("zk1-jks.jks"), "the password does not open it"),
-        (other_password("legacy.p12"), "the password does not open it"),
-        (other_password("pbes1.pem"), "the password does not open it"),
-        (other_password("pbes2.pem"), "the password does not open it"),
+        (other_password("zk1-pkcs12.jks"), "wrong password, or the file is corrupt"),
+        (other_password("zk1-jks.jks"), "wrong password, or the file is corrupt"),
+        (other_password("legacy.p12"), "wrong password, or the file is corrupt"),
+        (other_password("pbes1.pem"), "wrong password, or the file is corrupt"),
+        (other_password("pbes2.pem"), "wrong password, or the file is corrupt"),
         (no_password("zk1-jks.jks"), "no password is set"),
         (no_password("modern.p12"), "no password is set"),
         (no_password("pbes2.pem"), "no password is set"),
@@ -55,7 +55,7 @@ fn a_store_of_no_use_is_refused_with_cause_and_remedy() {
         (store("authority.pem"), "has no private key"),
         (store("certificate-only.p12"), "has no private key"),
         (store("trust-jks.jks"), "has no private key"),
-        (store("make"), "neither PEM nor PKCS#12 nor JKS"),
+        (store("make"), "not a PEM, PKCS#12 or JKS file"),
     ] {
         let path = key_store.path.display().to_string();
         let error = settings(&key_store, &store("authority.pem")).server().unwrap_err().to_string();
@@ -75,7 +75,7 @@ fn subjects_are_spelt_as_in_java() {
     assert_eq!(subjects, spelt_by_java.lines().collect::<Vec<_>>());
 }
 
-/// Hundreds of authorities, some with oddities of twenty years ago.
+/// Hundreds of authorities, some with twenty-year-old quirks.
 #[test]
 #[ignore = "reads files of this machine"]
 fn public_authorities_are_read() {

@@ -1,4 +1,4 @@
-//! Who is let in by the settings, what is said to the others, and sessions that are resumed.
+//! Tests which peers the settings admit, the error messages for rejected peers, and session resumption.
 
 mod common;
 
@@ -60,12 +60,12 @@ fn a_client_without_a_certificate_is_served_unless_one_is_needed() {
 #[test]
 fn a_client_of_a_foreign_authority_is_refused_unless_nobody_asks() {
     let (made, foreign) = (Made::new(), Made::new());
-    // It trusts the server, and shows what another authority has signed.
+    // The client trusts the server but presents a certificate from another authority.
     let client = TlsSettings { trust_store: Some(made.trust()), ..foreign.client() };
     for client_auth in [ClientAuth::Want, ClientAuth::Need] {
         let server = TlsSettings { client_auth, ..made.server() };
         // Both authorities have the same name, so the signature decides.
-        refused(connect(&server, &client, "zk1.example.com"), Side::Server, "wrong signature");
+        refused(connect(&server, &client, "zk1.example.com"), Side::Server, "invalid signature");
     }
     let server = TlsSettings { client_auth: ClientAuth::None, ..made.server() };
     assert!(connect(&server, &client, "zk1.example.com").unwrap().server.peer_certificates().is_none());
@@ -74,7 +74,7 @@ fn a_client_of_a_foreign_authority_is_refused_unless_nobody_asks() {
 #[test]
 fn a_server_of_a_foreign_authority_is_refused() {
     let (made, foreign) = (Made::new(), Made::new());
-    refused(connect(&foreign.server(), &made.client(), "zk1.example.com"), Side::Client, "wrong signature");
+    refused(connect(&foreign.server(), &made.client(), "zk1.example.com"), Side::Client, "invalid signature");
 }
 
 #[test]
@@ -170,8 +170,13 @@ fn both_sides_say_what_is_wrong() {
         let other_protocol = if protocol == "TLSv1.2" { "TLSv1.3" } else { "TLSv1.2" };
         for (server, client, reason, reason_told) in [
             (made.server(), &nobody, "the client sent no certificate", "the server requires a certificate"),
-            (made.server(), &stranger, "wrong signature", "the server does not accept this client's"),
-            (foreign.server(), &made.client(), "wrong signature", "the client does not accept this server's"),
+            (made.server(), &stranger, "invalid signature", "the server does not accept this client's"),
+            (
+                foreign.server(),
+                &made.client(),
+                "invalid signature",
+                "the client does not accept this server's",
+            ),
             (
                 only(&made.server(), other_protocol),
                 &made.client(),

@@ -1,4 +1,4 @@
-//! New files while a server runs.
+//! Reloading changed files while a server runs.
 
 mod common;
 
@@ -34,7 +34,7 @@ fn new_files_behind_a_changed_link_are_taken_up() {
 
     symlink("2", mounted.join("next")).unwrap();
     std::fs::rename(mounted.join("next"), mounted.join("..data")).unwrap();
-    assert!(reloader.check().is_none(), "files count at the second look");
+    assert!(reloader.check().is_none(), "files are loaded on the second poll");
     let second = reloader.check().expect("news").unwrap();
     assert!(reloader.check().is_none());
 
@@ -74,7 +74,7 @@ fn broken_files_are_reported_once_and_good_ones_taken_up_after() {
     std::fs::write(&path, "").unwrap();
     assert!(reloader.check().is_none());
     let error = reloader.check().expect("news").unwrap_err().to_string();
-    assert!(error.contains("server.pem") && error.contains("neither PEM"), "{error}");
+    assert!(error.contains("server.pem") && error.contains("not a PEM"), "{error}");
     assert!(reloader.check().is_none());
 
     std::fs::write(&path, good).unwrap();

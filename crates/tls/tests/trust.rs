@@ -70,10 +70,10 @@ fn version_1_is_accepted_if_a_trusted_authority_signed_it() {
 fn version_1_is_refused_with_any_other_signature() {
     let made = Made::new();
     let trust = store("authority.pem");
-    refused(client_at(&made, &store("version1-impostor.pem"), &trust), Side::Server, "wrong signature");
+    refused(client_at(&made, &store("version1-impostor.pem"), &trust), Side::Server, "invalid signature");
     refused(client_at(&made, &store("version1.pem"), &made.trust()), Side::Server, "not in the trust store");
 
-    // The good one with another name in it.
+    // The valid certificate with its name altered.
     let text = std::fs::read_to_string(store("version1.pem").path).unwrap();
     let mut sections = pem::parse_many(text).unwrap();
     let der = sections[1].contents().to_vec();
@@ -81,7 +81,7 @@ fn version_1_is_refused_with_any_other_signature() {
     let der = [&der[..at + 2], b"9", &der[at + 3..]].concat();
     sections[1] = pem::Pem::new("CERTIFICATE", der);
     let changed = made.write("changed.pem", &pem::encode_many(&sections));
-    refused(client_at(&made, &changed, &trust), Side::Server, "wrong signature");
+    refused(client_at(&made, &changed, &trust), Side::Server, "invalid signature");
 }
 
 #[test]
@@ -146,8 +146,8 @@ fn a_trusted_certificate_vouches_for_itself_alone() {
     }
 }
 
-/// Java takes every certificate of version 1 for an authority, since it cannot say that it is none. ZooKeeper's script puts those of
-/// clients into the trust store.
+/// Java treats every version 1 certificate as a CA, since it has no CA flag. ZooKeeper's script adds such client
+/// certificates to the trust store.
 #[test]
 fn version_1_is_no_authority_if_another_has_signed_it() {
     let made = Made::new();
@@ -161,7 +161,7 @@ fn version_1_is_no_authority_if_another_has_signed_it() {
     refused(client_at(&made, &own, &store("version1.pem")), Side::Server, "not in the trust store");
 }
 
-/// A client that shows a good certificate must have its key.
+/// A client that presents a valid certificate must also have its key.
 #[test]
 fn a_certificate_is_of_no_use_without_its_key() {
     let made = Made::new();
@@ -181,12 +181,12 @@ fn a_certificate_is_of_no_use_without_its_key() {
             let shown = CertifiedKey::new(vec![stolen], thief.clone());
             client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(shown));
             let result = handshake(&server.config, &Arc::new(client), "zk1.example.com");
-            refused(result, Side::Server, "wrong signature");
+            refused(result, Side::Server, "invalid signature");
         }
     }
 }
 
-/// Java lets it pass. `webpki` does not, and few authorities issue such.
+/// Java accepts this. `webpki` does not, and few authorities issue such certificates.
 #[test]
 fn a_peer_whose_certificate_is_an_authoritys_is_told_what_to_do() {
     let made = Made::new();

@@ -17,18 +17,18 @@ pub struct ConnectRequest<'a> {
     pub protocol_version: i32,
     /// The newest transaction that the client has seen. A server that has not applied it yet must refuse the client.
     pub last_zxid_seen: Zxid,
-    /// The session timeout that the client asks for, in milliseconds, as sent.
+    /// The session timeout that the client requests, in milliseconds, as sent.
     pub timeout_ms: i32,
     /// The session to resume, or [`SessionId::NONE`] for a new one.
     pub session: SessionId,
     pub password: Option<&'a [u8]>,
-    /// Whether the client accepts a read-only server. `None` from clients older than 3.4, and then the answer must not
-    /// have the flag either.
+    /// Whether the client accepts a read-only server. `None` from clients older than 3.4; the response must then omit
+    /// the flag too.
     pub read_only: Option<bool>,
 }
 
 impl<'a> ConnectRequest<'a> {
-    /// Whether the client knows the read-only flag, so that the answer must carry it.
+    /// Whether the client sent the read-only flag, in which case the response must carry it.
     pub fn has_read_only(&self) -> bool {
         self.read_only.is_some()
     }
@@ -64,7 +64,7 @@ impl<'a> ConnectRequest<'a> {
     }
 }
 
-/// The server's answer to a [`ConnectRequest`].
+/// The server's response to a [`ConnectRequest`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ConnectResponse<'a> {
     /// Always 0.
@@ -80,8 +80,7 @@ pub struct ConnectResponse<'a> {
 }
 
 impl<'a> ConnectResponse<'a> {
-    /// The answer for a session that does not exist, or whose password is wrong. `read_only` is the same as for a valid
-    /// session.
+    /// Returns the response for an unknown session or a wrong password. `read_only` is the same as for a valid session.
     pub fn expired(read_only: Option<bool>) -> ConnectResponse<'static> {
         ConnectResponse {
             protocol_version: 0,
@@ -92,7 +91,7 @@ impl<'a> ConnectResponse<'a> {
         }
     }
 
-    /// Whether this says that the session has expired.
+    /// Whether this response reports an expired session.
     pub fn is_expired(&self) -> bool {
         self.timeout_ms <= 0
     }

@@ -34,7 +34,8 @@ impl<'a> WatchEvent<'a> {
     }
 }
 
-/// Appends the frame of an event. `zxid` is its transaction, or -1 if the change was noticed while serving setWatches.
+/// Appends the frame of an event. `zxid` is the triggering transaction, or -1 if the change was detected during
+/// setWatches.
 pub fn encode(out: &mut Vec<u8>, zxid: Zxid, kind: EventType, path: &str) {
     frame::write(out, |writer| {
         ReplyHeader { xid: Xid::NOTIFICATION, zxid, err: 0 }.write(writer);

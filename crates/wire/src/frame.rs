@@ -1,30 +1,30 @@
-//! Finding frames in a byte stream: a big-endian 32-bit length, then that many bytes (protocol, "Framing").
+//! Splits a byte stream into frames: a big-endian 32-bit length, then that many bytes (protocol, "Framing").
 
 use std::ops::Range;
 
 /// Largest frame a server accepts by default, in bytes without the length itself. ZooKeeper: `jute.maxbuffer`.
 pub const DEFAULT_MAX_BUFFER: usize = 0xf_ffff;
 
-/// Bytes of the length in front of every frame.
+/// Size of the length prefix of every frame.
 pub const LENGTH_BYTES: usize = 4;
 
-/// The result of looking for a frame at the start of the received bytes.
+/// The result of scanning for a frame at the start of the received bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scan {
-    /// The frame is not complete: at least this many more bytes are needed. Do not read more than that at a time. After
-    /// the length, the number comes from the peer, though it is at most the limit.
+    /// The frame is incomplete: at least this many more bytes are needed. Do not read more than that at a time. Once
+    /// the length is known, the number is controlled by the peer, though it never exceeds the limit.
     NeedMore(usize),
     /// The range of the frame's payload. The next frame begins at its end.
     Frame(Range<usize>),
     /// The length is negative, so the rest of the stream cannot be read.
     Negative(i32),
-    /// The frame is longer than the limit. Its payload of `len` bytes begins after the length and was not examined. A
-    /// reader that wants to go on must skip it.
+    /// The frame exceeds the limit. Its payload of `len` bytes follows the length and was not examined. To continue,
+    /// the reader must skip it.
     TooLong { len: usize },
 }
 
-/// Looks for a frame of at most `max_len` bytes at the start of `available`. Nothing is copied or kept: the
-/// caller owns the buffer and calls again from the end of the last frame, or with more bytes.
+/// Scans for a frame of at most `max_len` bytes at the start of `available`. Nothing is copied or retained: the caller
+/// owns the buffer and calls again from the end of the last frame, or with more bytes.
 pub fn scan(available: &[u8], max_len: usize) -> Scan {
     let Some((length, payload)) = available.split_first_chunk::<LENGTH_BYTES>() else {
         return Scan::NeedMore(LENGTH_BYTES - available.len());
@@ -38,7 +38,7 @@ pub fn scan(available: &[u8], max_len: usize) -> Scan {
     }
 }
 
-/// Appends one frame to `out`: a placeholder for the length, what `payload` writes, then the length.
+/// Appends one frame to `out`: reserves the length, calls `payload`, then fills in the length.
 pub(crate) fn write(out: &mut Vec<u8>, payload: impl FnOnce(&mut crate::jute::Writer<'_>)) {
     let start = begin(out);
     payload(&mut crate::jute::Writer::new(out));

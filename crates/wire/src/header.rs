@@ -14,7 +14,7 @@ pub struct RequestHeader {
 }
 
 impl RequestHeader {
-    /// Bytes of a header. They are enough to answer a frame that is too long to keep.
+    /// Size of the header in bytes. The header alone is enough to reply to an oversized frame.
     pub const BYTES: usize = 8;
 
     /// Splits a frame's payload into header and body.

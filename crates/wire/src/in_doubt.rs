@@ -1,19 +1,18 @@
-//! The record that a server of Ostler keeps of a session's newest writes (protocol, "Writes in doubt"), for a client
-//! that has lost its connection before the replies. It is the data of a znode that each client sees with its own
-//! content.
+//! The record of a session's most recent writes that an Ostler server keeps (protocol, "Writes in doubt"), for a client
+//! that lost its connection before the replies arrived. It is exposed as a znode whose data differs per session.
 
 use ostler_types::{Generation, Xid, Zxid};
 
 use crate::OpCode;
 use crate::jute::{DecodeError, Limits, Reader, Result, Writer};
 
-/// The path of the record. After a client has read it, the server also remembers its later writes.
+/// The path of the record. Once a client has read it, the server also records that client's later writes.
 pub const PATH: &str = "/zookeeper/ostler/writes";
 
 const VERSION: i32 = 1;
 
-/// Whether the outcome of such a request is remembered. Not of a reconfig: it may end long after its place in the order
-/// of writes.
+/// Whether the outcome of this operation is recorded. A reconfig is not, because it may complete long after its
+/// position in the write order.
 pub fn is_remembered(op: OpCode) -> bool {
     matches!(
         op,
@@ -31,12 +30,12 @@ pub fn is_remembered(op: OpCode) -> bool {
 /// The data of [`PATH`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WritesInDoubt<'a> {
-    /// The generation of the connection that asks: how many connections the session has had.
+    /// The generation of the requesting connection: the number of connections the session has had.
     pub generation: Generation,
     /// The generation of the connection that made the writes; 0 if there are none.
     pub written_in: Generation,
-    /// The writes, oldest first. If a write of that connection is not among them, and the client does not have its
-    /// reply, then it was not carried out and never will be.
+    /// The writes, oldest first. A write of that connection that is not listed, and whose reply the client has not
+    /// received, was not applied and never will be.
     pub writes: Vec<WriteEnd<'a>>,
 }
 
@@ -47,9 +46,9 @@ pub struct WriteEnd<'a> {
     pub xid: Xid,
     /// The zxid of its transaction.
     pub zxid: Zxid,
-    /// 0 if it was carried out, otherwise the error code; for a failed multi, the code of the operation that failed.
+    /// 0 if the write was applied, otherwise the error code; for a failed multi, the code of the failed operation.
     pub error: i32,
-    /// The body of the reply; `None` if it was too long to be remembered.
+    /// The body of the reply; `None` if it was too long to be stored.
     pub reply: Option<&'a [u8]>,
 }
 
@@ -68,7 +67,7 @@ impl<'a> WritesInDoubt<'a> {
         });
     }
 
-    /// Decodes a record and ignores all bytes behind it.
+    /// Decodes a record, ignoring trailing bytes.
     ///
     /// # Errors
     /// [`DecodeError`], also for another version.

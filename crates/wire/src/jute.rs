@@ -17,8 +17,7 @@ impl Default for Limits {
     }
 }
 
-/// Why bytes cannot be decoded. If they are a request's body, the server answers with `MARSHALLINGERROR`; otherwise it
-/// closes the connection.
+/// A decoding error. For a request body the server replies with `MARSHALLINGERROR`; otherwise it closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The frame ends inside a field.
@@ -65,7 +64,7 @@ impl<'a> Reader<'a> {
         Reader { rest: bytes, limits }
     }
 
-    /// The bytes that have not been read yet. ZooKeeper ignores bytes behind a record, on both sides.
+    /// Returns the unread bytes. ZooKeeper's clients and servers ignore trailing bytes after a record.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -182,8 +181,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Decodes UTF-8 as Java does. Rust's own lossy decoding differs in one case: an encoded surrogate (`ED A0..BF xx`,
-/// which Java's *writer* produces for characters beyond U+FFFF), complete or cut short, is one U+FFFD in Java and up to
+/// Decodes UTF-8 as Java does. Rust's lossy decoding differs in one case: an encoded surrogate (`ED A0..BF xx`, which
+/// Java's *writer* produces for characters beyond U+FFFF), complete or truncated, becomes one U+FFFD in Java and up to
 /// three in Rust.
 fn decode_utf8(bytes: &[u8]) -> Cow<'_, str> {
     let mut rest = bytes;
@@ -211,8 +210,8 @@ fn decode_utf8(bytes: &[u8]) -> Cow<'_, str> {
 
 /// Appends primitives to a byte vector.
 ///
-/// Lengths have 32 bits in the protocol. All written data come from frames and files of at most 2^31-1 bytes, so a
-/// longer field is a mistake of the caller and panics.
+/// Lengths are 32 bits in the protocol. All written data comes from frames and files of at most 2^31-1 bytes, so a
+/// longer field is a bug in the caller and panics.
 #[derive(Debug)]
 pub struct Writer<'o> {
     out: &'o mut Vec<u8>,

@@ -1,9 +1,9 @@
 //! Requests that ClickHouse Keeper has and ZooKeeper does not (protocol, "ClickHouse Keeper's requests").
 //!
-//! A client learns from the znodes [`FEATURE_FLAGS`] and [`API_VERSION`] which of them it may send. [`Read`] and
-//! [`ReadsWriter`] are the reads and their answers. They include `multiRead`, whose items Keeper's clients write and read
-//! in a form of their own. [`Writes`] are the writes. A client can also choose
-//! other forms for all its bytes in its [`Handshake`]; [`Transport`] translates them.
+//! The znodes [`FEATURE_FLAGS`] and [`API_VERSION`] advertise which requests a client may send. [`Read`] and
+//! [`ReadsWriter`] cover reads and their replies, including `multiRead`, whose items Keeper's clients encode
+//! differently. [`Writes`] covers writes. In its [`Handshake`] a client can also select a different stream encoding,
+//! which [`Transport`] translates.
 
 mod asking;
 mod blocks;
@@ -27,14 +27,14 @@ pub use write::{AnyWrite, Write, Writes};
 
 /// The znode whose data are the [`Feature`]s of a server.
 pub const FEATURE_FLAGS: &str = "/keeper/feature_flags";
-/// The znode from which clients older than the flags learn what they may use: a decimal number.
+/// The znode with the API version as a decimal number, for clients that predate feature flags.
 pub const API_VERSION: &str = "/keeper/api_version";
 /// The znode with the size of the largest request, its length field included: a decimal number.
 pub const MAX_REQUEST_SIZE: &str = "/keeper/max_request_size";
 /// The znode with the name of the server's zone.
 pub const AVAILABILITY_ZONE: &str = "/keeper/availability_zone";
 
-/// The code of Keeper for "no room": nothing was done, and the client may try again.
+/// Keeper's error code for exhausted memory: nothing was changed, and the client may retry.
 pub const OUT_OF_MEMORY: i32 = -10;
 /// ZooKeeper's code for errors without one of their own.
 const SYSTEM_ERROR: i32 = -1;
@@ -47,7 +47,7 @@ pub enum KeeperOp {
     Multi = 14,
     /// Several reads of any kind, which may set watches.
     MultiRead = 22,
-    /// Names of the children of some kinds, and Stat.
+    /// Names of the children, filtered by type, and Stat.
     FilteredList = 500,
     /// Check that a znode does not exist.
     CheckNotExists = 501,
@@ -59,7 +59,7 @@ pub enum KeeperOp {
     CheckStat = 504,
     /// Delete a znode if that is possible.
     TryRemove = 505,
-    /// Names, Stats and data of the children of some kinds, and Stat.
+    /// Names, Stats and data of the children, filtered by type, and Stat.
     FilteredListWithStatsAndData = 506,
     /// Paths of all znodes below one.
     ListRecursive = 507,
@@ -100,7 +100,7 @@ impl KeeperOp {
         self as i32
     }
 
-    /// Whether it goes through the log.
+    /// Whether the operation is written to the log.
     pub fn is_write(self) -> bool {
         match self {
             KeeperOp::Multi
@@ -116,7 +116,7 @@ impl KeeperOp {
         }
     }
 
-    /// ZooKeeper's operation that does nearly the same, for statistics.
+    /// Returns the closest ZooKeeper operation, for statistics.
     pub fn nearest(self) -> OpCode {
         match self {
             KeeperOp::Multi => OpCode::Multi,
@@ -130,7 +130,7 @@ impl KeeperOp {
     }
 }
 
-/// What a server can do for Keeper's clients. The number is the flag's place in [`FEATURE_FLAGS`].
+/// A feature that a server offers to Keeper's clients. The value is the flag's bit position in [`FEATURE_FLAGS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Feature {
@@ -175,8 +175,7 @@ pub fn feature_flags(features: impl IntoIterator<Item = Feature>) -> [u8; 2] {
     flags.to_be_bytes()
 }
 
-/// The code that tells Keeper's clients of an error. They must never see a code that they do not know: their behaviour
-/// is then undefined.
+/// Maps an error to a code that Keeper's clients recognize. Their behaviour on an unknown code is undefined.
 pub fn error_code(error: ErrorCode) -> i32 {
     match error {
         ErrorCode::QuotaExceeded | ErrorCode::ThrottledOp => OUT_OF_MEMORY,

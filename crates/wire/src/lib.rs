@@ -1,13 +1,13 @@
-//! ZooKeeper's client protocol: converts bytes to values and back, for clients and servers. There is no I/O here, and
-//! no rule of the server.
+//! Encoding and decoding of ZooKeeper's client protocol, for clients and servers. The crate contains no I/O and no
+//! server logic.
 //!
 //! `docs/reference/protocol.md` describes the protocol, and the modules follow it: [`jute`] primitives, [`frame`]s, the
 //! [`connect`] handshake, [`RequestHeader`] and [`ReplyHeader`], [`Request`] bodies, [`multi`], replies
-//! ([`ReplyWriter`] writes them, [`Response`] reads them), watch [`event`]s and writes [`in_doubt`]. [`keeper`] has
-//! the requests of ClickHouse Keeper, and [`put_back`] the way to bring back a subtree.
+//! ([`ReplyWriter`] writes them, [`Response`] reads them), watch [`event`]s and writes [`in_doubt`]. [`keeper`] has the
+//! requests of ClickHouse Keeper, and [`put_back`] the format for restoring a subtree.
 //!
-//! Decoding borrows from the frame wherever it can. It never panics, whatever the bytes. It never allocates by a number
-//! that the peer sent: a vector grows only as its elements are found.
+//! Decoding borrows from the frame where possible and never panics on any input. It never preallocates from a count
+//! that the peer sent: a vector grows only as its elements are decoded.
 //!
 //! ```
 //! use ostler_types::{Stat, Xid, Zxid};

@@ -158,13 +158,13 @@ impl<'w, 'o> ResultsWriter<'w, 'o> {
         self.ok(OpCode::GetChildren).vector(names, |writer, name| writer.buffer(name.as_ref()));
     }
 
-    /// The operation has no result: it failed with `error`, or it would have succeeded but for another operation
+    /// Appends an operation without a result: it failed with `error`, or was rolled back because another one failed
     /// (`None`).
     pub fn error(&mut self, error: Option<ErrorCode>) {
         self.error_code(error.map_or(0, ErrorCode::code));
     }
 
-    /// The same for a code that only some clients know.
+    /// Like [`error`](Self::error), for a code that only some clients recognize.
     pub fn error_code(&mut self, err: i32) {
         write_header(self.writer, NO_OP, false, err);
         self.writer.int(err);
@@ -183,7 +183,7 @@ impl<'w, 'o> ResultsWriter<'w, 'o> {
     }
 }
 
-/// The header behind the last result.
+/// Appends the header that terminates the results.
 pub(crate) fn end_results(writer: &mut Writer<'_>) {
     write_header(writer, NO_OP, true, NO_ERR);
 }

@@ -59,11 +59,11 @@ opcodes! {
     Check = 13, "check";
     /// Several writes, all or none.
     Multi = 14, "multi";
-    /// As create, answered with the Stat.
+    /// Like create; the reply includes the Stat.
     Create2 = 15, "create2";
     /// Change the ensemble's membership.
     Reconfig = 16, "reconfig";
-    /// Is there such a watch?
+    /// Check whether a watch exists.
     CheckWatches = 17, "checkWatches";
     /// Remove watches.
     RemoveWatches = 18, "removeWatches";
@@ -93,7 +93,7 @@ opcodes! {
     WhoAmI = 107, "whoAmI";
     /// Open a session; servers only.
     CreateSession = -10, "createSession";
-    /// End the session.
+    /// Close the session.
     CloseSession = -11, "closeSession";
 }
 

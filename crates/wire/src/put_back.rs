@@ -1,5 +1,6 @@
-//! How the super user's client brings back a subtree (protocol, "Bringing back a subtree"). The steps of one change may take more
-//! room than a request has. So the client lays them down in znodes first, in pieces, and then names these.
+//! The format in which the super user's client restores a subtree (protocol, "Bringing back a subtree"). The steps of
+//! one restore may exceed the request size limit, so the client first uploads them in pieces as znodes, then sends the
+//! path of those pieces.
 
 use std::borrow::Cow;
 
@@ -8,14 +9,15 @@ use ostler_types::{NodeKind, Zxid};
 use crate::jute::{DecodeError, Limits, Reader, Result, Writer};
 use crate::request::{AclEntry, write_acl};
 
-/// setData on this path carries the steps out. The data is the path of the pieces without their numbers.
+/// setData on this path applies the steps. The data is the common path prefix of the pieces.
 pub const PATH: &str = "/zookeeper/ostler/restore";
 /// The pieces are in a container whose path is this prefix and a random suffix.
 pub const PIECES: &str = "/zookeeper/restore";
-/// Most steps of one change. They take some tenth of a second, in which the server applies nothing else and sends no heartbeats to
-/// the others. All servers must judge a change alike, so another limit needs a new feature level.
+/// Maximum number of steps in one restore. Applying them takes about a tenth of a second, during which the server
+/// applies nothing else and sends no heartbeats to its peers. All servers must validate a restore identically, so
+/// changing the limit requires a new feature level.
 pub const MOST_STEPS: usize = 50_000;
-/// Most bytes of all pieces. The same holds for them.
+/// Maximum total size of the pieces in bytes. The constraints of [`MOST_STEPS`] apply here too.
 pub const MOST_BYTES: usize = 64 << 20;
 
 const VERSION: i32 = 1;
@@ -28,7 +30,7 @@ mod kind {
     pub(super) const COUNT: u8 = 5;
 }
 
-/// What is to be done with one znode.
+/// An action on one znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step<'a> {
     pub path: Cow<'a, str>,
@@ -37,7 +39,7 @@ pub struct Step<'a> {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act<'a> {
-    /// Create it with the history that it had. Times are Unix milliseconds.
+    /// Create the znode with its original metadata. Times are Unix milliseconds.
     Create {
         data: Option<&'a [u8]>,
         acl: Vec<AclEntry<'a>>,
@@ -47,13 +49,14 @@ pub enum Act<'a> {
         ctime: i64,
         mtime: i64,
     },
-    /// Replace its data if its mzxid is `seen`, and bring its version to `version` at least.
+    /// Replace the data if the mzxid is `seen`, and raise the version to at least `version`.
     SetData { data: Option<&'a [u8]>, seen: Zxid, version: i32 },
-    /// Replace its list if its czxid is `created` and its aversion `seen`, and bring that to `aversion` at least.
+    /// Replace the ACL if the czxid is `created` and the aversion is `seen`, and raise the aversion to at least
+    /// `aversion`.
     SetAcl { acl: Vec<AclEntry<'a>>, created: Zxid, seen: i32, aversion: i32 },
-    /// Delete it if its mzxid is `seen`.
+    /// Delete the znode if its mzxid is `seen`.
     Delete { seen: Zxid },
-    /// Bring the number of its next sequential child to this at least.
+    /// Raise the next sequence number for children to at least `next`.
     Count { next: i32 },
 }
 
@@ -62,7 +65,7 @@ pub fn piece(begin: &str, number: usize) -> String {
     format!("{begin}{number}")
 }
 
-/// The bytes that are cut into pieces.
+/// Encodes the steps. The caller splits the result into pieces.
 pub fn encode(steps: &[Step<'_>]) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = Writer::new(&mut out);
@@ -78,7 +81,7 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Step<'_>>> {
     reader.vector(Step::read)
 }
 
-/// How many steps there are. The first piece tells that.
+/// Returns the number of steps, which is stored in the first piece.
 ///
 /// # Errors
 /// As for [`decode`].
@@ -86,7 +89,7 @@ pub fn count(first: &[u8]) -> Result<usize> {
     begin(first).map(|(count, _)| count)
 }
 
-/// The number of steps, and a reader that comes to it.
+/// Returns the number of steps and a reader positioned at that count.
 fn begin(bytes: &[u8]) -> Result<(usize, Reader<'_>)> {
     let mut reader = Reader::new(bytes, Limits { max_field_bytes: usize::MAX });
     let version = reader.int()?;

@@ -46,11 +46,11 @@ impl<'a> From<&'a ostler_types::Acl> for AclEntry<'a> {
     }
 }
 
-/// The form of a create: which of the four operations was sent. This, and not the flags, decides the kind of the stored
-/// znode and the content of the answer.
+/// Which of the four create operations was sent. The operation, not the flags, determines the type of the stored znode
+/// and the content of the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CreateForm {
-    /// `create`. Its answer has only the path.
+    /// `create`. Its reply has only the path.
     Create,
     /// `create2`.
     Create2,
@@ -78,7 +78,7 @@ impl CreateForm {
         }
     }
 
-    /// Whether the answer has the Stat besides the path.
+    /// Whether the reply includes the Stat as well as the path.
     pub fn returns_stat(self) -> bool {
         self != CreateForm::Create
     }
@@ -163,7 +163,7 @@ pub enum Request<'a> {
     Check,
     /// Several writes, all or none.
     Multi(Vec<WriteOp<'a>>),
-    /// Change the membership, by difference or to `new_members`.
+    /// Change the membership, incrementally or to `new_members`.
     Reconfig {
         joining: Option<Cow<'a, str>>,
         leaving: Option<Cow<'a, str>>,
@@ -200,7 +200,7 @@ pub enum Request<'a> {
     WhoAmI,
     /// Only servers send this. If a client does, the body is ignored.
     CreateSession,
-    /// End the session.
+    /// Close the session.
     CloseSession,
 }
 
@@ -278,11 +278,11 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Decodes the body of a request for `op`. Bytes behind the last field are ignored.
+    /// Decodes the body of a request for `op`. Trailing bytes are ignored.
     ///
     /// # Errors
-    /// [`DecodeError`], which a server answers with `MARSHALLINGERROR`. Besides malformed bytes the reasons are a null
-    /// path, a null vector or path in setWatches, an unknown watch mode or watcher type, and whatever
+    /// [`DecodeError`], to which a server replies with `MARSHALLINGERROR`. Besides malformed bytes, the causes are a
+    /// null path, a null vector or path in setWatches, an unknown watch mode or watcher type, and anything that
     /// [`multi`](crate::multi) forbids.
     pub fn decode(op: OpCode, body: &'a [u8], limits: Limits) -> Result<Request<'a>> {
         let reader = &mut Reader::new(body, limits);
@@ -351,7 +351,7 @@ impl<'a> Request<'a> {
         })
     }
 
-    /// The operation with which this is sent.
+    /// Returns the opcode of this request.
     pub fn op(&self) -> OpCode {
         match self {
             Request::Create(create) => create.form.op(),

@@ -24,7 +24,7 @@ impl<'o> ReplyWriter<'o> {
         ReplyWriter::begin_with_code(out, xid, zxid, error.map_or(0, ErrorCode::code))
     }
 
-    /// The same for a code that only some clients know.
+    /// Like [`begin`](Self::begin), for a code that only some clients recognize.
     pub fn begin_with_code(out: &'o mut Vec<u8>, xid: Xid, zxid: Zxid, err: i32) -> Self {
         let start = frame::begin(out);
         ReplyHeader { xid, zxid, err }.write(&mut Writer::new(out));
@@ -148,7 +148,7 @@ pub enum Response {
 }
 
 impl Response {
-    /// Decodes the body of a reply to `op` whose header has no error. Bytes behind the last field are ignored.
+    /// Decodes the body of a successful reply to `op`. Trailing bytes are ignored.
     ///
     /// # Errors
     /// [`DecodeError`](crate::DecodeError) if the server does not speak this protocol.

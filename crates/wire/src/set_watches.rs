@@ -46,7 +46,7 @@ impl WatchList {
 /// # Request::SetWatches(watches).encode(Xid::SET_WATCHES, &mut frame);
 /// # let body = &frame[frame::LENGTH_BYTES + RequestHeader::BYTES..];
 /// let mut reader = SetWatchesReader::new(OpCode::SetWatches, body.len(), Limits::default());
-/// // The rest of a path may still be on its way.
+/// // The rest of a path may not have arrived yet.
 /// let (mut begun, mut whole) = (&body[..15], &body[..18]);
 /// assert_eq!(reader.next(&mut begun)?, None);
 /// whole = &whole[15 - begun.len()..];
@@ -88,8 +88,8 @@ impl SetWatchesReader {
         self.left
     }
 
-    /// Takes the next watch from the front of `available`. Returns `None` if more bytes are needed, or if all watches
-    /// have been read. Call again with the bytes that stay in `available`, and more behind them.
+    /// Consumes the next watch from the front of `available`. Returns `None` if more bytes are needed or all watches
+    /// have been read. Call again with the bytes left in `available` plus newly received ones.
     ///
     /// # Errors
     /// The same as [`Request::decode`](crate::Request::decode) for such a body.

@@ -200,7 +200,7 @@ fn op_result() -> impl Strategy<Value = OpResult> {
     ]
 }
 
-/// A response and the operation it answers.
+/// A response and the operation it belongs to.
 fn response() -> impl Strategy<Value = (OpCode, Response)> {
     use OpCode::*;
     let acl = vec(
@@ -305,7 +305,7 @@ proptest! {
         prop_assert_eq!(header, RequestHeader { xid: Xid(xid), op: request.op().code() });
         prop_assert_eq!(Request::decode(request.op(), body, Limits::default()), Ok(request.clone()));
 
-        // All fields are required, so a body that is cut anywhere is an error. Bytes behind it are ignored.
+        // All fields are required, so any truncated body is an error. Trailing bytes are ignored.
         for cut in 0..body.len() {
             let result = Request::decode(request.op(), &body[..cut], Limits::default());
             prop_assert!(matches!(result, Err(DecodeError::Truncated { .. })), "cut at {}: {:?}", cut, result);

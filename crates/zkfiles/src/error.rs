@@ -1,63 +1,63 @@
-//! Errors in files.
+//! Errors from reading a file.
 
 use std::io;
 
 use ostler_wire::jute::DecodeError;
 
-/// Why a file cannot be read any further. Offsets count the bytes of the stream; for a compressed file, those of the
+/// An error that stops the reading of a file. Offsets are in bytes; for a compressed file they refer to the
 /// decompressed stream.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The file is of another kind.
-    #[error("it does not begin like a {expected}")]
+    /// The file is not of the expected type.
+    #[error("not a {expected}")]
     Foreign {
-        /// The expected kind.
+        /// The expected file type.
         expected: &'static str,
     },
-    /// The file has a version of the format that is not known here.
+    /// The file has an unsupported format version.
     #[error(
-        "it has version {found} of the format, and known are {known}: a newer server has written it; what a client \
-         exports from that server can be imported (docs/manual/migration.md, \"Through the protocol\")"
+        "unsupported format version {found} (supported: {known}): a newer server wrote the file; export the data \
+         from that server with a client and import it (docs/manual/migration.md, \"Through the protocol\")"
     )]
     Version {
         /// The version of the file.
         found: i32,
-        /// Those that are known.
+        /// The supported versions.
         known: &'static str,
     },
-    /// The file ends before it is complete.
-    #[error("it ends at byte {offset}, before it is complete")]
+    /// The file is truncated.
+    #[error("the file is truncated at byte {offset}")]
     Incomplete {
         /// The length of the file.
         offset: u64,
     },
     /// A record has invalid fields.
-    #[error("the record at byte {offset} is damaged: {source}")]
+    #[error("the record at byte {offset} is corrupt: {source}")]
     Record {
-        /// The beginning of the record.
+        /// Offset of the record.
         offset: u64,
         /// The error in the record.
         source: DecodeError,
     },
-    /// A checksum or a mark is wrong.
-    #[error("it is damaged at byte {offset}: {what}")]
+    /// A checksum or marker is wrong.
+    #[error("the file is corrupt at byte {offset}: {what}")]
     Damaged {
-        /// The position where the damage was noticed.
+        /// Offset at which the corruption was detected.
         offset: u64,
-        /// The kind of damage.
+        /// Description of the corruption.
         what: &'static str,
     },
-    /// The system cannot read the file, or it cannot be decompressed.
-    #[error("it cannot be read on at byte {offset}: {source}")]
+    /// An I/O or decompression error.
+    #[error("read failed at byte {offset}: {source}")]
     Read {
-        /// The position up to which it could be read.
+        /// Offset up to which the file was read.
         offset: u64,
         source: io::Error,
     },
 }
 
 impl FileError {
-    /// The position in the stream.
+    /// Returns the offset of the error in the stream.
     pub fn offset(&self) -> u64 {
         match self {
             FileError::Foreign { .. } | FileError::Version { .. } => 0,

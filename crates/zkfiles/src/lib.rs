@@ -1,8 +1,8 @@
 //! The files that Apache ZooKeeper 3.4 to 3.9 keeps below `version-2`: snapshots and transaction logs. Those of
 //! ClickHouse Keeper are in [`keeper`].
 //!
-//! Everything here works on streams of bytes and holds one record at a time, however large the file. The caller finds
-//! the files, knows which belong together, and uses their content.
+//! All readers work on byte streams and hold one record in memory at a time, regardless of file size. The caller
+//! locates the files, selects those that belong together, and processes their content.
 //!
 //! ```
 //! use ostler_types::{SessionId, StoredStat, Zxid, open_acl};
@@ -54,9 +54,8 @@ const DIGEST_VERSION: i32 = 2;
 /// The version of both formats.
 const FORMAT_VERSION: i32 = 2;
 
-/// The longest string or buffer in a file. `jute.maxbuffer` (1 MiB by default) can be raised, so files may have longer
-/// ones than requests. Nobody raises it to a quarter of a gigabyte, so a longer field is damage, noticed before it is
-/// read.
+/// Maximum length of a string or buffer in a file. `jute.maxbuffer` (1 MiB by default) can be raised, but not
+/// realistically to 256 MiB, so a longer field is reported as corruption before it is read.
 const LIMITS: Limits = Limits { max_field_bytes: 1 << 28 };
 
 fn acl(reader: &mut Reader<'_>) -> Result<Acl> {

@@ -1,4 +1,4 @@
-//! Reading a transaction log.
+//! Reader for ZooKeeper's transaction log.
 
 use std::io::Read;
 
@@ -20,7 +20,7 @@ const END_MARK: u8 = b'B';
 pub struct LogEnd {
     /// The end of its last complete record.
     pub offset: u64,
-    /// Whether the beginning of another record follows: an interrupted write, which was never acknowledged.
+    /// Whether an incomplete record follows: a torn write, which was never acknowledged.
     pub is_torn: bool,
 }
 
@@ -35,7 +35,7 @@ impl<R: Read> LogReader<R> {
     /// the file.
     ///
     /// # Errors
-    /// It is not a log.
+    /// If the file is not a transaction log.
     pub fn open(input: R) -> Result<Self, FileError> {
         let mut source = Source::new(input);
         if source.peek(1)?.is_empty() {
@@ -45,10 +45,10 @@ impl<R: Read> LogReader<R> {
         Ok(LogReader { source, end: None })
     }
 
-    /// The next transaction; `None` after the last one. [`LogReader::end`] then says how the file ends.
+    /// Returns the next transaction, or `None` after the last. [`LogReader::end`] then reports how the file ends.
     ///
     /// # Errors
-    /// The file is damaged.
+    /// If the file is corrupt.
     pub fn next_transaction(&mut self) -> Result<Option<Transaction<'_>>, FileError> {
         if self.end.is_some() {
             return Ok(None);
@@ -56,21 +56,21 @@ impl<R: Read> LogReader<R> {
         let offset = self.source.offset();
         let found = match record(self.source.peek(PREFIX)?) {
             Prefix::End { is_torn } => Found::End { is_torn },
-            Prefix::Impossible => Found::Damage("a record has an impossible length"),
+            Prefix::Impossible => Found::Damage("a record has an invalid length"),
             Prefix::Record { checksum, length } => {
                 let whole = PREFIX + length + 1;
                 let payload = whole_payload(self.source.peek(whole)?, length);
                 match payload.map(|payload| is_sum_of(checksum, payload)) {
                     Some(true) => Found::Record(whole),
-                    Some(false) => Found::Damage("the checksum of a record is not that of its content"),
+                    Some(false) => Found::Damage("checksum mismatch in a record"),
                     None => Found::End { is_torn: true },
                 }
             }
         };
-        // An interrupted write may be cut short, and zeros may follow it, but no complete record.
+        // A torn write may be followed by zeros, but never by a complete record.
         let found = match found {
             Found::End { .. } if self.is_record_ahead()? => {
-                Found::Damage("it seems to end here, but whole records follow")
+                Found::Damage("the log appears to end here, but valid records follow")
             }
             found => found,
         };
@@ -94,12 +94,12 @@ impl<R: Read> LogReader<R> {
         self.source.offset()
     }
 
-    /// How the file ends, once that is known.
+    /// Returns the end of the file, once it has been reached.
     pub fn end(&self) -> Option<LogEnd> {
         self.end
     }
 
-    /// Whether a complete record follows anywhere. The bytes before it are skipped.
+    /// Scans ahead for a complete record, skipping the bytes before it.
     fn is_record_ahead(&mut self) -> Result<bool, FileError> {
         loop {
             let there = self.source.peek(CHUNK)?;
@@ -144,7 +144,7 @@ enum Prefix {
     Impossible,
 }
 
-/// Reads the bytes before a payload. ZooKeeper extends its files in advance, so zeros mean the end.
+/// Parses a record's prefix. ZooKeeper preallocates its files, so zeros mean the end of the log.
 fn record(prefix: &[u8]) -> Prefix {
     let (Some(checksum), Some(length)) =
         (prefix.first_chunk(), prefix.get(8..).and_then(<[u8]>::first_chunk))

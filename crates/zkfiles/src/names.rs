@@ -2,7 +2,7 @@
 
 use ostler_types::Zxid;
 
-/// How a snapshot is compressed, as its extension says (`snapshot.compression.method`).
+/// The compression of a snapshot, indicated by its extension (`snapshot.compression.method`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
     /// Not compressed, the default.
@@ -15,8 +15,8 @@ pub enum Compression {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotName {
-    /// The last transaction that is certainly in the snapshot. Later ones may be in it, if they came while it was
-    /// written.
+    /// The last transaction guaranteed to be in the snapshot. Later ones may be included if they were applied while it
+    /// was written.
     pub zxid: Zxid,
     pub compression: Compression,
 }

@@ -33,12 +33,12 @@ impl<R: Read> Source<R> {
         self.offset
     }
 
-    /// Adler-32 of everything taken so far.
+    /// Adler-32 of all bytes consumed so far.
     pub(crate) fn checksum(&self) -> Adler32 {
         self.checksum
     }
 
-    /// Up to `wanted` of the next bytes; fewer only at the end of the stream. The bytes are not taken.
+    /// Returns up to `wanted` bytes without consuming them; fewer only at the end of the stream.
     pub(crate) fn peek(&mut self, wanted: usize) -> Result<&[u8], FileError> {
         while self.buffer.len() - self.next < wanted {
             let missing = wanted - (self.buffer.len() - self.next);
@@ -50,8 +50,8 @@ impl<R: Read> Source<R> {
         Ok(&self.buffer[self.next..end])
     }
 
-    /// Takes the next record. `decode` finds out its length. Its bytes are available from [`Source::bytes`] until the
-    /// next record is taken.
+    /// Consumes the next record, whose length `decode` determines. Its bytes are available from [`Source::bytes`] until
+    /// the next record is consumed.
     pub(crate) fn take<T>(
         &mut self,
         decode: impl Fn(&mut Reader<'_>) -> jute::Result<T>,
@@ -75,7 +75,7 @@ impl<R: Read> Source<R> {
         }
     }
 
-    /// Takes the next record and returns its value.
+    /// Consumes the next record and returns its value.
     pub(crate) fn decode<T>(
         &mut self,
         decode: impl Fn(&mut Reader<'_>) -> jute::Result<T>,
@@ -86,7 +86,7 @@ impl<R: Read> Source<R> {
             .map_err(|source| FileError::Record { offset, source })
     }
 
-    /// Takes the header of a file: a magic number, a version, and a number that nobody reads.
+    /// Consumes the file header: magic, version and the unused dbid.
     pub(crate) fn header(&mut self, magic: i32, expected: &'static str) -> Result<(), FileError> {
         let (found, version) = self.decode(|reader| {
             let header = (reader.int()?, reader.int()?);
@@ -102,7 +102,7 @@ impl<R: Read> Source<R> {
         Ok(())
     }
 
-    /// Takes `length` of the bytes that [`Source::peek`] has shown.
+    /// Consumes `length` of the bytes returned by [`Source::peek`].
     pub(crate) fn skip(&mut self, length: usize) -> Range<usize> {
         let range = self.next..self.next + length;
         self.checksum.write_slice(&self.buffer[range.clone()]);
@@ -111,13 +111,13 @@ impl<R: Read> Source<R> {
         range
     }
 
-    /// The bytes that were taken last.
+    /// Returns bytes of the record consumed last.
     pub(crate) fn bytes(&self, range: Range<usize>) -> &[u8] {
         &self.buffer[range]
     }
 
-    /// Reads at least `missing` more bytes, if there are so many. Memory grows with the bytes that exist, not with
-    /// `missing`. Returns whether there were any.
+    /// Reads at least `missing` more bytes, if available, and returns whether any were read. The buffer grows with the
+    /// bytes actually read, not with `missing`.
     fn fill(&mut self, missing: usize) -> Result<bool, FileError> {
         if self.has_ended {
             return Ok(false);

@@ -23,15 +23,15 @@ pub struct Transaction<'a> {
 
 #[derive(Debug, PartialEq)]
 pub enum Change<'a> {
-    /// The session begins.
+    /// The session is created.
     OpenSession {
         /// Its timeout, milliseconds.
         timeout_ms: i32,
     },
-    /// The session ends, and its ephemerals are deleted.
+    /// The session is closed and its ephemeral znodes are deleted.
     CloseSession {
-        /// The ephemerals that the leader knew of. Older servers write none, but all ephemerals of the session are
-        /// deleted in any case.
+        /// The ephemeral znodes listed by the leader. Older servers list none; all of the session's ephemerals are
+        /// deleted regardless.
         ephemerals: Vec<Cow<'a, str>>,
     },
     /// A znode is created.
@@ -84,7 +84,7 @@ const CONTAINER: i64 = i64::MIN;
 const TTL: i64 = 0xff << 56;
 const MAX_TTL_MS: i64 = (1 << 40) - 1;
 
-/// Bytes of a digest behind a transaction: the version of the algorithm, and the digest.
+/// Size of the digest after a transaction: the algorithm version and the value.
 const DIGEST_BYTES: usize = 12;
 
 impl<'a> Transaction<'a> {
@@ -122,7 +122,7 @@ fn change<'a>(kind: i32, reader: &mut Reader<'a>, session: SessionId) -> Result<
         kind::CREATE_TTL => {
             let (path, data, acl) = created(reader)?;
             let (parent_cversion, ttl_ms) = (cversion(reader)?, reader.long()?);
-            // ZooKeeper logs an impossible time to live before it finds that it cannot apply it.
+            // ZooKeeper logs an invalid time to live before it fails to apply it.
             if !(1..=MAX_TTL_MS).contains(&ttl_ms) {
                 return Ok(None);
             }

@@ -1,4 +1,4 @@
-//! Files of real servers, intact and damaged.
+//! Files from real servers, intact and corrupted.
 
 use std::cmp::Ordering;
 use std::fs;
@@ -56,7 +56,7 @@ fn snapshots_of_every_kind_are_read() {
         decompress(parsed.compression, file).read_to_end(&mut bytes).unwrap();
         let (counts, digest) = count(&bytes).unwrap();
         assert!(counts.iter().all(|&count| count > 1), "{name}: {counts:?}");
-        // Transactions came while the snapshot of `killed` was written.
+        // Transactions were applied while the snapshot of `killed` was written.
         let reaches = digest.map(|digest| digest.zxid.cmp(&parsed.zxid));
         let expected = if name == "killed" { Ordering::Greater } else { Ordering::Equal };
         assert_eq!(reaches, has_digest.then_some(expected), "{name}");
@@ -70,7 +70,7 @@ fn no_changed_or_missing_byte_of_a_snapshot_goes_unnoticed() {
     for at in (0..good.len()).step_by(7) {
         let mut bad = good.clone();
         bad[at] ^= 0x10;
-        // Every byte is covered by a checksum, even the numbers that nobody reads.
+        // Every byte is covered by a checksum, even the unused fields.
         assert!(count(&bad).is_err(), "byte {at} of {}", good.len());
     }
     let seals = [good.len() - 54 - 13 + 13, good.len() - 21];
@@ -108,7 +108,7 @@ fn damage_inside_a_log_is_not_its_end() {
         let mut bad = log.clone();
         bad[at] ^= 0x10;
         refused(at, &bad);
-        // A block that the disk has lost looks like the padding.
+        // A lost disk block is indistinguishable from padding.
         let mut bad = log.clone();
         bad[at..at + 512].fill(0);
         refused(at, &bad);

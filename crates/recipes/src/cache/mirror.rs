@@ -1,9 +1,7 @@
-//! The known part of a subtree, and what to read next. Answers and events go in, reads and changes come out. There is
-//! no I/O here.
+//! State machine of the cache, without I/O. It consumes replies and events, and produces reads and changes.
 //!
-//! Answers must come in the order of the reads, each after all events that the server sent before it. ZooKeeper
-//! promises that. An event may come late, after answers that the server sent later. Its news is then old, and is
-//! recognized as old.
+//! Replies must be passed in the order of the reads, each after all events that the server sent before it, as ZooKeeper
+//! guarantees. An event may be passed late, after replies that the server sent later; it is then detected as stale.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -26,11 +24,11 @@ use crate::place::join;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Its path.
+    /// The znode's path.
     pub path: String,
-    /// Its data.
+    /// The znode's data.
     pub data: Vec<u8>,
-    /// Its metadata. The number of children, and all else that changes with them, is as of the last change of the data.
+    /// The znode's metadata. The child count and other child-related fields are as of the last data change.
     pub stat: Stat,
 }
 
@@ -62,8 +60,8 @@ pub enum Change {
     },
     /// A znode was removed. This is its last known state.
     Removed(Arc<Node>),
-    /// Everything has been read, and the cache shows a state that the subtree had since the reading began. This comes
-    /// once at the beginning, and again whenever events were missed while the connection was away.
+    /// The whole subtree has been read, and the cache reflects a state that it had since the read began. Emitted once
+    /// at the start, and again whenever events were missed during a disconnection.
     Complete,
 }
 
@@ -93,7 +91,7 @@ struct Known {
 #[derive(Debug)]
 pub(super) struct Mirror {
     root: String,
-    /// How many levels below the root belong to the cache.
+    /// Number of levels below the root that are cached.
     depth: usize,
     nodes: BTreeMap<String, Known>,
     /// Reads to send.
@@ -108,7 +106,7 @@ pub(super) struct Mirror {
 }
 
 impl Mirror {
-    /// Creates a mirror that knows nothing and is about to read everything.
+    /// Creates an empty mirror and starts the first sweep.
     pub(super) fn new(root: &str, depth: usize) -> Mirror {
         let mut mirror = Mirror {
             root: root.to_owned(),
@@ -182,7 +180,7 @@ impl Mirror {
                 }
             }
             EventType::NodeDeleted => {
-                // An answer may already have shown that the znode was created again.
+                // A reply may already have shown that the znode was recreated.
                 let is_older = |known: &Known| event.zxid.is_none_or(|zxid| known.node.stat.czxid < zxid);
                 if self.nodes.get(path).is_some_and(is_older) {
                     self.remove(path);
@@ -218,7 +216,7 @@ impl Mirror {
         }
     }
 
-    /// Handles the answer to a read of data; `None` if there is no such znode.
+    /// Handles the reply to a data read; `answer` is `None` if the znode does not exist.
     pub(super) fn data(&mut self, read: Read, answer: Option<(Vec<u8>, Stat)>) {
         self.is_answered(&read);
         // A missing znode is removed by an event, or at the end of the sweep.
@@ -235,7 +233,7 @@ impl Mirror {
     }
 
     fn found(&mut self, node: Arc<Node>) {
-        // If the parent is gone, this znode was deleted too. Later events say whether it came back.
+        // If the parent is gone, this znode was deleted too. If it is recreated, a later event reports that.
         if self.parent(&node.path).is_some_and(|parent| !self.nodes.contains_key(parent)) {
             return;
         }
@@ -262,7 +260,7 @@ impl Mirror {
         self.missed();
     }
 
-    /// Handles the answer to a read of children; there are none if there is no such znode.
+    /// Handles the reply to a children read; `names` is empty if the znode does not exist.
     pub(super) fn children(&mut self, read: Read, names: Vec<String>) {
         if read.sweep == Some(self.sweep) {
             for name in names {
@@ -272,7 +270,7 @@ impl Mirror {
         self.close(&read);
     }
 
-    /// Ends a read. After the last one of a sweep, all znodes that the sweep has not seen are removed.
+    /// Completes a read. After the last read of a sweep, removes all znodes that the sweep did not see.
     fn close(&mut self, read: &Read) {
         if read.sweep != Some(self.sweep) {
             return;

@@ -1,4 +1,4 @@
-//! A copy of a subtree that follows its changes.
+//! A local copy of a subtree, kept up to date by a watch.
 
 mod mirror;
 
@@ -16,13 +16,13 @@ use crate::place::{is_connection_loss, retried};
 pub use mirror::{Change, Node};
 use mirror::{Mirror, Read, What};
 
-/// Most reads under way at a time: enough to keep a server busy, and few enough to leave room for others.
+/// Maximum number of reads in flight: enough to keep a server busy without starving other requests.
 const MOST_READS: usize = 256;
 
-/// A copy of a znode, of a znode and its children, or of a whole subtree, which follows all changes.
+/// A local copy of a znode, a znode and its children, or a whole subtree, kept up to date by a watch.
 ///
-/// The copy changes only in [`next`](Self::next), which returns the changes one by one, in their order. So it always
-/// shows the result of exactly the changes that were returned.
+/// The copy changes only in [`next`](Self::next), which returns the changes one at a time, in order. It therefore
+/// always reflects exactly the changes returned so far.
 ///
 /// ```
 /// # ostler_doctest::run(async |client| {
@@ -41,22 +41,21 @@ const MOST_READS: usize = 256;
 /// # Ok(()) });
 /// ```
 ///
-/// If changes follow each other fast, only the last one may be seen: the cache shows the current state, not the
-/// history. After a lost connection everything is read again, and only the differences are returned as changes. Znodes
-/// that this client may not read are left out.
+/// Rapid changes may be coalesced: the cache tracks the current state, not the history. After a connection loss the
+/// subtree is read again and only the differences are returned. Znodes that this client may not read are omitted.
 ///
-/// The cache needs persistent watches, so ZooKeeper 3.6 or newer.
+/// The cache uses persistent watches and requires ZooKeeper 3.6 or newer.
 #[derive(Debug)]
 pub struct Cache {
     client: Client,
     watcher: Watcher,
     /// The result of the changes returned so far.
     nodes: BTreeMap<String, Arc<Node>>,
-    /// Everything known already, including changes that are still to be returned.
+    /// The latest known state, including changes not yet returned.
     mirror: Mirror,
-    /// Reads under way, oldest first.
+    /// Reads in flight, oldest first.
     reads: VecDeque<(Read, Answer)>,
-    /// Whether the error has been returned after which no changes follow.
+    /// Set once a final error has been returned.
     is_over: bool,
 }
 
@@ -67,7 +66,7 @@ enum Answer {
 }
 
 impl Cache {
-    /// A copy of one znode. It need not exist.
+    /// Caches a single znode, which need not exist.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -89,7 +88,7 @@ impl Cache {
         Cache::new(client, path, 0).await
     }
 
-    /// A copy of a znode and its children.
+    /// Caches a znode and its children.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -106,7 +105,7 @@ impl Cache {
         Cache::new(client, path, 1).await
     }
 
-    /// A copy of a znode and everything below it.
+    /// Caches a znode and all its descendants.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -140,7 +139,7 @@ impl Cache {
         })
     }
 
-    /// The next change. When this returns, the cache already includes it. Dropping the future loses nothing.
+    /// Waits for the next change and applies it to the cache. This method is cancel safe.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -155,21 +154,19 @@ impl Cache {
     /// # Ok(()) });
     /// ```
     ///
-    /// [`Error::Client`], [`Error::WatchRemoved`]. If further changes are possible, the next call reads everything
-    /// again.
-    /// [`Error::Client`], [`Error::WatchRemoved`]. If there may be further changes, everything is read again when this is called
-    /// again.
+    /// # Errors
+    /// [`Error::Client`], [`Error::WatchRemoved`]. Unless the error is final, the next call reads the subtree again.
     pub async fn next(&mut self) -> Result<Change, Error> {
         std::future::poll_fn(|context| self.poll_change(context)).await
     }
 
-    /// Waits until everything has been read, and skips the changes until then.
+    /// Waits until the whole subtree has been read, applying the changes without returning them.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
     /// client.ensure_path("/settings/colour").await?;
     /// let mut settings = ostler_recipes::Cache::tree(&client, "/settings").await?;
-    /// // It is empty until the changes are taken.
+    /// // It is empty until the changes are consumed.
     /// assert_eq!(settings.nodes().count(), 0);
     /// settings.completed().await?;
     /// assert_eq!(settings.nodes().count(), 2);
@@ -183,7 +180,7 @@ impl Cache {
         Ok(())
     }
 
-    /// A znode of the cache.
+    /// Returns the cached znode at `path`.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -197,7 +194,7 @@ impl Cache {
         self.nodes.get(path)
     }
 
-    /// All znodes of the cache, by path.
+    /// Returns all cached znodes, ordered by path.
     ///
     /// ```
     /// # ostler_doctest::run(async |client| {
@@ -235,8 +232,8 @@ impl Cache {
             let mut has_answers = self.poll_answers(context)?;
             let event = pin!(self.watcher.next()).poll(context);
             if event.is_ready() {
-                // Answers may have arrived before the event, while it was fetched. If one of them is an error, the
-                // event must not be lost.
+                // Replies that precede the event may have arrived while it was polled. If one is an error, the event
+                // must still be processed.
                 let answers = self.poll_answers(context);
                 match event {
                     Poll::Ready(Some(Watched::Event(event))) => self.mirror.event(&event),
@@ -266,7 +263,7 @@ impl Cache {
         self.reads.push_back((read, answer));
     }
 
-    /// Handles all answers that have arrived, in the order of the reads. Returns whether there were any.
+    /// Processes all received replies in the order of the reads. Returns whether there were any.
     fn poll_answers(&mut self, context: &mut Context<'_>) -> Result<bool, Error> {
         let mut has_answers = false;
         while let Some((_, answer)) = self.reads.front_mut() {

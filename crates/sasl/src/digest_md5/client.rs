@@ -1,4 +1,4 @@
-//! The client's side: the answer to the challenge, and the proof that the server knows the password too.
+//! Client side of DIGEST-MD5: responds to the challenge and verifies that the server also has the password.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use super::response::{Inputs, hex, keys, latin1};
 use super::{DIGEST_URI, MAX_ANSWER_BYTES, MAX_CHALLENGE_BYTES, Nonce};
 use crate::{ClientStep, Failure};
 
-/// A name and its password.
+/// A user name and password.
 pub(crate) struct Login {
     pub(crate) user: String,
     pub(crate) password: String,
 }
 
-/// Shows no password.
+/// Omits the password.
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
     }
 }
 
-/// The login of one connection.
+/// Login state of one connection.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     login: Arc<Login>,
@@ -38,7 +38,7 @@ enum Phase {
     Answered(Proof),
 }
 
-/// What a server shows that knows the password.
+/// The `rspauth` digest, which proves that the server has the password.
 type Proof = [u8; 32];
 
 impl Exchange {
@@ -62,19 +62,19 @@ impl Exchange {
     }
 }
 
-/// The answer to `challenge`, and what the server must show then.
+/// Returns the response to `challenge` and the proof that the server must send back.
 fn answer(login: &Login, cnonce: &Nonce, challenge: &[u8]) -> Result<(Vec<u8>, Proof), Failure> {
     let Login { user, password } = login;
     Failure::check_length(challenge, MAX_CHALLENGE_BYTES)?;
     let challenge = Directives::parse(challenge)?;
     let nonce = challenge.required("nonce")?;
     if challenge.optional("algorithm")?.is_some_and(|algorithm| algorithm != b"md5-sess") {
-        return Err("it asks for an algorithm other than md5-sess".into());
+        return Err("the algorithm is not md5-sess".into());
     }
     let offers_auth =
         |qop: &[u8]| qop.split(|&byte| byte == b',').any(|offered| offered.trim_ascii() == b"auth");
     if !challenge.optional("qop")?.is_none_or(offers_auth) {
-        return Err("it does not offer qop=auth".into());
+        return Err("qop=auth is not offered".into());
     }
     let realm = challenge.all("realm").next().unwrap_or_default();
     let is_utf8 = challenge.optional("charset")?.is_some();
@@ -98,7 +98,7 @@ fn answer(login: &Login, cnonce: &Nonce, challenge: &[u8]) -> Result<(Vec<u8>, P
     Ok((token, inputs.response_auth(&key)))
 }
 
-/// Judges the server's last token.
+/// Verifies the server's final token.
 fn verify(proof: &Proof, token: &[u8]) -> Result<(), Failure> {
     Failure::check_length(token, MAX_CHALLENGE_BYTES)?;
     let shown = Directives::parse(token)?;

@@ -1,4 +1,4 @@
-//! `name=value,name="value"`: the form of every DIGEST-MD5 token but the first.
+//! Parser for `name=value,name="value"`, the format of every DIGEST-MD5 token except the first.
 
 use crate::Failure;
 
@@ -13,7 +13,7 @@ impl<'a> Directives<'a> {
             let equals = rest.iter().position(|&byte| byte == b'=').ok_or("a directive has no '='")?;
             let name = rest[..equals].trim_ascii_end();
             if name.is_empty() || name.iter().copied().any(is_separator) {
-                return Err("a directive has no proper name".into());
+                return Err("a directive has an invalid name".into());
             }
             let after = skip(&rest[equals + 1..], is_space);
             let (value, after) = match after.strip_prefix(b"\"") {
@@ -24,7 +24,7 @@ impl<'a> Directives<'a> {
                 }
             };
             if after.first().is_some_and(|&next| !is_separator(next)) {
-                return Err("a quoted value has text behind it".into());
+                return Err("unexpected text after a quoted value".into());
             }
             directives.push((name, value));
             rest = skip(after, is_separator);
@@ -32,20 +32,20 @@ impl<'a> Directives<'a> {
         Ok(Directives(directives))
     }
 
-    /// The values of all directives of that name, whose upper and lower case are the same.
+    /// Returns the values of all directives with this name, compared case-insensitively.
     pub(super) fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {
         let named = move |(found, _): &&(&[u8], Vec<u8>)| found.eq_ignore_ascii_case(name.as_bytes());
         self.0.iter().filter(named).map(|(_, value)| value.as_slice())
     }
 
-    /// The value of a directive that may be there once.
+    /// Returns the value of a directive that may appear at most once.
     pub(super) fn optional(&self, name: &str) -> Result<Option<&[u8]>, Failure> {
         let mut values = self.all(name);
         let value = values.next();
-        if values.next().is_some() { Err("a directive is there twice".into()) } else { Ok(value) }
+        if values.next().is_some() { Err("duplicate directive".into()) } else { Ok(value) }
     }
 
-    /// The value of a directive that must be there once.
+    /// Returns the value of a directive that must appear exactly once.
     pub(super) fn required(&self, name: &str) -> Result<&[u8], Failure> {
         self.optional(name)?.ok_or(Failure::Malformed("a directive is missing"))
     }
@@ -64,7 +64,7 @@ pub(super) fn push_quoted(token: &mut Vec<u8>, name: &str, value: &[u8]) {
     token.push(b'"');
 }
 
-/// The value up to the closing quote, and what follows it.
+/// Returns the value up to the closing quote, and the remaining input.
 fn unquote(quoted: &[u8]) -> Result<(Vec<u8>, &[u8]), Failure> {
     let mut value = Vec::new();
     let mut bytes = quoted.iter();
@@ -75,7 +75,7 @@ fn unquote(quoted: &[u8]) -> Result<(Vec<u8>, &[u8]), Failure> {
             other => value.push(other),
         }
     }
-    Err("a quoted value has no end".into())
+    Err("unterminated quoted value".into())
 }
 
 fn skip(bytes: &[u8], skipped: fn(u8) -> bool) -> &[u8] {

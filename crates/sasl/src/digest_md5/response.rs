@@ -2,22 +2,22 @@
 
 use md5::{Digest, Md5};
 
-/// The hash of a user's name, realm and password, from which both sides compute what they show each other.
+/// Hash of user name, realm and password. Both sides derive their digests from it.
 pub(super) type Key = [u8; 16];
 
-/// Both forms in which clients hash text: the first is the standard's and Java's, which takes ISO 8859-1 for what has only
-/// its characters; kazoo takes UTF-8 for everything. They differ in letters such as `ü`.
+/// Returns the keys for both text encodings that clients use. The RFC and Java use ISO 8859-1 if it can represent the
+/// text (first key); kazoo always uses UTF-8. The keys differ for letters such as `ü`.
 pub(super) fn keys(user: &str, realm: &str, password: &str) -> [Key; 2] {
     let key = |form: fn(&str) -> Vec<u8>| md5(&[&form(user), b":", &form(realm), b":", &form(password)]);
     [key(|text| latin1(text).unwrap_or_else(|| text.into())), key(|text| text.into())]
 }
 
-/// `text` in ISO 8859-1, if that has all its characters.
+/// Encodes `text` as ISO 8859-1, if possible.
 pub(super) fn latin1(text: &str) -> Option<Vec<u8>> {
     text.chars().map(|c| u8::try_from(c).ok()).collect()
 }
 
-/// What enters the digests besides the key.
+/// Inputs to the digests, other than the key.
 pub(super) struct Inputs<'a> {
     pub(super) nonce: &'a [u8],
     pub(super) cnonce: &'a [u8],
@@ -26,12 +26,12 @@ pub(super) struct Inputs<'a> {
 }
 
 impl Inputs<'_> {
-    /// What the client shows.
+    /// Computes the client's digest.
     pub(super) fn response(&self, key: &Key) -> [u8; 32] {
         self.digest(key, b"AUTHENTICATE:")
     }
 
-    /// What the server shows (`rspauth`).
+    /// Computes the server's digest (`rspauth`).
     pub(super) fn response_auth(&self, key: &Key) -> [u8; 32] {
         self.digest(key, b":")
     }

@@ -1,4 +1,4 @@
-//! The server's side: its users, the challenge, the judgement of the answer.
+//! Server side of DIGEST-MD5: the user table, the challenge, and verification of the response.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,12 +12,13 @@ use super::{DIGEST_URI, MAX_ANSWER_BYTES, NAME, Nonce, REALM};
 use crate::jaas::Section;
 use crate::{Failure, Step};
 
-/// The users of a server. Of their passwords only hashes are kept.
+/// The users of a server. Only password hashes are stored.
 #[derive(Clone, Default)]
 pub(crate) struct Users(BTreeMap<String, [Key; 2]>);
 
 impl Users {
-    /// The options `user_NAME="password"` of all modules of a section. Of two with one name the last counts.
+    /// Collects the `user_NAME="password"` options from all modules of a section. For duplicate names the last one
+    /// wins.
     pub(crate) fn of(section: &Section) -> Users {
         let mut users = Users::default();
         for (option, password) in section.modules.iter().flat_map(|module| module.options()) {
@@ -38,20 +39,20 @@ impl Users {
         self.0.contains_key(name)
     }
 
-    /// Whether nobody can log in.
+    /// Whether there are no users.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
-/// Shows the names alone.
+/// Prints only the user names.
 impl fmt::Debug for Users {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
-/// The login of one connection.
+/// Login state of one connection.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     users: Arc<Users>,
@@ -85,7 +86,7 @@ fn challenge(nonce: &Nonce) -> Vec<u8> {
     token
 }
 
-/// Judges the answer to the challenge with `nonce`: the user, and the server's last token.
+/// Verifies the response to the challenge with `nonce`. Returns the user name and the server's final token.
 fn judge(users: &Users, nonce: &Nonce, token: &[u8]) -> Result<(String, Vec<u8>), Failure> {
     Failure::check_length(token, MAX_ANSWER_BYTES)?;
     let answer = Directives::parse(token)?;
@@ -103,13 +104,13 @@ fn judge(users: &Users, nonce: &Nonce, token: &[u8]) -> Result<(String, Vec<u8>)
         return Err(Failure::OtherService { user });
     }
     if answer.optional("qop")?.is_some_and(|qop| qop != b"auth") {
-        return Err("it asks for a protection other than qop=auth".into());
+        return Err("only qop=auth is supported".into());
     }
     let (cnonce, authzid) = (answer.required("cnonce")?, answer.optional("authzid")?);
     let inputs = Inputs { nonce: &nonce, cnonce, authzid, digest_uri };
     let shown = answer.required("response")?;
 
-    // An unknown user costs the same work, so that nobody learns names from the time it takes.
+    // Do the same work for an unknown user, so that timing does not reveal which names exist.
     let known = users.0.get(&user);
     let mut keys = known.unwrap_or(&[[0; 16]; 2]).iter();
     let fitting = keys.find(|key| inputs.response(key).ct_eq(shown).into());
@@ -120,7 +121,7 @@ fn judge(users: &Users, nonce: &Nonce, token: &[u8]) -> Result<(String, Vec<u8>)
     }
 }
 
-/// Clients write UTF-8, as the challenge says, or ISO 8859-1 by RFC 2831 if they do not understand it.
+/// Decodes text as UTF-8, which the challenge requests, or else as ISO 8859-1, the default of RFC 2831.
 fn text(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) => text.to_owned(),

@@ -1,4 +1,4 @@
-//! The client's side.
+//! Client side of GSSAPI.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use super::{MAX_TOKEN_BYTES, NO_LAYER, check_file};
 use crate::jaas::Section;
 use crate::{ClientStep, Failure, SectionError};
 
-/// Whose ticket a client shows: a principal's, or that of the ticket cache.
+/// The client's identity: a named principal, or the default of the ticket cache.
 #[derive(Debug)]
 pub(crate) struct Login {
     principal: Option<String>,
 }
 
-/// The login of one connection.
+/// Login state of one connection.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     login: Arc<Login>,
@@ -28,7 +28,7 @@ pub(crate) struct Exchange {
 #[derive(Debug)]
 enum Phase {
     Begun,
-    /// The library speaks with its like.
+    /// The security context is being established.
     Agreeing(ClientCtx),
     /// The security layer has been chosen.
     Chosen,
@@ -36,7 +36,7 @@ enum Phase {
 
 impl Login {
     pub(crate) fn new(section: &Section) -> Result<Login, SectionError> {
-        let module = section.kerberos().expect("the caller has found one");
+        let module = section.kerberos().expect("the caller checked for a Kerberos module");
         check_file(&section.name, module.option("keyTab"), "KRB5_CLIENT_KTNAME")?;
         check_file(&section.name, module.option("ticketCache"), "KRB5CCNAME")?;
         Ok(Login { principal: module.option("principal").map(str::to_owned) })
@@ -67,7 +67,7 @@ impl Exchange {
                 let offer = context.unwrap(token)?;
                 if offer.first().is_none_or(|layers| layers & NO_LAYER[0] == 0) {
                     return Err(
-                        "the server insists on a security layer, which ZooKeeper does not have".into()
+                        "the server requires a security layer, which ZooKeeper does not support".into()
                     );
                 }
                 let choice = context.wrap(false, &NO_LAYER)?.to_vec();
@@ -82,7 +82,7 @@ impl Exchange {
         let name = |principal: &str| Name::new(principal.as_bytes(), Some(GSS_NT_KRB5_PRINCIPAL));
         let client = self.login.principal.as_deref().map(name).transpose()?;
         let mechanisms = OidSet::singleton(GSS_MECH_KRB5)?;
-        // Tickets end and are renewed, so each login looks for them.
+        // Tickets expire and are renewed, so acquire credentials for each login.
         let ticket = Cred::acquire(client.as_ref(), None, CredUsage::Initiate, Some(&mechanisms))?;
         let flags = CtxFlags::GSS_C_MUTUAL_FLAG | CtxFlags::GSS_C_INTEG_FLAG;
         Ok(ClientCtx::new(Some(ticket), name(&self.server)?, flags, Some(GSS_MECH_KRB5)))

@@ -1,4 +1,4 @@
-//! The server's side.
+//! Server side of GSSAPI.
 
 use std::sync::Arc;
 
@@ -12,17 +12,17 @@ use crate::jaas::Section;
 use crate::principal::PrincipalRules;
 use crate::{Failure, SectionError, Step};
 
-/// How many tokens the library may want. Kerberos has one.
+/// Maximum number of tokens for establishing the context. Kerberos needs one.
 const MAX_TOKENS: usize = 4;
 
-/// A server that can prove who it is.
+/// The server's Kerberos credentials and principal rules.
 #[derive(Debug)]
 pub(crate) struct Acceptor {
     key: Cred,
     rules: PrincipalRules,
 }
 
-/// The login of one connection.
+/// Login state of one connection.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     acceptor: Arc<Acceptor>,
@@ -32,17 +32,17 @@ pub(crate) struct Exchange {
 
 #[derive(Debug)]
 enum Phase {
-    /// The library speaks with its like. It has had this many tokens.
+    /// The security context is being established. Holds the number of tokens received.
     Agreeing(usize),
-    /// Both know who the other is.
+    /// Both sides are authenticated.
     Agreed,
-    /// The client has been told of the security layers.
+    /// The security layers have been offered to the client.
     Offered,
 }
 
 impl Acceptor {
     pub(crate) fn new(section: &Section, mut rules: PrincipalRules) -> Result<Acceptor, SectionError> {
-        let module = section.kerberos().expect("the caller has found one");
+        let module = section.kerberos().expect("the caller checked for a Kerberos module");
         let principal = module.option("principal").unwrap_or_default();
         if !principal.contains('/') {
             return Err(SectionError::NoPrincipal { section: section.name.clone() });
@@ -52,7 +52,8 @@ impl Acceptor {
             section: section.name.clone(),
             problem: message(&error),
         })?;
-        // Java asks krb5.conf for the default realm. It is the server's, or clients would need the other one's name everywhere.
+        // Java reads the default realm from krb5.conf. Use the server's realm: with any other default, clients would
+        // have to name the realm everywhere.
         if let Some((_, realm)) = name.rsplit_once('@') {
             rules.set_default_realm(realm);
         }
@@ -60,7 +61,7 @@ impl Acceptor {
     }
 }
 
-/// The key of a server, and its principal with the realm, which `principal` may leave out.
+/// Returns the server's credentials and its full principal. `principal` may omit the realm.
 fn key(principal: &str) -> Result<(Cred, String), libgssapi::error::Error> {
     let name = Name::new(principal.as_bytes(), Some(GSS_NT_KRB5_PRINCIPAL))?;
     let mechanisms = OidSet::singleton(GSS_MECH_KRB5)?;
@@ -79,7 +80,7 @@ impl Exchange {
         Failure::check_length(token, MAX_TOKEN_BYTES)?;
         match self.phase {
             Phase::Agreeing(0) if token.is_empty() => Err(Failure::OtherMechanism { mechanism: NAME }),
-            Phase::Agreeing(MAX_TOKENS) => Err("there are too many of them".into()),
+            Phase::Agreeing(MAX_TOKENS) => Err("too many tokens".into()),
             Phase::Agreeing(tokens) => {
                 let answer = self.context.step(token, None)?;
                 match (self.context.is_complete(), &answer) {
@@ -93,9 +94,9 @@ impl Exchange {
             Phase::Offered => {
                 let choice = self.context.unwrap(token)?;
                 if choice.first() != Some(&NO_LAYER[0]) {
-                    return Err("it asks for a security layer, and none was offered".into());
+                    return Err("a security layer was requested, but none was offered".into());
                 }
-                // Whom the client asks to be follows in the choice. Only who it is counts.
+                // Ignore the authorization id that follows the choice. Only the authenticated identity is used.
                 Ok(Step::Done { token: None, user: self.user()? })
             }
         }

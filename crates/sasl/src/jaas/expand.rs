@@ -3,8 +3,8 @@
 /// A value names a property that is not set, or consists of empty ones only.
 pub(super) struct Unset;
 
-/// Replaces each `${name}` in `value` by what `property` says of it, and `${/}` by a slash, as Java does. `${{...}}` and a `${`
-/// without an end stay as they are.
+/// Replaces each `${name}` in `value` with the result of `property`, and `${/}` with a slash, as Java does. `${{...}}`
+/// and an unterminated `${` are left unchanged.
 pub(super) fn expand(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<String, Unset> {
     let mut expanded = String::with_capacity(value.len());
     let mut rest = value;
@@ -36,7 +36,7 @@ mod tests {
         let property = |name: &str| match name {
             "dir" => Some("/etc".to_owned()),
             "none" => Some(String::new()),
-            // Only what the file says is expanded, not what a property says.
+            // Expansion is not recursive.
             "nested" => Some("${dir}".to_owned()),
             _ => None,
         };

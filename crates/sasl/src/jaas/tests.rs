@@ -16,7 +16,7 @@ fn pairs<const N: usize>(pairs: [(&str, &str); N]) -> Vec<(String, String)> {
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
 }
 
-/// In the manner of guides for ZooKeeper, Kafka, Solr and HBase.
+/// The samples follow setup guides for ZooKeeper, Kafka, Solr and HBase.
 #[test]
 fn files_that_java_takes_are_read() {
     let file = parse(
@@ -62,9 +62,9 @@ fn passwords_are_noticed() {
 #[test]
 fn errors_name_the_line_and_what_to_write() {
     for (text, line, remedy) in [
-        ("Server {\n M required\n a=hunter2\n};", 4, "semicolon behind the last option"),
-        ("Server {\n M required a=hunter2;\n}\n", 4, "semicolon behind the }"),
-        ("Server {\n M required a=hunter2;\n}\nClient {", 4, "semicolon behind the }"),
+        ("Server {\n M required\n a=hunter2\n};", 4, "semicolon after the last option"),
+        ("Server {\n M required a=hunter2;\n}\n", 4, "semicolon after the }"),
+        ("Server {\n M required a=hunter2;\n}\nClient {", 4, "semicolon after the }"),
         ("Server\n M required a=hunter2;", 2, "put { between"),
         ("Server {\n M a=hunter2;\n};", 2, "put 'required'"),
         ("Server {\n M required a=my hunter2;\n};", 2, "a value with spaces needs the quotes"),
@@ -77,10 +77,10 @@ fn errors_name_the_line_and_what_to_write() {
         ("Server {\n M required a=\"${hunter2}\";\n};", 2, "system property that is not set"),
         ("\n# comment\nServer {};", 2, "comment begins with //"),
         ("\n/* comment\nServer {};", 2, "add */"),
-        ("A {};\nB {};\nA {};", 3, "make them one"),
-        ("{};", 1, "begins with its name"),
-        ("A {\n;};", 2, "begins with its class"),
-        ("A {", 1, "begins with its class"),
+        ("A {};\nB {};\nA {};", 3, "merge the two"),
+        ("{};", 1, "must begin with its name"),
+        ("A {\n;};", 2, "expected the class"),
+        ("A {", 1, "expected the class"),
     ] {
         let error = parse(text).expect_err(text);
         assert_eq!(error.line, line, "{text}: {error}");
@@ -103,7 +103,7 @@ fn quoted(value: &str) -> String {
         '"' | '\\' => format!("\\{c}"),
         '\n' => "\\n".to_owned(),
         '\r' => "\\r".to_owned(),
-        // A number would go on with a digit behind it, but for three digits.
+        // Always write three digits, so that a following digit is not read as part of the escape.
         c if u32::from(c) < 0x100 && !c.is_ascii_alphanumeric() => format!("\\{:03o}", u32::from(c)),
         c => c.to_string(),
     };

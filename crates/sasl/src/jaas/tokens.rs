@@ -1,4 +1,4 @@
-//! The tokens of a JAAS file, divided as by Java's reader.
+//! Tokenizer for JAAS files, compatible with Java's.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -7,7 +7,7 @@ use super::JaasError;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Token {
-    /// A word, or what stands between double quotes. To Java they are the same.
+    /// A word or a double-quoted string. Java treats both the same.
     Text(String),
     /// `{`
     Open,
@@ -30,7 +30,7 @@ impl<'a> Tokens<'a> {
         Tokens { characters: text.chars().peekable(), line: 1 }
     }
 
-    /// The next token with its line; at the end of the file there is none.
+    /// Returns the line number and the next token, or `None` at the end of the file.
     pub(super) fn next(&mut self) -> Result<(usize, Option<Token>), JaasError> {
         self.skip_space_and_comments()?;
         let line = self.line;
@@ -42,7 +42,7 @@ impl<'a> Tokens<'a> {
             ';' => Token::Semicolon,
             '"' => Token::Text(self.quoted(line)?),
             first if is_word(first) => Token::Text(self.word(first)),
-            // Nothing of the text is repeated in errors: it may belong to a password.
+            // Errors never quote the text, which may be part of a password.
             '#' => return Err(JaasError::new(line, "a comment begins with //, not with #")),
             '\'' => return Err(JaasError::new(line, "use double quotes instead of single ones")),
             _ => {
@@ -86,7 +86,7 @@ impl<'a> Tokens<'a> {
                 return Ok(());
             }
         }
-        Err(JaasError::new(line, "the comment that begins here has no end: add */"))
+        Err(JaasError::new(line, "unterminated comment: add */"))
     }
 
     fn word(&mut self, first: char) -> String {
@@ -111,7 +111,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// What follows a backslash: a character code in octal digits, a letter for a control character, or itself.
+    /// Parses an escape after a backslash: an octal code, a letter for a control character, or a literal character.
     fn escaped(&mut self) -> Option<char> {
         let first = self.advance()?;
         let octal = |c: char| c.to_digit(8);
@@ -138,7 +138,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// Java takes these for a word; it also wants a letter in front, which nobody misses here.
+/// Whether Java allows `c` in a word. Java also requires a leading letter, which is not enforced here.
 fn is_word(c: char) -> bool {
     c.is_ascii_alphanumeric() || "._-$*".contains(c) || c >= '\u{a0}'
 }

@@ -1,4 +1,4 @@
-//! One rule of `security.auth_to_local`: what it is for, and the short name that it gives.
+//! One rule of `security.auth_to_local`: the principals it matches and the short name it produces.
 
 use regex_lite::Regex;
 
@@ -28,7 +28,7 @@ pub(super) struct Substitution {
 }
 
 impl Rule {
-    /// The first rule of `text`, and the text behind it.
+    /// Parses the first rule of `text` and returns it with the remaining text.
     pub(super) fn parse(text: &str) -> Result<(Rule, &str), &'static str> {
         if let Some(after) = text.strip_prefix("DEFAULT") {
             return Ok((Rule::Default, after));
@@ -36,14 +36,14 @@ impl Rule {
         let inner = text.strip_prefix("RULE:[").ok_or("a rule is DEFAULT or begins with RULE:[")?;
         let (selection, after) = inner.split_once(']').ok_or("the ] is missing")?;
         let (parts, format) = selection.split_once(':').ok_or("there is no colon between [ and ]")?;
-        let parts = parts.parse().map_err(|_| "between [ and the colon stands a number of parts")?;
+        let parts = parts.parse().map_err(|_| "expected a number of parts between [ and the colon")?;
         let format = parse_format(format, parts)?;
         let (pattern, after) = parse_pattern(after)?;
         let (substitution, after) = parse_substitution(after)?;
         Ok((Rule::Rewrite { parts, format, pattern, substitution }, after))
     }
 
-    /// The short name of `principal`, if the rule is for it.
+    /// Returns the short name of `principal`, if the rule matches.
     pub(super) fn apply<'a>(
         &'a self,
         principal: &Principal<'a>,
@@ -73,42 +73,43 @@ impl Rule {
     }
 }
 
-/// `(pattern)`, if `text` begins with it, and the text behind it.
+/// Parses a leading `(pattern)`, if any, and returns it with the remaining text.
 fn parse_pattern(text: &str) -> Result<(Option<Regex>, &str), &'static str> {
     let Some(inner) = text.strip_prefix('(') else { return Ok((None, text)) };
     let (pattern, after) = inner.split_once(')').ok_or("the ) is missing")?;
-    // It has to fit the whole.
-    let pattern = Regex::new(&format!("^(?:{pattern})$"))
-        .map_err(|_| "between ( and ) stands no regular expression")?;
+    // The pattern must match the whole name.
+    let pattern =
+        Regex::new(&format!("^(?:{pattern})$")).map_err(|_| "invalid regular expression between ( and )")?;
     Ok((Some(pattern), after))
 }
 
-/// `s/from/to/` or `s/from/to/g`, if `text` begins with it, and the text behind it.
+/// Parses a leading `s/from/to/` or `s/from/to/g`, if any, and returns it with the remaining text.
 fn parse_substitution(text: &str) -> Result<(Option<Substitution>, &str), &'static str> {
     const SHAPE: &str = "a substitution is s/from/to/ or s/from/to/g";
     let Some(inner) = text.strip_prefix("s/") else { return Ok((None, text)) };
     let (from, inner) = inner.split_once('/').ok_or(SHAPE)?;
     let (to, after) = inner.split_once('/').ok_or(SHAPE)?;
-    let from = Regex::new(from).map_err(|_| "behind s/ stands no regular expression")?;
+    let from = Regex::new(from).map_err(|_| "invalid regular expression after s/")?;
     let to = parse_replacement(to, from.captures_len())?;
     let everywhere = after.starts_with('g');
     Ok((Some(Substitution { from, to, everywhere }), &after[usize::from(everywhere)..]))
 }
 
-/// `text` with `$0` to `$2` for parts of a principal that has `parts` of them.
+/// Parses a format in which `$0` to `$2` refer to the components of a principal with `parts` components.
 fn parse_format(text: &str, parts: usize) -> Result<Vec<Piece>, &'static str> {
     let mut sections = text.split('$');
     let mut pieces = vec![Piece::Text(sections.next().unwrap_or_default().to_owned())];
     for section in sections {
         let end = section.find(|c: char| !c.is_ascii_digit()).unwrap_or(section.len());
         let part = section[..end].parse().ok().filter(|&part| part <= parts.min(2));
-        pieces.push(Piece::Part(part.ok_or("$ stands for no part of the principal")?));
+        pieces.push(Piece::Part(part.ok_or("$ does not refer to a part of the principal")?));
         pieces.push(Piece::Text(section[end..].to_owned()));
     }
     Ok(pieces)
 }
 
-/// Java's replacement text in the syntax of `regex_lite`: a group is `$1`, any other character may have a backslash in front.
+/// Converts a Java replacement string to `regex_lite` syntax. In Java, `$1` is a group and a backslash escapes any
+/// character.
 fn parse_replacement(text: &str, groups: usize) -> Result<String, &'static str> {
     let mut replacement = String::new();
     let mut characters = text.chars();
@@ -117,8 +118,10 @@ fn parse_replacement(text: &str, groups: usize) -> Result<String, &'static str> 
             '$' => {
                 let group = characters.next().and_then(|digit| digit.to_digit(10));
                 let group = group.filter(|&group| (group as usize) < groups);
-                replacement +=
-                    &format!("${{{}}}", group.ok_or("$ stands for no group of the regular expression")?);
+                replacement += &format!(
+                    "${{{}}}",
+                    group.ok_or("$ does not refer to a group of the regular expression")?
+                );
             }
             '\\' => match characters.next() {
                 Some('$') => replacement.push_str("$$"),

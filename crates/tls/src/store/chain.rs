@@ -1,4 +1,4 @@
-//! A private key and the certificates that go with it, in order.
+//! Builds the certificate chain for a private key.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ use crate::error::Problem;
 /// A private key and its certificates: its own, the issuer's, and so on.
 pub(crate) type KeyAndChain = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
 
-/// The first key that has a certificate, with its chain. Stores with several are rare, and Java's choice among them is not defined.
+/// Returns the first key that has a certificate, with its chain. Stores with several keys are rare, and Java's choice
+/// among them is undefined.
 pub(super) fn own_key(contents: Contents) -> Result<KeyAndChain, Problem> {
     if contents.keys.is_empty() {
         return Err(Problem::NoKey);
@@ -30,7 +31,8 @@ pub(super) fn own_key(contents: Contents) -> Result<KeyAndChain, Problem> {
     Err(Problem::KeyWithoutCertificate)
 }
 
-/// The key, and what signs with it. Java leaves the public half out of EC keys, and ring does not take them so. The certificate has it.
+/// Returns the key and its signer. Java omits the public key from EC private keys and ring requires it, so it is copied
+/// from the certificate.
 fn usable(
     key: PrivateKeyDer<'static>,
     certificates: &[CertificateDer<'static>],
@@ -44,7 +46,7 @@ fn usable(
         let point = &certificate.public_key().subject_public_key.data;
         let completed = ec_key::with_public_key(pkcs8.secret_pkcs8_der(), point)?;
         let key = PrivateKeyDer::Pkcs8(completed.into());
-        // ring checks that both halves fit.
+        // ring checks that the private and public key match.
         let signing = any_supported_type(&key).ok()?;
         Some((key, signing))
     })
@@ -52,13 +54,14 @@ fn usable(
 
 fn unsupported_key() -> Problem {
     Problem::Unsupported {
-        what: "its private key is damaged or of a kind that is not supported",
+        what: "its private key is corrupt or of an unsupported type",
         // ring verifies RSA signatures of up to 8,192 bits, but signs only with these sizes (`rsa/keypair.rs`).
         remedy: "use RSA with 2048, 3072 or 4096 bits and the exponent 65537, ECDSA with P-256 or P-384, or Ed25519",
     }
 }
 
-/// The certificate of this key. Of several, as after a renewal with the old key, the one that ends last.
+/// Finds the certificate for this key. If there are several, as after a renewal with the same key, picks the one that
+/// expires last.
 fn own_certificate<'a>(
     public: &SubjectPublicKeyInfoDer<'_>,
     certificates: &'a [CertificateDer<'static>],
@@ -69,7 +72,7 @@ fn own_certificate<'a>(
     let end = |der: &&CertificateDer<'_>| {
         certificate::parse(der).map_or(0, |it| it.validity().not_after.timestamp())
     };
-    // `max_by_key` takes the last of equals, and the first in a file is the one that is meant.
+    // `max_by_key` returns the last of equal elements; reverse so that the first in the file wins.
     certificates.iter().filter(belongs).rev().max_by_key(end)
 }
 
@@ -79,8 +82,7 @@ fn is_same_key(public: &SubjectPublicKeyInfoDer<'_>, other: &SubjectPublicKeyInf
         .is_ok_and(|(_, public)| public.subject_public_key.data == other.subject_public_key.data)
 }
 
-/// The leaf, its issuer, and so on, whatever their order in the file. A self-signed authority at the end is left out: the peer
-/// has it, or does not trust it.
+/// Orders the chain from the leaf upwards. A self-signed root is omitted: the peer either has it or does not trust it.
 fn chain(
     leaf: &CertificateDer<'static>,
     certificates: &[CertificateDer<'static>],

@@ -1,4 +1,4 @@
-//! The public half of a private key for an elliptic curve, which is optional in its format (RFC 5915).
+//! Adds the public key to an EC private key, where it is optional (RFC 5915).
 
 use x509_parser::asn1_rs::{Any, FromDer};
 
@@ -9,7 +9,7 @@ const OCTET_STRING: u8 = 0x04;
 /// The field `publicKey`.
 const PUBLIC_KEY: u8 = 0xa1;
 
-/// The same PKCS#8 key with `point`, its public key, in it. `None` if it cannot be read.
+/// Returns the PKCS#8 key with the public key `point` added, or `None` if the key cannot be parsed.
 pub(super) fn with_public_key(pkcs8: &[u8], point: &[u8]) -> Option<Vec<u8>> {
     let (_, outer) = Any::from_der(pkcs8).ok()?;
     let (version_and_algorithm, rest) = first_two(outer.data)?;
@@ -22,7 +22,7 @@ pub(super) fn with_public_key(pkcs8: &[u8], point: &[u8]) -> Option<Vec<u8>> {
     Some(wrap(SEQUENCE, &[version_and_algorithm, &wrap(OCTET_STRING, &[&key])]))
 }
 
-/// The first two elements, whole, and what follows them.
+/// Splits off the first two complete elements and returns them with the rest.
 fn first_two(fields: &[u8]) -> Option<(&[u8], &[u8])> {
     let (rest, _) = Any::from_der(fields).ok()?;
     let (rest, _) = Any::from_der(rest).ok()?;

@@ -1,7 +1,8 @@
 //! JKS, Java's own format until Java 8: `JavaKeyStore.java` of OpenJDK.
 //!
-//! All numbers are big-endian. Four bytes of magic, a version, a number of entries; each has a tag, a name and a date, then a
-//! chain behind an encrypted key, or one trusted certificate. At the end a SHA-1 of password, a phrase and everything before.
+//! All numbers are big-endian. The header is a four-byte magic, a version and an entry count. Each entry has a tag, a
+//! name and a date, followed by either an encrypted key and its chain, or one trusted certificate. The trailer is a
+//! SHA-1 of the password, a fixed phrase and all preceding bytes.
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha1::{Digest, Sha1};
@@ -25,7 +26,7 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
 fn entries(mut reader: Reader<'_>, password: &[u8]) -> Result<Contents, Problem> {
     let version = reader.number()?;
     if !(1..=2).contains(&version) {
-        return Err(Problem::Damaged(format!("JKS of version {version}; 1 and 2 are known")));
+        return Err(Problem::Damaged(format!("unsupported JKS version {version}; expected 1 or 2")));
     }
     let mut contents = Contents::default();
     for _ in 0..reader.number()? {
@@ -44,15 +45,15 @@ fn entries(mut reader: Reader<'_>, password: &[u8]) -> Result<Contents, Problem>
                 contents.certificates.push(certificate.clone());
                 contents.trusted.push(certificate);
             }
-            other => return Err(Problem::Damaged(format!("an entry of the unknown kind {other}"))),
+            other => return Err(Problem::Damaged(format!("unknown entry type {other}"))),
         }
     }
     Ok(contents)
 }
 
-/// Undoes `KeyProtector.java`: salt, key XOR a chain of hashes, hash of password and key.
+/// Decrypts the format of `KeyProtector.java`: salt, key XOR a hash chain, then a hash of password and key.
 fn decrypt(encrypted: &[u8], password: &[u8]) -> Result<PrivateKeyDer<'static>, Problem> {
-    let protected = protected_key(encrypted).ok_or_else(|| damaged_key("its wrapping"))?;
+    let protected = protected_key(encrypted).ok_or_else(|| damaged_key("the encoding"))?;
     let (salt, rest) = protected.split_first_chunk::<DIGEST_BYTES>().ok_or_else(cut_short)?;
     let (hidden, digest) = rest.split_last_chunk::<DIGEST_BYTES>().ok_or_else(cut_short)?;
     let mut key = hidden.to_vec();
@@ -63,7 +64,7 @@ fn decrypt(encrypted: &[u8], password: &[u8]) -> Result<PrivateKeyDer<'static>, 
     }
     if hash(&[password, &key]) != *digest {
         return Err(Problem::Unsupported {
-            what: "its private key has another password than the store",
+            what: "its private key has a different password than the store",
             remedy: "give both the same: keytool -keypasswd -keystore FILE -alias NAME",
         });
     }
@@ -83,14 +84,14 @@ fn hash(parts: &[&[u8]]) -> [u8; DIGEST_BYTES] {
 }
 
 fn cut_short() -> Problem {
-    Problem::Damaged("it ends in the middle of an entry".to_owned())
+    Problem::Damaged("the file is truncated in the middle of an entry".to_owned())
 }
 
 fn damaged_key(what: &str) -> Problem {
-    Problem::Damaged(format!("{what} of the private key is damaged"))
+    Problem::Damaged(format!("{what} of the private key is corrupt"))
 }
 
-/// What is still to be read. Lengths come from the file, so every one is held against what is there.
+/// The unread input. Lengths come from the file, so each is checked against the remaining bytes.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -116,7 +117,7 @@ impl<'a> Reader<'a> {
         self.take(usize::from(length[0]) << 8 | usize::from(length[1]))
     }
 
-    /// Version 2 says before each certificate that it is X.509.
+    /// Reads a certificate. In version 2 it is preceded by its type, X.509.
     fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, Problem> {
         if version == 2 && self.short_text()? != b"X.509" {
             return Err(Problem::Damaged("a certificate that is not X.509".to_owned()));

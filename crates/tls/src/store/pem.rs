@@ -16,12 +16,12 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
     for section in sections {
         let der = section.contents().to_vec();
         match section.tag() {
-            // The second is OpenSSL's name of long ago.
+            // The second is a legacy OpenSSL label.
             "CERTIFICATE" | "X509 CERTIFICATE" => contents.certificates.push(CertificateDer::from(der)),
             tag if tag.ends_with("PRIVATE KEY") => {
                 if section.headers().get("DEK-Info").is_some() {
                     return Err(Problem::Unsupported {
-                        what: "its private key is encrypted in OpenSSL's old way",
+                        what: "its private key uses legacy OpenSSL encryption",
                         remedy: "convert it: openssl pkcs8 -topk8 -in FILE -out NEW",
                     });
                 }
@@ -34,7 +34,7 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
     Ok(contents)
 }
 
-/// The key in a section of this name, if that is one for TLS.
+/// Parses the key in a section with this label, if it is usable for TLS.
 fn key(tag: &str, der: Vec<u8>, password: &str) -> Option<Result<PrivateKeyDer<'static>, Problem>> {
     Some(Ok(match tag {
         "PRIVATE KEY" => PrivatePkcs8KeyDer::from(der).into(),

@@ -10,7 +10,7 @@ use crate::error::Problem;
 
 pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
     let archive = Pkcs12Archive::from_pkcs12(bytes, password).map_err(problem)?;
-    // Java marks what it trusts. `openssl pkcs12 -export -nokeys` does not, and means the same.
+    // Java marks trusted certificates. `openssl pkcs12 -export -nokeys` does not, but they are meant to be trusted too.
     let all_count = archive.keys.is_empty() && !archive.certs.iter().any(|bag| bag.trusted);
     let der = |bag: &p12_keystore::CertificateBag| CertificateDer::from(bag.cert.as_der().to_vec());
     let pkcs8 = |key: &[u8]| PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.to_vec()));
@@ -23,19 +23,19 @@ pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
 
 fn problem(error: Error) -> Problem {
     match error {
-        // Without a checksum a wrong password shows when something is decrypted to nonsense.
+        // Without a MAC, a wrong password shows up as a decryption error.
         Error::MacError(_) | Error::Pkcs5Error(_) | Error::UnpadError => Problem::WrongPassword,
         Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => Problem::Unsupported {
-            what: "its encryption or checksum is of a kind that is not supported",
-            remedy: "write it again: keytool -importkeystore -srckeystore FILE -deststoretype PKCS12 \
+            what: "uses an unsupported encryption or MAC algorithm",
+            remedy: "convert it: keytool -importkeystore -srckeystore FILE -deststoretype PKCS12 \
                      -destkeystore NEW.p12",
         },
         other => Problem::Damaged(other.to_string()),
     }
 }
 
-/// Decrypts a key as it stands in a PEM file. PKCS#12 wraps the same structure, so a store that holds nothing else is put around
-/// it: the library then decrypts what OpenSSL writes today (PBES2) and what it wrote once (PBES1), and bounds the work.
+/// Decrypts a key from a PEM file by wrapping it in a minimal PKCS#12 store, which uses the same structure. The library
+/// then handles both current (PBES2) and legacy (PBES1) OpenSSL encryption, and bounds the work.
 pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, Problem> {
     /// Object identifiers, tag and length included: `data` of PKCS#7, and the bag for an encrypted key.
     const DATA: &[u8] = &[0x06, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 7, 1];
@@ -50,8 +50,8 @@ pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<PrivateKey
         Ok(mut contents) => contents.keys.pop().ok_or(Problem::NoKey),
         Err(Problem::WrongPassword) => Err(Problem::WrongPassword),
         Err(_) => Err(Problem::Unsupported {
-            what: "its private key is encrypted in a way that is not supported, or damaged",
-            remedy: "write it again: openssl pkcs8 -topk8 -in FILE -out NEW",
+            what: "its private key is corrupt or uses unsupported encryption",
+            remedy: "convert it: openssl pkcs8 -topk8 -in FILE -out NEW",
         }),
     }
 }

@@ -1,4 +1,4 @@
-//! A client and a server that speak in memory, and files for them.
+//! In-memory handshakes between a client and a server, and their files.
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ pub fn settings(key_store: &StoreFile, trust_store: &StoreFile) -> TlsSettings {
     }
 }
 
-/// An authority with a directory for what it signs.
+/// An authority and a directory for the certificates that it issues.
 pub struct Made {
     directory: TempDir,
     pub authority: Authority,
@@ -74,7 +74,7 @@ pub struct Connected {
     pub server: ServerConnection,
 }
 
-/// The side that refused, why, and what the other side makes of its alert.
+/// A failed handshake: the rejecting side, its error, and the peer's error from the alert.
 #[derive(Debug)]
 pub struct Refused {
     pub side: Side,
@@ -93,7 +93,7 @@ impl Refused {
     }
 }
 
-/// Demands that this side refused for this reason.
+/// Asserts that `side` rejected the handshake for this reason.
 pub fn refused(result: Result<Connected, Box<Refused>>, side: Side, reason: &str) {
     let refused = result.expect_err("a refusal");
     assert_eq!(refused.side, side, "{refused:?}");
@@ -133,7 +133,7 @@ pub fn handshake(
     Ok(Connected { client, server })
 }
 
-/// Carries everything that `from` has to say.
+/// Transfers all pending TLS data from `from` to `to`.
 fn pass<A, B>(from: &mut ConnectionCommon<A>, to: &mut ConnectionCommon<B>) -> Result<(), Error> {
     let mut bytes = Vec::new();
     while from.wants_write() {

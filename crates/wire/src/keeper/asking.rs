@@ -1,4 +1,4 @@
-//! The client's side: requests as they are sent, and the one answer that ZooKeeper's operations do not have.
+//! Client side: encodes requests, and decodes the one reply format that ZooKeeper lacks.
 
 use ostler_types::{Stat, Xid};
 
@@ -9,7 +9,7 @@ use crate::jute::{DecodeError, Limits, Reader, Result, Writer};
 use crate::multi::{end_results, write_request_header};
 use crate::response::{read_stat, read_strings};
 
-/// Whether a server has a feature, by the data of its [`FEATURE_FLAGS`](super::FEATURE_FLAGS).
+/// Whether the data of a server's [`FEATURE_FLAGS`](super::FEATURE_FLAGS) includes this feature.
 pub fn has_feature(flags: &[u8], feature: Feature) -> bool {
     let number = usize::from(feature as u8);
     flags.get(number / 8).is_some_and(|byte| byte & (0x80 >> (number % 8)) != 0)
@@ -72,20 +72,20 @@ impl Writes<'_> {
     }
 }
 
-/// The answer to a [`List`] with Stats or data.
+/// The reply to a [`List`] with Stats or data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Children {
     pub names: Vec<String>,
-    /// The parent's.
+    /// The parent's Stat.
     pub stat: Stat,
-    /// One for each name, or none.
+    /// One Stat per name, or empty if not requested.
     pub stats: Vec<Stat>,
-    /// One for each name, or none.
+    /// One value per name, or empty if not requested.
     pub data: Vec<Option<Vec<u8>>>,
 }
 
 impl Children {
-    /// Decodes the body of the answer.
+    /// Decodes the body of the reply.
     ///
     /// # Errors
     /// [`DecodeError`], also if there are Stats or data for some of the names only.

@@ -9,26 +9,26 @@ const CHECKSUM_BYTES: usize = 16;
 const HEADER_BYTES: usize = 9;
 const LZ4: u8 = 0x82;
 const NONE: u8 = 0x02;
-/// Most data in a block, as in ClickHouse.
+/// Maximum uncompressed size of a block, as in ClickHouse.
 const BLOCK_BYTES: usize = 1 << 20;
-/// Greatest size in a header: data that LZ4 cannot make shorter become a little longer.
+/// Maximum size in a header. LZ4 slightly expands incompressible data.
 const MAX_SIZE: usize = BLOCK_BYTES + BLOCK_BYTES / 128;
-/// LZ4 makes data shorter by at most this factor.
+/// Maximum compression ratio of LZ4.
 const LZ4_FACTOR: usize = 255;
 
-/// Blocks as they arrive.
+/// Incremental decoder for compressed blocks.
 #[derive(Debug, Default)]
 pub struct Blocks {
     bytes: VecDeque<u8>,
 }
 
 impl Blocks {
-    /// Adds bytes, wherever they are cut.
+    /// Appends received bytes, which may be split anywhere.
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend(bytes);
     }
 
-    /// Bytes that no block was made of yet.
+    /// Number of buffered bytes not yet decoded.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -37,15 +37,15 @@ impl Blocks {
         self.bytes.is_empty()
     }
 
-    /// The bytes as they are, if there are any.
+    /// Takes all buffered bytes without decoding them, if there are any.
     pub(super) fn take_all(&mut self) -> Option<Vec<u8>> {
         (!self.bytes.is_empty()).then(|| std::mem::take(&mut self.bytes).into())
     }
 
-    /// The data of the next whole block.
+    /// Decompresses the next complete block.
     ///
     /// # Errors
-    /// [`DecodeError`] if it is damaged.
+    /// [`DecodeError`] if the block is corrupt.
     pub fn next_block(&mut self) -> Result<Option<Vec<u8>>> {
         let bytes = self.bytes.make_contiguous();
         let Some((checksum, block)) = bytes.split_first_chunk::<CHECKSUM_BYTES>() else { return Ok(None) };
@@ -60,7 +60,7 @@ impl Blocks {
         let data = match method {
             NONE => data.to_vec(),
             LZ4 => {
-                // The size comes from the client, but so much memory for so many bytes is possible only up to a point.
+                // The size is untrusted, so cap the allocation by LZ4's maximum ratio.
                 let mut whole = vec![0; size.min(compressed.saturating_mul(LZ4_FACTOR))];
                 let done = lz4_flex::block::decompress_into(data, &mut whole);
                 if done.ok() != Some(size) {
@@ -85,7 +85,7 @@ fn length(bytes: [u8; 4]) -> Result<usize> {
 }
 
 fn checksum_of(block: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    // The first half of the hash comes first, each half with its lowest byte in front.
+    // The first half of the hash comes first; each half is little-endian.
     cityhash_rs::cityhash_102_128(block).rotate_right(64).to_le_bytes()
 }
 
@@ -146,7 +146,7 @@ mod tests {
             damaged[at] ^= 1;
             let mut blocks = Blocks::default();
             blocks.push(&damaged);
-            // A longer block may still be on its way.
+            // A larger length only makes the block appear incomplete.
             assert!(!matches!(blocks.next_block(), Ok(Some(_))), "{at}");
         }
     }

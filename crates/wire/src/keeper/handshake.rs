@@ -1,47 +1,48 @@
-//! The handshake of Keeper's clients. With it they choose the form of all further bytes, which [`Transport`] knows.
+//! The handshake of Keeper's clients. It selects the encoding of the rest of the stream, which [`Transport`]
+//! implements.
 //!
 //! [`Transport`]: super::Transport
 
 use crate::frame::LENGTH_BYTES;
 
-/// The protocol version of an answer that says: not here, try another server.
+/// The protocol version in a response that rejects the client, which should try another server.
 pub const NOT_HERE: i32 = 42;
 
-/// The length that a client writes in front of its handshake, whatever follows.
+/// The length prefix that clients send for the handshake, regardless of its real length.
 const LENGTH: i32 = 45;
 /// Bytes from lastZxidSeen to readOnly.
 const REST_BYTES: usize = 41;
 
-/// The form of a client's requests and answers.
+/// The encoding of a client's requests and replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dialect {
-    /// The protocol version, which the answer repeats.
+    /// The protocol version, which the response echoes.
     pub version: i32,
     /// Whether xids have 64 bits.
     pub has_long_xids: bool,
     pub is_compressed: bool,
-    /// Whether each request has a trace behind it.
+    /// Whether each request is followed by a tracing context.
     pub has_traces: bool,
 }
 
-/// The beginning of a connection.
+/// The result of scanning the first bytes of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Handshake {
-    /// Not this handshake, or too short to tell.
+    /// Not Keeper's handshake, or too short to identify.
     Other,
     /// More bytes are needed.
     Partial,
     Whole {
         dialect: Dialect,
-        /// The payload of the frame as ZooKeeper has it.
+        /// The payload, converted to ZooKeeper's format.
         request: [u8; LENGTH as usize],
-        /// How many bytes it had.
+        /// Number of bytes consumed.
         len: usize,
     },
 }
 
 impl Handshake {
-    /// Looks for Keeper's handshake at the start of a connection.
+    /// Scans for Keeper's handshake at the start of a connection.
     pub fn scan(bytes: &[u8]) -> Handshake {
         let Some((length, rest)) = bytes.split_first_chunk() else { return Handshake::Other };
         let Some((version_bytes, rest)) = rest.split_first_chunk() else { return Handshake::Other };

@@ -31,7 +31,7 @@ pub struct List<'a> {
     pub with_data: bool,
 }
 
-/// The operation that asks for a list. It decides what the answer holds besides the names.
+/// The list operation, which determines the fields that the reply contains besides the names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i32)]
 pub enum ListForm {
@@ -45,7 +45,7 @@ pub enum ListForm {
     WithStatsAndData = 506,
 }
 
-/// Which children a list has.
+/// Filter for the children in a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kinds {
@@ -69,7 +69,7 @@ impl Kinds {
 }
 
 impl List<'_> {
-    /// Whether the answer tells more of the children than that they exist.
+    /// Whether the reply reveals more about the children than their existence.
     pub fn tells_of_children(&self) -> bool {
         self.kinds != Kinds::All || self.with_stats || self.with_data
     }
@@ -145,7 +145,7 @@ pub struct Reads<'a> {
 }
 
 impl<'a> Reads<'a> {
-    /// The read at an offset and the offset of the next one, or `None` behind the last. The first is at 0.
+    /// Returns the read at `offset` and the offset of the next, or `None` after the last. The first read is at 0.
     ///
     /// # Errors
     /// [`DecodeError`], also for a write in a multiRead.

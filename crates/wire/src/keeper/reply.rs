@@ -14,7 +14,7 @@ pub const REPLY_HEAD_BYTES: usize = frame::LENGTH_BYTES + ReplyHeader::BYTES;
 /// Longest reply, head included. Its length field has 31 bits, and must also fit with a 64-bit xid.
 pub const MAX_REPLY_BYTES: usize = i32::MAX as usize;
 
-/// How the results in a reply are framed.
+/// The framing of the results in a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplyForm {
     /// One result without a header of its own.
@@ -65,7 +65,7 @@ impl<'o> ReadsWriter<'o> {
     /// Appends the result of a read that has failed.
     ///
     /// # Errors
-    /// The same error for a single read: it belongs into the header of the reply.
+    /// Returns `error` for a single read, where it belongs in the reply header.
     pub fn fail(&mut self, read: &Read<'_>, error: ErrorCode) -> Result<(), ErrorCode> {
         match self.form {
             ReplyForm::Single => return Err(error),
@@ -84,12 +84,12 @@ impl<'o> ReadsWriter<'o> {
         self.writer.int(length.map_or(-1, |length| i32::try_from(length).unwrap_or(i32::MAX)));
     }
 
-    /// Bytes of a string or buffer, behind its [length](Self::length).
+    /// Appends the bytes of a string or buffer, after its [length](Self::length).
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.writer.bytes(bytes);
     }
 
-    /// Ends the body, behind the last result.
+    /// Terminates the body after the last result.
     pub fn end(&mut self) {
         if self.form != ReplyForm::Single {
             end_results(&mut self.writer);

@@ -1,4 +1,4 @@
-//! Translates between ZooKeeper's frames and the bytes of a client that has asked for another [`Dialect`].
+//! Translates between ZooKeeper's frames and the byte stream of a client that selected another [`Dialect`].
 
 use std::collections::VecDeque;
 
@@ -15,28 +15,28 @@ const LONG_HEAD: usize = 16;
 /// Length, xid and opcode.
 const SHORT_HEAD: usize = 12;
 
-/// See the module's documentation.
+/// Per-connection translator for 64-bit xids, compression and tracing contexts.
 #[derive(Debug)]
 pub struct Transport {
     dialect: Dialect,
     blocks: Blocks,
     place: Place,
-    /// The long xids of requests without an answer, oldest first.
+    /// The 64-bit xids of requests that await a reply, oldest first.
     xids: VecDeque<i64>,
-    /// Bytes of the frame that is being sent which [`send`](Self::send) has not had yet.
+    /// Bytes of the current outgoing frame not yet passed to [`send`](Self::send).
     unsent: usize,
 }
 
-/// Where in a request the next byte belongs.
+/// Position of the parser within a request.
 #[derive(Debug)]
 enum Place {
-    /// In its head, of which these bytes are here.
+    /// In the header; holds the bytes received so far.
     Head(Vec<u8>),
-    /// In its body, which goes on for so many bytes.
+    /// In the body, with this many bytes remaining.
     Body(usize),
-    /// At the byte that says whether there is a trace.
+    /// At the flag that indicates whether a trace follows.
     Trace,
-    /// In a trace, before so many newlines.
+    /// In a trace, with this many lines remaining.
     TraceText(u8),
 }
 
@@ -51,23 +51,23 @@ impl Transport {
         }
     }
 
-    /// The protocol version that the client has asked for.
+    /// Returns the protocol version that the client requested.
     pub fn version(&self) -> i32 {
         self.dialect.version
     }
 
-    /// Keeps bytes of the client until [`next_frames`](Self::next_frames) translates them.
+    /// Buffers bytes from the client until [`next_frames`](Self::next_frames) translates them.
     pub fn push(&mut self, bytes: &[u8]) {
         self.blocks.push(bytes);
     }
 
-    /// Bytes that are kept.
+    /// Number of buffered bytes.
     pub fn kept(&self) -> usize {
         self.blocks.len()
     }
 
-    /// Translates the next part of the bytes, if there is any: a compressed block, or everything. A few bytes can be a block of
-    /// a megabyte, so it is best to ask only when there is room for the frames.
+    /// Translates the next part of the input, if any: one compressed block, or all uncompressed bytes. A few bytes can
+    /// expand to a megabyte, so call this only when there is buffer space for the frames.
     ///
     /// # Errors
     /// [`DecodeError`] if the connection cannot be used any more.
@@ -123,7 +123,7 @@ impl Transport {
         Ok(())
     }
 
-    /// Goes on in a body with so many bytes left, or behind it.
+    /// Moves to the body with `left` bytes remaining, or past it if none remain.
     fn go_on_behind(&mut self, left: usize) {
         self.place = match left {
             0 if self.dialect.has_traces => Place::Trace,
@@ -132,7 +132,7 @@ impl Transport {
         };
     }
 
-    /// Appends the head of a request as ZooKeeper has it. Returns the length of the body.
+    /// Appends the request header in ZooKeeper's format. Returns the length of the body.
     fn translate_head(&mut self, head: &[u8], frames: &mut Vec<u8>) -> Result<usize> {
         let (length, rest) = head.split_at(LENGTH_BYTES);
         let length = length.iter().fold(0, |value, &byte| value << 8 | i32::from(byte));
@@ -151,13 +151,13 @@ impl Transport {
         Ok(body)
     }
 
-    /// The 32-bit xid of a request. Special ones stay as they are. Of others the lower 31 bits are left, which are different
-    /// for all requests that can be under way.
+    /// Converts a request's xid to 32 bits. Special xids are unchanged. Others keep their lower 31 bits, which are
+    /// unique among requests in flight.
     fn shorten(&mut self, xid: i64, op: &[u8]) -> i32 {
         if let Ok(special @ ..0) = i32::try_from(xid) {
             return special;
         }
-        // The answer to a ping has an xid of its own.
+        // The reply to a ping has its own fixed xid.
         if op != OpCode::Ping.code().to_be_bytes() {
             self.xids.push_back(xid);
         }
@@ -169,8 +169,8 @@ impl Transport {
         place.and_then(|place| self.xids.remove(place)).unwrap_or(xid.into())
     }
 
-    /// Translates frames for the client and appends them to `out`. The last may end in later calls, if its length and xid
-    /// are in this one.
+    /// Translates frames for the client and appends them to `out`. The last frame may be completed in later calls,
+    /// provided that its length and xid are in this one.
     ///
     /// Each frame begins a new compressed block. ClickHouse polls its socket before it reads a frame, so it would not
     /// notice a second frame in a block until more bytes arrive.

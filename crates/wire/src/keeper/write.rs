@@ -164,7 +164,7 @@ impl<'a> Writes<'a> {
         }
     }
 
-    /// The ACLs in it, to be changed.
+    /// Returns mutable references to all ACLs in the request.
     pub fn acls_mut(&mut self) -> impl Iterator<Item = &mut Vec<AclEntry<'a>>> {
         let (one, multi) = match self {
             Writes::One(write) => (Some(write), None),
@@ -182,7 +182,7 @@ impl<'a> Writes<'a> {
         one.map(Write::path).into_iter().chain(multi.into_iter().flatten().map(AnyWrite::path))
     }
 
-    /// Whether it deletes and does nothing else but checks.
+    /// Whether the request consists only of deletes and checks, with at least one delete.
     pub fn only_deletes(&self) -> bool {
         let deletes =
             |write: &Write<'_>| matches!(write, Write::RemoveRecursive { .. } | Write::TryRemove { .. });

@@ -1,4 +1,4 @@
-//! What Keeper does with a request: which checks it makes, in which order, and what it changes.
+//! Replays a request as Keeper executes it: the same checks, in the same order, with the same changes.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -14,18 +14,18 @@ use super::storage::{KEEPER, Session, Storage};
 use super::znodes::{Kind, Stats, Znode};
 use super::{LogEntry, Position};
 
-/// Sessions of the server's own, which remove znodes whose time is over, and containers without children.
+/// Internal sessions with which Keeper deletes expired TTL znodes and empty containers.
 const TTL_CLEANER: SessionId = SessionId(-2);
 const CONTAINER_CLEANER: SessionId = SessionId(-3);
 /// The longest time to live that Keeper accepts.
 const MAX_TTL_MS: i64 = (1 << 56) - 1;
 
-/// A request that Keeper has refused. Its changes are taken back.
+/// Marks a request that Keeper rejected. Its changes are rolled back.
 struct Refused;
 
 type Outcome = Result<(), Refused>;
 
-/// Where a request comes from.
+/// Metadata of the request being applied.
 #[derive(Clone, Copy)]
 struct Context {
     session: SessionId,
@@ -34,11 +34,11 @@ struct Context {
 }
 
 impl Storage {
-    /// Does what Keeper has done with the requests of the next entry. Returns the time of the last one, milliseconds, if the
-    /// entry has requests that tell it.
+    /// Applies the requests of the next log entry as Keeper did. Returns the timestamp of the last one in milliseconds,
+    /// if the entry records one.
     ///
     /// # Errors
-    /// It is damaged, or of a newer kind. Then nothing is changed.
+    /// If the entry is corrupt or has a newer format. Nothing is changed in that case.
     pub fn apply(&mut self, entry: LogEntry<'_>) -> jute::Result<Option<i64>> {
         let Some(payload) = entry.requests else { return Ok(None) };
         let Batch { zxid, digest, requests } = Batch::decode(payload)?;
@@ -54,7 +54,7 @@ impl Storage {
     fn request(&mut self, zxid: i64, Request { session, time_ms, operation }: Request<'_>) {
         let context = Context { session, zxid, time_ms: time_ms.unwrap_or_default() };
         let outcome = match operation {
-            // It has a number of its own only in some versions.
+            // Only some versions assign this request a zxid of its own.
             Operation::OpenSession { timeout_ms } => {
                 let session = Session { timeout_ms, identities: Vec::new() };
                 self.sessions.insert(SessionId(self.next_session), session);
@@ -155,7 +155,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Deletes a znode. With `if_possible`, only a missing right is an error.
+    /// Deletes a znode. With `if_possible`, only a missing permission is an error.
     fn delete(&mut self, context: Context, path: &str, version: i32, if_possible: bool) -> Outcome {
         let unless_possible = if if_possible { Ok(()) } else { Err(Refused) };
         refuse_own(path)?;
@@ -206,7 +206,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Changes data. Unlike ZooKeeper, Keeper counts that in the parent's cversion.
+    /// Sets the data. Unlike ZooKeeper, Keeper also increments the parent's cversion.
     fn set_data(&mut self, context: Context, path: &str, data: &[u8], version: i32) -> Outcome {
         refuse_own(path)?;
         let stats = self.find(path)?;
@@ -264,7 +264,8 @@ impl Storage {
         self.sessions.remove(&session);
     }
 
-    /// Remembers who a client is. Whether that is Keeper's super user only its configuration could tell.
+    /// Records a client's identity. Keeper's super user cannot be recognized, because it is defined in Keeper's
+    /// configuration.
     fn authenticate(&mut self, session: SessionId, scheme: &str, credentials: &[u8]) {
         let Some(session) = self.sessions.get_mut(&session) else { return };
         let mut parts = credentials.split(|&byte| byte == b':');
@@ -296,7 +297,7 @@ impl Storage {
         if is_allowed { Ok(()) } else { Err(Refused) }
     }
 
-    /// The number of the list that a client gives to a znode.
+    /// Resolves the ACL that a client sets on a znode and returns its id.
     fn list(&mut self, session: SessionId, wanted: &[AclEntry<'_>]) -> Result<u32, Refused> {
         let mut list = Vec::new();
         let mut is_valid = wanted.is_empty();
@@ -343,7 +344,7 @@ fn parent(path: &str) -> &str {
     }
 }
 
-/// Nobody may write to Keeper's own znodes.
+/// Rejects writes to Keeper's system znodes.
 fn refuse_own(path: &str) -> Outcome {
     let below = path.strip_prefix(KEEPER);
     if below.is_some_and(|below| below.is_empty() || below.starts_with('/')) { Err(Refused) } else { Ok(()) }
@@ -353,7 +354,7 @@ fn is_version(wanted: i32, found: i32) -> bool {
     wanted == -1 || wanted == found
 }
 
-/// Whether each field of `stat` that is not -1 is the znode's.
+/// Whether every field of `stat` that is not -1 matches the znode.
 fn fits(znode: &Znode, stat: &Stat) -> bool {
     let stats = &znode.stats;
     let longs = [

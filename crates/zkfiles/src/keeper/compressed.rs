@@ -8,12 +8,12 @@ use crate::FileError;
 
 /// The first bytes of a zstd frame.
 const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-/// The first bytes of a snapshot in several parts, which development versions of Keeper could write.
+/// Magic of chunked snapshots, which development versions of Keeper could write.
 const CHUNKED: [u8; 4] = *b"CKFS";
 /// Bytes read at a time.
 const PART: usize = 64 << 10;
 
-/// Decompresses a snapshot, whose first bytes tell how.
+/// Decompresses a snapshot, detecting the format from its first bytes.
 pub(super) fn snapshot<'r>(mut input: impl Read + 'r) -> Result<Box<dyn Read + 'r>, FileError> {
     let mut first = Vec::new();
     input.by_ref().take(4).read_to_end(&mut first).map_err(|source| FileError::Read { offset: 0, source })?;
@@ -26,8 +26,8 @@ pub(super) fn snapshot<'r>(mut input: impl Read + 'r) -> Result<Box<dyn Read + '
     }
 }
 
-/// Decompresses a file of the log. A server that was killed has not completed the last frame, but all that it had told
-/// anybody of can be read.
+/// Decompresses a log file. A killed server leaves the last frame unfinished, but everything it acknowledged is
+/// readable.
 pub(super) fn log<'r>(input: impl Read + 'r) -> Result<Box<dyn Read + 'r>, FileError> {
     Ok(Box::new(Unfinished(zstd(input)?)))
 }
@@ -36,7 +36,7 @@ fn zstd<R: Read>(input: R) -> Result<zstd::Decoder<'static, BufReader<R>>, FileE
     zstd::Decoder::new(input).map_err(|source| FileError::Read { offset: 0, source })
 }
 
-/// Ends where an unfinished frame does.
+/// A reader that treats an unfinished frame as the end of the stream.
 struct Unfinished<R>(R);
 
 impl<R: Read> Read for Unfinished<R> {
@@ -48,7 +48,7 @@ impl<R: Read> Read for Unfinished<R> {
     }
 }
 
-/// Blocks of ClickHouse.
+/// A reader for ClickHouse's compressed blocks.
 struct BlockStream<R> {
     input: R,
     blocks: Blocks,
@@ -59,7 +59,7 @@ struct BlockStream<R> {
 impl<R: Read> BlockStream<R> {
     /// Decompresses the next block. Returns whether there was one.
     fn next_block(&mut self) -> io::Result<bool> {
-        let damaged = |_| io::Error::new(io::ErrorKind::InvalidData, "a compressed block is damaged");
+        let damaged = |_| io::Error::new(io::ErrorKind::InvalidData, "a compressed block is corrupt");
         loop {
             if let Some(data) = self.blocks.next_block().map_err(damaged)? {
                 (self.data, self.next) = (data, 0);

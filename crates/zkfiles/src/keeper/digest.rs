@@ -1,18 +1,18 @@
-//! Keeper's digest of the tree, the sum of a hash of each znode, and the hash.
+//! Keeper's tree digest, which is the sum of the hashes of all znodes.
 
 use std::hash::Hasher;
 
 use super::znodes::{Kind, Znode};
 
-/// A digest that Keeper has noted.
+/// A digest recorded by Keeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Digest {
-    /// Which fields it covers.
+    /// Determines which fields the digest covers.
     pub(super) version: u8,
     pub(super) value: u64,
 }
 
-/// The versions whose fields are known.
+/// Supported digest versions.
 const KNOWN: std::ops::RangeInclusive<u8> = 4..=5;
 
 impl Digest {
@@ -22,7 +22,7 @@ impl Digest {
     }
 }
 
-/// The part of a znode in the digest.
+/// Returns a znode's contribution to the digest.
 pub(super) fn of_znode(version: u8, path: &str, znode: &Znode) -> u64 {
     let stats = &znode.stats;
     let mut fields = Vec::with_capacity(80);
@@ -43,7 +43,7 @@ pub(super) fn of_znode(version: u8, path: &str, znode: &Znode) -> u64 {
 }
 
 /// SipHash-2-4 of all parts together, with a key of zeros.
-#[expect(deprecated, reason = "its successor in std does not say which algorithm it is")]
+#[expect(deprecated, reason = "its successor in std does not guarantee an algorithm")]
 pub(super) fn hash(parts: &[&[u8]]) -> u64 {
     let mut hasher = std::hash::SipHasher::new();
     parts.iter().for_each(|part| hasher.write(part));

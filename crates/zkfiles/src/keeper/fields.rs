@@ -1,11 +1,11 @@
-//! Fields as ClickHouse writes them: little-endian numbers, and texts and data behind their length.
+//! ClickHouse's field encoding: little-endian integers, and length-prefixed strings and buffers.
 
 use std::io::Read;
 
 use crate::source::Source;
 use crate::{FileError, LIMITS};
 
-/// A stream, field by field.
+/// Reads fields from a stream.
 pub(super) struct Fields<R>(Source<R>);
 
 impl<R: Read> Fields<R> {
@@ -53,12 +53,12 @@ impl<R: Read> Fields<R> {
         self.array().map(i64::from_le_bytes)
     }
 
-    /// A number of elements, or of an entry.
+    /// Reads an element count or an entry index.
     pub(super) fn count(&mut self) -> Result<u64, FileError> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// Data behind their length, which has seven bits in each byte, the lowest first.
+    /// Reads a buffer with a varint length prefix (seven bits per byte, least significant first).
     pub(super) fn buffer(&mut self) -> Result<&[u8], FileError> {
         let offset = self.offset();
         let mut length = 0;
@@ -66,7 +66,7 @@ impl<R: Read> Fields<R> {
             let byte = self.byte()?;
             length |= usize::from(byte & 0x7f).checked_shl(shift).unwrap_or(usize::MAX);
             if length > LIMITS.max_field_bytes {
-                return Err(FileError::Damaged { offset, what: "a field has an impossible length" });
+                return Err(FileError::Damaged { offset, what: "a field has an invalid length" });
             }
             if byte < 0x80 {
                 break;
@@ -79,12 +79,12 @@ impl<R: Read> Fields<R> {
         self.buffer().map(|bytes| String::from_utf8_lossy(bytes).into_owned())
     }
 
-    /// As many elements as a number says.
+    /// Reads a count followed by that many elements.
     pub(super) fn elements<T>(
         &mut self,
         mut element: impl FnMut(&mut Self) -> Result<T, FileError>,
     ) -> Result<Vec<T>, FileError> {
-        // The number is not used to allocate: each element takes at least a byte of the stream.
+        // Do not preallocate from the count: each element consumes at least one byte, which bounds memory.
         let mut elements = Vec::new();
         for _ in 0..self.count()? {
             elements.push(element(self)?);

@@ -1,4 +1,4 @@
-//! Reading Keeper's log.
+//! Reader for Keeper's log.
 
 use std::io::Read;
 
@@ -7,25 +7,25 @@ use super::{Position, compressed};
 use crate::source::{CHUNK, Source};
 use crate::{FileError, LIMITS, LogEnd};
 
-/// Bytes before a payload: checksum, version, index, term, kind, and the payload's length.
+/// Size of a record header: checksum, version, index, term, type and payload length.
 const HEAD: usize = 8 + 1 + 8 + 8 + 4 + 8;
 /// The newest version of a record.
 const NEWEST: u8 = 2;
-/// The kind of entries with requests. The others are about Keeper's members.
+/// Type of entries that contain requests. Other types concern Keeper's membership.
 const REQUESTS: i32 = 1;
-/// Numbers of entries that are further apart than this are not of the same file.
+/// Maximum plausible distance between entry indexes in one file.
 const FAR: u64 = 1 << 24;
 
 /// An entry of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEntry<'a> {
     pub position: Position,
-    /// Its requests, for [`Storage::apply`](super::Storage::apply). Entries about members have none.
+    /// The entry's requests, for [`Storage::apply`](super::Storage::apply). `None` for membership entries.
     pub requests: Option<&'a [u8]>,
 }
 
-/// Reads a file of the log, entry by entry. An entry may take the place of an earlier one: then the earlier one and all
-/// after it were never committed.
+/// Reads a log file entry by entry. An entry may reuse the index of an earlier one; the earlier entry and all after it
+/// were then never committed.
 pub struct LogReader<'r> {
     source: Source<Box<dyn Read + 'r>>,
     last: Option<Position>,
@@ -33,19 +33,19 @@ pub struct LogReader<'r> {
 }
 
 impl<'r> LogReader<'r> {
-    /// Begins to read a file, of which the name says whether it is compressed.
+    /// Opens a log file. The file name determines `is_compressed`.
     ///
     /// # Errors
-    /// The system refuses.
+    /// On an I/O error.
     pub fn open(input: impl Read + 'r, is_compressed: bool) -> Result<Self, FileError> {
         let input = if is_compressed { compressed::log(input)? } else { Box::new(input) };
         Ok(LogReader { source: Source::new(input), last: None, end: None })
     }
 
-    /// The next entry; `None` after the last one. [`LogReader::end`] then says how the file ends.
+    /// Returns the next entry, or `None` after the last. [`LogReader::end`] then reports how the file ends.
     ///
     /// # Errors
-    /// The file is damaged, or too new.
+    /// If the file is corrupt or has a newer format.
     pub fn next_entry(&mut self) -> Result<Option<LogEntry<'_>>, FileError> {
         if self.end.is_some() {
             return Ok(None);
@@ -57,11 +57,11 @@ impl<'r> LogReader<'r> {
             if offset == 0 && version > NEWEST {
                 return Err(newer(version));
             }
-            // An interrupted write may be cut short, but no whole record follows it.
+            // A torn write leaves an incomplete record, but never a complete one after it.
             if self.is_record_ahead()? {
                 return Err(FileError::Damaged {
                     offset,
-                    what: "a record is damaged, and whole ones follow",
+                    what: "an invalid record is followed by valid records",
                 });
             }
             self.end = Some(LogEnd { offset, is_torn });
@@ -81,26 +81,26 @@ impl<'r> LogReader<'r> {
         self.source.offset()
     }
 
-    /// How the file ends, once that is known.
+    /// Returns the end of the file, once it has been reached.
     pub fn end(&self) -> Option<LogEnd> {
         self.end
     }
 
-    /// The head of the next record, if that is whole.
+    /// Returns the header of the next record, if the record is complete.
     fn head_here(&mut self) -> Result<Option<Head>, FileError> {
         let Some(head) = Head::read(self.source.peek(HEAD)?, self.last) else { return Ok(None) };
         let is_whole = head.is_of(self.source.peek(HEAD + head.length)?);
         Ok(is_whole.then_some(head))
     }
 
-    /// Whether a whole record follows anywhere. The bytes before it are skipped.
+    /// Scans ahead for a complete record, skipping the bytes before it.
     fn is_record_ahead(&mut self) -> Result<bool, FileError> {
         loop {
             let there = self.source.peek(CHUNK)?;
             if there.len() <= HEAD {
                 return Ok(false);
             }
-            // At nearly all places a head is impossible, so few checksums are computed.
+            // Nearly all offsets hold no plausible header, so few checksums are computed.
             let last = there.len() - HEAD;
             let possible = (1..=last).find(|&at| Head::read(&there[at..], self.last).is_some());
             self.source.skip(possible.unwrap_or(last));
@@ -115,7 +115,7 @@ fn newer(version: u8) -> FileError {
     FileError::Version { found: version.into(), known: "0 to 2" }
 }
 
-/// What stands before a payload.
+/// The header of a log record.
 struct Head {
     checksum: u64,
     version: u8,
@@ -125,7 +125,7 @@ struct Head {
 }
 
 impl Head {
-    /// Reads a head, if it can be one behind the entry `last`.
+    /// Parses a header, if it is plausible as a successor of the entry `last`.
     fn read(bytes: &[u8], last: Option<Position>) -> Option<Head> {
         let (head, _) = bytes.split_first_chunk::<HEAD>()?;
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| head[at + byte]));
@@ -134,12 +134,12 @@ impl Head {
         let position = Position { index: number(9), term: number(17) };
         let is_near =
             last.is_none_or(|last| position.term >= last.term && position.index.abs_diff(last.index) < FAR);
-        // Kinds are numbers of a byte.
+        // Entry types fit in one byte.
         let is_possible = position.index > 0 && is_near && (0..256).contains(&kind);
         is_possible.then_some(Head { checksum: number(0), version: head[8], position, kind, length })
     }
 
-    /// Whether `record` is whole and has this head's checksum.
+    /// Whether `record` is complete and matches this header's checksum.
     fn is_of(&self, record: &[u8]) -> bool {
         record.len() == HEAD + self.length && hash(&[&record[8..]]) == self.checksum
     }

@@ -1,7 +1,7 @@
 //! The files of ClickHouse Keeper: snapshots of versions 0 to 9, and its log.
 //!
-//! The log holds requests, not what became of them. So [`Storage`] does with them what Keeper does: it checks rights and
-//! versions, names sequential znodes and keeps the Stats. Keeper's digests show whether the result is the same.
+//! The log stores requests, not their results, so [`Storage`] replays them as Keeper does: it checks permissions and
+//! versions, names sequential znodes and maintains the Stats. Keeper's digests verify the result.
 //!
 //! ```
 //! use ostler_zkfiles::Entry;
@@ -33,10 +33,10 @@ pub use names::{LogName, SnapshotName};
 pub use snapshot::read_snapshot;
 pub use storage::Storage;
 
-/// The place of an entry in the log.
+/// The position of an entry in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// Its number.
+    /// The entry's Raft index.
     pub index: u64,
     /// The term of the leader that wrote it.
     pub term: u64,

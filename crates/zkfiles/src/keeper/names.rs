@@ -1,16 +1,16 @@
-//! The names of Keeper's files. Both kinds contain numbers of log entries.
+//! Keeper's file names. Both snapshot and log names contain entry indexes.
 
 /// The name of a snapshot. The greatest one is the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotName {
-    /// The last entry that is in it.
+    /// Index of the last entry included in the snapshot.
     pub index: u64,
-    /// How often Keeper has repaired it. The older copies may be there too.
+    /// Number of times Keeper has repaired the snapshot. Older copies may still exist.
     pub repairs: u64,
 }
 
 impl SnapshotName {
-    /// Parses `snapshot_INDEX.bin`, with more parts since 26.6, and perhaps `.zstd`.
+    /// Parses `snapshot_INDEX.bin`, which has more components since 26.6 and an optional `.zstd` extension.
     pub fn parse(name: &str) -> Option<SnapshotName> {
         let mut parts = numbers(name, "snapshot_")?.split('_');
         let index = number(parts.next()?)?;
@@ -22,14 +22,14 @@ impl SnapshotName {
 /// The name of a file of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogName {
-    /// Its first entry.
+    /// Index of the first entry.
     pub first: u64,
     /// Whether it is compressed, with zstd.
     pub is_compressed: bool,
 }
 
 impl LogName {
-    /// Parses `changelog_FIRST_LAST.bin`, perhaps with `.zstd`. The last number is only where the next file was to begin.
+    /// Parses `changelog_FIRST_LAST.bin` with an optional `.zstd` extension. `LAST` is only the planned rotation point.
     pub fn parse(name: &str) -> Option<LogName> {
         let (first, last) = numbers(name, "changelog_")?.split_once('_')?;
         number(last)?;
@@ -37,7 +37,7 @@ impl LogName {
     }
 }
 
-/// What stands between the prefix and the extensions.
+/// Returns the text between the prefix and the extensions.
 fn numbers<'n>(name: &'n str, prefix: &str) -> Option<&'n str> {
     name.strip_suffix(".zstd").unwrap_or(name).strip_suffix(".bin")?.strip_prefix(prefix)
 }

@@ -11,11 +11,11 @@ use ostler_wire::{AclEntry, OpCode, Request as ZooKeeperRequest};
 use super::digest::Digest;
 use crate::LIMITS;
 
-/// Entries with several requests begin with a number from here on, which no session has.
+/// Batch entries start with a marker at or above this value, which is never a session id.
 const BATCH: i64 = i64::MIN;
-/// How many numbers are kept for versions of such entries.
+/// Size of the marker range reserved for batch versions.
 const BATCH_VERSIONS: i64 = 1 << 16;
-/// Opens a session: an operation that only the log knows.
+/// Opcode that opens a session. It occurs only in the log.
 const OPEN_SESSION: i32 = 997;
 /// Text fields of a trace. Each ends with a newline.
 const TRACE_FIELDS: usize = 4;
@@ -23,7 +23,7 @@ const TRACE_FIELDS: usize = 4;
 /// The requests of an entry.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Batch<'a> {
-    /// The number of the first request; each further one has the next. Entries of early versions lack it.
+    /// Zxid of the first request; later requests have consecutive zxids. Missing in early versions.
     pub(super) zxid: Option<i64>,
     /// The digest after the last request, if Keeper keeps digests.
     pub(super) digest: Option<Digest>,
@@ -34,12 +34,12 @@ pub(super) struct Batch<'a> {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Request<'a> {
     pub(super) session: SessionId,
-    /// When the leader got it. Entries of the first version lack it.
+    /// Time at which the leader received the request. Missing in the first version.
     pub(super) time_ms: Option<i64>,
     pub(super) operation: Operation<'a>,
 }
 
-/// What a request asks for.
+/// The operation of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Operation<'a> {
     OpenSession {
@@ -55,7 +55,7 @@ pub(super) enum Operation<'a> {
         acl: Vec<AclEntry<'a>>,
         version: i32,
     },
-    /// Writes, of which all are done or none.
+    /// Writes that are applied atomically.
     Write(Vec<AnyWrite<'a>>),
     /// A request that changes nothing.
     Read,
@@ -65,7 +65,7 @@ impl<'a> Batch<'a> {
     /// Decodes the payload of an entry.
     ///
     /// # Errors
-    /// Bytes are missing, or it is of a newer kind.
+    /// If the payload is truncated or has a newer format.
     pub(super) fn decode(payload: &'a [u8]) -> Result<Batch<'a>> {
         let mut fields = Fields(payload);
         let first = fields.long()?;
@@ -83,7 +83,7 @@ impl<'a> Batch<'a> {
         // The last entry known to be committed, and the server that collected the requests.
         fields.take(8 + 4)?;
         let count = fields.int()?;
-        // Newer versions may have more in the header.
+        // Newer versions may have a longer header.
         let known = payload.len() - fields.0.len();
         fields.take(header.checked_sub(known).ok_or(DecodeError::FieldLength(header as i32))?)?;
         let mut requests = Vec::new();
@@ -93,7 +93,7 @@ impl<'a> Batch<'a> {
         Ok(Batch { zxid: Some(zxid), digest, requests })
     }
 
-    /// An entry of a single request. What stands behind the request was added over time.
+    /// Decodes an entry with a single request. The trailing fields were added in later versions.
     fn of_one(session: SessionId, mut fields: Fields<'a>) -> Result<Batch<'a>> {
         let length = fields.take(4)?.iter().fold(0, |value, &byte| value << 8 | usize::from(byte));
         let (_xid, body) =
@@ -166,7 +166,7 @@ impl<'a> Operation<'a> {
     }
 }
 
-/// The fields around a request, little-endian.
+/// Reader for the little-endian fields around a request.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -189,12 +189,12 @@ impl<'a> Fields<'a> {
 
     fn digest(&mut self) -> Result<Option<Digest>> {
         let version = self.take(1)?[0];
-        // The first servers without digests ended the entry here.
+        // Early servers without digests ended the entry here.
         let value = if version == 0 && self.0.is_empty() { 0 } else { self.long()? };
         Ok((version != 0).then_some(Digest { version, value: value.cast_unsigned() }))
     }
 
-    /// A request of a batch.
+    /// Reads one request of a batch.
     fn request(&mut self) -> Result<Request<'a>> {
         let (session, _xid, time_ms) = (SessionId(self.long()?), self.long()?, self.long()?);
         if self.take(1)?[0] != 0 {

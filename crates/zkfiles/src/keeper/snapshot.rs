@@ -1,4 +1,4 @@
-//! Reading a snapshot: lists, znodes in any order, sessions, and Keeper's members, which nobody needs.
+//! Reader for Keeper's snapshots: ACLs, znodes in any order, sessions, and the membership, which is ignored.
 
 use std::io::Read;
 
@@ -13,14 +13,14 @@ use crate::FileError;
 
 /// The newest version.
 const NEWEST: u8 = 9;
-/// Bytes before the index and the term in the description of the log.
+/// Bytes before the index and term in the snapshot metadata.
 const KIND: usize = 1;
 
-/// Reads a snapshot, compressed as it is: its state, and the last entry of the log that is in it. `tell` gets the bytes
-/// and znodes so far, now and then.
+/// Reads a snapshot, decompressing it if necessary. Returns its state and the last log entry it includes. `tell` is
+/// called periodically with the number of bytes and znodes read.
 ///
 /// # Errors
-/// The file is damaged, incomplete, foreign or too new.
+/// If the file is corrupt, truncated, not a snapshot, or has a newer format.
 pub fn read_snapshot(
     input: impl Read,
     mut tell: impl FnMut(u64, u64),
@@ -54,7 +54,7 @@ pub fn read_snapshot(
         let path = fields.text()?;
         let znode = znode(&mut fields, version, &mut storage)?;
         if storage.znodes.get(&path).is_some() {
-            return Err(FileError::Damaged { offset, what: "a znode is there twice" });
+            return Err(FileError::Damaged { offset, what: "duplicate znode" });
         }
         storage.znodes.create(path.into(), znode);
         storage.znodes.keep();
@@ -68,13 +68,13 @@ pub fn read_snapshot(
         fields.buffer()?;
     }
     if !fields.is_at_end()? {
-        return Err(FileError::Damaged { offset: fields.offset(), what: "more follows than a snapshot has" });
+        return Err(FileError::Damaged { offset: fields.offset(), what: "trailing data after the snapshot" });
     }
     storage.add_keeper();
     Ok((storage, position))
 }
 
-/// Reads the description of the log, of which the rest is about members.
+/// Reads index and term from the snapshot metadata and ignores the membership that follows.
 fn position(fields: &mut Fields<impl Read>) -> Result<Position, FileError> {
     let about = fields.buffer()?;
     let number = |at: usize| about.get(at..)?.first_chunk().copied().map(u64::from_le_bytes);
@@ -91,7 +91,7 @@ fn identity(fields: &mut Fields<impl Read>) -> Result<AuthId, FileError> {
     Ok(AuthId::new(fields.text()?, fields.text()?))
 }
 
-/// The number of a list. Versions 1 to 6 have it in 64 bits, and all of them set for the open one.
+/// Reads an ACL id. Versions 1 to 6 store it in 64 bits, all of which are set for the open ACL.
 fn list_number(fields: &mut Fields<impl Read>, version: u8) -> Result<u32, FileError> {
     if version >= 7 {
         return fields.int().map(i32::cast_unsigned);
@@ -99,10 +99,7 @@ fn list_number(fields: &mut Fields<impl Read>, version: u8) -> Result<u32, FileE
     let offset = fields.offset();
     match fields.count()? {
         u64::MAX => Ok(0),
-        number => u32::try_from(number).map_err(|_| FileError::Damaged {
-            offset,
-            what: "an access control list has an impossible number",
-        }),
+        number => u32::try_from(number).map_err(|_| FileError::Damaged { offset, what: "invalid ACL id" }),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What Keeper's server holds: znodes, access control lists and sessions.
+//! The state of a Keeper server: znodes, ACLs and sessions.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,7 +8,7 @@ use super::digest::{self, Digest};
 use super::znodes::{Kind, Stats, Znode, Znodes};
 use crate::{Entry, Znode as StoredZnode};
 
-/// Keeper's own znode. Those below it are in no file.
+/// Keeper's system znode. Its children are not stored in any file.
 pub(super) const KEEPER: &str = "/keeper";
 /// The longest time to live that ZooKeeper can store, 34 years.
 const MAX_TTL_MS: i64 = (1 << 40) - 1;
@@ -20,15 +20,15 @@ pub struct Storage {
     pub(super) sessions: BTreeMap<SessionId, Session>,
     /// The id of the next session.
     pub(super) next_session: i64,
-    /// The last request.
+    /// Zxid of the last request.
     pub(super) zxid: i64,
-    /// The digest that Keeper noted last, if it still holds.
+    /// The last digest that Keeper recorded, if it is still current.
     pub(super) digest: Option<Digest>,
 }
 
 pub(super) struct Session {
     pub(super) timeout_ms: i64,
-    /// Who its client has proved to be.
+    /// Identities that the client has authenticated as.
     pub(super) identities: Vec<AuthId>,
 }
 
@@ -39,7 +39,7 @@ impl Default for Storage {
 }
 
 impl Storage {
-    /// That of a new server.
+    /// Creates the state of a new server.
     pub fn new() -> Storage {
         let mut storage = Storage::without_znodes();
         storage.znodes.create("/".into(), Znode { stats: Stats::default(), data: Box::default() });
@@ -58,7 +58,7 @@ impl Storage {
         }
     }
 
-    /// Adds Keeper's own znode, as Keeper does when it starts from the files of an early version.
+    /// Adds Keeper's system znode, as Keeper does when it loads the files of an early version.
     pub(super) fn add_keeper(&mut self) {
         if self.znodes.get(KEEPER).is_none() {
             self.znodes.create(KEEPER.into(), Znode { stats: Stats::default(), data: Box::default() });
@@ -67,31 +67,31 @@ impl Storage {
         self.znodes.keep();
     }
 
-    /// The last request.
+    /// Returns the zxid of the last request.
     pub fn zxid(&self) -> Zxid {
         Zxid(self.zxid)
     }
 
-    /// Whether the znodes are those of which Keeper has noted a digest last; `None` if it keeps none, or of a version that
-    /// is not known.
+    /// Whether the znodes match the last digest that Keeper recorded. `None` if there is no digest or its version is
+    /// unsupported.
     pub fn is_as_noted(&self) -> Option<bool> {
         let noted = self.digest.filter(|noted| noted.is_known())?;
         let parts = self.znodes.iter().map(|(path, znode)| digest::of_znode(noted.version, path, znode));
         Some(parts.fold(0, u64::wrapping_add) == noted.value)
     }
 
-    /// A znode of which Keeper has counted more children than ZooKeeper's protocol can, with the number of the next
-    /// sequential one.
+    /// Finds a znode whose child counter exceeds the range of ZooKeeper's protocol. Returns its path and its next
+    /// sequence number.
     pub fn beyond_counting(&self) -> Option<(&str, i64)> {
         let mut all = self.znodes.iter().map(|(path, znode)| (path, next(&znode.stats)));
         all.find(|&(_, next)| i32::try_from(next).is_err())
     }
 
-    /// Shows everything in the form of a snapshot of ZooKeeper, and forgets it on the way: sessions, lists, then znodes,
-    /// parents first. Keeper's own znode is left out.
+    /// Consumes the state and passes it to `show` as ZooKeeper snapshot entries: sessions, ACLs, then znodes, parents
+    /// first. Keeper's system znode is omitted.
     ///
     /// # Errors
-    /// That of `show`.
+    /// The first error from `show`.
     pub fn show<E>(self, mut show: impl FnMut(Entry<'_>) -> Result<(), E>) -> Result<(), E> {
         for (&id, session) in &self.sessions {
             let timeout_ms = i32::try_from(session.timeout_ms).unwrap_or(i32::MAX);
@@ -117,7 +117,7 @@ impl Storage {
     }
 }
 
-/// How many children a znode has had, which names the next sequential one.
+/// Returns the number of children ever created, which is the next sequence number.
 fn next(stats: &Stats) -> i64 {
     let mut kind = stats.kind;
     kind.next().map_or(0, |next| *next).max(stats.children.into())
@@ -141,7 +141,7 @@ fn stored(stats: &Stats) -> StoredStat {
     }
 }
 
-/// Access control lists by their numbers. An empty list allows everything, and has number 0.
+/// ACLs by id. The empty ACL allows everything and has id 0.
 #[derive(Default)]
 pub(super) struct Lists {
     by_number: BTreeMap<u32, Vec<Acl>>,
@@ -160,7 +160,7 @@ impl Lists {
         }
     }
 
-    /// The number of a list, perhaps a new one.
+    /// Returns the id of an ACL, assigning a new one if necessary.
     pub(super) fn number(&mut self, list: Vec<Acl>) -> u32 {
         if list.is_empty() {
             return 0;

@@ -1,18 +1,17 @@
-//! Znodes as Keeper has them. The changes of a request can be taken back.
+//! Keeper's znodes, with an undo log to roll back a request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use ostler_types::SessionId;
 
-/// A znode.
 #[derive(Clone, Debug)]
 pub(super) struct Znode {
     pub(super) stats: Stats,
     pub(super) data: Box<[u8]>,
 }
 
-/// What Keeper knows of a znode besides its data.
+/// The metadata of a znode.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stats {
     pub(super) czxid: i64,
@@ -21,16 +20,16 @@ pub(super) struct Stats {
     pub(super) ctime: i64,
     pub(super) mtime: i64,
     pub(super) version: i32,
-    /// Changes of children, and of their data.
+    /// Number of changes to the children and their data.
     pub(super) cversion: i32,
     pub(super) aversion: i32,
     pub(super) children: i32,
-    /// The number of its list; 0 is the open one.
+    /// ACL id; 0 is the open ACL.
     pub(super) acl: u32,
     pub(super) kind: Kind,
 }
 
-/// What kind of znode it is, and what only that kind has.
+/// The type of a znode, with its type-specific fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Persistent {
@@ -38,7 +37,7 @@ pub(super) enum Kind {
         next: i64,
     },
     Container {
-        /// As above.
+        /// The number that the next sequential child gets.
         next: i64,
     },
     Ephemeral(SessionId),
@@ -66,7 +65,7 @@ impl Kind {
 }
 
 impl Default for Stats {
-    /// Those of the root, and of Keeper's own znodes.
+    /// Returns the metadata of the root and of Keeper's system znodes.
     fn default() -> Self {
         Stats {
             czxid: 0,
@@ -84,7 +83,7 @@ impl Default for Stats {
     }
 }
 
-/// A change as it can be taken back.
+/// An undo record for one change.
 enum Undo {
     Stats(Box<str>, Stats),
     Data(Box<str>, Box<[u8]>),
@@ -125,7 +124,7 @@ impl Znodes {
         self.ephemerals.get(&session).into_iter().flatten().cloned().collect()
     }
 
-    /// Puts a znode where none is.
+    /// Inserts a znode at an unused path.
     pub(super) fn create(&mut self, path: Box<str>, znode: Znode) {
         self.insert(path.clone(), znode);
         self.undo.push(Undo::Create(path));
@@ -151,12 +150,12 @@ impl Znodes {
         }
     }
 
-    /// Ends a request: its changes stay.
+    /// Commits the changes of the current request.
     pub(super) fn keep(&mut self) {
         self.undo.clear();
     }
 
-    /// Ends a request that has failed.
+    /// Rolls back the changes of the current request.
     pub(super) fn take_back(&mut self) {
         while let Some(undo) = self.undo.pop() {
             match undo {

@@ -1,4 +1,4 @@
-//! Compressed snapshots. Compression is around the whole stream.
+//! Compressed snapshots. The whole stream is compressed.
 
 use std::io::{self, BufRead, Read};
 
@@ -20,7 +20,7 @@ const SNAPPY_HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 /// Longest block, compressed or not. The library makes blocks of 32 KiB by default, and ZooKeeper does not change that.
 const MAX_BLOCK: usize = 16 << 20;
 
-/// Blocks of raw snappy, each behind its length.
+/// A reader for length-prefixed blocks of raw snappy.
 struct SnappyStream<R> {
     input: R,
     block: Vec<u8>,
@@ -35,7 +35,7 @@ impl<R: BufRead> SnappyStream<R> {
             let mut header = [0; SNAPPY_HEADER.len()];
             self.input.read_exact(&mut header)?;
             if header != SNAPPY_HEADER {
-                return Err(damaged("it does not begin like a snappy stream"));
+                return Err(damaged("not a snappy stream"));
             }
             self.has_begun = true;
         }
@@ -46,14 +46,14 @@ impl<R: BufRead> SnappyStream<R> {
         self.input.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
         if length > MAX_BLOCK {
-            return Err(damaged("a snappy block has an impossible length"));
+            return Err(damaged("a snappy block has an invalid length"));
         }
         let mut packed = Vec::new();
         if self.input.by_ref().take(length as u64).read_to_end(&mut packed)? < length {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if snap::raw::decompress_len(&packed).map_err(io::Error::other)? > MAX_BLOCK {
-            return Err(damaged("a snappy block has an impossible length"));
+            return Err(damaged("a snappy block has an invalid length"));
         }
         self.block = snap::raw::Decoder::new().decompress_vec(&packed).map_err(io::Error::other)?;
         self.next = 0;

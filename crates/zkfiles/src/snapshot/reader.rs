@@ -1,4 +1,4 @@
-//! Reading a snapshot.
+//! Reader for ZooKeeper's snapshots.
 
 use std::borrow::Cow;
 use std::io::Read;
@@ -21,7 +21,7 @@ pub enum Entry<'a> {
     },
     /// An ACL. Znodes refer to it by its number.
     Acl { id: i64, list: Vec<Acl> },
-    /// A znode. Its parent has come before it.
+    /// A znode. Its parent precedes it.
     Znode(Znode<'a>),
 }
 
@@ -37,7 +37,7 @@ pub struct Znode<'a> {
     pub stat: StoredStat,
 }
 
-/// Most bytes behind the terminator: a few numbers and their checksums.
+/// Maximum size of the trailer after the terminator: a few numbers and their checksums.
 const MAX_TRAILER: usize = 4 << 10;
 
 enum Part {
@@ -58,7 +58,7 @@ impl<R: Read> SnapshotReader<R> {
     /// Reads the header of a stream, which is not compressed (see [`decompress`](crate::decompress)).
     ///
     /// # Errors
-    /// It is not a snapshot.
+    /// If the stream is not a snapshot.
     pub fn open(input: R) -> Result<Self, FileError> {
         let mut source = Source::new(input);
         source.header(MAGIC, "snapshot of ZooKeeper")?;
@@ -66,10 +66,10 @@ impl<R: Read> SnapshotReader<R> {
         Ok(SnapshotReader { source, part: Part::Sessions(sessions), digest: None })
     }
 
-    /// The next entry; `None` after the last one, when every checksum was right.
+    /// Returns the next entry, or `None` after the last once all checksums are verified.
     ///
     /// # Errors
-    /// The file is damaged or incomplete. The entries before the error must not be used either.
+    /// If the file is corrupt or truncated. The entries returned before the error must be discarded too.
     pub fn next_entry(&mut self) -> Result<Option<Entry<'_>>, FileError> {
         if let Part::Sessions(..=0) = self.part {
             self.part = Part::Acls(self.source.decode(count)?);
@@ -120,16 +120,14 @@ impl<R: Read> SnapshotReader<R> {
         let offset = self.source.offset();
         let expected = self.source.checksum();
         if self.source.decode(seal)? != expected.checksum() {
-            return Err(FileError::Damaged { offset, what: "the checksum is not that of the content" });
+            return Err(FileError::Damaged { offset, what: "checksum mismatch" });
         }
         let offset = self.source.offset();
         let checksum = self.source.checksum();
         let rest = self.source.peek(MAX_TRAILER)?;
-        self.digest =
-            trailer(rest, checksum).filter(|_| rest.len() < MAX_TRAILER).ok_or(FileError::Damaged {
-                offset,
-                what: "what follows the content is not what ZooKeeper writes",
-            })?;
+        self.digest = trailer(rest, checksum)
+            .filter(|_| rest.len() < MAX_TRAILER)
+            .ok_or(FileError::Damaged { offset, what: "invalid snapshot trailer" })?;
         self.part = Part::End;
         Ok(())
     }
@@ -168,8 +166,8 @@ fn seal(reader: &mut Reader<'_>) -> jute::Result<u32> {
     Ok(u32::try_from(checksum).unwrap_or_default())
 }
 
-/// Reads the parts behind the first checksum: a digest and the last transaction, each followed by a checksum. The
-/// writer's settings decide which of them exist, and only the checksums show it.
+/// Parses the trailer after the first checksum: a digest and the last zxid, each followed by a checksum. Both are
+/// optional, depending on the writer's settings, and only the checksums reveal which are present.
 #[expect(clippy::option_option, reason = "there may be no digest in a good trailer")]
 fn trailer(bytes: &[u8], checksum: Adler32) -> Option<Option<TreeDigest>> {
     if bytes.is_empty() {
@@ -187,7 +185,7 @@ fn is_last_zxid(bytes: &[u8], checksum: Adler32) -> bool {
     sealed(bytes, checksum, Reader::long).is_some_and(|(_, rest, _)| rest.is_empty())
 }
 
-/// Reads a part if its checksum is right. Returns it with the bytes behind it and the checksum up to there.
+/// Reads one part and verifies its checksum. Returns the part, the remaining bytes and the running checksum.
 fn sealed<'a, T>(
     bytes: &'a [u8],
     mut checksum: Adler32,

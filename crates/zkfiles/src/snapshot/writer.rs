@@ -1,4 +1,4 @@
-//! Writing a snapshot.
+//! Writer for ZooKeeper's snapshot format.
 
 use std::io::{self, Write};
 
@@ -34,7 +34,7 @@ impl<W: Write> SnapshotWriter<W> {
         writer.put(|out| {
             out.int(MAGIC);
             out.int(FORMAT_VERSION);
-            // The "dbid", a number that nobody reads.
+            // The "dbid", which is unused.
             out.long(-1);
             out.vector(sessions, |out, (id, timeout_ms)| {
                 out.long(id.0);
@@ -83,7 +83,7 @@ impl<W: Write> SnapshotWriter<W> {
         })
     }
 
-    /// Writes the end: the digest of this tree, which ZooKeeper compares, and the checksums.
+    /// Writes the trailer: the tree digest, which ZooKeeper verifies, and the checksums.
     ///
     /// # Errors
     /// The output cannot be written.

@@ -11,7 +11,7 @@ use ostler_wire::Request;
 pub struct Node {
     pub path: &'static str,
     pub data: &'static str,
-    /// The number of its list.
+    /// ACL id.
     pub acl: u32,
     pub czxid: i64,
     pub mzxid: i64,
@@ -28,13 +28,13 @@ pub struct Node {
     pub ttl_ms: Option<i64>,
 }
 
-/// A list with its number: permissions, scheme and id.
+/// An ACL with its id. Each entry has permissions, scheme and id.
 pub type List = (u32, Vec<(i32, &'static str, &'static str)>);
 
 /// Its id, its timeout, and the logins of its client.
 pub type Session = (i64, i64, Vec<(&'static str, &'static str)>);
 
-/// What is in a snapshot.
+/// The contents of a snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct Content {
     pub index: u64,
@@ -67,14 +67,14 @@ pub fn digest(version: u8, nodes: &[Node]) -> u64 {
 }
 
 /// SipHash-2-4.
-#[expect(deprecated, reason = "its successor in std does not say which algorithm it is")]
+#[expect(deprecated, reason = "its successor in std does not guarantee an algorithm")]
 fn sum(bytes: &[u8]) -> u64 {
     let mut hash = std::hash::SipHasher::new();
     hash.write(bytes);
     hash.finish()
 }
 
-/// A length in bytes of seven bits, and what has it.
+/// Writes a buffer with a varint length prefix.
 fn buffer(out: &mut Vec<u8>, bytes: &[u8]) {
     let mut length = bytes.len();
     while length >= 0x80 {
@@ -196,7 +196,7 @@ pub fn raw_frame(op: i32, body: &[u8]) -> Vec<u8> {
     [&length.to_be_bytes()[..], &[0, 0, 0, 3], &op.to_be_bytes(), body].concat()
 }
 
-/// An entry with one request. Early versions of Keeper end it sooner, the newest add more.
+/// An entry with one request. Early versions of Keeper write fewer trailing fields, the newest more.
 pub fn single(session: SessionId, time_ms: i64, zxid: i64, digest: (u8, u64), frame: &[u8]) -> Vec<u8> {
     let mut out = session.0.to_le_bytes().to_vec();
     out.extend_from_slice(frame);
@@ -210,7 +210,7 @@ pub fn single(session: SessionId, time_ms: i64, zxid: i64, digest: (u8, u64), fr
 /// An entry with several requests: session, time, and frame of each.
 pub fn batch(zxid: i64, digest: (u8, u64), requests: &[(SessionId, i64, Vec<u8>)]) -> Vec<u8> {
     let mut out = (i64::MIN + 1).to_le_bytes().to_vec();
-    // One field more than is known.
+    // One extra field, as a newer version would write.
     out.extend_from_slice(&49_u32.to_le_bytes());
     out.extend_from_slice(&zxid.to_le_bytes());
     out.push(digest.0);

@@ -1,5 +1,5 @@
-//! The mirror with a simulated server that sends answers and events in the order that ZooKeeper promises. The client
-//! handles either at any time.
+//! Tests the mirror against a simulated server that sends replies and events in the order ZooKeeper guarantees. The
+//! client processes either at arbitrary times.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -40,7 +40,7 @@ struct Bench {
     zxid: i64,
     asked: VecDeque<Read>,
     wire: VecDeque<Sent>,
-    /// Answers and events that have arrived. They wait in different places.
+    /// Replies and events that have arrived, in separate queues.
     answers: VecDeque<Sent>,
     events: VecDeque<Sent>,
     mirror: Mirror,
@@ -116,7 +116,7 @@ impl Bench {
     }
 
     fn reconnect(&mut self) {
-        // Events on their way are lost. Reads without an answer are sent again, in order and before all others.
+        // Events in transit are lost. Unanswered reads are resent in order, before all others.
         let mut again = VecDeque::new();
         for sent in std::mem::take(&mut self.wire) {
             match sent {
@@ -181,7 +181,7 @@ impl Bench {
         }
     }
 
-    /// Lets everything arrive, without further changes.
+    /// Delivers all messages, without further writes.
     fn settle(&mut self) {
         loop {
             self.run();

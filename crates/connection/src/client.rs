@@ -12,7 +12,7 @@ use tokio::net::ToSocketAddrs;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::error::{ConnectError, Error, LossCause};
-use crate::handshake::{self, Greeted, Session};
+use crate::handshake::{self, Established, Session};
 use crate::stream::Stream;
 use crate::task::{self, Command};
 
@@ -221,16 +221,16 @@ impl Client {
         Ok(Client::begin(handshake::over(stream, options).await?, options))
     }
 
-    fn begin(greeted: Greeted, options: &ConnectOptions) -> (Client, mpsc::UnboundedReceiver<Event>) {
-        let session = greeted.session.clone();
+    fn begin(established: Established, options: &ConnectOptions) -> (Client, mpsc::UnboundedReceiver<Event>) {
+        let session = established.session.clone();
         let (command_sender, commands) = mpsc::channel(1024);
         // Unbounded: backpressure on events would also block replies, whose callers may be the tasks that read the
         // events.
         let (events, event_receiver) = mpsc::unbounded_channel();
         let (zxid_sender, last_zxid_seen) = watch::channel(options.last_zxid_seen.unwrap_or(Zxid::ZERO));
         let (end_sender, end) = watch::channel(None);
-        let ends = task::Ends { commands, events, last_zxid_seen: zxid_sender, end: end_sender };
-        task::spawn(greeted, options, ends);
+        let ends = task::TaskChannels { commands, events, last_zxid_seen: zxid_sender, end: end_sender };
+        task::spawn(established, options, ends);
         let client = Client { commands: command_sender, session: Arc::new(session), last_zxid_seen, end };
         (client, event_receiver)
     }

@@ -104,7 +104,7 @@ pub struct Exchange<T> {
     /// Number of writes in `in_order`.
     writes: usize,
     /// Whether each xid carries that number.
-    is_telling: bool,
+    encodes_write_count: bool,
 }
 
 #[derive(Debug)]
@@ -131,7 +131,7 @@ impl<T> Exchange<T> {
             overtaking: VecDeque::new(),
             last_zxid_seen,
             writes: 0,
-            is_telling: false,
+            encodes_write_count: false,
         }
     }
 
@@ -149,7 +149,7 @@ impl<T> Exchange<T> {
     /// ```
     #[must_use]
     pub fn telling(mut self) -> Self {
-        self.is_telling = true;
+        self.encodes_write_count = true;
         self
     }
 
@@ -167,14 +167,14 @@ impl<T> Exchange<T> {
     /// assert_eq!(exchange.send(OpCode::Ping, "nobody").0, -2);
     /// ```
     pub fn send(&mut self, op: OpCode, tag: T) -> Xid {
-        let most = if self.is_telling { Xid::MOST_TELLING } else { i32::MAX };
+        let most = if self.encodes_write_count { Xid::MOST_TELLING } else { i32::MAX };
         let (queue, xid) = match op {
             OpCode::Ping => (&mut self.overtaking, Xid::PING),
             OpCode::Auth => (&mut self.overtaking, Xid::AUTH),
             OpCode::Sasl => (&mut self.overtaking, next(&mut self.next_xid, most)),
             _ => (&mut self.in_order, next(&mut self.next_xid, most)),
         };
-        let xid = if self.is_telling && xid.0 > 0 { Xid::telling(xid.0, self.writes) } else { xid };
+        let xid = if self.encodes_write_count && xid.0 > 0 { Xid::telling(xid.0, self.writes) } else { xid };
         self.writes += usize::from(in_doubt::is_remembered(op));
         queue.push_back(Waiting { xid, op, tag });
         xid
@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn xids_can_tell_how_many_writes_are_unanswered() {
+    fn xids_can_encode_the_number_of_writes_in_flight() {
         let mut exchange = Exchange::new(Xid::MOST_TELLING - 1, Zxid::ZERO).telling();
         let ops = [OpCode::Create, OpCode::Exists, OpCode::Delete, OpCode::Ping, OpCode::SetData];
         let sent = ops.map(|op| exchange.send(op, 'x'));

@@ -48,7 +48,7 @@ impl fmt::Debug for Session {
 }
 
 /// A connection on which a session was opened or resumed.
-pub(crate) struct Greeted {
+pub(crate) struct Established {
     pub(crate) stream: Box<dyn Stream>,
     /// Bytes received after the handshake response.
     pub(crate) input: FrameBuffer,
@@ -59,29 +59,35 @@ pub(crate) struct Greeted {
 pub(crate) async fn connect(
     address: impl ToSocketAddrs,
     options: &ConnectOptions,
-) -> Result<Greeted, ConnectError> {
+) -> Result<Established, ConnectError> {
     let attempt = async {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        shake_hands(Box::new(stream), options).await
+        perform_handshake(Box::new(stream), options).await
     };
-    in_time(attempt, options).await
+    with_connect_timeout(attempt, options).await
 }
 
 /// Performs the handshake on an established stream.
-pub(crate) async fn over(stream: Box<dyn Stream>, options: &ConnectOptions) -> Result<Greeted, ConnectError> {
-    in_time(shake_hands(stream, options), options).await
+pub(crate) async fn over(
+    stream: Box<dyn Stream>,
+    options: &ConnectOptions,
+) -> Result<Established, ConnectError> {
+    with_connect_timeout(perform_handshake(stream, options), options).await
 }
 
-async fn in_time(
-    attempt: impl Future<Output = Result<Greeted, ConnectError>>,
+async fn with_connect_timeout(
+    attempt: impl Future<Output = Result<Established, ConnectError>>,
     options: &ConnectOptions,
-) -> Result<Greeted, ConnectError> {
+) -> Result<Established, ConnectError> {
     let limit = options.connect_timeout;
     tokio::time::timeout(limit, attempt).await.unwrap_or(Err(ConnectError::TimedOut(limit)))
 }
 
-async fn shake_hands(stream: Box<dyn Stream>, options: &ConnectOptions) -> Result<Greeted, ConnectError> {
+async fn perform_handshake(
+    stream: Box<dyn Stream>,
+    options: &ConnectOptions,
+) -> Result<Established, ConnectError> {
     let resume = options.resume.as_ref();
     let request = ConnectRequest {
         protocol_version: 0,
@@ -119,5 +125,5 @@ async fn shake_hands(stream: Box<dyn Stream>, options: &ConnectOptions) -> Resul
         timeout: Duration::from_millis(response.timeout_ms.unsigned_abs().into()),
         read_only: response.read_only,
     };
-    Ok(Greeted { stream, input, session })
+    Ok(Established { stream, input, session })
 }

@@ -90,17 +90,17 @@ pub(crate) async fn exchange(
     mut enough: impl FnMut(&[u8]) -> bool,
 ) -> io::Result<bool> {
     const CHUNK: usize = 4 << 10;
-    let is_later = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
+    let would_block = |error: &io::Error| error.kind() == io::ErrorKind::WouldBlock;
     loop {
         ready(stream, !unsent.is_empty()).await;
         received.reserve(CHUNK);
         if !unsent.is_empty() {
             match stream.try_write(unsent) {
                 Ok(count) => unsent = &unsent[count..],
-                Err(error) if is_later(&error) => {}
+                Err(error) if would_block(&error) => {}
                 // The server may have sent the reason before it closed.
                 Err(error) => match stream.try_read(received) {
-                    Err(reason) if !is_later(&reason) => return Err(reason),
+                    Err(reason) if !would_block(&reason) => return Err(reason),
                     _ => return Err(error),
                 },
             }
@@ -109,7 +109,7 @@ pub(crate) async fn exchange(
             Ok(0) => return Ok(false),
             Ok(_) if enough(received) => return Ok(true),
             Ok(_) => {}
-            Err(error) if is_later(&error) => {}
+            Err(error) if would_block(&error) => {}
             Err(error) => return Err(error),
         }
     }

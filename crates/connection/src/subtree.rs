@@ -25,7 +25,7 @@ pub type Subtree = BTreeMap<String, (Option<Vec<u8>>, Stat)>;
 /// Maximum number of requests in flight.
 const BATCH: usize = 1000;
 /// Maximum number of differences to report.
-const TOLD: usize = 5;
+const MAX_DIFFERENCES: usize = 5;
 
 /// Reads a znode and everything below it, level by level. Znodes that are deleted meanwhile are left out.
 ///
@@ -54,7 +54,9 @@ pub async fn read(client: &Client, top: &str) -> Result<Subtree, Error> {
                 pending.push((path, client.start(&get).await));
             }
             for (path, reply) in pending {
-                let Some(Response::DataAndStat { data, stat }) = if_there(reply).await? else { continue };
+                let Some(Response::DataAndStat { data, stat }) = unless_missing(reply).await? else {
+                    continue;
+                };
                 if stat.num_children > 0 {
                     parents.push(path.clone());
                 }
@@ -69,7 +71,7 @@ pub async fn read(client: &Client, top: &str) -> Result<Subtree, Error> {
                 pending.push((path, client.start(&get).await));
             }
             for (path, reply) in pending {
-                let Some(Response::Strings { strings }) = if_there(reply).await? else { continue };
+                let Some(Response::Strings { strings }) = unless_missing(reply).await? else { continue };
                 let parent = path.trim_end_matches('/');
                 level.extend(strings.iter().map(|name| format!("{parent}/{name}")));
             }
@@ -103,14 +105,14 @@ pub async fn remove(client: &Client, top: &str) -> Result<(), Error> {
             pending.push(client.start(&Request::Delete { path: path.into(), version: -1 }).await);
         }
         for reply in pending {
-            if_there(reply).await?;
+            unless_missing(reply).await?;
         }
     }
     Ok(())
 }
 
 /// Waits for the reply; returns `None` if the znode no longer exists.
-async fn if_there(reply: Pending) -> Result<Option<Response>, Error> {
+async fn unless_missing(reply: Pending) -> Result<Option<Response>, Error> {
     match reply.await {
         Ok(reply) => Ok(Some(reply.response)),
         Err(Error::Server(ErrorCode::NoNode)) => Ok(None),
@@ -134,7 +136,7 @@ async fn if_there(reply: Pending) -> Result<Option<Response>, Error> {
 pub fn differences(name: impl Display, first: &Subtree, other_name: impl Display, other: &Subtree) -> String {
     let mut text = format!("{name} and {other_name} differ:");
     let paths: BTreeSet<&String> = first.keys().chain(other.keys()).collect();
-    for path in paths.into_iter().filter(|path| first.get(*path) != other.get(*path)).take(TOLD) {
+    for path in paths.into_iter().filter(|path| first.get(*path) != other.get(*path)).take(MAX_DIFFERENCES) {
         let shown = |subtree: &Subtree| {
             subtree.get(path).map(|(data, stat)| {
                 (data.as_deref().map(|data| String::from_utf8_lossy(data).into_owned()), *stat)

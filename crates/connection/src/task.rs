@@ -13,7 +13,7 @@ use crate::client::{ConnectOptions, Event, Reply};
 use crate::error::{Error, LossCause};
 use crate::exchange::{Exchange, Incoming};
 use crate::frames::FrameBuffer;
-use crate::handshake::Greeted;
+use crate::handshake::Established;
 use crate::stream::{Stream, ready};
 
 /// A request from a handle to its connection.
@@ -26,7 +26,7 @@ pub(crate) enum Command {
 }
 
 /// The task's ends of the channels to the client handles.
-pub(crate) struct Ends {
+pub(crate) struct TaskChannels {
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) events: mpsc::UnboundedSender<Event>,
     pub(crate) last_zxid_seen: watch::Sender<Zxid>,
@@ -40,8 +40,8 @@ const MAX_UNWRITTEN: usize = 1 << 20;
 /// Position of the xid in a frame.
 const XID_AT: std::ops::Range<usize> = 4..8;
 
-pub(crate) fn spawn(greeted: Greeted, options: &ConnectOptions, ends: Ends) {
-    let Greeted { stream, input, session } = greeted;
+pub(crate) fn spawn(established: Established, options: &ConnectOptions, channels: TaskChannels) {
+    let Established { stream, input, session } = established;
     let now = Instant::now();
     let mut connection = Connection {
         stream,
@@ -50,8 +50,8 @@ pub(crate) fn spawn(greeted: Greeted, options: &ConnectOptions, ends: Ends) {
         written: 0,
         written_total: 0,
         exchange: Exchange::new(options.first_xid, options.last_zxid_seen.unwrap_or(Zxid::ZERO)),
-        events: ends.events,
-        last_zxid_seen: ends.last_zxid_seen,
+        events: channels.events,
+        last_zxid_seen: channels.last_zxid_seen,
         arrivals: 0,
         last_sent: now,
         last_received: now,
@@ -59,12 +59,12 @@ pub(crate) fn spawn(greeted: Greeted, options: &ConnectOptions, ends: Ends) {
         session_timeout: options.keep_alive.then_some(session.timeout),
         max_outstanding: options.max_outstanding,
     };
-    let mut commands = ends.commands;
+    let mut commands = channels.commands;
     tokio::spawn(async move {
         let cause = connection.run(&mut commands).await;
         connection.end(cause.clone());
         // From here on `start` fails immediately. Requests queued earlier are failed below.
-        ends.end.send_replace(Some(cause.clone()));
+        channels.end.send_replace(Some(cause.clone()));
         commands.close();
         while let Some(command) = commands.recv().await {
             if let Command::Request { reply, .. } = command {
@@ -108,8 +108,8 @@ impl Connection {
     async fn run(&mut self, commands: &mut mpsc::Receiver<Command>) -> LossCause {
         let mut batch = Vec::new();
         loop {
-            let room = self.max_outstanding.saturating_sub(self.exchange.waiting());
-            let take_commands = room > 0 && self.output.len() - self.written < MAX_UNWRITTEN;
+            let capacity = self.max_outstanding.saturating_sub(self.exchange.waiting());
+            let take_commands = capacity > 0 && self.output.len() - self.written < MAX_UNWRITTEN;
             let deadline = self.next_deadline();
             let outcome = tokio::select! {
                 () = ready(&*self.stream, self.written < self.output.len()) => {
@@ -117,7 +117,7 @@ impl Connection {
                     // The server may have sent data before it closed.
                     self.read().and(written)
                 }
-                taken = commands.recv_many(&mut batch, room.min(1024)), if take_commands => {
+                taken = commands.recv_many(&mut batch, capacity.min(1024)), if take_commands => {
                     if taken == 0 {
                         return LossCause::ClosedHere;
                     }

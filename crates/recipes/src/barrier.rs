@@ -2,10 +2,10 @@
 
 use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, Version};
 
-use crate::contend::Layout;
+use crate::ephemeral_node::{EphemeralNode, create_above, is_connection_loss, join, retried, unique_id};
 use crate::error::Error;
 use crate::fence::Held;
-use crate::place::{Place, create_above, is_connection_loss, join, retried, unique_id};
+use crate::wait_queue::Layout;
 
 /// A barrier that blocks all waiting programs while it is raised. A raised barrier is a persistent znode, so it
 /// outlives the program that raised it.
@@ -180,8 +180,8 @@ impl DoubleBarrier {
     pub async fn enter(&self) -> Result<Entered, Error> {
         let session = self.client.wait_for_session().await?;
         let id = unique_id(&session).to_string();
-        let place =
-            Place::take(&session, Layout::Curator, &self.path, id, b"", CreateMode::Ephemeral).await?;
+        let node = EphemeralNode::take(&session, Layout::Curator, &self.path, id, b"", CreateMode::Ephemeral)
+            .await?;
         let ready = join(&self.path, READY);
         loop {
             // Set before the members are counted, because any member that counts enough of them creates this znode.
@@ -202,7 +202,7 @@ impl DoubleBarrier {
                 end = session.session_ended() => return Err(ClientError::SessionEnded(end).into()),
             }
         }
-        Ok(Entered { held: Held::new(place), path: self.path.clone() })
+        Ok(Entered { held: Held::new(node), path: self.path.clone() })
     }
 }
 
@@ -215,7 +215,7 @@ fn members(names: &[String]) -> Vec<&str> {
 
 /// The next step for a member that is leaving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Leaving<'a> {
+enum LeaveAction<'a> {
     /// The member is the last, or all have left. It leaves and the round is complete.
     Last,
     /// The member is the lowest, which all others watch, so it leaves last. It waits until the named member has left.
@@ -224,12 +224,12 @@ enum Leaving<'a> {
     GoAndWaitFor(&'a str),
 }
 
-fn leaving<'a>(members: &[&'a str], own: &str) -> Leaving<'a> {
+fn leave_action<'a>(members: &[&'a str], own: &str) -> LeaveAction<'a> {
     match members {
-        [] => Leaving::Last,
-        [only] if *only == own => Leaving::Last,
-        [lowest, .., highest] if *lowest == own => Leaving::StayUntilGone(highest),
-        [lowest, ..] => Leaving::GoAndWaitFor(lowest),
+        [] => LeaveAction::Last,
+        [only] if *only == own => LeaveAction::Last,
+        [lowest, .., highest] if *lowest == own => LeaveAction::StayUntilGone(highest),
+        [lowest, ..] => LeaveAction::GoAndWaitFor(lowest),
     }
 }
 
@@ -276,10 +276,10 @@ impl Entered {
                 Err(ClientError::Server { code: ErrorCode::NoNode, .. }) => Vec::new(),
                 Err(error) => return Err(error.into()),
             };
-            let watched = match leaving(&members(&names), &own) {
-                Leaving::Last => break,
-                Leaving::StayUntilGone(name) => name,
-                Leaving::GoAndWaitFor(name) => {
+            let watched = match leave_action(&members(&names), &own) {
+                LeaveAction::Last => break,
+                LeaveAction::StayUntilGone(name) => name,
+                LeaveAction::GoAndWaitFor(name) => {
                     if let Some(held) = held.take() {
                         held.release().await?;
                     }
@@ -320,12 +320,12 @@ mod tests {
         let names = ["c", "ready", "a", "b"].map(str::to_owned);
         let members = members(&names);
         assert_eq!(members, ["a", "b", "c"]);
-        assert_eq!(leaving(&members, "a"), Leaving::StayUntilGone("c"));
-        assert_eq!(leaving(&members, "b"), Leaving::GoAndWaitFor("a"));
+        assert_eq!(leave_action(&members, "a"), LeaveAction::StayUntilGone("c"));
+        assert_eq!(leave_action(&members, "b"), LeaveAction::GoAndWaitFor("a"));
         // It has left already.
-        assert_eq!(leaving(&members, "d"), Leaving::GoAndWaitFor("a"));
-        assert_eq!(leaving(&["a"], "b"), Leaving::GoAndWaitFor("a"));
-        assert_eq!(leaving(&["a"], "a"), Leaving::Last);
-        assert_eq!(leaving(&[], "a"), Leaving::Last);
+        assert_eq!(leave_action(&members, "d"), LeaveAction::GoAndWaitFor("a"));
+        assert_eq!(leave_action(&["a"], "b"), LeaveAction::GoAndWaitFor("a"));
+        assert_eq!(leave_action(&["a"], "a"), LeaveAction::Last);
+        assert_eq!(leave_action(&[], "a"), LeaveAction::Last);
     }
 }

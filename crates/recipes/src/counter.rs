@@ -2,8 +2,8 @@
 
 use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, LossCause, Version};
 
+use crate::ephemeral_node::{create_above, retried};
 use crate::error::Error;
-use crate::place::{create_above, retried};
 
 /// A number that many programs can change at the same time. No change is lost.
 ///
@@ -112,11 +112,11 @@ impl Counter {
     /// # Errors
     /// [`Error::Client`], [`Error::NotANumber`]
     pub async fn get(&self) -> Result<i64, Error> {
-        Ok(self.look().await?.map_or(0, |(value, _)| value))
+        Ok(self.read_versioned().await?.map_or(0, |(value, _)| value))
     }
 
     /// The value and the znode's version; `None` if there is no znode.
-    async fn look(&self) -> Result<Option<(i64, i32)>, Error> {
+    async fn read_versioned(&self) -> Result<Option<(i64, i32)>, Error> {
         match retried(|| self.client.get_data(&self.path)).await {
             Ok((data, stat)) => match self.format.read(&data) {
                 Some(value) => Ok(Some((value, stat.version))),
@@ -146,7 +146,7 @@ impl Counter {
     /// changed it. Also [`Error::OutOfRange`] and [`Error::NotANumber`].
     pub async fn add(&self, amount: i64) -> Result<i64, Error> {
         loop {
-            let there = self.look().await?;
+            let there = self.read_versioned().await?;
             let sum = there.map_or(0, |(value, _)| value).checked_add(amount);
             let written = sum.and_then(|sum| Some((sum, self.format.write(sum)?)));
             let Some((sum, data)) = written else {

@@ -4,9 +4,9 @@ use ostler_client::Client;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::contend::{Contender, Contest, Layout};
 use crate::error::{Error, cancelled};
 use crate::fence::{Fence, Held};
+use crate::wait_queue::{Contender, Layout, WaitQueue};
 
 /// Elects one leader among many candidates. The others wait to take over, in the order in which they joined.
 ///
@@ -32,7 +32,7 @@ use crate::fence::{Fence, Held};
 /// leader.
 #[derive(Clone, Debug)]
 pub struct Election {
-    contest: Contest,
+    wait_queue: WaitQueue,
 }
 
 impl Election {
@@ -48,7 +48,7 @@ impl Election {
     /// # Ok(()) });
     /// ```
     pub fn new(client: &Client, path: &str) -> Election {
-        Election { contest: Contest::new(client, path, "latch-") }
+        Election { wait_queue: WaitQueue::new(client, path, "latch-") }
     }
 
     /// Sets the znode naming scheme, to interoperate with recipes other than Curator's `LeaderLatch`.
@@ -69,7 +69,7 @@ impl Election {
             ElectionLayout::CuratorSelector => (Layout::Curator, "lock-"),
             ElectionLayout::Kazoo => (Layout::Kazoo, "__lock__"),
         };
-        (self.contest.layout, self.contest.marker) = (layout, marker);
+        (self.wait_queue.layout, self.wait_queue.marker) = (layout, marker);
         self
     }
 
@@ -86,7 +86,7 @@ impl Election {
     /// ```
     #[must_use]
     pub fn id(mut self, id: impl Into<Vec<u8>>) -> Election {
-        self.contest.data = id.into();
+        self.wait_queue.data = id.into();
         self
     }
 
@@ -110,7 +110,7 @@ impl Election {
     /// # Errors
     /// [`Error::Client`]
     pub async fn campaign(&self) -> Result<Held, Error> {
-        Ok(self.contest.win().await?)
+        Ok(self.wait_queue.acquire().await?)
     }
 
     /// Runs for election in the background until the returned candidate is dropped. The candidate rejoins after each
@@ -135,7 +135,7 @@ impl Election {
     /// Outside a tokio runtime.
     pub fn join(&self) -> Candidate {
         let (sender, term) = watch::channel(Term::Waiting);
-        let task = tokio::spawn(stand(self.contest.clone(), sender));
+        let task = tokio::spawn(run_candidate(self.wait_queue.clone(), sender));
         Candidate { term, task }
     }
 
@@ -155,7 +155,7 @@ impl Election {
     /// # Errors
     /// [`Error::Client`]
     pub async fn leader(&self) -> Result<Option<Contender>, Error> {
-        Ok(self.contest.contenders().await?.into_iter().next())
+        Ok(self.wait_queue.contenders().await?.into_iter().next())
     }
 
     /// The leader, followed by the waiting candidates in order.
@@ -176,7 +176,7 @@ impl Election {
     /// # Errors
     /// [`Error::Client`]
     pub async fn candidates(&self) -> Result<Vec<Contender>, Error> {
-        Ok(self.contest.contenders().await?)
+        Ok(self.wait_queue.contenders().await?)
     }
 }
 
@@ -325,10 +325,10 @@ impl Drop for Candidate {
     }
 }
 
-async fn stand(contest: Contest, term: watch::Sender<Term>) {
+async fn run_candidate(wait_queue: WaitQueue, term: watch::Sender<Term>) {
     let term = Publisher(term);
     loop {
-        match contest.win().await {
+        match wait_queue.acquire().await {
             Ok(held) => {
                 term.0.send_replace(Term::Leading(held.fence()));
                 held.lost().await;

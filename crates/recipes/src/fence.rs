@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use ostler_client::{Client, CreateOptions, ErrorCode, Multi, Version, WriteResult};
 
+use crate::ephemeral_node::{EphemeralNode, retried};
 use crate::error::{Error, Lost};
-use crate::place::{Place, retried};
 
 /// Delay before retrying a request that failed temporarily.
-pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A held lock, lease or leadership. It is held until this value is dropped, [`release`](Self::release)d or lost.
 /// Dereferences to [`Fence`].
@@ -31,13 +31,13 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 #[must_use = "dropping it releases what it holds"]
 pub struct Held {
     fence: Fence,
-    place: Place,
+    node: EphemeralNode,
 }
 
 impl Held {
-    pub(crate) fn new(place: Place) -> Held {
-        let fence = Fence::new(place.session().clone(), place.path(), place.created_by());
-        Held { fence, place }
+    pub(crate) fn new(node: EphemeralNode) -> Held {
+        let fence = Fence::new(node.session().clone(), node.path(), node.created_by());
+        Held { fence, node }
     }
 
     /// Releases the lock and waits for completion. Dropping this value, or this future, releases it without waiting.
@@ -57,7 +57,7 @@ impl Held {
     /// [`Error::Client`] if a server refuses to delete the znode, which then remains until the session ends. Transient
     /// failures such as a connection loss are retried.
     pub async fn release(self) -> Result<(), Error> {
-        Ok(self.place.remove().await?)
+        Ok(self.node.remove().await?)
     }
 
     /// A copy of the fence, for other tasks.
@@ -250,7 +250,7 @@ impl Fence {
                 }
                 Ok((None, _)) => return Lost::Deleted,
                 Err(ostler_client::Error::SessionEnded(end)) => return Lost::SessionEnded(end),
-                Err(_) => tokio::time::sleep(PAUSE).await,
+                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use ostler_client::{Client, Error as ClientError, ErrorCode};
 
 use crate::cache::Cache;
-use crate::contend::Contender;
+use crate::ephemeral_node::{join, retried};
 use crate::error::Error;
-use crate::place::{join, retried};
 use crate::presence::Presence;
+use crate::wait_queue::Contender;
 
 /// The members of a group, or the instances of a service. A member exists as long as its program runs and is visible to
 /// all clients.

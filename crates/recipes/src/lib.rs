@@ -52,23 +52,22 @@
 
 mod barrier;
 mod cache;
-mod contend;
 mod counter;
 mod election;
+mod ephemeral_node;
 mod error;
 mod fence;
 mod group;
 mod lock;
 mod order;
-mod place;
 mod presence;
 mod queue;
 mod semaphore;
 mod service;
+mod wait_queue;
 
 pub use barrier::{Barrier, DoubleBarrier, Entered};
 pub use cache::{Cache, Change, Node};
-pub use contend::{Contender, Layout};
 pub use counter::{Counter, CounterFormat};
 pub use election::{Candidate, Election, ElectionLayout, Term};
 pub use error::{Error, Lost};
@@ -79,3 +78,4 @@ pub use presence::{Announced, Presence};
 pub use queue::{Entry, Queue};
 pub use semaphore::Semaphore;
 pub use service::{Instance, Services};
+pub use wait_queue::{Contender, Layout};

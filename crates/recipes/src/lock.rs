@@ -2,9 +2,9 @@
 
 use ostler_client::Client;
 
-use crate::contend::{Contender, Contest, Layout};
 use crate::error::Error;
 use crate::fence::Held;
+use crate::wait_queue::{Contender, Layout, WaitQueue};
 
 /// A fair, exclusive lock: contenders acquire it in request order.
 ///
@@ -27,7 +27,7 @@ use crate::fence::Held;
 /// waits only for its predecessor, so a release wakes one.
 #[derive(Clone, Debug)]
 pub struct Lock {
-    contest: Contest,
+    wait_queue: WaitQueue,
 }
 
 impl Lock {
@@ -44,7 +44,7 @@ impl Lock {
     /// # Ok(()) });
     /// ```
     pub fn new(client: &Client, path: &str) -> Lock {
-        Lock { contest: Contest::new(client, path, "lock-") }
+        Lock { wait_queue: WaitQueue::new(client, path, "lock-") }
     }
 
     /// Sets the znode naming scheme, to interoperate with libraries other than Curator.
@@ -60,7 +60,7 @@ impl Lock {
     /// ```
     #[must_use]
     pub fn layout(mut self, layout: Layout) -> Lock {
-        self.contest.name_as(layout, "lock-", "__lock__");
+        self.wait_queue.set_layout(layout, "lock-", "__lock__");
         self
     }
 
@@ -77,7 +77,7 @@ impl Lock {
     /// ```
     #[must_use]
     pub fn data(mut self, data: impl Into<Vec<u8>>) -> Lock {
-        self.contest.data = data.into();
+        self.wait_queue.data = data.into();
         self
     }
 
@@ -105,7 +105,7 @@ impl Lock {
     /// # Errors
     /// [`Error::Client`]
     pub async fn acquire(&self) -> Result<Held, Error> {
-        Ok(self.contest.win().await?)
+        Ok(self.wait_queue.acquire().await?)
     }
 
     /// Acquires the lock if it has no holder and no waiting contender.
@@ -123,7 +123,7 @@ impl Lock {
     /// # Errors
     /// [`Error::Client`]
     pub async fn try_acquire(&self) -> Result<Option<Held>, Error> {
-        Ok(self.contest.try_win().await?)
+        Ok(self.wait_queue.try_acquire().await?)
     }
 
     /// The holder of the lock, followed by the waiting contenders in order.
@@ -142,7 +142,7 @@ impl Lock {
     /// # Errors
     /// [`Error::Client`]
     pub async fn contenders(&self) -> Result<Vec<Contender>, Error> {
-        Ok(self.contest.contenders().await?)
+        Ok(self.wait_queue.contenders().await?)
     }
 }
 
@@ -161,8 +161,8 @@ impl Lock {
 /// The lock is not re-entrant: a reader that requests the write lock deadlocks.
 #[derive(Clone, Debug)]
 pub struct ReadWriteLock {
-    read: Contest,
-    write: Contest,
+    read: WaitQueue,
+    write: WaitQueue,
 }
 
 impl ReadWriteLock {
@@ -179,8 +179,8 @@ impl ReadWriteLock {
     /// ```
     pub fn new(client: &Client, path: &str) -> ReadWriteLock {
         ReadWriteLock {
-            read: Contest::new(client, path, "__READ__"),
-            write: Contest::new(client, path, "__WRIT__"),
+            read: WaitQueue::new(client, path, "__READ__"),
+            write: WaitQueue::new(client, path, "__WRIT__"),
         }
     }
 
@@ -197,8 +197,8 @@ impl ReadWriteLock {
     /// ```
     #[must_use]
     pub fn layout(mut self, layout: Layout) -> ReadWriteLock {
-        self.read.name_as(layout, "__READ__", "__rlock__");
-        self.write.name_as(layout, "__WRIT__", "__lock__");
+        self.read.set_layout(layout, "__READ__", "__rlock__");
+        self.write.set_layout(layout, "__WRIT__", "__lock__");
         self
     }
 
@@ -234,7 +234,7 @@ impl ReadWriteLock {
     /// # Errors
     /// [`Error::Client`]
     pub async fn read(&self) -> Result<Held, Error> {
-        Ok(self.read.win().await?)
+        Ok(self.read.acquire().await?)
     }
 
     /// Acquires the write lock, waiting for all earlier contenders. Otherwise like [`Lock::acquire`].
@@ -253,7 +253,7 @@ impl ReadWriteLock {
     /// # Errors
     /// [`Error::Client`]
     pub async fn write(&self) -> Result<Held, Error> {
-        Ok(self.write.win().await?)
+        Ok(self.write.acquire().await?)
     }
 
     /// Acquires the read lock if no writer holds the lock or waits for it.
@@ -273,7 +273,7 @@ impl ReadWriteLock {
     /// # Errors
     /// [`Error::Client`]
     pub async fn try_read(&self) -> Result<Option<Held>, Error> {
-        Ok(self.read.try_win().await?)
+        Ok(self.read.try_acquire().await?)
     }
 
     /// Acquires the write lock if the lock has no holder and no waiting contender.
@@ -291,7 +291,7 @@ impl ReadWriteLock {
     /// # Errors
     /// [`Error::Client`]
     pub async fn try_write(&self) -> Result<Option<Held>, Error> {
-        Ok(self.write.try_win().await?)
+        Ok(self.write.try_acquire().await?)
     }
 
     /// The holders of the lock, followed by the waiting contenders in order.

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_wait_for_writers_and_writers_for_everybody() {
+    fn readers_wait_for_writers_and_writers_for_all() {
         for (read, write) in [("__READ__", "__WRIT__"), ("__rlock__", "__lock__")] {
             let name = |kind: &str, number: i32| format!("{number}{kind}{number:010}");
             let names: Vec<String> = [(read, 1), (read, 2), (write, 3), (write, 4), (read, 5), (read, 6)]
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_go_on_below_zero_after_the_largest() {
+    fn sequence_numbers_wrap_around() {
         let names =
             names(&["a-lock-2147483646", "b-lock-2147483647", "c-lock--2147483648", "d-lock--2147483647"]);
         assert_eq!(turn(&names, &names[0]), Turn::Now);
@@ -149,7 +149,7 @@ mod tests {
         /// together with others, and only readers watch the same contender. A contender with a single predecessor is
         /// granted when that one leaves.
         #[test]
-        fn somebody_has_the_turn_and_exclusive_claims_never_share_it(
+        fn one_contender_is_always_granted_and_exclusive_claims_never_share(
             claims in prop::collection::vec(any::<bool>(), 1..20),
             leaving in prop::collection::vec(any::<prop::sample::Index>(), 20),
             first in prop_oneof![Just(0), Just(i32::MAX - 5)],

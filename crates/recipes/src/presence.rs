@@ -4,9 +4,9 @@ use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, Outcome
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::ephemeral_node::{create_above, is_connection_loss, is_transient, retried};
 use crate::error::{Error, cancelled};
-use crate::fence::{Fence, PAUSE};
-use crate::place::{create_above, is_connection_loss, is_passing, retried};
+use crate::fence::{Fence, RETRY_DELAY};
 
 /// An ephemeral znode at a fixed path that exists as long as this value does. It is recreated if another client deletes
 /// it, and in the next session if [`Options::successor`](ostler_client::Options::successor) is set. A typical use is to
@@ -87,7 +87,7 @@ impl Presence {
     pub fn new(client: &Client, path: &str, data: impl Into<Vec<u8>>) -> Presence {
         let (data, wanted) = watch::channel(data.into());
         let (publisher, state) = watch::channel(Announced::No);
-        let keeper = Keeper {
+        let presence_task = PresenceTask {
             client: client.clone(),
             path: path.to_owned(),
             wanted: wanted.clone(),
@@ -96,7 +96,7 @@ impl Presence {
             session_id: None,
             created: Created::No,
         };
-        Presence { data, state, task: tokio::spawn(keeper.run(wanted)) }
+        Presence { data, state, task: tokio::spawn(presence_task.run(wanted)) }
     }
 
     /// A presence that has failed from the start.
@@ -189,7 +189,7 @@ impl Presence {
 }
 
 /// The background task that creates, updates and recreates the znode.
-struct Keeper {
+struct PresenceTask {
     client: Client,
     path: String,
     wanted: watch::Receiver<Vec<u8>>,
@@ -211,7 +211,7 @@ enum Created {
     By(i64),
 }
 
-impl Keeper {
+impl PresenceTask {
     async fn run(mut self, mut wanted: watch::Receiver<Vec<u8>>) {
         let withdrawn = async { while wanted.changed().await.is_ok() {} };
         let state = tokio::select! {
@@ -238,7 +238,7 @@ impl Keeper {
             match result {
                 Err(ClientError::SessionEnded(_)) | Ok(()) => {}
                 Err(error) if is_connection_loss(&error) => {}
-                Err(error) if is_passing(&error) => tokio::time::sleep(PAUSE).await,
+                Err(error) if is_transient(&error) => tokio::time::sleep(RETRY_DELAY).await,
                 Err(error) => return error.into(),
             }
         }
@@ -310,7 +310,7 @@ impl Keeper {
             match self.try_remove(&session).await {
                 Ok(()) | Err(ClientError::SessionEnded(_)) => return,
                 Err(error) if is_connection_loss(&error) => {}
-                Err(error) if is_passing(&error) => tokio::time::sleep(PAUSE).await,
+                Err(error) if is_transient(&error) => tokio::time::sleep(RETRY_DELAY).await,
                 Err(error) => {
                     tracing::warn!(path = self.path, %error, "cannot remove an ephemeral znode: it stays until its session ends");
                     return;

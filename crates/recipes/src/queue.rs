@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode, OneshotWatch, Outcome, Version};
 use tokio::runtime::Handle;
 
-use crate::contend::{Contest, Layout};
+use crate::ephemeral_node::{create_parent, is_connection_loss, is_transient, join, retried, unique_id};
 use crate::error::{Error, Lost};
-use crate::fence::PAUSE;
-use crate::place::{create_parent, is_connection_loss, is_passing, join, retried, unique_id};
+use crate::fence::RETRY_DELAY;
+use crate::wait_queue::{Layout, WaitQueue};
 
 /// A queue of entries. Each belongs to one consumer at a time, until it is finished.
 ///
@@ -32,7 +32,7 @@ use crate::place::{create_parent, is_connection_loss, is_passing, join, retried,
 #[derive(Clone, Debug)]
 pub struct Queue {
     /// The lock whose holder may take the next free entry. The other consumers need not watch the entries.
-    gate: Contest,
+    gate: WaitQueue,
     path: String,
 }
 
@@ -48,7 +48,7 @@ impl Queue {
     /// # Ok(()) });
     /// ```
     pub fn new(client: &Client, path: &str) -> Queue {
-        Queue { gate: Contest::new(client, &join(path, "takers"), "lock-"), path: path.to_owned() }
+        Queue { gate: WaitQueue::new(client, &join(path, "takers"), "lock-"), path: path.to_owned() }
     }
 
     /// Appends an entry to the queue.
@@ -129,7 +129,7 @@ impl Queue {
     }
 
     async fn take_in(&self, session: &Client) -> Result<Entry, Error> {
-        let gate = Contest { client: session.clone(), ..self.gate.clone() }.win().await?;
+        let gate = WaitQueue { client: session.clone(), ..self.gate.clone() }.acquire().await?;
         let entry = loop {
             // In this order, an entry that is finished between the two requests is noticed when it is claimed.
             let (entries, entries_changed) = list(session, &self.entries()).await?;
@@ -394,7 +394,7 @@ impl Drop for Claim {
                 match removed {
                     Ok(()) | Err(ClientError::SessionEnded(_) | ClientError::Server { code: ErrorCode::NoNode, .. }) => return,
                     Err(error) if is_connection_loss(&error) => {}
-                    Err(error) if is_passing(&error) => tokio::time::sleep(PAUSE).await,
+                    Err(error) if is_transient(&error) => tokio::time::sleep(RETRY_DELAY).await,
                     Err(error) => {
                         return tracing::warn!(path, %error, "cannot release a queue entry: it stays taken until the session ends");
                     }

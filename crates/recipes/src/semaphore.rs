@@ -2,10 +2,10 @@
 
 use ostler_client::{Client, CreateMode, Error as ClientError, ErrorCode};
 
-use crate::contend::{Contender, Contest, Layout};
+use crate::ephemeral_node::{EphemeralNode, create_above, is_connection_loss, join, retried};
 use crate::error::Error;
 use crate::fence::{Fence, Held};
-use crate::place::{Place, create_above, is_connection_loss, join, retried};
+use crate::wait_queue::{Contender, Layout, WaitQueue};
 
 /// A fair counting semaphore: grants a limited number of leases in request order.
 ///
@@ -24,7 +24,7 @@ use crate::place::{Place, create_above, is_connection_loss, join, retried};
 #[derive(Clone, Debug)]
 pub struct Semaphore {
     /// The lock whose holder may take the next free lease.
-    gate: Contest,
+    gate: WaitQueue,
     path: String,
     limit: usize,
 }
@@ -42,7 +42,7 @@ impl Semaphore {
     /// # Ok(()) });
     /// ```
     pub fn new(client: &Client, path: &str, limit: usize) -> Semaphore {
-        let gate = Contest::new(client, &join(path, "locks"), "lock-");
+        let gate = WaitQueue::new(client, &join(path, "locks"), "lock-");
         Semaphore { gate, path: path.to_owned(), limit }
     }
 
@@ -60,7 +60,7 @@ impl Semaphore {
     /// ```
     #[must_use]
     pub fn layout(mut self, layout: Layout) -> Semaphore {
-        self.gate.name_as(layout, "lock-", "__lock__");
+        self.gate.set_layout(layout, "lock-", "__lock__");
         self.gate.path = match layout {
             Layout::Curator => join(&self.path, "locks"),
             Layout::Kazoo => format!("{}-__lock__", self.path),
@@ -101,9 +101,9 @@ impl Semaphore {
     pub async fn acquire(&self) -> Result<Held, Error> {
         loop {
             let session = self.gate.client.wait_for_session().await?;
-            let gate = Contest { client: session.clone(), ..self.gate.clone() };
+            let gate = WaitQueue { client: session.clone(), ..self.gate.clone() };
             let lease = async {
-                let gate = gate.win().await?;
+                let gate = gate.acquire().await?;
                 let lease = self.lease(&gate, true).await?;
                 gate.release().await?;
                 Ok(lease)
@@ -131,8 +131,8 @@ impl Semaphore {
     /// As [`acquire`](Self::acquire).
     pub async fn try_acquire(&self) -> Result<Option<Held>, Error> {
         let session = self.gate.client.wait_for_session().await?;
-        let gate = Contest { client: session.clone(), ..self.gate.clone() };
-        let Some(gate) = gate.try_win().await? else { return Ok(None) };
+        let gate = WaitQueue { client: session.clone(), ..self.gate.clone() };
+        let Some(gate) = gate.try_acquire().await? else { return Ok(None) };
         let lease = self.lease(&gate, false).await?;
         gate.release().await?;
         Ok(lease)
@@ -172,7 +172,7 @@ impl Semaphore {
     async fn lease(&self, gate: &Fence, may_wait: bool) -> Result<Option<Held>, Error> {
         let session = gate.session();
         if self.gate.layout == Layout::Kazoo {
-            self.agree(session).await?;
+            self.check_limit(session).await?;
         }
         let leases = self.leases();
         loop {
@@ -195,14 +195,15 @@ impl Semaphore {
             Layout::Kazoo => ("", CreateMode::Ephemeral),
         };
         let stem = self.gate.layout.stem(session, marker);
-        let lease = Place::take(session, self.gate.layout, &leases, stem, &self.gate.data, mode).await?;
+        let lease =
+            EphemeralNode::take(session, self.gate.layout, &leases, stem, &self.gate.data, mode).await?;
         // If the gate's znode was deleted, another program may have counted the leases before this one existed.
         let has_gate = retried(|| session.exists(gate.path())).await?.is_some();
         Ok(has_gate.then(|| Held::new(lease)))
     }
 
     /// Checks the limit against the one stored in the znode, as kazoo does.
-    async fn agree(&self, session: &Client) -> Result<(), Error> {
+    async fn check_limit(&self, session: &Client) -> Result<(), Error> {
         let asked = self.limit;
         loop {
             match retried(|| session.get_data(&self.path)).await {

@@ -5,9 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use ostler_client::Client;
 use serde::{Deserialize, Serialize};
 
+use crate::ephemeral_node::join;
 use crate::error::Error;
 use crate::group::Group;
-use crate::place::join;
 use crate::presence::Presence;
 
 /// A registry of named services and the addresses of their instances.

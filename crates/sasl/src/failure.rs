@@ -5,16 +5,16 @@
 #[non_exhaustive]
 pub enum Failure {
     /// The user does not exist.
-    #[error("user {} not found in the JAAS file of the server", shown(.user))]
+    #[error("user {} not found in the JAAS file of the server", sanitized(.user))]
     UnknownUser {
         /// User name as sent by the client; untrusted text.
         user: String,
     },
     /// The password is wrong.
-    #[error("wrong password for user {}", shown(.user))]
+    #[error("wrong password for user {}", sanitized(.user))]
     WrongPassword { user: String },
     /// The response is for a different challenge, which indicates a replayed login.
-    #[error("replayed login of user {} rejected: it responds to an earlier challenge", shown(.user))]
+    #[error("replayed login of user {} rejected: it responds to an earlier challenge", sanitized(.user))]
     Repeated {
         /// User name as sent by the client.
         user: String,
@@ -22,7 +22,7 @@ pub enum Failure {
     /// The client named a service other than ZooKeeper.
     #[error(
         "wrong service in the login of user {}: the client must use the service name 'zookeeper' and the host and realm 'zk-sasl-md5'",
-        shown(.user)
+        sanitized(.user)
     )]
     OtherService {
         /// User name as sent by the client.
@@ -38,7 +38,7 @@ pub enum Failure {
     #[error("Kerberos authentication failed: {0}")]
     Kerberos(String),
     /// Kerberos authenticated the client, but no rule maps its principal to a user.
-    #[error("no rule in security.auth_to_local matches the principal {}", shown(.principal))]
+    #[error("no rule in security.auth_to_local matches the principal {}", sanitized(.principal))]
     NoRule {
         /// The client's principal.
         principal: String,
@@ -84,9 +84,9 @@ impl From<&'static str> for Failure {
 }
 
 /// Escapes and truncates untrusted text so that it fits on one log line.
-fn shown(text: &str) -> String {
-    const MOST: usize = 64;
-    match text.char_indices().nth(MOST) {
+fn sanitized(text: &str) -> String {
+    const MAX_CHARS: usize = 64;
+    match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{:?}...", &text[..end]),
         None => format!("{text:?}"),
     }

@@ -46,7 +46,7 @@ fn failure_of(change: impl Fn(String) -> String) -> Failure {
 }
 
 #[test]
-fn the_log_tells_a_wrong_name_from_a_wrong_password() {
+fn errors_distinguish_unknown_user_from_wrong_password() {
     for (user, password, line) in [
         ("bob", "hunter3", r#"wrong password for user "bob""#),
         ("Bob", "hunter2", r#"user "Bob" not found in the JAAS file of the server"#),
@@ -99,7 +99,7 @@ fn tokens_that_are_no_login_are_refused_with_the_reason() {
 }
 
 #[test]
-fn a_client_tells_what_is_wrong_with_a_server() {
+fn a_client_reports_invalid_server_tokens() {
     assert_eq!(client("bob", "hunter2").step(b""), ClientStep::Failed(Failure::NoLogins));
     for (last, failure) in [
         (&b""[..], Failure::Refused),
@@ -138,7 +138,7 @@ fn section_errors(module: &str) -> [String; 2] {
 }
 
 #[test]
-fn sections_without_a_login_say_what_is_missing() {
+fn incomplete_sections_report_the_missing_options() {
     let [server, client] = section_errors("org.apache.zookeeper.server.auth.DigestLoginModule");
     assert!(server.contains("user_NAME=\"password\""), "{server}");
     assert!(client.contains("username=\"...\""), "{client}");

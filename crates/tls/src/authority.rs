@@ -16,10 +16,10 @@ use crate::secret::Secret;
 use crate::store::StoreFile;
 
 /// New certificates are backdated by this much to tolerate clock skew.
-const EARLY: Duration = Duration::from_secs(3600);
+const CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 /// Maximum lifetime. Keeps dates well below the year 9999, the limit of X.509.
-const LONGEST: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
+const MAX_LIFETIME: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
 /// A private certificate authority (CA). Trusting its certificate means trusting every certificate it has signed.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = new_key()?;
-        let certificate = params.self_signed(&key).map_err(impossible)?.der().clone();
+        let certificate = params.self_signed(&key).map_err(generation_error)?.der().clone();
         Ok(Self { issuer: Issuer::new(params, key), certificate })
     }
 
@@ -90,7 +90,7 @@ impl Authority {
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
         let key = new_key()?;
-        let certificate = params.signed_by(&key, &self.issuer).map_err(impossible)?.der().clone();
+        let certificate = params.signed_by(&key, &self.issuer).map_err(generation_error)?.der().clone();
         Ok(Issued { key: key.serialize_der(), certificate, authority: Some(self.certificate.clone()) })
     }
 
@@ -103,7 +103,7 @@ impl Authority {
     pub fn trust_pkcs12(&self, password: &Secret) -> Result<Vec<u8>, TlsError> {
         let mut store = KeyStore::new();
         store.add_entry("authority", KeyStoreEntry::Certificate(java(&self.certificate)?));
-        store.writer(password.reveal()).write().map_err(impossible)
+        store.writer(password.reveal()).write().map_err(generation_error)
     }
 }
 
@@ -128,12 +128,12 @@ impl Issued {
 
     /// A key store for Java clients, with the authority's certificate in the chain.
     pub fn pkcs12(&self, password: &Secret) -> Result<Vec<u8>, TlsError> {
-        let key = PrivateKey::from_der(&self.key).map_err(impossible)?;
+        let key = PrivateKey::from_der(&self.key).map_err(generation_error)?;
         let chain = [&self.certificate].into_iter().chain(&self.authority).map(java);
         let chain = PrivateKeyChain::new("key", key, chain.collect::<Result<Vec<_>, _>>()?);
         let mut store = KeyStore::new();
         store.add_entry("key", KeyStoreEntry::PrivateKeyChain(chain));
-        store.writer(password.reveal()).write().map_err(impossible)
+        store.writer(password.reveal()).write().map_err(generation_error)
     }
 
     /// Returns the certificate's subject, names and validity period.
@@ -144,7 +144,7 @@ impl Issued {
 
 /// Generates a P-256 key. Handshakes in `ring` are much faster with it than with P-384, rcgen's default.
 fn new_key() -> Result<KeyPair, TlsError> {
-    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(impossible)
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(generation_error)
 }
 
 fn params(common_name: &str, names: &[String], lifetime: Duration) -> Result<CertificateParams, TlsError> {
@@ -153,11 +153,11 @@ fn params(common_name: &str, names: &[String], lifetime: Duration) -> Result<Cer
     let mut params = CertificateParams::new(names).map_err(bad_name)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
-    if lifetime > LONGEST {
+    if lifetime > MAX_LIFETIME {
         return Err(TlsError::Setting("a certificate's lifetime must not exceed 100 years".to_owned()));
     }
     let now = SystemTime::now();
-    params.not_before = OffsetDateTime::from(now - EARLY);
+    params.not_before = OffsetDateTime::from(now - CLOCK_SKEW);
     params.not_after = OffsetDateTime::from(now + lifetime);
     Ok(params)
 }
@@ -168,10 +168,10 @@ fn pem(tag: &str, der: &[u8]) -> String {
 }
 
 fn java(certificate: &CertificateDer<'_>) -> Result<Certificate, TlsError> {
-    Certificate::from_der(certificate).map_err(impossible)
+    Certificate::from_der(certificate).map_err(generation_error)
 }
 
 /// Wraps a library error. With the inputs used here, one occurs only if the system's random number generator fails.
-fn impossible(error: impl std::fmt::Display) -> TlsError {
+fn generation_error(error: impl std::fmt::Display) -> TlsError {
     TlsError::Setting(format!("failed to create the certificate: {error}"))
 }

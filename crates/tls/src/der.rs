@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_wrapped_is_inside() {
+    fn wrap_and_inside_round_trip() {
         for length in [0, 1, 127, 128, 255, 256, 65_535, 65_536, 1 << 20] {
             let content = vec![7; length];
             assert_eq!(inside(&wrap(SEQUENCE, &[&content])), Some(&content[..]), "{length}");

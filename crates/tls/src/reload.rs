@@ -19,7 +19,7 @@ pub struct Reloader<C> {
     settings: TlsSettings,
     load: fn(&TlsSettings) -> Result<Loaded<C>, TlsError>,
     /// Hash of the file contents at the last load attempt, successful or not.
-    judged: u64,
+    last_loaded: u64,
     /// Hash of the file contents at the last poll.
     seen: u64,
 }
@@ -52,7 +52,7 @@ impl<C> Reloader<C> {
     ) -> Result<(Loaded<C>, Self), TlsError> {
         let contents = contents(&settings);
         let loaded = load(&settings)?;
-        Ok((loaded, Self { settings, load, judged: contents, seen: contents }))
+        Ok((loaded, Self { settings, load, last_loaded: contents, seen: contents }))
     }
 
     /// Polls the files; call this every few seconds. Changed files are loaded once they are identical in two
@@ -62,10 +62,10 @@ impl<C> Reloader<C> {
         let contents = contents(&self.settings);
         let settled = contents == self.seen;
         self.seen = contents;
-        if !settled || contents == self.judged {
+        if !settled || contents == self.last_loaded {
             return None;
         }
-        self.judged = contents;
+        self.last_loaded = contents;
         Some((self.load)(&self.settings))
     }
 }

@@ -4,7 +4,7 @@ mod common;
 
 use std::sync::Arc;
 
-use common::{DAY, Made, connect, handshake, refused, settings};
+use common::{DAY, TestAuthority, connect, handshake, refused, settings};
 use ostler_tls::rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use ostler_tls::rustls::crypto::{CryptoProvider, ring};
 use ostler_tls::rustls::pki_types::CertificateDer;
@@ -14,7 +14,7 @@ use ostler_tls::{ClientAuth, Side, TlsSettings, explain, x509_id};
 
 #[test]
 fn both_sides_accept_what_one_authority_has_signed() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     for (protocol, version) in [("TLSv1.2", ProtocolVersion::TLSv1_2), ("TLSv1.3", ProtocolVersion::TLSv1_3)]
     {
         let client = TlsSettings { protocols: vec![protocol.to_owned()], ..made.client() };
@@ -29,7 +29,7 @@ fn both_sides_accept_what_one_authority_has_signed() {
 
 #[test]
 fn a_server_is_refused_under_another_name() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     for (name, reason) in [
         ("zk2.example.com", "is for zk1.example.com, 10.0.0.1 and not for zk2.example.com"),
         ("10.0.0.2", "not for 10.0.0.2"),
@@ -42,7 +42,7 @@ fn a_server_is_refused_under_another_name() {
 
 #[test]
 fn a_client_without_a_certificate_is_served_unless_one_is_needed() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let client = TlsSettings { key_store: None, ..made.client() };
     for (client_auth, served) in
         [(ClientAuth::None, true), (ClientAuth::Want, true), (ClientAuth::Need, false)]
@@ -58,8 +58,8 @@ fn a_client_without_a_certificate_is_served_unless_one_is_needed() {
 }
 
 #[test]
-fn a_client_of_a_foreign_authority_is_refused_unless_nobody_asks() {
-    let (made, foreign) = (Made::new(), Made::new());
+fn a_client_of_a_foreign_authority_is_refused_unless_client_auth_is_off() {
+    let (made, foreign) = (TestAuthority::new(), TestAuthority::new());
     // The client trusts the server but presents a certificate from another authority.
     let client = TlsSettings { trust_store: Some(made.trust()), ..foreign.client() };
     for client_auth in [ClientAuth::Want, ClientAuth::Need] {
@@ -73,13 +73,13 @@ fn a_client_of_a_foreign_authority_is_refused_unless_nobody_asks() {
 
 #[test]
 fn a_server_of_a_foreign_authority_is_refused() {
-    let (made, foreign) = (Made::new(), Made::new());
+    let (made, foreign) = (TestAuthority::new(), TestAuthority::new());
     refused(connect(&foreign.server(), &made.client(), "zk1.example.com"), Side::Client, "invalid signature");
 }
 
 #[test]
 fn a_clients_certificate_is_none_for_a_server() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let server = settings(
         &made.keys("other.pem", &made.authority.client("zk1.example.com", DAY).unwrap()),
         &made.trust(),
@@ -89,7 +89,7 @@ fn a_clients_certificate_is_none_for_a_server() {
 
 #[test]
 fn a_session_is_resumed_with_the_clients_certificate_until_the_configuration_changes() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let settings = made.server();
     for protocol in ["TLSv1.2", "TLSv1.3"] {
         let (old, new) = (settings.server().unwrap().config, settings.server().unwrap().config);
@@ -107,7 +107,7 @@ fn a_session_is_resumed_with_the_clients_certificate_until_the_configuration_cha
 
 #[test]
 fn a_session_is_not_resumed_after_a_certificate_has_expired() {
-    let (made, name) = (Made::new(), "zk1.example.com");
+    let (made, name) = (TestAuthority::new(), "zk1.example.com");
     let (server, client, lifetime) = (made.server(), made.client(), std::time::Duration::from_secs(4));
     let brief = |file, issued| common::settings(&made.keys(file, &issued), &made.trust());
     let brief_server =
@@ -144,8 +144,8 @@ fn a_session_is_not_resumed_after_a_certificate_has_expired() {
 }
 
 #[test]
-fn plain_text_on_the_tls_port_is_told_from_tls() {
-    let server = Made::new().server().server().unwrap().config;
+fn plain_text_on_the_tls_port_is_detected() {
+    let server = TestAuthority::new().server().server().unwrap().config;
     // A four-letter word, and the beginning of a ZooKeeper client's connect request.
     for said in [&b"ruok"[..], b"\0\0\0\x2d\0\0\0\0\0\0\0\0"] {
         let mut connection = ServerConnection::new(server.clone()).unwrap();
@@ -158,8 +158,8 @@ fn plain_text_on_the_tls_port_is_told_from_tls() {
 
 /// The log of either side is enough to find the mistake.
 #[test]
-fn both_sides_say_what_is_wrong() {
-    let (made, foreign) = (Made::new(), Made::new());
+fn both_sides_report_the_cause() {
+    let (made, foreign) = (TestAuthority::new(), TestAuthority::new());
     let nobody = TlsSettings { key_store: None, ..made.client() };
     let stranger = TlsSettings { trust_store: Some(made.trust()), ..foreign.client() };
     for protocol in ["TLSv1.2", "TLSv1.3"] {
@@ -168,7 +168,7 @@ fn both_sides_say_what_is_wrong() {
             ..settings.clone()
         };
         let other_protocol = if protocol == "TLSv1.2" { "TLSv1.3" } else { "TLSv1.2" };
-        for (server, client, reason, reason_told) in [
+        for (server, client, reason, peer_reason) in [
             (made.server(), &nobody, "the client sent no certificate", "the server requires a certificate"),
             (made.server(), &stranger, "invalid signature", "the server does not accept this client's"),
             (
@@ -186,14 +186,14 @@ fn both_sides_say_what_is_wrong() {
         ] {
             let refused = connect(&server, &only(client, protocol), "zk1.example.com").unwrap_err();
             assert!(refused.reason().contains(reason), "{}", refused.reason());
-            assert!(refused.reason_told().contains(reason_told), "{}", refused.reason_told());
+            assert!(refused.peer_reason().contains(peer_reason), "{}", refused.peer_reason());
         }
     }
 }
 
 #[test]
 fn cipher_suites_of_another_protocol_are_a_mistake() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let settings = TlsSettings {
         protocols: vec!["TLSv1.3".to_owned()],
         cipher_suites: vec!["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".to_owned()],
@@ -208,7 +208,7 @@ fn cipher_suites_of_another_protocol_are_a_mistake() {
 #[test]
 #[expect(deprecated)]
 fn other_clients_need_no_second_round_trip() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let server = TlsSettings { client_auth: ClientAuth::None, ..made.server() };
     let provider = ring::default_provider();
     let provider = CryptoProvider { kx_groups: vec![X25519, SECP256R1, SECP384R1], ..provider };

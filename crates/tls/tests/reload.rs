@@ -5,11 +5,11 @@ mod common;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use common::{Made, handshake, settings};
+use common::{TestAuthority, handshake, settings};
 use ostler_tls::{Reloader, StoreFile};
 
 /// A server's files below `directory`.
-fn write(made: &Made, directory: &Path) {
+fn write(made: &TestAuthority, directory: &Path) {
     let server = made.server();
     std::fs::create_dir(directory).unwrap();
     std::fs::copy(server.key_store.unwrap().path, directory.join("keys.pem")).unwrap();
@@ -19,7 +19,7 @@ fn write(made: &Made, directory: &Path) {
 /// Kubernetes mounts `keys.pem -> ..data/keys.pem` and changes where `..data` leads.
 #[test]
 fn new_files_behind_a_changed_link_are_taken_up() {
-    let (old, new) = (Made::new(), Made::new());
+    let (old, new) = (TestAuthority::new(), TestAuthority::new());
     let mounted = tempfile::tempdir().unwrap();
     let mounted = mounted.path();
     write(&old, &mounted.join("1"));
@@ -46,7 +46,7 @@ fn new_files_behind_a_changed_link_are_taken_up() {
 /// cert-manager keeps the certificate in `tls.crt` and its key in `tls.key`.
 #[test]
 fn a_key_beside_its_certificate_is_found_and_renewed() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let write = || {
         let issued = made.authority.server(&["zk1.example.com".to_owned()], common::DAY).unwrap();
         let (certificate, all) = (issued.certificate_pem(), issued.pem());
@@ -65,7 +65,7 @@ fn a_key_beside_its_certificate_is_found_and_renewed() {
 
 #[test]
 fn broken_files_are_reported_once_and_good_ones_taken_up_after() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let settings = made.server();
     let path = settings.key_store.clone().unwrap().path;
     let good = std::fs::read(&path).unwrap();

@@ -4,7 +4,7 @@ mod common;
 
 use std::sync::Arc;
 
-use common::{Connected, DAY, Made, Refused, connect, handshake, refused, settings, store};
+use common::{Connected, DAY, Refused, TestAuthority, connect, handshake, refused, settings, store};
 use ostler_tls::rustls::crypto::ring::sign::any_supported_type;
 use ostler_tls::rustls::pki_types::pem::PemObject;
 use ostler_tls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -41,13 +41,17 @@ fn authority(common_name: &str) -> CertificateParams {
 }
 
 /// A PEM file with the key and these certificates.
-fn file(made: &Made, name: &str, key: &KeyPair, certificates: &[&rcgen::Certificate]) -> StoreFile {
+fn file(made: &TestAuthority, name: &str, key: &KeyPair, certificates: &[&rcgen::Certificate]) -> StoreFile {
     let certificates: String = certificates.iter().map(|certificate| certificate.pem()).collect();
     made.write(name, &(key.serialize_pem() + &certificates))
 }
 
 /// A client with this key store, at a server that trusts this.
-fn client_at(made: &Made, key_store: &StoreFile, trust_store: &StoreFile) -> Result<Connected, Box<Refused>> {
+fn client_at(
+    made: &TestAuthority,
+    key_store: &StoreFile,
+    trust_store: &StoreFile,
+) -> Result<Connected, Box<Refused>> {
     let server = TlsSettings { trust_store: Some(trust_store.clone()), ..made.server() };
     connect(&server, &settings(key_store, &made.trust()), "zk1.example.com")
 }
@@ -68,7 +72,7 @@ fn version_1_is_accepted_if_a_trusted_authority_signed_it() {
 
 #[test]
 fn version_1_is_refused_with_any_other_signature() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let trust = store("authority.pem");
     refused(client_at(&made, &store("version1-impostor.pem"), &trust), Side::Server, "invalid signature");
     refused(client_at(&made, &store("version1.pem"), &made.trust()), Side::Server, "not in the trust store");
@@ -86,7 +90,7 @@ fn version_1_is_refused_with_any_other_signature() {
 
 #[test]
 fn a_revoked_certificate_is_refused() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let server = TlsSettings {
         trust_store: Some(store("authority.pem")),
         revoked: Some(store("revoked.pem").path),
@@ -111,7 +115,7 @@ fn a_revoked_certificate_is_refused() {
 
 #[test]
 fn an_expired_certificate_is_accepted_only_if_it_is_in_the_trust_store() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let (root, key) = (new_key(), new_key());
     let root_params = authority("root");
     let root_certificate = root_params.self_signed(&root).unwrap();
@@ -127,7 +131,7 @@ fn an_expired_certificate_is_accepted_only_if_it_is_in_the_trust_store() {
 
 #[test]
 fn a_trusted_certificate_vouches_for_itself_alone() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let (key, other) = (new_key(), new_key());
     let trusted = params("zk1.example.com").self_signed(&key).unwrap();
     let trust = made.write("peers.pem", &trusted.pem());
@@ -150,7 +154,7 @@ fn a_trusted_certificate_vouches_for_itself_alone() {
 /// certificates to the trust store.
 #[test]
 fn version_1_is_no_authority_if_another_has_signed_it() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let text = std::fs::read_to_string(store("version1.pem").path).unwrap();
     let clients = KeyPair::from_pem(&text).unwrap();
     let certificate = CertificateDer::from_pem_slice(text.as_bytes()).unwrap();
@@ -164,7 +168,7 @@ fn version_1_is_no_authority_if_another_has_signed_it() {
 /// A client that presents a valid certificate must also have its key.
 #[test]
 fn a_certificate_is_of_no_use_without_its_key() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let thief = any_supported_type(&PrivateKeyDer::try_from(new_key().serialize_der()).unwrap());
     let thief = thief.unwrap();
     let key_store = made.client().key_store.unwrap();
@@ -188,8 +192,8 @@ fn a_certificate_is_of_no_use_without_its_key() {
 
 /// Java accepts this. `webpki` does not, and few authorities issue such certificates.
 #[test]
-fn a_peer_whose_certificate_is_an_authoritys_is_told_what_to_do() {
-    let made = Made::new();
+fn a_ca_certificate_used_by_a_peer_is_refused_with_a_remedy() {
+    let made = TestAuthority::new();
     let (root, key) = (new_key(), new_key());
     let trust = made.write("root.pem", &authority("root").self_signed(&root).unwrap().pem());
     let certificate = authority("app").signed_by(&key, &Issuer::new(authority("root"), root)).unwrap();
@@ -200,7 +204,7 @@ fn a_peer_whose_certificate_is_an_authoritys_is_told_what_to_do() {
 
 #[test]
 fn a_chain_is_put_into_order() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let keys: Vec<KeyPair> = (0..3).map(|_| new_key()).collect();
     let [root, middle, leaf] = &keys[..] else { unreachable!("three keys") };
     let root_certificate = authority("root").self_signed(root).unwrap();
@@ -218,7 +222,7 @@ fn a_chain_is_put_into_order() {
 
 #[test]
 fn names_that_an_authority_must_not_sign_are_not_taken_from_a_common_name() {
-    let made = Made::new();
+    let made = TestAuthority::new();
     let (root, key) = (new_key(), new_key());
     let mut constrained = authority("root");
     constrained.name_constraints = Some(NameConstraints {

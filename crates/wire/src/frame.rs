@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partial_frame_says_how_much_is_missing() {
+    fn a_partial_frame_reports_the_missing_bytes() {
         assert_eq!(scan(b"", 10), Scan::NeedMore(4));
         assert_eq!(scan(b"\0\0\0\x05ab", 10), Scan::NeedMore(3));
     }

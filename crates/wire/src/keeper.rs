@@ -5,8 +5,8 @@
 //! differently. [`Writes`] covers writes. In its [`Handshake`] a client can also select a different stream encoding,
 //! which [`Transport`] translates.
 
-mod asking;
 mod blocks;
+mod client;
 mod handshake;
 mod read;
 mod reply;
@@ -17,8 +17,8 @@ use ostler_types::ErrorCode;
 
 use crate::OpCode;
 
-pub use asking::{Children, encode_reads, has_feature};
 pub use blocks::{Blocks, compress};
+pub use client::{Children, encode_reads, has_feature};
 pub use handshake::{Dialect, Handshake, NOT_HERE};
 pub use read::{Kinds, List, ListForm, Read, Reads};
 pub use reply::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, ReadsWriter, ReplyForm, reply_head};

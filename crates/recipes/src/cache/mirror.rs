@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ostler_client::{EventType, Stat, WatchedEvent};
 
-use crate::place::join;
+use crate::ephemeral_node::join;
 
 /// A znode as it was last read.
 ///
@@ -69,19 +69,19 @@ pub enum Change {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Read {
     pub(super) path: String,
-    pub(super) what: What,
+    pub(super) kind: ReadKind,
     /// The sweep that it belongs to, if any.
     sweep: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum ReadKind {
     Data,
     Children,
 }
 
 #[derive(Debug)]
-struct Known {
+struct CachedNode {
     node: Arc<Node>,
     /// The last sweep that has seen the znode, or during which it was added.
     sweep: u64,
@@ -93,7 +93,7 @@ pub(super) struct Mirror {
     root: String,
     /// Number of levels below the root that are cached.
     depth: usize,
-    nodes: BTreeMap<String, Known>,
+    nodes: BTreeMap<String, CachedNode>,
     /// Reads to send.
     reads: VecDeque<Read>,
     /// Number of unanswered reads of data, for each path.
@@ -137,19 +137,19 @@ impl Mirror {
         // Unsent reads of the previous sweep are not needed any more.
         for read in std::mem::take(&mut self.reads) {
             match read.sweep {
-                Some(_) => self.is_answered(&read),
+                Some(_) => self.mark_answered(&read),
                 None => self.reads.push_back(read),
             }
         }
-        self.read(self.root.clone(), What::Data, Some(self.sweep));
+        self.read(self.root.clone(), ReadKind::Data, Some(self.sweep));
     }
 
-    fn read(&mut self, path: String, what: What, sweep: Option<u64>) {
-        if what == What::Data {
+    fn read(&mut self, path: String, kind: ReadKind, sweep: Option<u64>) {
+        if kind == ReadKind::Data {
             *self.unanswered.entry(path.clone()).or_default() += 1;
         }
         self.open += usize::from(sweep.is_some());
-        self.reads.push_back(Read { path, what, sweep });
+        self.reads.push_back(Read { path, kind, sweep });
     }
 
     /// Number of levels below the root.
@@ -176,12 +176,13 @@ impl Mirror {
                 if parent.is_none_or(|parent| {
                     self.nodes.contains_key(parent) || self.unanswered.contains_key(parent)
                 }) {
-                    self.read(path.clone(), What::Data, None);
+                    self.read(path.clone(), ReadKind::Data, None);
                 }
             }
             EventType::NodeDeleted => {
                 // A reply may already have shown that the znode was recreated.
-                let is_older = |known: &Known| event.zxid.is_none_or(|zxid| known.node.stat.czxid < zxid);
+                let is_older =
+                    |known: &CachedNode| event.zxid.is_none_or(|zxid| known.node.stat.czxid < zxid);
                 if self.nodes.get(path).is_some_and(is_older) {
                     self.remove(path);
                 }
@@ -205,8 +206,8 @@ impl Mirror {
         }
     }
 
-    fn is_answered(&mut self, read: &Read) {
-        if read.what == What::Data
+    fn mark_answered(&mut self, read: &Read) {
+        if read.kind == ReadKind::Data
             && let Some(count) = self.unanswered.get_mut(&read.path)
         {
             *count -= 1;
@@ -218,13 +219,13 @@ impl Mirror {
 
     /// Handles the reply to a data read; `answer` is `None` if the znode does not exist.
     pub(super) fn data(&mut self, read: Read, answer: Option<(Vec<u8>, Stat)>) {
-        self.is_answered(&read);
+        self.mark_answered(&read);
         // A missing znode is removed by an event, or at the end of the sweep.
         if let Some((data, stat)) = answer {
             // Children that are created later have events of their own.
             let is_parent = stat.num_children > 0 && self.level(&read.path) < self.depth;
             if is_parent && read.sweep == Some(self.sweep) {
-                self.read(read.path.clone(), What::Children, read.sweep);
+                self.read(read.path.clone(), ReadKind::Children, read.sweep);
             }
             let node = Arc::new(Node { path: read.path.clone(), data, stat });
             self.found(node);
@@ -248,7 +249,7 @@ impl Mirror {
                 }
             }
             None => {
-                self.nodes.insert(node.path.clone(), Known { node: node.clone(), sweep });
+                self.nodes.insert(node.path.clone(), CachedNode { node: node.clone(), sweep });
                 self.changes.push_back(Change::Added(node));
             }
         }
@@ -256,7 +257,7 @@ impl Mirror {
 
     /// Reads everything again after a read has failed.
     pub(super) fn failed(&mut self, read: &Read) {
-        self.is_answered(read);
+        self.mark_answered(read);
         self.missed();
     }
 
@@ -264,7 +265,7 @@ impl Mirror {
     pub(super) fn children(&mut self, read: Read, names: Vec<String>) {
         if read.sweep == Some(self.sweep) {
             for name in names {
-                self.read(join(&read.path, &name), What::Data, read.sweep);
+                self.read(join(&read.path, &name), ReadKind::Data, read.sweep);
             }
         }
         self.close(&read);

@@ -11,13 +11,13 @@ use std::task::{Context, Poll};
 use futures_core::Stream;
 use ostler_client::{AddWatchMode, Client, Error as ClientError, ErrorCode, Pending, Stat, Watched, Watcher};
 
+use crate::ephemeral_node::{is_connection_loss, retried};
 use crate::error::Error;
-use crate::place::{is_connection_loss, retried};
 pub use mirror::{Change, Node};
-use mirror::{Mirror, Read, What};
+use mirror::{Mirror, Read, ReadKind};
 
 /// Maximum number of reads in flight: enough to keep a server busy without starving other requests.
-const MOST_READS: usize = 256;
+const MAX_READS_IN_FLIGHT: usize = 256;
 
 /// A local copy of a znode, a znode and its children, or a whole subtree, kept up to date by a watch.
 ///
@@ -224,7 +224,7 @@ impl Cache {
                 }
                 return Poll::Ready(Ok(change));
             }
-            while self.reads.len() < MOST_READS
+            while self.reads.len() < MAX_READS_IN_FLIGHT
                 && let Some(read) = self.mirror.next_read()
             {
                 self.send(read);
@@ -256,9 +256,9 @@ impl Cache {
     }
 
     fn send(&mut self, read: Read) {
-        let answer = match read.what {
-            What::Data => Answer::Data(self.client.get_data(&read.path)),
-            What::Children => Answer::Children(self.client.get_children(&read.path)),
+        let answer = match read.kind {
+            ReadKind::Data => Answer::Data(self.client.get_data(&read.path)),
+            ReadKind::Children => Answer::Children(self.client.get_children(&read.path)),
         };
         self.reads.push_back((read, answer));
     }
@@ -276,18 +276,18 @@ impl Cache {
             let Poll::Ready(answer) = answer else { break };
             has_answers = true;
             let Some((read, _)) = self.reads.pop_front() else { break };
-            match (answer, read.what) {
+            match (answer, read.kind) {
                 (Ok(Found::Data((data, stat))), _) => self.mirror.data(read, Some((data, stat))),
                 (Ok(Found::Children(names)), _) => self.mirror.children(read, names),
                 (
                     Err(ClientError::Server { code: ErrorCode::NoNode | ErrorCode::NoAuth, .. }),
-                    What::Data,
+                    ReadKind::Data,
                 ) => {
                     self.mirror.data(read, None);
                 }
                 (
                     Err(ClientError::Server { code: ErrorCode::NoNode | ErrorCode::NoAuth, .. }),
-                    What::Children,
+                    ReadKind::Children,
                 ) => {
                     self.mirror.children(read, Vec::new());
                 }

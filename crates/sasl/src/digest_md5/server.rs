@@ -67,7 +67,7 @@ impl Exchange {
 
     pub(crate) fn step(&mut self, token: &[u8]) -> Result<Step, Failure> {
         if self.challenged {
-            let (user, token) = judge(&self.users, &self.nonce, token)?;
+            let (user, token) = verify_response(&self.users, &self.nonce, token)?;
             return Ok(Step::Done { token: Some(token), user });
         }
         if !token.is_empty() {
@@ -87,7 +87,7 @@ fn challenge(nonce: &Nonce) -> Vec<u8> {
 }
 
 /// Verifies the response to the challenge with `nonce`. Returns the user name and the server's final token.
-fn judge(users: &Users, nonce: &Nonce, token: &[u8]) -> Result<(String, Vec<u8>), Failure> {
+fn verify_response(users: &Users, nonce: &Nonce, token: &[u8]) -> Result<(String, Vec<u8>), Failure> {
     Failure::check_length(token, MAX_ANSWER_BYTES)?;
     let answer = Directives::parse(token)?;
     let user = text(answer.required("username")?);

@@ -91,7 +91,7 @@ fn errors_name_the_line_and_what_to_write() {
 }
 
 #[test]
-fn what_is_read_does_not_show_its_values() {
+fn debug_output_omits_values() {
     let file = parse("Server { M required user_bob=hunter2; };").unwrap();
     let shown = format!("{file:?}");
     assert!(shown.contains("user_bob") && !shown.contains("hunter2"), "{shown}");

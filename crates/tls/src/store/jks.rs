@@ -16,7 +16,7 @@ const PHRASE: &[u8] = b"Mighty Aphrodite";
 
 pub(super) fn parse(bytes: &[u8], password: &str) -> Result<Contents, Problem> {
     let password: Vec<u8> = password.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    let (body, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or_else(cut_short)?;
+    let (body, digest) = bytes.split_last_chunk::<DIGEST_BYTES>().ok_or_else(truncated)?;
     if hash(&[&password, PHRASE, body]) != *digest {
         return Err(Problem::WrongPassword);
     }
@@ -53,9 +53,9 @@ fn entries(mut reader: Reader<'_>, password: &[u8]) -> Result<Contents, Problem>
 
 /// Decrypts the format of `KeyProtector.java`: salt, key XOR a hash chain, then a hash of password and key.
 fn decrypt(encrypted: &[u8], password: &[u8]) -> Result<PrivateKeyDer<'static>, Problem> {
-    let protected = protected_key(encrypted).ok_or_else(|| damaged_key("the encoding"))?;
-    let (salt, rest) = protected.split_first_chunk::<DIGEST_BYTES>().ok_or_else(cut_short)?;
-    let (hidden, digest) = rest.split_last_chunk::<DIGEST_BYTES>().ok_or_else(cut_short)?;
+    let protected = protected_key(encrypted).ok_or_else(|| corrupt_key("the encoding"))?;
+    let (salt, rest) = protected.split_first_chunk::<DIGEST_BYTES>().ok_or_else(truncated)?;
+    let (hidden, digest) = rest.split_last_chunk::<DIGEST_BYTES>().ok_or_else(truncated)?;
     let mut key = hidden.to_vec();
     let mut stream = *salt;
     for chunk in key.chunks_mut(DIGEST_BYTES) {
@@ -83,11 +83,11 @@ fn hash(parts: &[&[u8]]) -> [u8; DIGEST_BYTES] {
     parts.iter().fold(Sha1::new(), |hash, part| hash.chain_update(part)).finalize().into()
 }
 
-fn cut_short() -> Problem {
+fn truncated() -> Problem {
     Problem::Damaged("the file is truncated in the middle of an entry".to_owned())
 }
 
-fn damaged_key(what: &str) -> Problem {
+fn corrupt_key(what: &str) -> Problem {
     Problem::Damaged(format!("{what} of the private key is corrupt"))
 }
 
@@ -96,13 +96,13 @@ struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, bytes: usize) -> Result<&'a [u8], Problem> {
-        let (taken, rest) = self.0.split_at_checked(bytes).ok_or_else(cut_short)?;
+        let (taken, rest) = self.0.split_at_checked(bytes).ok_or_else(truncated)?;
         self.0 = rest;
         Ok(taken)
     }
 
     fn number(&mut self) -> Result<u32, Problem> {
-        let (number, rest) = self.0.split_first_chunk().ok_or_else(cut_short)?;
+        let (number, rest) = self.0.split_first_chunk().ok_or_else(truncated)?;
         self.0 = rest;
         Ok(u32::from_be_bytes(*number))
     }

@@ -30,12 +30,12 @@ pub fn settings(key_store: &StoreFile, trust_store: &StoreFile) -> TlsSettings {
 }
 
 /// An authority and a directory for the certificates that it issues.
-pub struct Made {
+pub struct TestAuthority {
     directory: TempDir,
     pub authority: Authority,
 }
 
-impl Made {
+impl TestAuthority {
     pub fn new() -> Self {
         let authority = Authority::new("Test authority", DAY).unwrap();
         Self { directory: tempfile::tempdir().unwrap(), authority }
@@ -79,7 +79,7 @@ pub struct Connected {
 pub struct Refused {
     pub side: Side,
     pub error: Error,
-    pub told: Option<Error>,
+    pub peer_error: Option<Error>,
 }
 
 impl Refused {
@@ -87,9 +87,9 @@ impl Refused {
         explain(&self.error, self.side, "trust.pem")
     }
 
-    pub fn reason_told(&self) -> String {
+    pub fn peer_reason(&self) -> String {
         let other = if self.side == Side::Server { Side::Client } else { Side::Server };
-        explain(self.told.as_ref().expect("an alert"), other, "trust.pem")
+        explain(self.peer_error.as_ref().expect("an alert"), other, "trust.pem")
     }
 }
 
@@ -118,14 +118,14 @@ pub fn handshake(
             return Err(Box::new(Refused {
                 side: Side::Server,
                 error,
-                told: pass(&mut server, &mut client).err(),
+                peer_error: pass(&mut server, &mut client).err(),
             }));
         }
         if let Err(error) = pass(&mut server, &mut client) {
             return Err(Box::new(Refused {
                 side: Side::Client,
                 error,
-                told: pass(&mut client, &mut server).err(),
+                peer_error: pass(&mut client, &mut server).err(),
             }));
         }
     }

@@ -20,7 +20,7 @@ const SHORT_HEAD: usize = 12;
 pub struct Transport {
     dialect: Dialect,
     blocks: Blocks,
-    place: Place,
+    place: ParseState,
     /// The 64-bit xids of requests that await a reply, oldest first.
     xids: VecDeque<i64>,
     /// Bytes of the current outgoing frame not yet passed to [`send`](Self::send).
@@ -29,7 +29,7 @@ pub struct Transport {
 
 /// Position of the parser within a request.
 #[derive(Debug)]
-enum Place {
+enum ParseState {
     /// In the header; holds the bytes received so far.
     Head(Vec<u8>),
     /// In the body, with this many bytes remaining.
@@ -45,7 +45,7 @@ impl Transport {
         Transport {
             dialect,
             blocks: Blocks::default(),
-            place: Place::Head(Vec::new()),
+            place: ParseState::Head(Vec::new()),
             xids: VecDeque::new(),
             unsent: 0,
         }
@@ -84,37 +84,37 @@ impl Transport {
         let head_bytes = if self.dialect.has_long_xids { LONG_HEAD } else { SHORT_HEAD };
         while let [first, after_first @ ..] = bytes {
             match &mut self.place {
-                Place::Head(head) => {
+                ParseState::Head(head) => {
                     let (part, rest) = bytes.split_at(bytes.len().min(head_bytes - head.len()));
                     head.extend_from_slice(part);
                     bytes = rest;
                     if head.len() == head_bytes {
                         let head = std::mem::take(head);
                         let body = self.translate_head(&head, frames)?;
-                        self.go_on_behind(body);
+                        self.continue_body(body);
                     }
                 }
-                Place::Body(left) => {
+                ParseState::Body(left) => {
                     let (part, rest) = bytes.split_at(bytes.len().min(*left));
                     frames.extend_from_slice(part);
                     bytes = rest;
                     let left = *left - part.len();
-                    self.go_on_behind(left);
+                    self.continue_body(left);
                 }
-                Place::Trace => {
+                ParseState::Trace => {
                     self.place = match first {
-                        0 => Place::Head(Vec::new()),
-                        1 => Place::TraceText(TRACE_FIELDS),
+                        0 => ParseState::Head(Vec::new()),
+                        1 => ParseState::TraceText(TRACE_FIELDS),
                         &other => {
                             return Err(DecodeError::UnknownValue { field: "trace", value: other.into() });
                         }
                     };
                     bytes = after_first;
                 }
-                Place::TraceText(fields) => {
+                ParseState::TraceText(fields) => {
                     *fields -= u8::from(*first == b'\n');
                     if *fields == 0 {
-                        self.place = Place::Head(Vec::new());
+                        self.place = ParseState::Head(Vec::new());
                     }
                     bytes = after_first;
                 }
@@ -124,11 +124,11 @@ impl Transport {
     }
 
     /// Moves to the body with `left` bytes remaining, or past it if none remain.
-    fn go_on_behind(&mut self, left: usize) {
+    fn continue_body(&mut self, left: usize) {
         self.place = match left {
-            0 if self.dialect.has_traces => Place::Trace,
-            0 => Place::Head(Vec::new()),
-            left => Place::Body(left),
+            0 if self.dialect.has_traces => ParseState::Trace,
+            0 => ParseState::Head(Vec::new()),
+            left => ParseState::Body(left),
         };
     }
 
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_go_on_is_an_error() {
+    fn an_invalid_stream_is_an_error() {
         let mut frames = vec![];
         let short = [0, 0, 0, 11, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 4];
         assert!(receive(&mut transport(true, false, false), &short, &mut frames).is_err());

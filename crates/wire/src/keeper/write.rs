@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_that_make_room_are_known() {
+    fn writes_that_only_delete_are_recognized() {
         let remove = || AnyWrite::Keeper(Write::RemoveRecursive { path: "/r".into(), limit: 1 });
         let check = || AnyWrite::Keeper(Write::CheckNotExists { path: "/r".into(), version: 1 });
         let set = AnyWrite::ZooKeeper(WriteOp::SetData { path: "/s".into(), data: None, version: 1 });

@@ -74,8 +74,8 @@ impl Storage {
             Operation::Read => Ok(()),
         };
         match outcome {
-            Ok(()) => self.znodes.keep(),
-            Err(Refused) => self.znodes.take_back(),
+            Ok(()) => self.znodes.commit(),
+            Err(Refused) => self.znodes.roll_back(),
         }
         self.zxid = self.zxid.max(zxid);
     }
@@ -245,7 +245,8 @@ impl Storage {
         refuse_own(path)?;
         let znode = self.znodes.get(path).ok_or(Refused)?;
         self.allow(context, znode.stats.acl, Perms::READ)?;
-        let is_good = is_version(version, znode.stats.version) && stat.is_none_or(|stat| fits(znode, stat));
+        let is_good =
+            is_version(version, znode.stats.version) && stat.is_none_or(|stat| matches_stat(znode, stat));
         if is_good { Ok(()) } else { Err(Refused) }
     }
 
@@ -355,7 +356,7 @@ fn is_version(wanted: i32, found: i32) -> bool {
 }
 
 /// Whether every field of `stat` that is not -1 matches the znode.
-fn fits(znode: &Znode, stat: &Stat) -> bool {
+fn matches_stat(znode: &Znode, stat: &Stat) -> bool {
     let stats = &znode.stats;
     let longs = [
         (stat.czxid.0, stats.czxid),

@@ -29,7 +29,7 @@ pub(super) fn snapshot<'r>(mut input: impl Read + 'r) -> Result<Box<dyn Read + '
 /// Decompresses a log file. A killed server leaves the last frame unfinished, but everything it acknowledged is
 /// readable.
 pub(super) fn log<'r>(input: impl Read + 'r) -> Result<Box<dyn Read + 'r>, FileError> {
-    Ok(Box::new(Unfinished(zstd(input)?)))
+    Ok(Box::new(AllowTruncated(zstd(input)?)))
 }
 
 fn zstd<R: Read>(input: R) -> Result<zstd::Decoder<'static, BufReader<R>>, FileError> {
@@ -37,9 +37,9 @@ fn zstd<R: Read>(input: R) -> Result<zstd::Decoder<'static, BufReader<R>>, FileE
 }
 
 /// A reader that treats an unfinished frame as the end of the stream.
-struct Unfinished<R>(R);
+struct AllowTruncated<R>(R);
 
-impl<R: Read> Read for Unfinished<R> {
+impl<R: Read> Read for AllowTruncated<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         match self.0.read(out) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),

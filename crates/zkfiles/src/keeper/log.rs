@@ -14,7 +14,7 @@ const NEWEST: u8 = 2;
 /// Type of entries that contain requests. Other types concern Keeper's membership.
 const REQUESTS: i32 = 1;
 /// Maximum plausible distance between entry indexes in one file.
-const FAR: u64 = 1 << 24;
+const MAX_INDEX_DISTANCE: u64 = 1 << 24;
 
 /// An entry of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,8 +132,9 @@ impl Head {
         let kind = i32::from_le_bytes(std::array::from_fn(|byte| head[25 + byte]));
         let length = usize::try_from(number(29)).ok().filter(|&length| length <= LIMITS.max_field_bytes)?;
         let position = Position { index: number(9), term: number(17) };
-        let is_near =
-            last.is_none_or(|last| position.term >= last.term && position.index.abs_diff(last.index) < FAR);
+        let is_near = last.is_none_or(|last| {
+            position.term >= last.term && position.index.abs_diff(last.index) < MAX_INDEX_DISTANCE
+        });
         // Entry types fit in one byte.
         let is_possible = position.index > 0 && is_near && (0..256).contains(&kind);
         is_possible.then_some(Head { checksum: number(0), version: head[8], position, kind, length })

@@ -16,14 +16,14 @@ const NEWEST: u8 = 9;
 /// Bytes before the index and term in the snapshot metadata.
 const KIND: usize = 1;
 
-/// Reads a snapshot, decompressing it if necessary. Returns its state and the last log entry it includes. `tell` is
+/// Reads a snapshot, decompressing it if necessary. Returns its state and the last log entry it includes. `progress` is
 /// called periodically with the number of bytes and znodes read.
 ///
 /// # Errors
 /// If the file is corrupt, truncated, not a snapshot, or has a newer format.
 pub fn read_snapshot(
     input: impl Read,
-    mut tell: impl FnMut(u64, u64),
+    mut progress: impl FnMut(u64, u64),
 ) -> Result<(Storage, Position), FileError> {
     let mut fields = Fields::new(compressed::snapshot(input)?);
     let version = fields.byte()?;
@@ -48,7 +48,7 @@ pub fn read_snapshot(
     }
     for at in 0..fields.count()? {
         if at % (1 << 12) == 0 {
-            tell(fields.offset(), at);
+            progress(fields.offset(), at);
         }
         let offset = fields.offset();
         let path = fields.text()?;
@@ -57,7 +57,7 @@ pub fn read_snapshot(
             return Err(FileError::Damaged { offset, what: "duplicate znode" });
         }
         storage.znodes.create(path.into(), znode);
-        storage.znodes.keep();
+        storage.znodes.commit();
     }
     for _ in 0..fields.count()? {
         let (id, timeout_ms) = (SessionId(fields.long()?), fields.long()?);

@@ -16,7 +16,7 @@ const MAX_TTL_MS: i64 = (1 << 40) - 1;
 /// The state of a server of Keeper, which [`read_snapshot`](super::read_snapshot) reads and [`Storage::apply`] changes.
 pub struct Storage {
     pub(super) znodes: Znodes,
-    pub(super) lists: Lists,
+    pub(super) lists: AclTable,
     pub(super) sessions: BTreeMap<SessionId, Session>,
     /// The id of the next session.
     pub(super) next_session: i64,
@@ -50,7 +50,7 @@ impl Storage {
     pub(super) fn without_znodes() -> Storage {
         Storage {
             znodes: Znodes::default(),
-            lists: Lists::default(),
+            lists: AclTable::default(),
             sessions: BTreeMap::new(),
             next_session: 1,
             zxid: 0,
@@ -64,7 +64,7 @@ impl Storage {
             self.znodes.create(KEEPER.into(), Znode { stats: Stats::default(), data: Box::default() });
             self.znodes.change("/", |root| root.children += 1);
         }
-        self.znodes.keep();
+        self.znodes.commit();
     }
 
     /// Returns the zxid of the last request.
@@ -143,12 +143,12 @@ fn stored(stats: &Stats) -> StoredStat {
 
 /// ACLs by id. The empty ACL allows everything and has id 0.
 #[derive(Default)]
-pub(super) struct Lists {
+pub(super) struct AclTable {
     by_number: BTreeMap<u32, Vec<Acl>>,
     numbers: HashMap<Vec<Acl>, u32>,
 }
 
-impl Lists {
+impl AclTable {
     pub(super) fn get(&self, number: u32) -> &[Acl] {
         self.by_number.get(&number).map_or(&[], Vec::as_slice)
     }

@@ -151,12 +151,12 @@ impl Znodes {
     }
 
     /// Commits the changes of the current request.
-    pub(super) fn keep(&mut self) {
+    pub(super) fn commit(&mut self) {
         self.undo.clear();
     }
 
     /// Rolls back the changes of the current request.
-    pub(super) fn take_back(&mut self) {
+    pub(super) fn roll_back(&mut self) {
         while let Some(undo) = self.undo.pop() {
             match undo {
                 Undo::Stats(path, stats) => {

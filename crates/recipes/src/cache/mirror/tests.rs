@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, VecDeque};
 use ostler_client::{EventType, Stat, WatchedEvent, Zxid};
 use proptest::prelude::*;
 
-use super::{Change, Mirror, Read, What};
+use super::{Change, Mirror, Read, ReadKind};
 
 #[derive(Clone, Debug)]
 enum Step {
     /// Creates, changes or deletes one of a few znodes, if that is possible.
-    Write { path: usize, wish: u8 },
+    Write { path: usize, choice: u8 },
     /// The server answers this many reads.
     Answer(usize),
     /// This many answers and events arrive.
@@ -35,7 +35,7 @@ enum Sent {
     Missed,
 }
 
-struct Bench {
+struct Harness {
     tree: BTreeMap<String, Stat>,
     zxid: i64,
     asked: VecDeque<Read>,
@@ -49,9 +49,9 @@ struct Bench {
     is_complete: bool,
 }
 
-impl Bench {
-    fn new(depth: usize) -> Bench {
-        Bench {
+impl Harness {
+    fn new(depth: usize) -> Harness {
+        Harness {
             tree: BTreeMap::new(),
             zxid: 0,
             asked: VecDeque::new(),
@@ -64,7 +64,7 @@ impl Bench {
         }
     }
 
-    fn write(&mut self, path: &str, wish: u8) {
+    fn write(&mut self, path: &str, choice: u8) {
         let zxid = Zxid(self.zxid + 1);
         let has_children = self.tree.keys().any(|other| parent(other) == path);
         let has_parent = parent(path).is_empty() || self.tree.contains_key(parent(path));
@@ -73,7 +73,7 @@ impl Bench {
                 self.tree.insert(path.to_owned(), Stat { czxid: zxid, mzxid: zxid, ..Stat::default() });
                 EventType::NodeCreated
             }
-            Some(_) if wish == 0 && !has_children => {
+            Some(_) if choice == 0 && !has_children => {
                 self.tree.remove(path);
                 EventType::NodeDeleted
             }
@@ -91,14 +91,14 @@ impl Bench {
 
     fn answer(&mut self) {
         let Some(read) = self.asked.pop_front() else { return };
-        let sent = match read.what {
-            What::Data => {
+        let sent = match read.kind {
+            ReadKind::Data => {
                 let children = self.tree.keys().filter(|path| parent(path) == read.path).count();
                 let stat = self.tree.get(&read.path);
                 let there = stat.map(|stat| (Vec::new(), Stat { num_children: children as i32, ..*stat }));
                 Sent::Data(read, there)
             }
-            What::Children => {
+            ReadKind::Children => {
                 let names = self.tree.keys().filter(|path| parent(path) == read.path);
                 let names = names.map(|path| path.rsplit('/').next().unwrap().to_owned()).collect();
                 Sent::Children(read, names)
@@ -200,7 +200,7 @@ impl Bench {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
-        6 => (0..PATHS.len(), 0..3_u8).prop_map(|(path, wish)| Step::Write { path, wish }),
+        6 => (0..PATHS.len(), 0..3_u8).prop_map(|(path, choice)| Step::Write { path, choice }),
         3 => (1..6_usize).prop_map(Step::Answer),
         3 => (1..6_usize).prop_map(Step::Arrive),
         3 => Just(Step::Run),
@@ -214,26 +214,26 @@ proptest! {
 
     #[test]
     fn the_cache_ends_up_equal_to_the_server(steps in steps(), depth in prop_oneof![Just(1), Just(usize::MAX)]) {
-        let mut bench = Bench::new(depth);
+        let mut harness = Harness::new(depth);
         for step in steps {
             match step {
-                Step::Write { path, wish } => bench.write(PATHS[path], wish),
-                Step::Answer(count) => (0..count).for_each(|_| bench.answer()),
-                Step::Arrive(count) => (0..count).for_each(|_| bench.arrive()),
-                Step::Run => bench.run(),
-                Step::Reconnect => bench.reconnect(),
+                Step::Write { path, choice } => harness.write(PATHS[path], choice),
+                Step::Answer(count) => (0..count).for_each(|_| harness.answer()),
+                Step::Arrive(count) => (0..count).for_each(|_| harness.arrive()),
+                Step::Run => harness.run(),
+                Step::Reconnect => harness.reconnect(),
             }
         }
-        bench.settle();
-        let mut expected = bench.tree.clone();
+        harness.settle();
+        let mut expected = harness.tree.clone();
         expected.retain(|path, _| path.starts_with("/r") && path.matches('/').count() <= depth.saturating_add(1));
         // The number of children is as of the last read, so it is not compared.
         let versions = |tree: &BTreeMap<String, Stat>| -> Vec<_> {
             tree.iter().map(|(path, stat)| (path.clone(), stat.czxid, stat.mzxid)).collect()
         };
-        prop_assert_eq!(versions(&bench.copy), versions(&expected));
-        let known = bench.mirror.nodes.iter().map(|(path, known)| (path.clone(), known.node.stat)).collect();
-        prop_assert_eq!(bench.copy, known);
-        prop_assert!(bench.mirror.unanswered.is_empty());
+        prop_assert_eq!(versions(&harness.copy), versions(&expected));
+        let known = harness.mirror.nodes.iter().map(|(path, known)| (path.clone(), known.node.stat)).collect();
+        prop_assert_eq!(harness.copy, known);
+        prop_assert!(harness.mirror.unanswered.is_empty());
     }
 }

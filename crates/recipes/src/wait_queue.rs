@@ -2,9 +2,9 @@
 
 use ostler_client::{Client, CreateMode, Error, ErrorCode, EventType, OneshotWatch};
 
+use crate::ephemeral_node::{EphemeralNode, join, retried, unique_id};
 use crate::fence::Held;
 use crate::order::{Turn, in_order, turn};
-use crate::place::{Place, join, retried, unique_id};
 
 /// The naming scheme for a recipe's znodes. This crate recognizes contenders of every layout, but other libraries
 /// recognize only their own.
@@ -40,7 +40,7 @@ impl Layout {
 
 /// The parameters with which a client contends for a lock, lease or leadership.
 #[derive(Clone, Debug)]
-pub(crate) struct Contest {
+pub(crate) struct WaitQueue {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) layout: Layout,
@@ -95,10 +95,10 @@ impl Contender {
     }
 }
 
-impl Contest {
-    /// A contest with Curator's names.
-    pub(crate) fn new(client: &Client, path: &str, marker: &'static str) -> Contest {
-        Contest {
+impl WaitQueue {
+    /// Creates a wait queue with Curator's layout.
+    pub(crate) fn new(client: &Client, path: &str, marker: &'static str) -> WaitQueue {
+        WaitQueue {
             client: client.clone(),
             path: path.to_owned(),
             layout: Layout::Curator,
@@ -108,7 +108,7 @@ impl Contest {
     }
 
     /// Uses the names of this layout. Each layout has a marker of its own.
-    pub(crate) fn name_as(&mut self, layout: Layout, curator: &'static str, kazoo: &'static str) {
+    pub(crate) fn set_layout(&mut self, layout: Layout, curator: &'static str, kazoo: &'static str) {
         self.layout = layout;
         self.marker = match layout {
             Layout::Curator => curator,
@@ -117,29 +117,29 @@ impl Contest {
     }
 
     /// Waits until this contender is first. If the session ends meanwhile, restarts in the successor session, if any.
-    pub(crate) async fn win(&self) -> Result<Held, Error> {
+    pub(crate) async fn acquire(&self) -> Result<Held, Error> {
         loop {
             let session = self.client.wait_for_session().await?;
-            match self.win_in(&session).await {
+            match self.acquire_in(&session).await {
                 Err(Error::SessionEnded(_)) => {}
                 done => return done,
             }
         }
     }
 
-    async fn win_in(&self, session: &Client) -> Result<Held, Error> {
-        let mut place = self.enter(session).await?;
+    async fn acquire_in(&self, session: &Client) -> Result<Held, Error> {
+        let mut node = self.enter(session).await?;
         loop {
-            match self.look(&place).await? {
-                Look::Now => return Ok(Held::new(place)),
+            match self.position(&node).await? {
+                Position::Now => return Ok(Held::new(node)),
                 // The znode was deleted externally.
-                Look::Gone => place = self.enter(session).await?,
-                Look::Next(path) => {
-                    if self.succeed(&mut place, &path).await? {
-                        return Ok(Held::new(place));
+                Position::Gone => node = self.enter(session).await?,
+                Position::Next(path) => {
+                    if self.wait_for_predecessor(&mut node, &path).await? {
+                        return Ok(Held::new(node));
                     }
                 }
-                Look::After(path) => {
+                Position::After(path) => {
                     if let Some(changed) = self.watch(session, &path).await? {
                         // The next iteration reads the new state.
                         event(changed, session).await?;
@@ -151,20 +151,20 @@ impl Contest {
 
     /// Waits for the only predecessor to leave. Returns whether this contender is now certain to be first, which saves
     /// a round trip while the lock is free.
-    async fn succeed(&self, place: &mut Place, path: &str) -> Result<bool, Error> {
-        let session = place.session().clone();
+    async fn wait_for_predecessor(&self, node: &mut EphemeralNode, path: &str) -> Result<bool, Error> {
+        let session = node.session().clone();
         let mut status = session.status();
         status.mark_unchanged();
         // Pipelined: both requests are sent before the first reply is awaited.
-        let own_path = place.path();
+        let own_path = node.path();
         let own = retried(|| session.exists_and_watch(&own_path));
         let left = self.watch(&session, path).await?;
-        place.watch(own.await);
+        node.watch(own.await);
         let Some(left) = left else { return Ok(false) };
         let has_left = event(left, &session).await? == Some(EventType::NodeDeleted);
         // Events arrive in the order of the changes, except those replayed after a reconnect.
         let is_in_order = !status.has_changed().unwrap_or(true);
-        Ok(has_left && is_in_order && place.is_untouched().await)
+        Ok(has_left && is_in_order && node.is_untouched().await)
     }
 
     /// A watch that fires when the contender at `path` leaves, or earlier. `None` if it has left already.
@@ -187,41 +187,49 @@ impl Contest {
     }
 
     /// Acquires without waiting; returns `None` if that is not possible.
-    pub(crate) async fn try_win(&self) -> Result<Option<Held>, Error> {
-        let place = self.enter(&self.client.wait_for_session().await?).await?;
-        match self.look(&place).await? {
-            Look::Now => Ok(Some(Held::new(place))),
-            Look::Gone | Look::Next(_) | Look::After(_) => {
-                place.remove().await?;
+    pub(crate) async fn try_acquire(&self) -> Result<Option<Held>, Error> {
+        let node = self.enter(&self.client.wait_for_session().await?).await?;
+        match self.position(&node).await? {
+            Position::Now => Ok(Some(Held::new(node))),
+            Position::Gone | Position::Next(_) | Position::After(_) => {
+                node.remove().await?;
                 Ok(None)
             }
         }
     }
 
-    async fn enter(&self, session: &Client) -> Result<Place, Error> {
+    async fn enter(&self, session: &Client) -> Result<EphemeralNode, Error> {
         let stem = self.layout.stem(session, self.marker);
-        Place::take(session, self.layout, &self.path, stem, &self.data, CreateMode::EphemeralSequential).await
+        EphemeralNode::take(
+            session,
+            self.layout,
+            &self.path,
+            stem,
+            &self.data,
+            CreateMode::EphemeralSequential,
+        )
+        .await
     }
 
-    async fn look(&self, place: &Place) -> Result<Look, Error> {
-        let session = place.session();
+    async fn position(&self, node: &EphemeralNode) -> Result<Position, Error> {
+        let session = node.session();
         loop {
             let names = match retried(|| session.get_children(&self.path)).await {
                 Ok((names, _)) => names,
-                Err(Error::Server { code: ErrorCode::NoNode, .. }) => return Ok(Look::Gone),
+                Err(Error::Server { code: ErrorCode::NoNode, .. }) => return Ok(Position::Gone),
                 Err(error) => return Err(error),
             };
-            match turn(&names, place.name()) {
-                Turn::Now => return Ok(Look::Now),
-                Turn::Gone => return Ok(Look::Gone),
-                Turn::Next(name) | Turn::After(name) if place.is_double(name) => {
+            match turn(&names, node.name()) {
+                Turn::Now => return Ok(Position::Now),
+                Turn::Gone => return Ok(Position::Gone),
+                Turn::Next(name) | Turn::After(name) if node.is_duplicate(name) => {
                     match session.delete(&join(&self.path, name), ostler_client::Version::Any).await {
                         Ok(()) | Err(Error::Server { code: ErrorCode::NoNode, .. }) => {}
                         Err(error) => return Err(error),
                     }
                 }
-                Turn::Next(name) => return Ok(Look::Next(join(&self.path, name))),
-                Turn::After(name) => return Ok(Look::After(join(&self.path, name))),
+                Turn::Next(name) => return Ok(Position::Next(join(&self.path, name))),
+                Turn::After(name) => return Ok(Position::After(join(&self.path, name))),
             }
         }
     }
@@ -238,7 +246,7 @@ impl Contest {
 }
 
 /// The same as [`Turn`], with a path to watch.
-enum Look {
+enum Position {
     Now,
     Next(String),
     After(String),

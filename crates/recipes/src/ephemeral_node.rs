@@ -9,13 +9,13 @@ use ostler_client::{Client, CreateMode, Error, ErrorCode, LossCause, OneshotWatc
 use tokio::runtime::Handle;
 use uuid::Uuid;
 
-use crate::contend::Layout;
 use crate::error::cancelled;
-use crate::fence::PAUSE;
+use crate::fence::RETRY_DELAY;
+use crate::wait_queue::Layout;
 
 /// An ephemeral znode owned by this program. Dropping the value deletes the znode.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct EphemeralNode {
     /// `None` once its removal has begun.
     entry: Option<Entry>,
     /// Watch on the znode, if the caller set one to detect its deletion.
@@ -38,7 +38,7 @@ struct Entry {
     is_in_doubt: bool,
 }
 
-impl Place {
+impl EphemeralNode {
     /// Creates a znode below `parent` whose name begins with `stem`, which must be unique. A missing `parent` is
     /// created as `layout` needs it. `session` must be pinned.
     pub(crate) async fn take(
@@ -48,7 +48,7 @@ impl Place {
         stem: String,
         data: &[u8],
         mode: CreateMode,
-    ) -> Result<Place, Error> {
+    ) -> Result<EphemeralNode, Error> {
         let entry = Entry {
             session: session.clone(),
             parent: parent.to_owned(),
@@ -58,7 +58,7 @@ impl Place {
             // In doubt until the reply arrives. If this future is dropped earlier, the removal searches for the znode.
             is_in_doubt: true,
         };
-        let mut place = Place { entry: Some(entry.clone()), watch: None, runtime: Handle::current() };
+        let mut node = EphemeralNode { entry: Some(entry.clone()), watch: None, runtime: Handle::current() };
         let mut was_in_doubt = false;
         let found = loop {
             match session.create(&entry.path(&entry.stem), data, mode).await {
@@ -75,7 +75,7 @@ impl Place {
                     create_parent(session, layout, parent).await?
                 }
                 // The name is unique, so this znode comes from an earlier attempt.
-                Err(error) if is_connection_loss(&error) || (was_in_doubt && is_there(&error)) => {
+                Err(error) if is_connection_loss(&error) || (was_in_doubt && is_node_exists(&error)) => {
                     was_in_doubt |= error.outcome() != Outcome::NotCarriedOut;
                     if was_in_doubt && let Some(found) = entry.find().await? {
                         break found;
@@ -84,14 +84,14 @@ impl Place {
                 Err(error) => {
                     if !was_in_doubt {
                         // There is nothing to remove.
-                        place.entry = None;
+                        node.entry = None;
                     }
                     return Err(error);
                 }
             }
         };
-        place.entry = Some(found);
-        Ok(place)
+        node.entry = Some(found);
+        Ok(node)
     }
 
     fn entry(&self) -> &Entry {
@@ -116,7 +116,7 @@ impl Place {
     }
 
     /// Whether `name` is a duplicate from an earlier create attempt whose reply was lost.
-    pub(crate) fn is_double(&self, name: &str) -> bool {
+    pub(crate) fn is_duplicate(&self, name: &str) -> bool {
         name != self.name() && name.starts_with(&self.entry().stem)
     }
 
@@ -128,9 +128,9 @@ impl Place {
     /// Whether the znode is watched and the watch has not fired.
     pub(crate) async fn is_untouched(&mut self) -> bool {
         let Some(watch) = &mut self.watch else { return false };
-        let look = poll_fn(|context| Poll::Ready(Pin::new(&mut *watch).poll(context).is_pending()));
+        let is_unfired = poll_fn(|context| Poll::Ready(Pin::new(&mut *watch).poll(context).is_pending()));
         // Otherwise tokio's cooperative scheduling may report a fired watch as pending.
-        tokio::task::coop::unconstrained(look).await
+        tokio::task::coop::unconstrained(is_unfired).await
     }
 
     /// Deletes the znode. The deletion continues if this future is dropped.
@@ -141,7 +141,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for EphemeralNode {
     fn drop(&mut self) {
         if let Some(entry) = self.entry.take() {
             let watch = self.watch.take();
@@ -200,7 +200,7 @@ impl Entry {
                 // There is no znode if the session has ended or the path is invalid.
                 Ok(()) | Err(Error::SessionEnded(_) | Error::Invalid(_)) => return Ok(()),
                 Err(error) if is_connection_loss(&error) => {}
-                Err(error) if is_passing(&error) => tokio::time::sleep(PAUSE).await,
+                Err(error) if is_transient(&error) => tokio::time::sleep(RETRY_DELAY).await,
                 Err(error) => return Err(error),
             }
         }
@@ -249,12 +249,12 @@ pub(crate) fn retried<T, F: Future<Output = Result<T, Error>>>(
     }
 }
 
-fn is_there(error: &Error) -> bool {
+fn is_node_exists(error: &Error) -> bool {
     matches!(error, Error::Server { code: ErrorCode::NodeExists, .. })
 }
 
 /// Whether a request was rejected only temporarily.
-pub(crate) fn is_passing(error: &Error) -> bool {
+pub(crate) fn is_transient(error: &Error) -> bool {
     match error {
         Error::Busy { .. } => true,
         // The client leaves a server without a quorum as soon as it finds a writable one.

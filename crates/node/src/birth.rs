@@ -1,19 +1,19 @@
-//! The birth of a cluster, and of a server in one (design, 4c).
+//! Bootstrapping a cluster, and joining an existing cluster (design, 4c).
 //!
-//! A server with an empty data directory is *unborn*: it has a node id and nothing else. It introduces itself to the servers of
-//! its configuration until one of these things is known:
+//! A server with an empty data directory is *uninitialized*: it has only a node id. It announces itself to the
+//! configured servers until one of these conditions holds:
 //!
-//! * a server that has a cluster says that this node is a member of it: this server *joins*, with an empty log that the
-//!   leader fills;
-//! * all voters of the configuration are unborn too and are configured with the same voters: the one with the lowest
-//!   server id *founds* the cluster. It alone mints the cluster id, so there cannot be two;
-//! * a majority of them is, and an operator has said with the file [`WORD`] on one of them that the ensemble is new: the
-//!   one with the lowest server id of those that are there founds the cluster, and the others join when they come;
-//! * more than half of them have data of ZooKeeper: the one with the newest founds the cluster with that.
+//! * An initialized server reports that this node is a member of its cluster. This server *joins* with an empty log,
+//!   which the leader fills.
+//! * All configured voters are uninitialized and have the same list of voters. The voter with the lowest server id
+//!   *bootstraps* the cluster. Only that server generates a cluster id, so the id is unique.
+//! * A majority of the voters is uninitialized, and an operator has created the file [`WORD`] on one of them to declare
+//!   the ensemble new. The reachable voter with the lowest server id bootstraps the cluster, and the others join later.
+//! * A majority of the voters has ZooKeeper data. The voter with the newest data bootstraps the cluster from that data.
 //!
-//! Why a majority alone is not enough: `docs/internals/decisions/0011-bootstrap-needs-all-voters.md`. Why it is with data of
-//! ZooKeeper: `docs/internals/decisions/0015-newest-zookeeper-data-bootstraps.md`. While a server is there that has [lost](Past::Lost)
-//! data of Ostler, no cluster is founded.
+//! `docs/internals/decisions/0011-bootstrap-needs-all-voters.md` explains why a majority alone is not enough, and
+//! `docs/internals/decisions/0015-newest-zookeeper-data-bootstraps.md` why it is enough with ZooKeeper data. No cluster
+//! is bootstrapped while any server reports [lost](Past::Lost) Ostler data.
 
 mod nursery;
 mod past;
@@ -31,67 +31,71 @@ use ostler_types::{NodeId, ServerId};
 pub use self::nursery::Nursery;
 pub use self::past::{Age, Past};
 
-/// What the lines of voters begin with where a server introduces itself.
+/// Prefix of each voter's line in an announcement.
 const VOTER: &str = "server.";
-/// And where one does that has had data. Earlier releases see other lines than their own there, and found nothing with it.
+/// Replaces that prefix if the server has had data. Earlier releases treat such lines as a configuration mismatch, and
+/// so do not bootstrap with that server.
 const VOTER_OF_OLD: &str = "voter.";
-/// What stands before a server's own line.
+/// Prefix of the server's own line in an announcement.
 const OWN_LINE: &str = "self=";
-/// The file in dataDir with which an operator says that none of the ensemble's servers has ever had data.
+/// Marker file in dataDir. An operator creates it to declare that no server of the ensemble has ever had data.
 pub const WORD: &str = "new-ensemble";
-/// How that is said to the others, among the `server.N` lines.
+/// Announcement item, next to the `server.N` lines, that reports the marker file to the other servers.
 const NEW: &str = "new";
-/// What stands there before the lowest server id of the voters that a server has heard of, itself included.
+/// Prefix of the announcement item that names the voter which the sender expects to bootstrap the cluster, possibly
+/// itself.
 const FIRST: &str = "first=";
-/// A majority that founds a cluster waits this long for another server to show up.
+/// Time that a majority waits for more servers before it bootstraps a cluster.
 const AWAIT_OTHERS_MS: Millis = 5_000;
-/// A server that has not introduced itself for this long does not answer now: it does so several times a second.
+/// A server counts as unresponsive after this long without an announcement. Servers announce themselves several times a
+/// second.
 const SILENT_MS: Millis = 2_000;
 
-/// How a server came into the world.
+/// The way in which a server became a member of a cluster.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Birth {
-    /// It founds a cluster with these members.
+    /// This server bootstraps a cluster with these members.
     Founded(Identity, BTreeMap<ServerId, Member>),
     Joined(Identity),
 }
 
-/// A server that introduces itself.
+/// The announcement of another server, with the sender's ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub server: ServerId,
-    /// Its disk.
+    /// Node id, which identifies the server's disk.
     pub node: u64,
-    /// `None` while it is unborn.
+    /// `None` while the server is uninitialized.
     pub cluster_id: Option<u64>,
-    /// See [`introduction`].
+    /// Text of the announcement; see [`introduction`].
     pub says: String,
 }
 
-/// What a server that introduces itself is to the one it has reached.
+/// Membership status of a connecting server, as determined by the server that accepts the connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// The server reached belongs to no cluster itself.
+    /// The accepting server is itself uninitialized.
     Unborn,
-    /// A member of the cluster, or one that must be listened to without knowing better.
+    /// A member of the cluster, or presumed to be a member because the accepting server has no membership yet.
     Member,
-    /// Its server id is a member's, but under another node id: it may ask to take that one's place.
+    /// Its server id belongs to a member with a different node id. It may request to replace that member.
     Replaceable {
         /// The member's node id.
         node_id: u64,
     },
     /// Neither its server id nor its node id is known here.
     Unknown,
-    /// It has been in this cluster and is not among its nodes after this entry of the log. If it does not know that
-    /// entry yet, it has been removed.
+    /// It has this cluster's id but is not in the membership as of `index`. If its own log has not reached that entry,
+    /// it has been removed.
     NotMember {
-        /// The last entry that the member has applied.
+        /// Last log index that the accepting server has applied.
         index: u64,
     },
 }
 
 impl Standing {
-    /// What `node`, which says that it is `server`, is to a member with this state. `is_born` says whether it belongs to the cluster.
+    /// Returns the status of `node`, which claims the id `server`, according to `state`. `is_born` is set if the node
+    /// has this cluster's id.
     pub fn of(server: ServerId, node: NodeId, is_born: bool, state: &State) -> Standing {
         let membership = state.membership();
         let is_node = membership.voters.contains(&node) || membership.learners.contains(&node);
@@ -99,23 +103,23 @@ impl Standing {
             return Standing::Member;
         }
         if is_born {
-            // It was a member once, or is one already and this server is behind: it is let in, and consensus judges
-            // whom to listen to.
+            // Either it is a former member or this server is lagging. The connection is accepted, and Raft decides
+            // whether to ignore its messages.
             return Standing::NotMember { index: state.applied_index().0 };
         }
         let member = membership.slot_of(server).and_then(|slot| membership.members.get(&slot));
         match member.and_then(|member| member.node) {
             Some(node) => Standing::Replaceable { node_id: node.0 },
-            // Its first disk: the leader adds it.
+            // This is the server's first disk, so the leader adds the node.
             None => Standing::Unknown,
         }
     }
 }
 
-/// Whether the leader may give a place to the unborn `server`, which says `introduction` of itself.
+/// Whether the leader may admit the uninitialized `server`, given its announcement.
 ///
-/// A take-over assigns a node to every voter. A voter without one was added to a cluster that began with other data, and if it has data of
-/// ZooKeeper, joining would discard that.
+/// A take-over assigns a node to every voter. A voter without a node was added to a cluster that was bootstrapped from
+/// other data, so joining would discard any ZooKeeper data that the voter has.
 pub fn may_join(server: ServerId, introduction: &str, state: &State) -> bool {
     let membership = state.membership();
     let member = membership.slot_of(server).and_then(|slot| membership.members.get(&slot));
@@ -123,12 +127,12 @@ pub fn may_join(server: ServerId, introduction: &str, state: &State) -> bool {
     !(has_zookeeper_data && member.is_some_and(|member| member.node.is_none() && member.spec.votes()))
 }
 
-/// The `server.N` lines of the voters, which empty servers compare with each other's, and `own`, where this server is.
+/// Formats the voters' `server.N` lines, which uninitialized servers compare, followed by this server's own line.
 pub fn members_text(servers: &BTreeMap<ServerId, ServerSpec>, own: &ServerSpec) -> String {
     lines_text(VOTER, servers, own)
 }
 
-/// What a server with this past says of itself before it has heard of others.
+/// Returns a server's initial announcement, before it has received any from other servers.
 pub fn introduction(servers: &BTreeMap<ServerId, ServerSpec>, server: ServerId, past: &Past) -> String {
     let own = &servers[&server];
     match past.item() {
@@ -143,7 +147,7 @@ fn lines_text(voter: &str, servers: &BTreeMap<ServerId, ServerSpec>, own: &Serve
     lines.chain([format!("{OWN_LINE}{own}")]).collect::<Vec<_>>().join(",")
 }
 
-/// Where a server says that it is itself.
+/// Parses the sender's own line from an announcement.
 pub fn own_line(text: &str) -> Option<ServerSpec> {
     ServerSpec::parse(text.split(',').find_map(|line| line.strip_prefix(OWN_LINE))?)
 }

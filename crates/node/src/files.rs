@@ -1,14 +1,14 @@
-//! Small files of text beside the data. Each is there as a whole or not at all.
+//! Small text files in the data directories. Writes are atomic.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use ostler_storage::{Disk, DiskError, OpenMode};
 
-/// No file of Ostler's that is read here is longer. What follows is somebody else's.
+/// Read limit. Ostler's own files are never longer, so further bytes are ignored.
 const MOST_BYTES: usize = 64 << 10;
 
-/// The content of a file, if there is one.
+/// Reads a file. Returns `None` if it does not exist.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<String>, DiskError> {
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -24,7 +24,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<String>, DiskE
     Ok(Some(String::from_utf8_lossy(&bytes[..length]).into_owned()))
 }
 
-/// Writes a file durably, and replaces the one that is there.
+/// Writes a file atomically and durably, replacing any existing file.
 pub(crate) fn write(disk: &dyn Disk, path: &Path, text: &str) -> Result<(), DiskError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
@@ -43,7 +43,7 @@ pub(crate) fn write(disk: &dyn Disk, path: &Path, text: &str) -> Result<(), Disk
     sync_parent(disk, path)
 }
 
-/// Removes a file durably, if it is there.
+/// Removes a file durably, if it exists.
 pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     match disk.remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -52,7 +52,7 @@ pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     }
 }
 
-/// Removes a directory with everything in it, if it is there.
+/// Removes a directory recursively, if it exists.
 pub(crate) fn remove_dir_all(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
     match disk.remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(refused("remove", dir)(error)),
@@ -60,7 +60,7 @@ pub(crate) fn remove_dir_all(disk: &dyn Disk, dir: &Path) -> Result<(), DiskErro
     }
 }
 
-/// The names in a directory; none if it is not there.
+/// Lists the names in a directory. A missing directory counts as empty.
 pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, DiskError> {
     match disk.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -68,13 +68,13 @@ pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, DiskError
     }
 }
 
-/// Makes the name of a file or directory durable.
+/// Syncs the parent directory, which makes the directory entry of `path` durable.
 pub(crate) fn sync_parent(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     let dir = path.parent().unwrap_or(path);
     disk.sync_dir(dir).map_err(refused("sync", dir))
 }
 
-/// Makes an error of what the system refuses.
+/// Returns a function that adds the operation and the path to an I/O error.
 pub(crate) fn refused<'p>(op: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> DiskError + use<'p> {
     move |source| DiskError { op, path: path.to_owned(), source }
 }

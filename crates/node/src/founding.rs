@@ -1,4 +1,4 @@
-//! What a new ensemble begins with.
+//! The initial state of a new ensemble.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use ostler_types::ServerId;
 
 use crate::DataError;
 
-/// The state of an ensemble that has nothing but its members.
+/// Returns the state of a new ensemble, which contains only its membership.
 pub fn founded(members: BTreeMap<ServerId, Member>, hash_seed: u64, wall_ms: i64) -> State {
     let voters = members.values().filter(|member| member.spec.votes());
     let voters = voters.filter_map(|member| member.node).collect();
     State::founded(hash_seed, members, voters, wall_ms)
 }
 
-/// Makes data that begins with `state`, whatever index that is at: a snapshot, and a log without entries.
+/// Initializes a data directory with a snapshot of `state`, at any index, and an empty log.
 ///
 /// # Errors
-/// There is other data, or it cannot be written.
+/// Fails if the directory contains other data or a write fails.
 pub fn write_founding(
     data_dir: &DataDir,
     identity: Identity,
@@ -34,7 +34,7 @@ pub fn write_founding(
         term: state.applied_term().0,
         zxid: state.last_zxid().0,
         created_ms,
-        // The log goes on from it as from one that came from elsewhere.
+        // The log continues from this snapshot as it does from a received snapshot.
         origin: Origin::Received,
         conf_state: Vec::new(),
     };
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
     use crate::Recovered;
 
-    /// Writes the state, and reads it as a start does.
+    /// Writes the state and recovers it as at startup.
     fn through_disk(state: &mut State) -> State {
         let data_dir = DataDir::open(Arc::new(SimDisk::new(1)), Path::new("/d"), Path::new("/d")).unwrap();
         let options = LogOptions::with_segment_bytes(4096);
@@ -94,7 +94,7 @@ mod tests {
     fn a_state_that_is_written_keeps_no_old_records_afterwards() {
         let [mut state, mut twin] = [(); 2].map(|()| founded(BTreeMap::new(), 7, 1));
         through_disk(&mut state);
-        // The first walk of one state is like that of the other.
+        // Both states are on their first walk, so their walks are interchangeable.
         let mut walk = twin.begin_snapshot_walk();
         assert_eq!(state.walk_slice(&mut walk, 0, &mut Vec::new()), Progress::Ended);
     }

@@ -1,8 +1,9 @@
-//! A server's directories: what a start finds there, and how the life of a member begins in them.
+//! Startup of an ensemble member: inspects the data directories, and initializes them after a bootstrap or join.
 //!
-//! The file `unborn` says that a directory belongs to nobody yet, and has the node id with which its server introduces itself. It
-//! is removed when everything else is durable, and what lies beside it before that was never used. So whatever happens during a
-//! [birth](crate::Nursery), a crash included, leaves the server unborn with the same node id.
+//! The marker file `unborn` shows that a directory is uninitialized, and holds the node id that the server announces.
+//! It is removed once everything else is durable; until then, no other file in the directory has been used. Any failure
+//! during [bootstrap](crate::Nursery), including a crash, therefore leaves the server uninitialized with the same node
+//! id.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,81 +16,84 @@ use ostler_tree::State;
 use crate::files;
 use crate::{DataError, LostData, Past, SetAside, WORD, write_founding};
 
-/// The file that says that a directory belongs to nobody yet.
+/// Marker file of an uninitialized directory.
 const UNBORN: &str = "unborn";
-/// The file beside the snapshots that has the secret on which the servers agreed. It goes with the data of its disk.
+/// File in the snapshot directory that holds the servers' shared secret. It is removed or set aside together with the
+/// data.
 pub const SECRET_FILE: &str = "quorum-secret";
 
-/// Where a server has its data, and how its log is made.
+/// A server's data directories and log options.
 #[derive(Clone)]
 pub struct Home {
     pub disk: Arc<dyn Disk>,
     pub data_dir: PathBuf,
-    /// Often the same.
+    /// Often the same as `data_dir`.
     pub data_log_dir: PathBuf,
     pub log: LogOptions,
 }
 
-/// The server whose home it is: what it does itself, in the order that [`Home`] decides.
+/// The server-specific steps of startup. [`Home`] calls them in the correct order.
 pub trait Host {
-    /// What it reads at a start.
+    /// The data that the server loads at startup.
     type Data;
     type Error: From<DataError>;
 
-    /// A random number that is not 0.
+    /// Returns a random non-zero number.
     fn random_id(&mut self) -> u64;
 
-    /// The time, in milliseconds since 1970, and as in `20261220T021000Z`.
+    /// Returns the current time, both in milliseconds since 1970 and formatted like `20261220T021000Z`.
     fn now(&mut self) -> (u64, String);
 
-    /// Takes the directories. Data of ZooKeeper there is an error, unless `is_lost` says that there was data of Ostler.
+    /// Opens and locks the directories. ZooKeeper data in them is an error unless `is_lost` is set, which means that
+    /// the server has had Ostler data.
     fn open(&mut self, home: &Home, is_lost: bool) -> Result<DataDir, Self::Error> {
         let opened = if is_lost { home.open_beside_zookeeper() } else { home.open() };
         Ok(opened.map_err(DataError::from)?)
     }
 
-    /// What a server has had whose own directories are empty.
+    /// Returns the prior data of a server whose Ostler directories are empty.
     fn past(&mut self) -> Result<Past, Self::Error> {
         Ok(Past::New)
     }
 
-    /// Makes sure that it may go on from the data that is there.
+    /// Checks that the server may start from the existing data.
     fn may_go_on(&mut self) -> Result<(), Self::Error> {
         Ok(())
     }
 
-    /// Checks and reads the data, or begins new data with this identity.
+    /// Verifies and loads the data, or creates new data with the identity `fresh`.
     fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Self::Data, Self::Error>;
 
-    /// What is wrong with data that can never be used again; see [`Home::fault`].
+    /// Returns the reason if `error` means that the data is permanently unusable; see [`Home::fault`].
     fn fault(&mut self, error: &Self::Error) -> Option<String>;
 
-    /// Old data of one directory was set aside. The new data will be in `snapshot_dir`.
+    /// Called after the old data of one directory was set aside. The new data will be in `snapshot_dir`.
     fn has_set_aside(&mut self, _aside: SetAside, _snapshot_dir: &Path) {}
 }
 
-/// What a member has to go on from.
+/// Result of inspecting the data directories at startup.
 pub enum Start<D> {
     Data(D),
     Unborn(Unborn),
 }
 
-/// A server that belongs to no cluster, or cannot go on in it with what it has.
+/// A server that belongs to no cluster, or whose data is unusable.
 pub struct Unborn {
     pub node: u64,
     pub past: Past,
     pub place: Place,
 }
 
-/// Where the data of its new life is to be.
+/// State of the directories that will hold the new data.
 pub enum Place {
     Empty(DataDir),
-    /// The old data is still there. Nothing is held where an import was interrupted, so that it can be made again.
+    /// The old data is still in place. `None` after an interrupted import: no lock is held, so that the import can be
+    /// repeated.
     Taken(Option<DataDir>),
 }
 
 impl Home {
-    /// Takes the directories.
+    /// Opens and locks the directories.
     ///
     /// # Errors
     /// See [`DataDirError`].
@@ -97,7 +101,7 @@ impl Home {
         DataDir::open(self.disk.clone(), &self.data_dir, &self.data_log_dir)
     }
 
-    /// As [`open`](Self::open), when it is known what becomes of ZooKeeper's data there.
+    /// Like [`open`](Self::open), but accepts ZooKeeper data in the directories.
     ///
     /// # Errors
     /// See [`DataDirError`].
@@ -105,10 +109,10 @@ impl Home {
         DataDir::open_beside_zookeeper(self.disk.clone(), &self.data_dir, &self.data_log_dir)
     }
 
-    /// Looks what a member has to go on from: data, or a reason to be born (again).
+    /// Loads the member's data, or determines that the server must bootstrap, join or rejoin a cluster.
     ///
     /// # Errors
-    /// The cause may pass, or needs a person.
+    /// Fails if the cause may be transient or requires an operator.
     pub fn start<H: Host>(&self, host: &mut H) -> Result<Start<H::Data>, H::Error> {
         let mut lost = self.lost(host)?;
         let data_dir = match host.open(self, lost.is_some()) {
@@ -120,7 +124,7 @@ impl Home {
         if node.is_none()
             && lost.as_ref().is_some_and(|lost| identity.is_some_and(|data| data.node_id == lost.node))
         {
-            // Its new data was complete, and nobody has heard of the node yet as a member with data.
+            // The new data is complete, and the node has not yet acted as a member with data.
             self.forget_loss()?;
             lost = None;
         }
@@ -156,7 +160,7 @@ impl Home {
         Ok(LostData::find(&*self.disk, &self.data_dir, &mut || host.random_id())?)
     }
 
-    /// Marks the data as lost, if the error says that it is.
+    /// Marks the data as lost if the error is permanent, and otherwise returns the error.
     fn lose<H: Host>(&self, host: &mut H, error: H::Error) -> Result<LostData, H::Error> {
         let Some(why) = host.fault(&error) else { return Err(error) };
         Ok(self.mark(host, false, &why)?)
@@ -166,15 +170,16 @@ impl Home {
         Ok(LostData::mark(&*self.disk, &self.data_dir, (is_void, why), &mut || host.random_id())?)
     }
 
-    /// The server has data to go on from.
+    /// Removes the lost-data marker once the server has usable data.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn forget_loss(&self) -> Result<(), DataError> {
         Ok(LostData::forget(&*self.disk, &self.data_dir)?)
     }
 
-    /// Begins a birth, with the node that others may have heard of if there was data.
+    /// Marks the directory as uninitialized. After a data loss, reuses the node id that may already have been
+    /// announced.
     fn begin_again<H: Host>(&self, host: &mut H, data_dir: &DataDir, past: &Past) -> Result<u64, DataError> {
         let lost = if matches!(past, Past::Lost(_)) { self.lost(host)? } else { None };
         let node = lost.map_or_else(|| host.random_id(), |lost| lost.node);
@@ -182,17 +187,17 @@ impl Home {
         Ok(node)
     }
 
-    /// The node of a server that is still to be born here, with nothing beside it. A standalone server may have run here
-    /// since: its data counts, and there is nobody to be born.
+    /// Returns the node id of an uninitialized directory and removes the leftovers of an interrupted bootstrap. If a
+    /// standalone server has written data there in the meantime, keeps that data and returns `None`.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn unborn_node(&self, data_dir: &DataDir) -> Result<Option<u64>, DataError> {
         let text = files::read(&*self.disk, &data_dir.snapshot_dir().join(UNBORN))?;
-        // If it was not written whole, nobody has heard of it.
+        // A partially written node id was never announced.
         let node = text.and_then(|text| u64::from_str_radix(text.trim(), 16).ok()).filter(|&node| node != 0);
         let Some(node) = node else { return Ok(None) };
-        // Version 0.1 went on under the identity that the birth had left.
+        // Version 0.1 continued under the identity left by the interrupted bootstrap.
         let is_used = match data_dir.identity()? {
             Some(identity) => identity.node_id != node || self.has_history(data_dir)?,
             None => false,
@@ -205,7 +210,7 @@ impl Home {
         Ok(Some(node))
     }
 
-    /// Whether the log has more than the beginning of a cluster. One that cannot be understood has not.
+    /// Whether the log extends beyond a cluster's first entry. Returns `false` for a corrupt log.
     fn has_history(&self, data_dir: &DataDir) -> Result<bool, DataError> {
         match data_dir.recover(ExpectIdentity::Existing, self.log) {
             Ok(data) => Ok(data.recovered.last_index > 1),
@@ -214,7 +219,7 @@ impl Home {
         }
     }
 
-    /// Removes what an interrupted birth has left, except the node id.
+    /// Removes the files left by an interrupted bootstrap, except the marker with the node id.
     fn clear(&self, directories: [&Path; 2]) -> Result<(), DiskError> {
         for directory in directories {
             let is_left = |name: &String| {
@@ -228,28 +233,28 @@ impl Home {
         Ok(())
     }
 
-    /// Makes a directory that of an unborn server with this node id.
+    /// Marks a directory as uninitialized and records the node id.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn begin_birth(&self, data_dir: &DataDir, node: u64) -> Result<(), DataError> {
         let file = data_dir.snapshot_dir().join(UNBORN);
         Ok(files::write(&*self.disk, &file, &format!("{node:016x}\n"))?)
     }
 
-    /// The server is born: everything it needs is durable.
+    /// Removes the uninitialized marker. All other data must already be durable.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn end_birth(&self, snapshot_dir: &Path) -> Result<(), DataError> {
         Ok(files::remove(&*self.disk, &snapshot_dir.join(UNBORN))?)
     }
 
-    /// Begins the life of a node that has founded a cluster, with `state`, or that is a member by now. A crash at any moment leaves
-    /// the server unborn with the same node, or born.
+    /// Creates the data of a node that has bootstrapped a cluster (with `state`) or joined one. A crash at any point
+    /// leaves the server either initialized, or uninitialized with the same node id.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn begin_life<H: Host>(
         &self,
         host: &mut H,
@@ -262,16 +267,17 @@ impl Home {
         if let Some(mut state) = state {
             write_founding(&data_dir, identity, &mut state, self.log, host.now().0)?;
         }
-        // Everything is durable before the file that says it is not: a crash in between begins again with this node.
+        // The data is durable before the marker is removed. After a crash in between, bootstrap restarts with the same
+        // node id.
         let data = host.read(data_dir, identity)?;
         self.end_birth(&snapshot_dir)?;
-        // Not earlier: a birth that begins again still needs them.
+        // These markers are removed last, because a restarted bootstrap still needs them.
         self.withdraw_word()?;
         self.forget_loss()?;
         Ok(data)
     }
 
-    /// Makes room for the data of a node that is a member by now.
+    /// Sets any old data aside and returns an empty directory for a node that has become a member.
     fn make_room<H: Host>(
         &self,
         host: &mut H,
@@ -282,7 +288,7 @@ impl Home {
             Place::Taken(held) => held,
         };
         let why = if let Past::Lost(why) = &past { why } else { "" };
-        // From here on the next start uses nothing of it, however much is still in its place.
+        // From here on, a restart ignores the old data, even if some of it is still in place.
         self.mark(host, true, why)?;
         drop(held);
         let aside = self.set_aside(why, &host.now().1).map_err(DataError::from)?;
@@ -294,21 +300,22 @@ impl Home {
         Ok(data_dir)
     }
 
-    /// Whether an operator has said that none of the ensemble's servers has ever had data.
+    /// Whether the marker file [`WORD`] exists, which declares that no server of the ensemble has ever had data.
     pub fn has_word(&self) -> bool {
         files::list(&*self.disk, &self.data_dir).is_ok_and(|names| names.iter().any(|name| name == WORD))
     }
 
-    /// The operator's word counts for one founding: a disk that is lost later must not be taken for a new server's.
+    /// Removes the marker file [`WORD`]. It is valid for one bootstrap only, so that a server that later loses its disk
+    /// is not mistaken for a new server.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn withdraw_word(&self) -> Result<(), DataError> {
         Ok(files::remove(&*self.disk, &self.data_dir.join(WORD))?)
     }
 }
 
-/// A server that cannot use its data, which is still there.
+/// Returns the state of a server whose unusable data is still in place.
 fn again(lost: LostData, held: Option<DataDir>) -> Unborn {
     let LostData { node, why, .. } = lost;
     Unborn { node, past: Past::Lost(why), place: Place::Taken(held) }
@@ -392,7 +399,7 @@ mod tests {
             data
         }
 
-        /// Founds a cluster with its node, or joins it.
+        /// Bootstraps a cluster with this node, or joins one.
         fn begin_life(&mut self, unborn: Unborn, founds: bool) -> Result<Recovered, DataError> {
             let identity = Identity { cluster_id: 9, node_id: unborn.node };
             let state = founds.then(|| Box::new(founded(BTreeMap::new(), 7, 1)));
@@ -408,13 +415,13 @@ mod tests {
             }
         }
 
-        /// Damages the first of those entries, or mends it again.
+        /// Corrupts the first of those entries. A second call repairs it.
         fn flip_bit(&self, disk: &SimDisk) {
             let segment = self.home.data_log_dir.join(SUBDIRECTORY).join("0000000000000001.wal");
             disk.damage(&segment, |bytes| bytes[600] ^= 1);
         }
 
-        /// Data of another life, which must not be used.
+        /// Leaves data of a previous node, which must not be used.
         fn lose_data(&mut self) {
             drop(self.read(self.home.open().unwrap(), OLD).unwrap());
             let home = self.home.clone();
@@ -598,7 +605,7 @@ mod tests {
         }
     }
 
-    /// A server whose birth was interrupted, and which has so many entries under the identity that this has left.
+    /// Returns a server with an interrupted bootstrap and `entries` entries written under the leftover identity.
     fn interrupted(disk: &SimDisk, entries: u64) -> Server {
         let mut server = server(disk, "/data", 100);
         let identity = Identity { cluster_id: 9, node_id: server.unborn().node };
@@ -673,7 +680,7 @@ mod tests {
         assert!(server.home.has_word());
         server.begin_life(unborn, true).unwrap();
         assert!(!server.home.has_word());
-        // Said again where it is of no use, it must not wait for the day on which the data is gone.
+        // A marker created on an initialized server must be removed, or it would take effect after a later data loss.
         say();
         server.data();
         assert!(!server.home.has_word());

@@ -1,17 +1,17 @@
-//! What a server does with its data, in the one order that is safe: who begins an ensemble, what a start goes on from, and what is
-//! durable before anybody hears of it. The server runs it on threads, and the simulator in virtual time, so a mistake shows there
-//! too. Nothing here has a clock, a thread or a socket, and all files are behind [`Disk`](ostler_storage::Disk).
+//! The data lifecycle of a server: bootstrap, recovery at startup, and the ordering of durable writes before messages.
+//! The server runs this code on threads and the simulator runs it in virtual time, so simulation covers it. The crate
+//! has no clocks, threads or sockets, and accesses files only through [`Disk`](ostler_storage::Disk).
 //!
-//! From a start to a stop:
+//! The main types, from startup to shutdown:
 //!
-//! * [`Home`] is where the data is. [`Home::start`] says what there is to go on from, and [`LostData`] what becomes of data that is
-//!   damaged or old.
-//! * [`Nursery`] knows whether a server without data founds an ensemble or joins one; [`Home::begin_life`] makes its data then.
-//! * [`Recovered`] is what a start reads: the newest usable snapshot, and the log after it.
-//! * [`CoreTurns`] says in which order a core is told of events and time, and when.
-//! * [`Rounds`] has what the core wants durable, and the frames that must wait for it.
-//! * [`SnapshotInProgress`] writes a snapshot while the state goes on.
-//! * [`Rejoin`] knows when a running member must give its data up.
+//! * [`Home`] locates the data, and [`Home::start`] inspects it. [`LostData`] handles corrupt or stale data.
+//! * [`Nursery`] decides whether a server without data bootstraps an ensemble or joins one. [`Home::begin_life`] then
+//!   creates its data.
+//! * [`Recovered`] holds the newest usable snapshot and the log after it.
+//! * [`CoreTurns`] schedules the events and ticks of the core.
+//! * [`Rounds`] queues the core's log writes, and the frames that must wait for them.
+//! * [`SnapshotInProgress`] writes a snapshot while the state continues to change.
+//! * [`Rejoin`] decides when a running member must discard its data and rejoin.
 
 mod birth;
 mod files;

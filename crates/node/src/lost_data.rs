@@ -1,14 +1,17 @@
-//! Data that a member of an ensemble cannot go on from: it is damaged, or older than what the server had acknowledged.
+//! Handling of a member's unusable data: either corrupt, or older than the writes that the server has acknowledged.
 //!
-//! The server takes everything from the others, under a new node id, like one with an empty disk. Two rules keep that safe:
+//! The server resynchronizes from the other servers under a new node id, as if its disk were empty. Two rules make this
+//! safe:
 //!
-//! * A mark beside the data says that there was some. It is durable before anybody hears of the new node, and goes when the
-//!   new data is complete. So the server never passes for a new one, and no empty ensemble begins with it.
-//! * The data stays in its place until the ensemble has made the new node a member. That takes a leader, and so more than
-//!   half of the voters without this one: they have every acknowledged write. Only then is the data set aside.
+//! * A marker file records that the server had data. It is durable before the new node id is announced, and is removed
+//!   when the new data is complete. The server is therefore never mistaken for a new server, and never helps to
+//!   bootstrap an empty ensemble.
+//! * The old data is set aside only after the ensemble has made the new node a member. That requires a leader, and
+//!   hence a majority of the voters without this server, and such a majority has every acknowledged write.
 //!
-//! Nobody has acted as the node of a mark while the mark is there. The mark says first that the old data is *void*: after a
-//! crash at any later step, the next start uses none of it and goes on with what is missing.
+//! The node id in the marker is not used as a member while the marker exists. Before any data is moved, the marker
+//! declares the old data *void*: after a crash at any later step, the server ignores that data and completes the
+//! remaining steps.
 
 use std::path::{Path, PathBuf};
 
@@ -19,29 +22,29 @@ use ostler_storage::{
 use crate::files::{self, refused};
 use crate::{DataError, Home};
 
-/// The mark, in dataDir.
+/// Name of the marker file in dataDir.
 const MARK: &str = "ostler.lost";
-/// What the names of directories begin with that hold data set aside.
+/// Name prefix of the directories that hold data that was set aside.
 const ASIDE: &str = "ostler.damaged-";
-/// In such a directory: what was wrong.
+/// File in such a directory that records why the data was set aside.
 const REASON: &str = "reason";
 
-/// What the mark says.
+/// Contents of the lost-data marker file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostData {
-    /// The node as which the server comes back.
+    /// Node id under which the server rejoins.
     pub node: u64,
     /// Whether the data must not be used, even if it can be read.
     pub is_void: bool,
-    /// What happened, as a sentence without a full stop.
+    /// The cause, as a sentence without a full stop.
     pub why: String,
 }
 
 impl LostData {
-    /// Reads the mark in dataDir, if there is one. `random_id` draws ids that are not 0.
+    /// Reads the marker in dataDir, if it exists. `random_id` generates non-zero ids.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn find(
         disk: &dyn Disk,
         data_dir: &Path,
@@ -52,20 +55,20 @@ impl LostData {
         if let Some(lost) = LostData::parse(&text) {
             return Ok(Some(lost));
         }
-        // Its presence is what counts. Written again, it has a node that stays.
+        // A corrupt marker still counts. Rewrite it so that its node id is stable.
         let why = format!("{} says so, and is damaged itself", path.display());
         LostData { node: random_id(), is_void: true, why }.write(disk, data_dir).map(Some)
     }
 
     pub fn is_marked(disk: &dyn Disk, data_dir: &Path) -> bool {
-        // What cannot be looked at may be there.
+        // If the directory cannot be listed, assume that the marker exists.
         files::list(disk, data_dir).map_or(true, |names| names.iter().any(|name| name == MARK))
     }
 
-    /// Writes the mark. The node of an earlier one stays, because the ensemble may have made it a member already.
+    /// Writes the marker. Keeps the node id of an existing marker, because that node may already be a member.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn mark(
         disk: &dyn Disk,
         data_dir: &Path,
@@ -82,10 +85,10 @@ impl LostData {
         Ok(self)
     }
 
-    /// The server has data to go on from.
+    /// Removes the marker once the server has usable data.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// Fails on an I/O error.
     pub fn forget(disk: &dyn Disk, data_dir: &Path) -> Result<(), DiskError> {
         files::remove(disk, &data_dir.join(MARK))
     }
@@ -111,32 +114,33 @@ impl LostData {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetAside {
     pub dir: PathBuf,
-    /// Whether there was room to keep it. Otherwise only small files are left, which tell what was there.
+    /// Whether there was enough disk space to keep the data. Otherwise only the small metadata files remain.
     pub is_kept: bool,
 }
 
 impl SetAside {
-    /// Where data was last set aside.
+    /// Returns the directory of the data most recently set aside.
     ///
     /// # Errors
-    /// dataDir cannot be read.
+    /// Fails if dataDir cannot be read.
     pub fn last(disk: &dyn Disk, data_dir: &Path) -> Result<Option<PathBuf>, DiskError> {
         Ok(all_aside(disk, data_dir)?.pop())
     }
 
-    /// When data was set aside in a directory of this name, as in `20261220T021000Z`.
+    /// Returns the timestamp in the name of such a directory, like `20261220T021000Z`.
     pub fn stamp(dir: &Path) -> Option<&str> {
         dir.file_name()?.to_str()?.strip_prefix(ASIDE).filter(|text| is_stamp(text))
     }
 }
 
 impl Home {
-    /// What is wrong with data that can never be used again, without a remedy: the server has one itself. `None` if the cause may
-    /// pass, or needs a person: a disk that is not mounted, files of two servers mixed, or of a later release.
+    /// Returns the reason if `error` means that the data is permanently unusable. The remedy is stripped, because the
+    /// server recovers by itself. Returns `None` if the cause may be transient or requires an operator: an unmounted
+    /// disk, a mix of two servers' files, or files of a later release.
     pub fn fault(&self, error: &DataError) -> Option<String> {
         let is_damage = |error: &OpenError| match error {
             OpenError::Damage(_) | OpenError::MissingSegment { .. } | OpenError::Gap { .. } => true,
-            // Where it has a disk of its own, that may not be mounted.
+            // A separate log disk may just not be mounted.
             OpenError::NoLog { .. } => self.data_dir == self.data_log_dir,
             OpenError::Disk(_)
             | OpenError::WrongIdentity { .. }
@@ -161,14 +165,14 @@ impl Home {
         is_lost.then(|| text.trim_end_matches(['.', ' ']).to_owned())
     }
 
-    /// Moves the data out of the way, that of dataDir last. Of earlier data that was set aside nothing stays, and of this only
-    /// what leaves room for as much again. `stamp` is the time, as in `20261220T021000Z`.
+    /// Moves the data aside, dataDir last, and deletes any data set aside earlier. The moved data is kept only if the
+    /// disk has space for a second copy. `stamp` is the current time, like `20261220T021000Z`.
     pub(crate) fn set_aside(&self, why: &str, stamp: &str) -> Result<Vec<SetAside>, DiskError> {
         let disk = &*self.disk;
         let mut aside = Vec::new();
         for dir in [&self.data_log_dir, &self.data_dir] {
             let current = dir.join(SUBDIRECTORY);
-            // An interrupted start leaves nothing but a lock.
+            // An interrupted startup leaves only a lock file.
             if files::list(disk, &current)?.iter().all(|name| name == "lock") {
                 files::remove_dir_all(disk, &current)?;
                 continue;
@@ -179,7 +183,7 @@ impl Home {
             let to = dir.join(format!("{ASIDE}{stamp}"));
             disk.rename(&current, &to).map_err(refused("set aside", &current))?;
             files::sync_parent(disk, &to)?;
-            // The log has it too.
+            // Best effort: the reason is also logged.
             let _ = files::write(disk, &to.join(REASON), &format!("{why}\n"));
             let is_kept = self.has_room_beside(&to)?;
             if !is_kept {
@@ -190,7 +194,7 @@ impl Home {
         Ok(aside)
     }
 
-    /// Whether the disk has room for as much as is in `dir`, and for a log besides.
+    /// Whether the disk has space for a second copy of `dir` plus two log segments.
     fn has_room_beside(&self, dir: &Path) -> Result<bool, DiskError> {
         let length =
             |name: String| self.disk.open(&dir.join(name), OpenMode::Read).and_then(|file| file.len());
@@ -200,21 +204,21 @@ impl Home {
     }
 }
 
-/// The oldest first.
+/// Lists the directories of data that was set aside, oldest first.
 fn all_aside(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
-    // What else is called like that is not ours to remove.
+    // Directories with a similar name were not created by Ostler and must not be removed.
     let is_ours = |name: &String| name.strip_prefix(ASIDE).is_some_and(is_stamp);
     Ok(files::list(disk, dir)?.into_iter().filter(is_ours).map(|name| dir.join(name)).collect())
 }
 
-/// Whether a text is a time as in `20261220T021000Z`.
+/// Whether `text` is a timestamp like `20261220T021000Z`.
 fn is_stamp(text: &str) -> bool {
     let digits = |part: &str, length| part.len() == length && part.bytes().all(|byte| byte.is_ascii_digit());
     let parts = text.strip_suffix('Z').and_then(|text| text.split_once('T'));
     parts.is_some_and(|(date, time)| digits(date, 8) && digits(time, 6))
 }
 
-/// Leaves only small files, which tell what was there.
+/// Removes the large files and keeps the small metadata files.
 fn remove_data(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
     let is_large = |name: &String| [".wal", ".snap", ".free", ".tmp"].iter().any(|kind| name.ends_with(kind));
     for path in files::list(disk, dir)?.into_iter().filter(is_large).map(|name| dir.join(name)) {
@@ -292,7 +296,7 @@ mod tests {
         assert_eq!(SetAside::last(&disk, data).unwrap().as_ref(), Some(&aside.dir));
         assert_eq!(SetAside::stamp(&aside.dir), Some("20261220T021000Z"));
 
-        // A crash came after this, and the next start has locked new directories.
+        // Simulates a crash at this point, after which the restart has locked new directories.
         disk.create_dir_all(&data.join(SUBDIRECTORY)).unwrap();
         files::write(&disk, &data.join(SUBDIRECTORY).join("lock"), "pid 1\n").unwrap();
         assert_eq!(home.set_aside("again", "20261220T021001Z").unwrap(), []);

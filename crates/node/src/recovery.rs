@@ -1,4 +1,4 @@
-//! What a start reads: the newest usable snapshot, then the log after it.
+//! Recovery at startup: loads the newest usable snapshot, then the log after it.
 
 use std::path::PathBuf;
 
@@ -16,20 +16,19 @@ use ostler_types::{LogIndex, NodeId, ServerId, Term};
 
 use crate::snapshots;
 
-/// Why a server cannot go on from its data. Nothing in it was changed.
+/// An error that prevents a server from starting with its data. The data is left unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum DataError {
-    /// It is in use, or holds foreign files.
+    /// The directory is in use or contains foreign files.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// Log or snapshots are damaged or do not fit together.
+    /// The log or the snapshots are corrupt or do not match.
     #[error(transparent)]
     Damaged(#[from] RecoverError),
-    /// The snapshot passed its checksums but cannot be understood.
+    /// The snapshot has valid checksums but cannot be decoded.
     #[error("{}: {source}", file.display())]
     Snapshot {
         file: PathBuf,
-        /// What is wrong.
         source: RestoreError,
     },
     /// The snapshot could not be read.
@@ -38,10 +37,10 @@ pub enum DataError {
     /// The disk could not be read or written.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Log and state contradict each other although each is intact.
+    /// The log and the state are both intact but contradict each other.
     #[error("{0}; restore dataDir and dataLogDir from the same moment")]
     Inconsistent(String),
-    /// The data directory is another member's, or a copy of it.
+    /// The data directory belongs to another member, or is a copy of that member's.
     #[error(
         "the data directory belongs to server {owner}, but myid is {server}: either it is a copy, or myid or the volume is wrong \
          and must be corrected"
@@ -49,7 +48,7 @@ pub enum DataError {
     OtherServer { owner: ServerId, server: ServerId },
 }
 
-/// Everything that a start has read.
+/// State recovered from the log and snapshots at startup.
 pub struct Recovered {
     /// Holds the directories' locks.
     pub data_dir: DataDir,
@@ -58,15 +57,16 @@ pub struct Recovered {
     pub log: Log,
     pub log_tail: LogTail,
     pub snapshots: SnapshotStore,
-    /// The snapshot the state was restored from, which others can be offered.
+    /// The snapshot from which the state was restored. It can be offered to other servers.
     pub snapshot: Option<SnapshotInfo>,
 }
 
 impl Recovered {
-    /// Reads what [`DataDir::recover`] has found good. `tell` hears how many of the snapshot's uncompressed bytes are read.
+    /// Loads the data that [`DataDir::recover`] has verified. `tell` receives the number of uncompressed snapshot bytes
+    /// read so far.
     ///
     /// # Errors
-    /// The files cannot be read, or contradict each other.
+    /// Fails if the files are unreadable or inconsistent.
     pub fn read(
         data_dir: DataDir,
         data: RecoveredData,
@@ -91,10 +91,10 @@ impl Recovered {
         Ok(Recovered { data_dir, identity: recovered.identity, state, log, log_tail, snapshots, snapshot })
     }
 
-    /// Whether the data is that of a cluster with other servers, now or by what is still to be applied.
+    /// Whether the cluster has other nodes, taking unapplied membership entries into account.
     ///
     /// # Errors
-    /// The log has an entry that makes no sense.
+    /// Fails if the log contains an invalid entry.
     pub fn has_others(&self) -> Result<bool, DataError> {
         let Nodes { voters, learners } = nodes(&self.state);
         let mut nodes: Vec<NodeId> = voters.into_iter().chain(learners).collect();
@@ -107,7 +107,7 @@ impl Recovered {
         Ok(nodes.iter().any(|&node| node != NodeId(self.identity.node_id)))
     }
 
-    /// Checks that the data is not that of another member. Two processes with one node id would vote twice.
+    /// Checks that the data does not belong to another member. Two processes with the same node id would vote twice.
     ///
     /// # Errors
     /// The membership assigns this disk's node id to another server than `server`, or the log has an invalid entry.
@@ -141,8 +141,9 @@ impl Recovered {
         tail.entries.last().map_or(tail.snapshot, |entry| (entry.index.0, entry.term.0))
     }
 
-    /// Voters and learners at the snapshot. A state without members is that of a server alone, whose own node decides; or, before
-    /// anything has come from the leader, that of one that has just joined, if it is configured with others.
+    /// Returns the voters and learners as of the snapshot. A state without members belongs to a standalone server,
+    /// whose own node is the only voter. The exception is a server that is configured with peers and has no data yet:
+    /// it has just joined.
     pub fn membership(&self, is_configured_with_others: bool) -> Nodes {
         let nodes = nodes(&self.state);
         let is_new = self.log_tail.snapshot.0 == 0 && self.log_tail.entries.is_empty();
@@ -161,10 +162,10 @@ fn nodes(state: &State) -> Nodes {
     }
 }
 
-/// Consensus, as it goes on from what was recovered.
+/// Creates the replicator from the recovered log.
 ///
 /// # Errors
-/// The log contradicts itself.
+/// Fails if the log is inconsistent.
 pub fn replicator(
     settings: Settings,
     log_tail: LogTail,
@@ -179,10 +180,10 @@ pub fn replicator(
     Ok(replicator)
 }
 
-/// Restores the state of a snapshot. `tell` hears how many of its uncompressed bytes are read.
+/// Restores the state from a snapshot. `tell` receives the number of uncompressed bytes read so far.
 ///
 /// # Errors
-/// It cannot be read, or is not what it says.
+/// Fails if the snapshot is unreadable or does not match its header.
 pub fn restore(
     mut reader: SnapshotReader,
     info: &SnapshotInfo,
@@ -213,10 +214,10 @@ pub fn restore(
     Ok(state)
 }
 
-/// Entries of the disk, as consensus has them.
+/// Converts storage entries to replication entries.
 ///
 /// # Errors
-/// One is of a kind that does not exist.
+/// Fails if an entry has an unknown kind.
 pub fn log_entries(entries: Vec<Entry>) -> Result<Vec<LogEntry>, DataError> {
     let entry = |entry: Entry| {
         let kind = EntryKind::from_code(entry.kind)
@@ -296,7 +297,7 @@ mod tests {
         );
     }
 
-    /// A server that has founded a cluster with these others.
+    /// Returns a server that has bootstrapped a cluster with the servers `others`.
     fn founder(disk: &SimDisk, others: &[u8]) -> Recovered {
         let spec = ServerSpec::parse("a:1:2").unwrap();
         let member = |&id: &u8| (id.into(), Member { node: Some(NodeId(id.into())), spec: spec.clone() });
@@ -305,7 +306,7 @@ mod tests {
         start(disk)
     }
 
-    /// A membership entry, whose step is 0 for a new voter, 1 for a node that goes, 2 for a new learner.
+    /// Returns a membership entry. `step` is 0 to add a voter, 1 to remove a node, and 2 to add a learner.
     fn step(step: u8, node: u8) -> LogEntry {
         let data = vec![1, step, 0, 0, 0, 0, 0, 0, 0, node].into();
         LogEntry { kind: EntryKind::Membership, data, ..LogEntry::default() }

@@ -1,5 +1,5 @@
-//! When a running member gives its data up. Its process ends, and the next start takes everything from the others
-//! ([`LostData`](crate::LostData)).
+//! Decides when a running member must discard its data. The process then exits, and resynchronizes from the other
+//! servers after the restart ([`LostData`](crate::LostData)).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,28 +7,29 @@ use ostler_engine::{CoreError, CoreStatus};
 use ostler_replication::HistoryError;
 use ostler_types::ServerId;
 
-/// What a member must know for that. Each answer is the reason to give the data up, if there is one.
+/// Detects the conditions for a rejoin. Its methods return the reason to discard the data, if there is one.
 pub struct Rejoin {
-    /// Why an earlier start could not use the data, if that has just become possible again. The ensemble may have begun to
-    /// take this server in as another node.
+    /// Reason why an earlier startup could not use the data, if the data has since become usable. The ensemble may have
+    /// started to admit this server under another node id.
     before: Option<String>,
     voters: BTreeSet<ServerId>,
-    /// Voters that belong to another cluster, and to which one.
+    /// Voters that belong to another cluster, with that cluster's id.
     elsewhere: BTreeMap<ServerId, u64>,
 }
 
 impl Rejoin {
-    /// For a member that is configured with these voters. `before` is the reason that the mark of lost data has, if there is one.
+    /// Creates the detector for a member with these configured voters. `before` is the reason in the lost-data marker,
+    /// if any.
     pub fn new(voters: BTreeSet<ServerId>, before: Option<String>) -> Rejoin {
         Rejoin { before, voters, elsewhere: BTreeMap::new() }
     }
 
-    /// The core cannot go on.
+    /// Handles a fatal error of the core.
     pub fn stopped(error: &CoreError) -> Option<String> {
         matches!(error, CoreError::History(HistoryError::LostLog(_))).then(|| error.to_string())
     }
 
-    /// This node is no member any more.
+    /// Handles the removal of this node from the membership.
     pub fn removed(&self) -> Option<String> {
         let before = self.before.as_ref()?;
         Some(format!(
@@ -36,13 +37,14 @@ impl Rejoin {
         ))
     }
 
-    /// A voter belongs to this server's cluster.
+    /// Records that a voter belongs to this server's cluster.
     pub fn is_here(&mut self, server: ServerId) {
         self.elsewhere.remove(&server);
     }
 
-    /// A server belongs to another cluster. If most voters belong to that one, and this server's has never had a leader, they
-    /// have begun without it: it had founded or joined one whose other servers did not come.
+    /// Records that a server belongs to another cluster. If a majority of the voters belongs to that cluster and this
+    /// server's cluster has never had a leader, the majority has bootstrapped without this server, whose own cluster
+    /// never formed.
     pub fn is_elsewhere(&mut self, server: ServerId, cluster_id: u64, status: &CoreStatus) -> Option<String> {
         if self.voters.contains(&server) {
             self.elsewhere.insert(server, cluster_id);
@@ -59,8 +61,8 @@ impl Rejoin {
     }
 }
 
-/// Whether the log has nothing but the founding snapshot, at index 1, or not even that. A leader adds an entry at once. One
-/// that is alone leads as soon as it runs, and may have data that nobody else has.
+/// Whether the log contains at most the initial snapshot, at index 1. A leader appends an entry immediately. A sole
+/// voter is excluded: it becomes leader as soon as it runs, and may have the only copy of its data.
 fn has_only_begun(status: &CoreStatus) -> bool {
     status.last.0 <= 1 && status.membership.voters.len() != 1
 }
@@ -86,18 +88,18 @@ mod tests {
         assert!(!rejoin.is_left_alone(7));
     }
 
-    /// A member that is configured with so many voters.
+    /// Returns a member that is configured with `voters` voters.
     fn one_of(voters: u8) -> Rejoin {
         Rejoin::new((1..=voters).map(ServerId::from).collect(), None)
     }
 
-    /// The status of a core whose log ends here, in a cluster with so many voters.
+    /// Returns the status of a core whose log ends at `last`, in a cluster of `voters` voters.
     fn status(last: u64, voters: u64) -> CoreStatus {
         let membership = Nodes { voters: (1..=voters).map(NodeId).collect(), learners: vec![] };
         CoreStatus { last: LogIndex(last), membership, ..CoreStatus::default() }
     }
 
-    /// What a member says when it has heard that these servers belong to cluster 7.
+    /// Reports that `servers` belong to cluster 7, and returns the resulting reason to rejoin.
     fn hears(mut rejoin: Rejoin, servers: &[u8], status: &CoreStatus) -> Option<String> {
         servers.iter().fold(None, |_, &server| rejoin.is_elsewhere(server.into(), 7, status))
     }
@@ -124,7 +126,7 @@ mod tests {
     fn of_the_errors_of_a_core_only_a_lost_log_gives_the_data_up() {
         let lost = LostLog { acknowledged: LogIndex(9), last: LogIndex(5) };
         assert_eq!(Rejoin::stopped(&CoreError::History(lost.into())), Some(lost.to_string()));
-        // Here it is the leader that may have lost something.
+        // In this case the leader may be the server that has lost data.
         let other = HistoryError::Contradicted { index: LogIndex(5), ours: Term(1), theirs: Term(2) };
         assert_eq!(Rejoin::stopped(&CoreError::History(other)), None);
     }

@@ -1,4 +1,4 @@
-//! The rounds of a core on their way to the log.
+//! Group commit: queues the core's rounds of log writes until they are durable.
 
 use std::collections::VecDeque;
 
@@ -8,15 +8,15 @@ use ostler_storage::{AppendError, Batch, Entry, HardState, Log, LogStart};
 use ostler_types::NodeId;
 use ostler_types::threshold::scaled;
 
-/// Bytes of entries written with one call at most; a single round may overshoot it.
+/// Maximum bytes of entries in one write. A single round may exceed it.
 const MAX_APPEND_BYTES: usize = 8 << 20;
 
-/// Rounds that are not durable yet. One write takes all that wait, and one fsync makes them durable.
+/// Queue of rounds that are not durable yet. All queued rounds share one write and one fsync.
 #[derive(Default)]
 pub struct Rounds {
     /// Oldest first.
     waiting: VecDeque<Persist>,
-    /// What the next write takes. A disk without room leaves it there.
+    /// The rounds of the next write. They remain here while the disk is full.
     next: Option<Next>,
 }
 
@@ -25,15 +25,15 @@ struct Next {
     durable: Durable,
 }
 
-/// Rounds have become durable: now somebody may hear of it.
-#[must_use = "the core waits for its number"]
+/// Proof that rounds are durable, with the frames that may now be sent.
+#[must_use = "the core must be notified"]
 pub struct Durable {
     number: u64,
     frames: Vec<(NodeId, Bytes)>,
 }
 
 impl Rounds {
-    /// Takes a round of the core, whose rounds come in order.
+    /// Queues a round. Rounds must be pushed in order.
     pub fn push(&mut self, round: Persist) {
         self.waiting.push_back(round);
     }
@@ -43,7 +43,8 @@ impl Rounds {
         self.waiting.is_empty() && self.next.is_none()
     }
 
-    /// Decides what the next write takes, unless that is decided, and returns it. What comes later waits for the write after it.
+    /// Selects the batches of the next write, unless already selected, and returns them. Later rounds wait for the
+    /// following write.
     pub fn gather(&mut self) -> &[Batch] {
         if self.next.is_none() && !self.waiting.is_empty() {
             let mut next = Next { batches: Vec::new(), durable: Durable { number: 0, frames: Vec::new() } };
@@ -61,10 +62,11 @@ impl Rounds {
         self.next.as_ref().map_or(&[], |next| &next.batches)
     }
 
-    /// Writes what [`gather`](Self::gather) has decided, with at most one fsync. `None` if there was nothing to write.
+    /// Writes the batches selected by [`gather`](Self::gather), with at most one fsync. Returns `None` if the queue was
+    /// empty.
     ///
     /// # Errors
-    /// As [`Log::append`]. After [`AppendError::Full`] nothing has changed, and it can be tried again.
+    /// See [`Log::append`]. After [`AppendError::Full`] nothing has changed, and the write can be retried.
     pub fn write(&mut self, log: &mut Log) -> Result<Option<Durable>, AppendError> {
         self.gather();
         if let Some(next) = &self.next {
@@ -75,8 +77,8 @@ impl Rounds {
 }
 
 impl Durable {
-    /// Tells the core the number of the last round, and then sends the frames that had to wait. A candidate whose votes come must know
-    /// by then that its log is durable.
+    /// Reports the number of the last round to the core, then sends the deferred frames. The order matters: a
+    /// candidate's log must be reported durable before its votes arrive.
     pub fn tell(self, core: impl FnOnce(u64), mut send: impl FnMut(NodeId, Bytes)) {
         core(self.number);
         self.frames.into_iter().for_each(|(node, frame)| send(node, frame));
@@ -134,7 +136,7 @@ mod tests {
         Persist { number, install: None, entries: vec![entry], hard_state: None, must_sync: true, then_send }
     }
 
-    /// What was told, in order.
+    /// Returns the notifications in order.
     fn told(durable: Durable) -> Vec<String> {
         let told = std::cell::RefCell::new(Vec::new());
         durable.tell(
@@ -182,7 +184,7 @@ mod tests {
         let mut log = log(&disk);
         let mut rounds = Rounds::default();
         for (number, vote) in [(11, 7), (12, 9)] {
-            // The first goes on from a snapshot.
+            // The first round installs a snapshot.
             let install = (number == 11).then_some((LogIndex(10), Term(1)));
             let hard_state = Some(Vote { term: number, vote: NodeId(vote), commit: 10 });
             rounds.push(Persist { install, hard_state, ..round(number, 100) });

@@ -1,4 +1,4 @@
-//! Snapshots: how one is written while the state goes on, and how others are offered it.
+//! Writing a snapshot while the state continues to change, and offering it to other servers.
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 use ostler_engine::SharedState;
@@ -13,7 +13,8 @@ use ostler_types::{LogIndex, Term, Zxid};
 /// Bytes of a ticket: the file's length and the state's digest.
 const TICKET_BYTES: usize = 8 + 16;
 
-/// The offer of a snapshot to a server that is far behind: its index, who the nodes were there, and a ticket with which to fetch it.
+/// Builds the snapshot offer for a lagging server: the index, the membership at that index, and a ticket for the
+/// download.
 pub fn offer(ticket: &SnapshotTicket, membership: Nodes) -> SnapshotOffer {
     let SnapshotTicket { index, term, file_bytes, digest } = *ticket;
     let mut bytes = BytesMut::with_capacity(TICKET_BYTES);
@@ -23,7 +24,7 @@ pub fn offer(ticket: &SnapshotTicket, membership: Nodes) -> SnapshotOffer {
     SnapshotOffer { index: LogIndex(index), term: Term(term), voters, learners, ticket: bytes.freeze() }
 }
 
-/// The reverse of [`offer`]; `None` if it makes no sense.
+/// The inverse of [`offer`]. Returns `None` if the ticket is malformed.
 pub fn ticket_from(offer: &SnapshotOffer) -> Option<SnapshotTicket> {
     let mut bytes = &offer.ticket[..];
     (bytes.len() == TICKET_BYTES).then(|| SnapshotTicket {
@@ -34,7 +35,8 @@ pub fn ticket_from(offer: &SnapshotOffer) -> Option<SnapshotTicket> {
     })
 }
 
-/// A snapshot of the state as it was when this began. From there on apply keeps old records until the snapshot has them.
+/// A request for a point-in-time snapshot. From its creation on, apply preserves old records until the snapshot has
+/// written them.
 pub struct SnapshotRequest {
     pub term: Term,
     pub index: LogIndex,
@@ -45,30 +47,30 @@ pub struct SnapshotRequest {
 }
 
 impl SnapshotRequest {
-    /// Of the state as it is now, whose last entry is this one.
+    /// Starts a snapshot of the current state, whose last entry has this index and term.
     pub fn begin(state: &mut State, (index, term): (LogIndex, Term), membership: Nodes) -> SnapshotRequest {
         let (zxid, walk) = (state.last_zxid(), state.begin_snapshot_walk());
         SnapshotRequest { term, index, zxid, membership, walk }
     }
 }
 
-/// A snapshot that is being written, slice by slice. Writes to the state go on in between.
+/// A snapshot that is being written slice by slice. Writes to the state continue between slices.
 pub struct SnapshotInProgress {
     meta: SnapshotMeta,
     membership: Nodes,
     walk: SnapshotWalk,
-    /// From the first slice on.
+    /// Created with the first slice.
     writer: Option<SnapshotWriter>,
     slice: Vec<u8>,
 }
 
-/// How far a slice has brought a snapshot.
+/// Progress of a snapshot after writing a slice.
 #[derive(Debug)]
 pub enum Written {
     More,
-    /// It is durable, and can be offered to others.
+    /// The snapshot is durable and can be offered to other servers.
     Whole(SnapshotOffer),
-    /// Another state has taken the place of the one that was written, or the stash has overflowed.
+    /// The snapshot was aborted because the state was replaced or the stash of old records overflowed.
     GivenUp,
 }
 
@@ -88,15 +90,16 @@ impl SnapshotInProgress {
         SnapshotInProgress { meta, membership, walk, writer: None, slice: Vec::new() }
     }
 
-    /// Whether it was [given up](Written::GivenUp) for lack of memory, and should be repeated.
+    /// Whether the snapshot was [aborted](Written::GivenUp) for lack of memory and should be retried.
     pub fn has_overflowed(&self) -> bool {
         self.walk.has_overflowed()
     }
 
-    /// Writes the next slice, of so many slots of the tree at most. After the last one, and after an error, the state is free.
+    /// Writes the next slice, of at most `slots` tree slots. After the last slice or an error, the state stops
+    /// preserving old records.
     ///
     /// # Errors
-    /// The file cannot be written. This snapshot is over.
+    /// Fails if the file cannot be written, which aborts the snapshot.
     pub fn write(
         &mut self,
         store: &SnapshotStore,
@@ -105,7 +108,7 @@ impl SnapshotInProgress {
     ) -> Result<Written, SnapshotError> {
         let written = self.write_slice(store, state, slots);
         if !matches!(written, Ok(Written::More)) {
-            // Only the hand-over needs the lock; the walk's remains are dropped without it.
+            // Only detaching the walk needs the lock. Its memory is freed after the lock is released.
             let remains = state.write().end_snapshot_walk();
             drop(remains);
         }
@@ -162,7 +165,7 @@ mod tests {
         Nodes { voters: vec![NodeId(1), NodeId(2)], learners: vec![NodeId(3)] }
     }
 
-    /// A state whose last entry is the fifth, of term 2, and a snapshot of it that has begun.
+    /// Returns a state at index 5 and term 2, and a snapshot of it in progress.
     fn begun() -> (SharedState, SnapshotInProgress) {
         let mut state = crate::founded(BTreeMap::new(), 7, 1);
         state.begin_entry(Term(2), LogIndex(5), 1);
@@ -170,7 +173,7 @@ mod tests {
         (Arc::new(state.into()), SnapshotInProgress::new(request, ME, 1))
     }
 
-    /// Writes slices of one slot, until there is no more to do.
+    /// Writes slices of one slot until the snapshot completes or is aborted.
     fn write_all(
         snapshot: &mut SnapshotInProgress,
         store: &SnapshotStore,
@@ -243,7 +246,7 @@ mod tests {
         let disk = SimDisk::new(1);
         let (state, mut snapshot) = begun();
         write_all(&mut snapshot, &recover(&disk).unwrap(), &state).unwrap();
-        // The log is empty. It has had those five entries, and maybe more that were acknowledged.
+        // The log is empty, but it once had those five entries and possibly more acknowledged entries.
         assert!(matches!(recover(&disk), Err(RecoverError::LogLostEntries { index: 5, .. })));
     }
 

@@ -1,56 +1,57 @@
-//! The turns of a core: it handles what has come, ticks if it is time, and decides.
+//! Scheduling of the core's event loop. Each iteration handles pending events, ticks if a tick is due, and advances the
+//! core.
 //!
-//! The core has a thread for that. A *visitor* is another thread that brings an event and takes a turn itself, because that is quicker
-//! than to wake somebody. It has other things to do, so its turns are short, and the clock is not its business.
+//! The core has its own thread. A thread that produces an event may also run an iteration *inline*, which is faster
+//! than waking the core's thread. Inline iterations are short, because that thread has other work, and they never tick.
 
 use ostler_engine::{BetweenSteps, Core, CoreError, Millis};
 
-/// Events handled before the log and the frontends have their turn.
+/// Maximum events handled in one iteration before the log and the frontends are served.
 const EVENTS: usize = 4_096;
-/// Events handled, and slices of work applied, in the turn of a visitor: a millisecond at most.
+/// Maximum events handled, and slices of work applied, in an inline iteration. This takes at most a millisecond.
 const VISITOR_EVENTS: usize = 64;
 const VISITOR_SLICES: usize = 4;
 
-/// When a core has its turns.
+/// Schedules the iterations and ticks of a core.
 pub struct CoreTurns {
     tick_ms: Millis,
     next_tick: Millis,
 }
 
 impl CoreTurns {
-    /// `tick_ms` is the unit of raft's clock.
+    /// `tick_ms` is the length of a Raft tick.
     pub fn new(tick_ms: Millis, now: Millis) -> CoreTurns {
         CoreTurns { tick_ms, next_tick: now + tick_ms }
     }
 
-    /// How many events may come first in a turn.
+    /// Returns the maximum number of events to handle in one iteration.
     pub fn events(is_visitor: bool) -> usize {
         if is_visitor { VISITOR_EVENTS } else { EVENTS }
     }
 
-    /// After the events: lets the core's clock tick if it is time, and returns whether it has.
+    /// Ticks the core if a tick is due, and returns whether it did. Call this after handling the events.
     pub fn tick(&mut self, core: &mut Core, is_visitor: bool, now: Millis) -> bool {
         let is_tick = !is_visitor && now >= self.next_tick;
         if is_tick {
             core.tick(now);
-            // Ticks missed in a stall are not made up for: a burst of them would depose a leader.
+            // Ticks missed during a stall are skipped: a burst of ticks would depose the leader.
             self.next_tick = now + self.tick_ms;
         }
         is_tick
     }
 
-    /// After the tick: lets the core decide. Its effects are to be carried out in order.
+    /// Advances the core. Call this after the tick, then execute the core's effects in order.
     ///
     /// # Errors
-    /// Going on would do harm.
+    /// Any error is fatal: continuing would be unsafe.
     pub fn advance(core: &mut Core, is_visitor: bool, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
         CoreTurns::advance_with(core, is_visitor, now, wall_ms, None)
     }
 
-    /// As [`advance`](Self::advance), for a caller that runs the frontends on the same thread.
+    /// Like [`advance`](Self::advance), for a caller that runs the frontends on the same thread.
     ///
     /// # Errors
-    /// Going on would do harm.
+    /// Any error is fatal: continuing would be unsafe.
     pub fn advance_with(
         core: &mut Core,
         is_visitor: bool,
@@ -61,7 +62,7 @@ impl CoreTurns {
         core.advance_with(now, wall_ms, is_visitor.then_some(VISITOR_SLICES), between_steps)
     }
 
-    /// When the core's own thread must take a turn, even if nothing happens; 0 is at once.
+    /// Returns the time at which the core's thread must wake up even without events. 0 means immediately.
     pub fn next(&self, core: &Core, now: Millis) -> Millis {
         if core.has_backlog() {
             return 0;
@@ -83,12 +84,12 @@ mod tests {
 
     const BEGIN: Millis = 1_000;
 
-    /// The core of a server that is alone, and has done nothing yet.
+    /// Returns the new core of a standalone server.
     fn core() -> Core {
         core_with(Vec::new())
     }
 
-    /// The same of the only voter.
+    /// Returns the new core of a sole voter with these learners.
     fn core_with(learners: Vec<NodeId>) -> Core {
         let nodes = Nodes { voters: vec![NodeId(1)], learners };
         let replicator = Replicator::new(Settings::new(NodeId(1)), Default::default(), &nodes).unwrap();

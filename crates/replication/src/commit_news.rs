@@ -1,10 +1,10 @@
-//! How other nodes hear what is committed.
+//! Propagation of the commit index to other nodes.
 //!
-//! The library would send each of them an append without entries after every commit, and each would answer: for a write that runs
-//! alone, one message more on every link, and one thread more to wake. The answer says only what the leader knows, or hears from the
-//! answers to entries. So the library is told to send nothing (`skip_bcast_commit`), and the leader sends its own news once in a round,
-//! marked so that they need no answer. All other appends are answered as ever. Among them are those by which the leader asks again when
-//! an answer was lost: after each heartbeat to a node that seems to lack something.
+//! By default the library sends every node an empty append after each commit, and every node responds. For an isolated
+//! write, that costs an extra message on each link and an extra thread wake-up, and the response tells the leader
+//! nothing beyond the responses to entries. This broadcast is therefore disabled (`skip_bcast_commit`). Instead the
+//! leader sends one commit notice per round, flagged as needing no response. All other appends get a response as usual,
+//! including the retry that follows each heartbeat to a lagging node, which recovers from lost responses.
 
 use bytes::Bytes;
 use raft::eraftpb::{Message, MessageType};
@@ -12,10 +12,10 @@ use raft::{ProgressState, StateRole};
 
 use crate::Replicator;
 
-/// The context of an append that needs no answer. Releases that do not know it answer.
+/// Context of an append that needs no response. Older releases ignore it and respond.
 const NEEDS_NO_ANSWER: &[u8] = &[1];
 
-/// Whether this message brings nothing but news of commits.
+/// Whether this message carries only a commit index.
 pub(crate) fn is_commit_news(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppend
         && message.entries.is_empty()
@@ -23,7 +23,8 @@ pub(crate) fn is_commit_news(message: &Message) -> bool {
 }
 
 impl Replicator {
-    /// Tells the other nodes what is committed, if that is new: in an append that is just leaving, or else in one of its own.
+    /// Sends a new commit index to the other nodes, piggybacked on an outgoing append if possible and otherwise in an
+    /// empty append.
     pub(crate) fn tell_commit(&mut self) {
         let raft = &mut self.node.raft;
         let committed = raft.raft_log.committed;
@@ -46,9 +47,9 @@ impl Replicator {
                 }
             }
             let before = raft.msgs.len();
-            // Not to a node that is sent nothing at the moment. It hears of commits with what it is sent next.
+            // This sends nothing to a paused node, which receives the commit index with its next append.
             raft.send_append(node);
-            // The leader must hear whether a probe has found the place from which the node lacks entries.
+            // A probe always needs a response, from which the leader finds the node's first missing entry.
             if state == ProgressState::Replicate
                 && let Some(news) = raft.msgs.get_mut(before)
                 && news.get_msg_type() == MessageType::MsgAppend
@@ -59,8 +60,8 @@ impl Replicator {
         }
     }
 
-    /// Takes back the answer to news of a leader of this term, if there were `before` messages when they came. What says that the log
-    /// does not match, or that there is a newer term, stays.
+    /// Drops the response to a commit notice from the leader of `term`. `before` is the number of queued messages when
+    /// the notice arrived. A response that reports a log mismatch or a newer term is kept.
     pub(crate) fn leave_unanswered(&mut self, term: u64, before: usize) {
         let messages = &mut self.node.raft.msgs;
         if messages.len() > before {

@@ -1,4 +1,4 @@
-//! Log entries and membership changes as the rest of Ostler sees them, and their form inside the library.
+//! Log entries and membership changes, and their conversion to and from the types of the `raft` library.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ostler_types::{LogIndex, NodeId, Term};
@@ -8,7 +8,7 @@ use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, Entry
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EntryKind {
-    /// A batch of commands, or nothing: the entry that opens a term.
+    /// A batch of commands, or the empty entry that starts a term.
     #[default]
     Normal = 0,
     /// A [`MembershipEntry`].
@@ -20,45 +20,46 @@ pub enum EntryKind {
 pub struct LogEntry {
     /// Term of the leader that proposed it.
     pub term: Term,
-    /// Its position.
+    /// Position in the log.
     pub index: LogIndex,
-    /// How to read `data`.
+    /// Determines the encoding of `data`.
     pub kind: EntryKind,
     /// The batch of commands, empty for the entry that opens a term; or an encoded [`MembershipEntry`].
     pub data: Bytes,
 }
 
-/// One step of a change of membership. Steps are single: any two majorities of neighbouring memberships overlap.
+/// A single-node membership change. Changing one node at a time ensures that the majorities of consecutive memberships
+/// overlap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The node votes from now on.
+    /// Makes the node a voter.
     AddVoter,
-    /// The node gets the log and never votes; a voter loses its vote.
+    /// Makes the node a learner, which receives the log but does not vote. Demotes a voter.
     AddLearner,
-    /// The node is no part of it any more.
+    /// Removes the node.
     Remove,
 }
 
 /// A membership change as an entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipEntry {
-    /// What happens.
+    /// The change to apply to `node`.
     pub step: Step,
     pub node: NodeId,
-    /// For the state that is replicated beside it; consensus does not read it.
+    /// Data for the replicated state machine; opaque to consensus.
     pub context: Bytes,
 }
 
-/// An entry kind or membership entry that cannot be read.
+/// An entry kind or membership entry that cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot be understood: {0}; it was written by a newer version of Ostler, or is damaged")]
 pub struct EntryError(pub &'static str);
 
 impl EntryKind {
-    /// The kind with this value in a log record or message.
+    /// Decodes the kind from its code in a log record or message.
     ///
     /// # Errors
-    /// There is none.
+    /// Fails if the code is unknown.
     pub fn from_code(code: u8) -> Result<EntryKind, EntryError> {
         match code {
             0 => Ok(EntryKind::Normal),
@@ -72,7 +73,7 @@ impl EntryKind {
 const MEMBERSHIP_VERSION: u8 = 1;
 
 impl MembershipEntry {
-    /// version u8, step u8, node u64, context.
+    /// Layout: version u8, step u8, node u64, context.
     pub(crate) fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(10 + self.context.len());
         bytes.put_u8(MEMBERSHIP_VERSION);
@@ -89,7 +90,7 @@ impl MembershipEntry {
     /// Reads the data of an entry of kind [`EntryKind::Membership`].
     ///
     /// # Errors
-    /// It is of an unknown version or cut short.
+    /// Fails if the data is truncated or has an unknown version.
     pub fn decode(data: &Bytes) -> Result<MembershipEntry, EntryError> {
         let (Some(&version), Some(&step), Some(node)) =
             (data.first(), data.get(1), data.get(2..10).and_then(|b| b.first_chunk::<8>()))
@@ -121,7 +122,7 @@ impl MembershipEntry {
         ConfChangeV2 { changes: vec![change].into(), context: self.context.clone(), ..Default::default() }
     }
 
-    /// Reads what [`to_library`](Self::to_library) made.
+    /// The inverse of [`to_library`](Self::to_library).
     fn from_library(change: &ConfChangeV2) -> Option<MembershipEntry> {
         let [single] = change.get_changes() else { return None };
         let step = match single.get_change_type() {
@@ -133,10 +134,10 @@ impl MembershipEntry {
     }
 }
 
-/// An entry as the library keeps it.
+/// Converts an entry to the library's type.
 ///
 /// # Errors
-/// It is a membership entry that cannot be read.
+/// Fails on a malformed membership entry.
 pub(crate) fn to_raft(entry: LogEntry) -> Result<Entry, EntryError> {
     let (entry_type, data) = match entry.kind {
         EntryKind::Normal => (EntryType::EntryNormal, entry.data),
@@ -149,7 +150,7 @@ pub(crate) fn to_raft(entry: LogEntry) -> Result<Entry, EntryError> {
     Ok(Entry { entry_type, term: entry.term.0, index: entry.index.0, data, ..Default::default() })
 }
 
-/// The reverse of [`to_raft`]. Entries of the library come from `to_raft` or from our own proposals.
+/// The inverse of [`to_raft`]. All entries in the library originate from `to_raft` or from local proposals.
 pub(crate) fn from_raft(entry: &Entry) -> LogEntry {
     let (term, index) = (Term(entry.term), LogIndex(entry.index));
     match entry.get_entry_type() {

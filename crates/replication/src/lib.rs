@@ -1,7 +1,7 @@
-//! Consensus: proposes batches, says what must be made durable, and returns committed entries.
+//! Raft consensus: proposes batches, reports the writes that must be made durable, and returns committed entries.
 //!
 //! This is the only crate that uses the `raft` library. [`Replicator`] is sans-io: the caller reports ticks, messages,
-//! proposals and durable writes, and performs the [`Output`] that it gets back.
+//! proposals and durable writes, and executes the resulting [`Output`].
 //!
 //! The library's "async ready" mode fixes the order of one round:
 //!
@@ -44,17 +44,17 @@ use retention::Returning;
 pub use entry::{EntryError, EntryKind, LogEntry, MembershipEntry, Step};
 pub use message::{MessageError, PeerMessage, SnapshotOffer};
 
-/// Most bytes of committed entries in one round.
+/// Maximum bytes of committed entries in one round.
 const MAX_ROUND_BYTES: u64 = 16 << 20;
-/// Most messages with entries under way to one follower.
+/// Maximum append messages in flight to one follower.
 const MAX_INFLIGHT_MESSAGES: usize = 64;
 
-/// The part of consensus, beside the entries, that must survive a restart.
+/// The Raft state, other than the entries, that must survive a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// Newest term seen.
     pub term: u64,
-    /// The node that got this node's vote in that term, or [`NodeId::NONE`].
+    /// The candidate that this node voted for in that term, or [`NodeId::NONE`].
     pub vote: NodeId,
     /// Highest log index known to be committed.
     pub commit: u64,
@@ -63,27 +63,26 @@ pub struct HardState {
 /// The nodes that take part in consensus.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nodes {
-    /// Nodes that vote. A majority of them decides.
+    /// Nodes that vote. A majority of them is a quorum.
     pub voters: Vec<NodeId>,
     /// Nodes that receive the log and do not vote.
     pub learners: Vec<NodeId>,
 }
 
-/// How a node behaves.
+/// Configuration of a Raft node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     pub node_id: NodeId,
-    /// Ticks without a leader before an election; each time drawn between this and twice as many.
+    /// Minimum election timeout, in ticks. The actual timeout is randomized between this value and twice this value.
     pub election_ticks: usize,
     /// Ticks between a leader's heartbeats; fewer than `election_ticks`.
     pub heartbeat_ticks: usize,
     /// Seed for the election timeouts. The same seed gives the same timeouts.
     pub seed: u64,
-    /// Size of the applied entries that are kept in memory, bytes of data. A follower that needs older ones gets a
-    /// snapshot.
+    /// Bytes of applied entries to keep in memory. A follower that needs older entries receives a snapshot.
     pub keep_bytes: usize,
-    /// Most bytes of log entries in one message; a single entry may overshoot it. Heartbeats wait behind a message, so it
-    /// must not be long, and a follower may have 64 messages to deal with.
+    /// Maximum bytes of log entries in one message; a single entry may exceed it. Keep it small: heartbeats queue
+    /// behind a message, and up to 64 messages may be in flight to a follower.
     pub message_bytes: usize,
 }
 
@@ -104,51 +103,50 @@ pub struct Recovered {
 pub struct Output {
     /// Number to pass to [`Replicator::persisted`] when the round is durable. This reports all earlier rounds too.
     pub number: u64,
-    /// To be sent at once.
+    /// Messages to send immediately.
     pub messages: Vec<PeerMessage>,
-    /// A snapshot that the log continues from. It is fetched and durable. Write this before the entries, and replace
-    /// the state by the snapshot's when this round is durable.
+    /// A snapshot, already downloaded and durable, from which the log continues. Write this record before the entries,
+    /// and replace the state with the snapshot's once this round is durable.
     pub install: Option<(LogIndex, Term)>,
     /// Entries to append, overwriting any entry of the same or a higher index.
     pub append: Vec<LogEntry>,
     /// Hard state to append after the entries.
     pub hard_state: Option<HardState>,
-    /// Whether the round needs an fsync. A round without it, without entries and without hard state needs no disk at
-    /// all.
+    /// Whether the round needs an fsync. If not, and if it has no entries and no hard state, it needs no disk I/O.
     pub must_sync: bool,
-    /// To be sent when this round, and every round before it, is durable.
+    /// Messages to send once this round and all earlier rounds are durable.
     pub persisted_messages: Vec<PeerMessage>,
-    /// Entries that are committed and durable here, to be applied in this order.
+    /// Entries that are committed and locally durable, in apply order.
     pub committed: Vec<LogEntry>,
-    /// Confirmations that this node leads: the numbers passed to [`Replicator::confirm_leadership`], with the commit
-    /// index at that time.
+    /// Leadership confirmations: the numbers passed to [`Replicator::confirm_leadership`], each with the commit index
+    /// at that time.
     pub confirmed: Vec<(u64, LogIndex)>,
 }
 
-/// Why a proposal was not taken. Nothing of it entered the log.
+/// A rejected proposal. No part of it was appended to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This node does not lead.
+    /// This node is not the leader.
     #[error("not the leader")]
     NotLeader,
-    /// The log takes no proposals at this moment; try again.
+    /// The log temporarily accepts no proposals; retry later.
     #[error("proposal dropped")]
     Dropped,
 }
 
-/// Why the recovered log cannot be continued.
+/// The recovered log is inconsistent.
 #[derive(Debug, thiserror::Error)]
 #[error("the recovered log is inconsistent: {0}")]
 pub struct RecoverError(String);
 
-/// A message shows that a server has lost a part of its log. If this node went on, the servers could get two different
-/// histories.
+/// A message shows that a server has lost part of its log. If this node continued, the servers' histories could
+/// diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HistoryError {
     /// This node has lost a part of its log that it had acknowledged.
     #[error(transparent)]
     LostLog(#[from] LostLog),
-    /// The leader's log contradicts what was committed here.
+    /// The leader's log conflicts with a locally committed entry.
     #[error(
         "the leader's log has an entry of term {theirs} at index {index}, where one of term {ours} was committed here: \
          another server was started with an old copy of its data directory, and what was acknowledged since may be \
@@ -157,23 +155,23 @@ pub enum HistoryError {
     )]
     Contradicted {
         index: LogIndex,
-        /// The term of the entry here.
+        /// Term of the local entry.
         ours: Term,
-        /// The term of the leader's.
+        /// Term of the leader's entry.
         theirs: Term,
     },
 }
 
-/// This node's log is shorter than what it has acknowledged.
+/// This node's log ends before the last entry that it has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the leader knows this server's log up to entry {acknowledged}, but it ends at {last}: data that was acknowledged \
      is gone, as after restoring an old copy of the data directory"
 )]
 pub struct LostLog {
-    /// What this node had acknowledged.
+    /// Last index that this node had acknowledged.
     pub acknowledged: LogIndex,
-    /// Where its log ends.
+    /// Last index of its log.
     pub last: LogIndex,
 }
 
@@ -185,32 +183,32 @@ pub struct PeerProgress {
     pub matched: LogIndex,
     /// Whether it votes.
     pub voter: bool,
-    /// Whether it was heard within the last election timeout.
+    /// Whether a message from it arrived within the last election timeout.
     pub active: bool,
-    /// Whether it is to fetch a snapshot.
+    /// Whether it has to download a snapshot.
     pub in_snapshot: bool,
 }
 
-/// One node's part in consensus.
+/// A Raft node.
 pub struct Replicator {
     node: RawNode<LogView>,
     settings: Settings,
-    /// A hard state in which only the commit index has changed. It need not be durable, because a restart finds the
-    /// index again. So it is written with the next entries and costs no write of its own.
+    /// A hard state in which only the commit index has changed. It need not be durable, because the index is recovered
+    /// after a restart, so it is written together with the next entries.
     unwritten: Option<HardState>,
     applied: u64,
     returning: Returning,
-    /// The round and the index of a snapshot that is being installed. Until the round is durable, this node must not
-    /// stand for election: the library would look for entries that the snapshot has replaced.
+    /// Round and index of a snapshot that is being installed. This node must not campaign until the round is durable,
+    /// because the library would read entries that the snapshot has replaced.
     installing: Option<(u64, u64)>,
-    /// The last term and vote that were handed out, and the round with them until it is durable.
+    /// The last term and vote returned by `poll`, and the round that writes them while it is not yet durable.
     vote: (u64, NodeId),
     vote_at_disk: Option<u64>,
     /// The newest round, until it is durable.
     open_round: Option<u64>,
-    /// The last term in which this node has let another one stand for election first.
+    /// The last term in which this node yielded to another candidate.
     gave_way: u64,
-    /// What the other nodes were last told of commits, by this node as their leader.
+    /// The last commit index that this node sent to the others as leader.
     told_commit: u64,
     pace: Pace,
 }
@@ -230,18 +228,18 @@ impl Settings {
 }
 
 impl Output {
-    /// Whether the disk has anything to do for this round.
+    /// Whether this round requires disk I/O.
     pub fn needs_disk(&self) -> bool {
         self.must_sync || !self.append.is_empty() || self.hard_state.is_some() || self.install.is_some()
     }
 }
 
 impl Replicator {
-    /// A node that continues from `recovered`. `membership` is that of the recovered snapshot. Without voters in it the
-    /// node takes no part until a leader sends it a membership.
+    /// Creates a node from `recovered`. `membership` is the membership of the recovered snapshot. If it has no voters,
+    /// the node is passive until a leader sends it a membership.
     ///
     /// # Errors
-    /// The recovered entries do not continue the snapshot, or the hard state is ahead of them.
+    /// Fails if the entries do not continue the snapshot, or the hard state is ahead of them.
     pub fn new(settings: Settings, recovered: Recovered, membership: &Nodes) -> Result<Self, RecoverError> {
         let (snapshot_index, _) = recovered.snapshot;
         let vote = (recovered.hard_state.term, recovered.hard_state.vote);
@@ -279,45 +277,44 @@ impl Replicator {
         Ok(replicator)
     }
 
-    /// Stands for election now, without waiting for a timeout. The only voter wins at once. A candidate continues to
-    /// wait for votes.
+    /// Starts an election without waiting for the timeout. A sole voter wins immediately. Has no effect on a candidate.
     pub fn campaign(&mut self) {
         if !self.may_stand() || self.node.raft.state == StateRole::Candidate {
             return;
         }
-        // Refused only while membership entries wait to be applied; the timeout tries again.
+        // Fails only while membership entries are unapplied. The election timeout retries.
         let _ = self.node.campaign();
         self.draw_timeout();
     }
 
-    /// The leader's process has ended. An election may begin before the leader's lease is over.
+    /// Reports that the leader's process has exited, which allows an election before the leader's lease expires.
     pub fn leader_is_gone(&mut self) {
         let term = self.node.raft.term;
         self.node.raft.become_follower(term, raft::INVALID_ID);
         self.draw_timeout();
     }
 
-    /// One tick has passed.
+    /// Advances the logical clock by one tick.
     pub fn tick(&mut self) {
         self.returning.tick();
         self.release();
         let counts_for_elections = self.pace.tick(self.settings.election_ticks);
         if self.is_leader() {
-            // Heartbeats keep their pace when elections slow down.
+            // The heartbeat interval stays the same when the election timeout is extended.
             if !counts_for_elections {
                 let elapsed = &mut self.node.raft.election_elapsed;
                 *elapsed = elapsed.saturating_sub(1);
             }
         } else if !counts_for_elections || !self.may_stand() || self.vote_at_disk.is_some() {
-            // A vote is sent only when it is durable, so no timeout runs until then.
+            // A vote is sent only once it is durable, so the election timer is paused until then.
             return;
         }
         self.node.tick();
         self.draw_timeout();
     }
 
-    /// Whether this node can stand for election now. The library panics if a node wins whose log is not on the disk yet.
-    /// A request for votes waits for that, but the only voter sends none.
+    /// Whether this node may campaign now. The library panics if a node wins before its log is durable. Vote requests
+    /// wait for durability, but a sole voter sends none.
     fn may_stand(&self) -> bool {
         let log = &self.node.raft.raft_log;
         self.installing.is_none() && (!self.is_only_voter() || log.persisted == log.last_index())
@@ -328,36 +325,37 @@ impl Replicator {
         voters.is_singleton() && voters.contains(self.settings.node_id.0)
     }
 
-    /// Ticks that have passed.
+    /// Returns the number of elapsed ticks.
     pub fn ticks(&self) -> u64 {
         self.pace.now()
     }
 
-    /// A message that waited for no disk was sent in that tick, and now its answer has come.
+    /// Records a round trip without disk I/O that started at tick `since` and has just completed.
     pub fn answered(&mut self, since: u64) {
         self.pace.answered(since);
     }
 
-    /// Length of an election tick, in ticks: more than one where disks or links are slow.
+    /// Returns the length of an election tick, in ticks. It exceeds 1 if disks or links are slow.
     pub fn election_tick(&self) -> u64 {
         self.pace.election_tick(self.settings.election_ticks)
     }
 
-    /// The last entry that is durable here.
+    /// Returns the last locally durable index.
     pub fn durable(&self) -> LogIndex {
         LogIndex(self.node.raft.raft_log.persisted)
     }
 
-    /// Takes a message of another node. A snapshot that it offers must be fetched, verified and durable before.
+    /// Handles a message from another node. Any snapshot that it offers must already be downloaded, verified and
+    /// durable.
     ///
     /// # Errors
-    /// This node's log is shorter than what it has acknowledged, or differs from the leader's where it is committed.
-    /// The server must stop.
+    /// Fails if this node has lost acknowledged entries, or a committed entry differs from the leader's. The server
+    /// must stop.
     pub fn receive(&mut self, message: PeerMessage) -> Result<(), HistoryError> {
         self.returning.heard(message.from());
         let message = message.0;
         let last = self.node.raft.raft_log.last_index();
-        // The leader tells each follower only of entries that it has acknowledged.
+        // A heartbeat's commit index never exceeds the index that the follower has acknowledged.
         if message.get_msg_type() == MessageType::MsgHeartbeat
             && message.term >= self.node.raft.term
             && message.commit > last
@@ -367,8 +365,8 @@ impl Replicator {
         if message.get_msg_type() == MessageType::MsgAppend && message.term >= self.node.raft.term {
             self.check_history(&message)?;
         }
-        // No node can have more of a leader's log than the leader. A node that says so has another history, and does
-        // not count. It finds that out itself by `check_history` or by its digest.
+        // A follower cannot match more entries than the leader has. A node that claims so has a divergent history and
+        // is ignored. It detects the divergence itself, through `check_history` or its digest.
         if message.get_msg_type() == MessageType::MsgAppendResponse
             && message.term == self.node.raft.term
             && self.is_leader()
@@ -377,7 +375,7 @@ impl Replicator {
         {
             return Ok(());
         }
-        // This message makes a node stand for election.
+        // This message would start an election.
         if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_stand() {
             return Ok(());
         }
@@ -399,10 +397,10 @@ impl Replicator {
         Ok(())
     }
 
-    /// If this node has just promised its vote to another one, it lets that one stand first: the request for the vote
-    /// comes only after an fsync. It does so once in a term, because the other node may never win. Of two nodes that ask each other
-    /// at the same time, the one with the lower id gives way. Otherwise they might share the votes, and nobody would lead until
-    /// the next timeout.
+    /// Yields to a node that was just granted a pre-vote, because its vote request arrives only after an fsync. This
+    /// happens at most once per term, since that node may never win. If two nodes request pre-votes from each other
+    /// simultaneously, the lower id yields. Otherwise a split vote could leave the cluster without a leader until the
+    /// next timeout.
     fn give_way(&mut self, other: u64) {
         let raft = &mut self.node.raft;
         let is_assured = raft.msgs.last().is_some_and(|answer| {
@@ -420,18 +418,19 @@ impl Replicator {
                 raft.become_follower(term, raft::INVALID_ID);
             }
             raft.election_elapsed = 0;
-            // The old leader's lease is over. If it began again, the library would ignore the other node's request.
+            // The old leader's lease has expired. If resetting the timer renewed it, the library would ignore the vote
+            // request.
             raft.leader_id = raft::INVALID_ID;
         }
     }
 
-    /// Checks that the leader has the same entries as this node where this node's are committed.
+    /// Checks that the leader's entries match the locally committed entries.
     fn check_history(&self, message: &Message) -> Result<(), HistoryError> {
         let log = &self.node.raft.raft_log;
         let previous = std::iter::once((message.index, message.log_term));
         let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
         for (index, theirs) in previous.chain(entries).take_while(|&(index, _)| index <= log.committed) {
-            // Entries that have left memory were compared when they came.
+            // Entries no longer in memory were compared on arrival.
             if let Ok(ours) = log.term(index)
                 && index > 0
                 && ours != 0
@@ -444,20 +443,21 @@ impl Replicator {
         Ok(())
     }
 
-    /// Whether this node leads and so may propose.
+    /// Whether this node is the leader.
     pub fn is_leader(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }
 
-    /// Whether [`propose`](Self::propose) takes entries now. A leader that hands over, or is no member any more, takes
-    /// none.
+    /// Whether [`propose`](Self::propose) currently accepts entries. It does not during a leadership transfer, or after
+    /// the leader's removal from the membership.
     pub fn may_propose(&self) -> bool {
         self.is_leader()
             && self.node.raft.lead_transferee.is_none()
             && self.node.raft.prs().get(self.settings.node_id.0).is_some()
     }
 
-    /// Whether this node leads and an entry of its term is committed. Only then can its leadership be confirmed.
+    /// Whether this node is the leader and has committed an entry of its term. Only then can its leadership be
+    /// confirmed.
     pub fn has_committed_in_term(&self) -> bool {
         self.is_leader() && self.node.raft.commit_to_current_term()
     }
@@ -488,7 +488,7 @@ impl Replicator {
         (LogIndex(log.last_index()), Term(log.last_term()))
     }
 
-    /// The nodes that take part, according to the applied entries.
+    /// Returns the membership according to the applied entries.
     pub fn membership(&self) -> Nodes {
         let state = self.node.raft.prs().conf().to_conf_state();
         let mut membership = Nodes { voters: node_ids(&state.voters), learners: node_ids(&state.learners) };
@@ -497,12 +497,12 @@ impl Replicator {
         membership
     }
 
-    /// Whether this node is the only one there is.
+    /// Whether this node is the only member.
     pub fn is_alone(&self) -> bool {
         self.node.raft.prs().conf().learners().is_empty() && self.is_only_voter()
     }
 
-    /// The progress of all other nodes; empty unless this one leads.
+    /// Returns the progress of all other nodes. Empty unless this node is the leader.
     pub fn progress(&self) -> Vec<PeerProgress> {
         if !self.is_leader() {
             return Vec::new();
@@ -525,11 +525,11 @@ impl Replicator {
 
     /// Appends one entry per batch to the log, all in one step.
     ///
-    /// Returns the term and the index of the first; the others follow without gaps. A proposal that was
-    /// taken may still be lost by a leader change: what applies at that index decides.
+    /// Returns the term and the index of the first entry; the others follow without gaps. An accepted proposal may
+    /// still be lost in a leader change, so the caller must check the entry that is applied at that index.
     ///
     /// # Errors
-    /// Not the leader, or the log is not taking proposals now.
+    /// Fails if this node is not the leader or the log temporarily accepts no proposals.
     pub fn propose(&mut self, batches: Vec<Bytes>) -> Result<(Term, LogIndex), ProposeError> {
         if !self.is_leader() {
             return Err(ProposeError::NotLeader);
@@ -544,8 +544,8 @@ impl Replicator {
         Ok((self.term(), LogIndex(first)))
     }
 
-    /// Proposes a step of membership, which takes effect when it is applied. While another step is not applied yet, the
-    /// library replaces this one by an empty entry without saying so. The caller must look at what is applied.
+    /// Proposes a membership change, which takes effect when it is applied. If an earlier change is still unapplied,
+    /// the library silently substitutes an empty entry, so the caller must check the applied entries.
     pub fn propose_membership(&mut self, change: &MembershipEntry) -> Result<(), ProposeError> {
         if !self.is_leader() {
             return Err(ProposeError::NotLeader);
@@ -553,14 +553,14 @@ impl Replicator {
         self.node.propose_conf_change(Vec::new(), change.to_library()).map_err(|_| ProposeError::Dropped)
     }
 
-    /// Applies a committed membership entry. To be called for each of them, in order.
+    /// Applies a committed membership entry. Must be called for each such entry, in order.
     pub fn apply_membership(&mut self, entry: &LogEntry) -> Result<MembershipEntry, EntryError> {
         let change = MembershipEntry::decode(&entry.data)?;
         // The library refuses to remove the last voter. The entry then changes nothing on any node.
         let _ = self.node.apply_conf_change(&change.to_library());
         if self.is_leader() && !self.membership().voters.contains(&self.settings.node_id) {
-            // The library would let this node lead on. But a node without a vote cannot be asked to lead again, so the
-            // voters elect another one.
+            // The library would keep this node as leader. A non-voter cannot be re-elected, so it steps down and the
+            // voters elect a new leader.
             let term = self.node.raft.term;
             self.node.raft.become_follower(term, raft::INVALID_ID);
         }
@@ -568,8 +568,8 @@ impl Replicator {
         Ok(change)
     }
 
-    /// Asks a majority whether this node still leads. `number` must be new. The answer comes in [`Output::confirmed`].
-    /// It may be lost: ask again with a new number.
+    /// Requests confirmation of leadership from a quorum (Raft's ReadIndex). `number` must be unique, and is returned
+    /// in [`Output::confirmed`]. The request may be lost; retry with a new number.
     pub fn confirm_leadership(&mut self, number: u64) {
         if self.has_committed_in_term() {
             let mut context = self.settings.node_id.0.to_be_bytes().to_vec();
@@ -578,35 +578,36 @@ impl Replicator {
         }
     }
 
-    /// Hands leadership to `node`, a voter. This may fail, and ends after an election timeout at the latest.
+    /// Transfers leadership to the voter `node`. The transfer may fail, and is aborted after an election timeout.
     pub fn transfer_leadership(&mut self, node: NodeId) {
         self.node.transfer_leader(node.0);
     }
 
-    /// A node can be reached again. A leader now tells each node how far it knows the node's log, ahead of missing
-    /// entries. A node that has lost entries notices this only before it gets them again ([`LostLog`]).
+    /// Sends heartbeats if this node is the leader. Call this when a peer reconnects, so that it receives its
+    /// acknowledged index ahead of any missing entries. A node can detect lost entries only before they are resent
+    /// ([`LostLog`]).
     pub fn greet(&mut self) {
         self.node.ping();
     }
 
-    /// A message to `node` was dropped.
+    /// Reports that a message to `node` was dropped.
     pub fn unreachable(&mut self, node: NodeId) {
         self.node.report_unreachable(node.0);
     }
 
-    /// `node` has given up on the snapshot that it was offered, or has been silent for too long.
+    /// Reports that `node` has aborted the download of the offered snapshot, or has timed out.
     pub fn snapshot_failed(&mut self, node: NodeId) {
         self.node.report_snapshot(node.0, SnapshotStatus::Failure);
     }
 
-    /// Whether consensus has accepted the snapshot in the last message. It ignores one from a deposed leader, and one
-    /// that its log has passed.
+    /// Whether Raft has accepted the snapshot in the last message. It ignores a snapshot from a deposed leader or
+    /// behind its own log.
     pub fn has_taken_snapshot(&self, index: LogIndex) -> bool {
         self.node.snap().is_some_and(|snapshot| snapshot.get_metadata().index == index.0)
     }
 
-    /// `node` has applied everything up to `index`. If it was to get there by a snapshot, that is done. Its answer to
-    /// the snapshot may have been lost, and no entries are sent before one comes.
+    /// Reports that `node` has applied all entries up to `index`, which completes any pending snapshot up to that
+    /// index. The node's response to the snapshot may have been lost, and replication is paused until one arrives.
     pub fn has_applied(&mut self, node: NodeId, index: LogIndex) {
         let is_done = |progress: &raft::Progress| {
             progress.state == ProgressState::Snapshot && progress.pending_snapshot <= index.0
@@ -616,12 +617,14 @@ impl Replicator {
         }
     }
 
-    /// The index from which on a snapshot would help a follower, if none has been [offered](Self::offer_snapshot).
+    /// Returns the minimum index of a snapshot that a follower needs, unless such a snapshot has been
+    /// [offered](Self::offer_snapshot).
     pub fn wanted_snapshot(&self) -> Option<LogIndex> {
         self.node.store().wanted_snapshot()
     }
 
-    /// Offers a snapshot to followers that need one. It replaces an older one, and one of the same entry, whose file is gone.
+    /// Offers a snapshot to followers that need it. Replaces an older offer, or an offer at the same index whose file
+    /// was deleted.
     pub fn offer_snapshot(&mut self, offer: SnapshotOffer) {
         if self.node.store().offered().is_none_or(|index| index <= offer.index) {
             self.node.mut_store().offer(offer);
@@ -637,7 +640,8 @@ impl Replicator {
         let mut ready = self.node.ready();
         let number = ready.number();
         self.open_round = Some(number);
-        // Not the library's changes alone: a start takes the term of the last entry if a crash has torn off the hard state behind it.
+        // The library's change tracking is not enough: if a crash lost the hard state after the last entry, recovery
+        // takes the term from that entry.
         let now = self.node.raft.hard_state();
         let vote = (now.term, NodeId(now.vote));
         let is_new_vote = std::mem::replace(&mut self.vote, vote) != vote;
@@ -695,13 +699,12 @@ impl Replicator {
         })
     }
 
-    /// Decides which messages are sent now, and which when this round is durable.
+    /// Splits the messages into those to send now and those to send once this round is durable.
     ///
-    /// The library sends a leader's messages now and all others later. Two cases need another order. The first is a
-    /// leader that is the only voter: it has asked for no votes, so its term may not be on the disk yet. After a power
-    /// cut the same term would begin again, with other entries than its learners have. The second are answers to
-    /// heartbeats. They would wait for entries that they do not acknowledge, so no leader could be confirmed where
-    /// disks are slow.
+    /// The library sends a leader's messages immediately and defers all others. There are two exceptions. First, a sole
+    /// voter becomes leader without requesting votes, so its term may not be durable yet. After a power failure it
+    /// would reuse that term, with entries that differ from its learners'. Second, heartbeat responses would wait for
+    /// entries that they do not acknowledge, so leadership could not be confirmed on slow disks.
     fn part_messages(
         &mut self,
         at_once: Vec<Message>,
@@ -713,7 +716,7 @@ impl Replicator {
             self.pace.stands(asking.term);
         }
         let is_early = self.vote_at_disk.is_none();
-        // A node that answers is sent more entries, and a stuck disk takes none.
+        // A response would trigger more entries, which a stalled disk cannot write.
         let may_answer = is_early && !self.pace.is_disk_stuck(self.settings.election_ticks);
         let durable = self.node.raft.raft_log.persisted;
         let (mut now, mut later) = (Vec::new(), Vec::new());
@@ -724,7 +727,7 @@ impl Replicator {
                     message.commit = message.commit.min(durable);
                     true
                 }
-                // Answers about a possible election promise nothing.
+                // Pre-vote messages depend on no durable state.
                 MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => true,
                 _ => false,
             };
@@ -738,7 +741,7 @@ impl Replicator {
         self.open_round.is_none()
     }
 
-    /// Round `number`, and every round before it, is durable.
+    /// Reports that round `number` and all earlier rounds are durable.
     pub fn persisted(&mut self, number: u64) {
         self.vote_at_disk.take_if(|round| *round <= number);
         self.open_round.take_if(|round| *round <= number);
@@ -751,8 +754,8 @@ impl Replicator {
         self.draw_timeout();
     }
 
-    /// Every entry up to `index` has been applied. Entries that followers may still need stay in memory, up to a limit.
-    /// The disk keeps its own until a snapshot covers them.
+    /// Reports that all entries up to `index` are applied. Entries that followers may still need stay in memory, up to
+    /// a limit. The log on disk keeps its entries until a snapshot covers them.
     pub fn applied(&mut self, index: LogIndex) {
         // A snapshot may have been installed meanwhile.
         self.applied = self.applied.max(index.0);
@@ -760,8 +763,8 @@ impl Replicator {
         self.release();
     }
 
-    /// Sets the election timeout. The library's own are random; these come from the seed, so that a simulation can be
-    /// repeated. They differ from term to term and from node to node.
+    /// Sets the election timeout. Unlike the library's random timeouts, it is derived from the seed, so that
+    /// simulations are reproducible. It varies by term and by node.
     fn draw_timeout(&mut self) {
         let Settings { node_id, election_ticks, seed, .. } = self.settings;
         let mut mixed =

@@ -1,4 +1,4 @@
-//! The part of the log the consensus library can see, in memory.
+//! The in-memory tail of the log, which implements the `raft` library's `Storage`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
@@ -11,11 +11,11 @@ use crate::entry::to_raft;
 use crate::message::{self, SnapshotOffer};
 use crate::{Nodes, Recovered, conf_state};
 
-/// Room for a few times so many entries is not worth giving back.
+/// The buffer is not shrunk while its capacity is within a small multiple of this number of entries.
 const FEW_ENTRIES: usize = 1_000;
 
-/// Entries after `released`, oldest first. What lies before is applied and, on disk, covered by a snapshot
-/// or still in the log; the library only needs the term of the entry before the first.
+/// The entries after `released`, oldest first. Earlier entries are applied, and are on disk in a snapshot or in the
+/// log. The library needs only the term of the last released entry.
 pub(crate) struct LogView {
     released: (u64, u64),
     entries: VecDeque<Entry>,
@@ -23,16 +23,16 @@ pub(crate) struct LogView {
     bytes: usize,
     hard_state: HardState,
     conf_state: ConfState,
-    /// What a follower that is too far behind is offered.
+    /// The snapshot offered to followers that lag too far behind.
     offer: Option<SnapshotOffer>,
-    /// The library asked for a snapshot that is not there: the lowest index that would do.
+    /// Minimum index of a snapshot that the library has requested but that is not available.
     wanted: Cell<Option<u64>>,
-    /// The nodes for which the library asked for a snapshot, since somebody took them.
+    /// Nodes for which the library has requested a snapshot since the last call of `take_far_behind`.
     far_behind: RefCell<BTreeSet<NodeId>>,
 }
 
 impl LogView {
-    /// Checks that the recovered pieces fit together.
+    /// Creates the view, and checks that the recovered snapshot, entries and hard state are consistent.
     pub(crate) fn new(recovered: Recovered, membership: &Nodes) -> Result<Self, String> {
         let (snapshot_index, snapshot_term) = recovered.snapshot;
         let mut next = snapshot_index + 1;
@@ -49,7 +49,7 @@ impl LogView {
             term = entry.term.0;
             next += 1;
             let entry = to_raft(entry).map_err(|error| format!("entry {}: {error}", next - 1))?;
-            // As the library has it: what changes the membership is longer on disk, or shorter.
+            // Count the library's encoding: a membership entry has a different size on disk.
             bytes += entry.data.len();
             entries.push_back(entry);
         }
@@ -62,7 +62,7 @@ impl LogView {
         }
         let hard_state = HardState {
             term: recovered.hard_state.term.max(term),
-            // A vote belongs to its term.
+            // A vote is valid only in its own term.
             vote: if recovered.hard_state.term >= term { recovered.hard_state.vote.0 } else { 0 },
             commit: recovered.hard_state.commit.max(snapshot_index),
             ..Default::default()
@@ -80,7 +80,7 @@ impl LogView {
         })
     }
 
-    /// Adds `entries`, replacing any from the first one's index on.
+    /// Appends `entries`, replacing existing entries from the first new index on.
     pub(crate) fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first() else { return };
         let keep = first.index - self.first();
@@ -90,7 +90,7 @@ impl LogView {
         self.entries.extend(entries);
     }
 
-    /// Forgets entries up to and including `index`, oldest first, until at most `keep_bytes` of data are left.
+    /// Drops entries up to and including `index`, oldest first, until at most `keep_bytes` of data are left.
     pub(crate) fn release(&mut self, index: u64, keep_bytes: usize) {
         while self.bytes > keep_bytes || keep_bytes == 0 {
             match self.entries.front() {
@@ -107,7 +107,7 @@ impl LogView {
         }
     }
 
-    /// Starts over behind a snapshot that was received.
+    /// Resets the view to continue after a received snapshot.
     pub(crate) fn install(&mut self, index: u64, term: u64, conf_state: ConfState) {
         self.released = (index, term);
         self.entries.clear();
@@ -124,7 +124,7 @@ impl LogView {
         self.offer.as_ref().map(|offer| offer.index)
     }
 
-    /// The lowest index a snapshot for somebody must have, if one is missing.
+    /// Returns the minimum index of a snapshot that is needed but not available.
     pub(crate) fn wanted_snapshot(&self) -> Option<LogIndex> {
         self.wanted.get().map(LogIndex)
     }
@@ -134,7 +134,7 @@ impl LogView {
         self.far_behind.take()
     }
 
-    /// Bytes of data in its entries.
+    /// Returns the total bytes of entry data.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -170,7 +170,7 @@ impl Storage for LogView {
         let mut found = Vec::new();
         for entry in self.entries.range(start..end) {
             bytes += entry.data.len() as u64;
-            // At least one, however large it is.
+            // Always return at least one entry, regardless of its size.
             if bytes > limit && !found.is_empty() {
                 break;
             }
@@ -202,13 +202,14 @@ impl Storage for LogView {
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         self.far_behind.borrow_mut().insert(NodeId(to));
-        // The log after it must be here as well, or its receiver would need another one at once.
+        // The entries after the snapshot must be in memory too, or the follower would immediately need another
+        // snapshot.
         let mut needed = request_index.max(self.released.0);
         if let Some(offer) = &self.offer
             && !offer.voters.contains(&NodeId(to))
             && !offer.learners.contains(&NodeId(to))
         {
-            // Its receiver would ignore a snapshot from before it was a member.
+            // A follower ignores a snapshot that predates its membership.
             needed = needed.max(offer.index.0 + 1);
         }
         match &self.offer {
@@ -295,12 +296,12 @@ mod tests {
         }
     }
 
-    /// A log after a snapshot at index 10 of term 2.
+    /// Returns a log that follows a snapshot at index 10, term 2.
     fn recovered(entries: Vec<LogEntry>, hard_state: crate::HardState) -> Result<LogView, String> {
         LogView::new(Recovered { snapshot: (10, 2), hard_state, entries }, &Nodes::default())
     }
 
-    /// Such a log with the entries 11 to 14 of term 3, which have 10 bytes each.
+    /// Returns such a log with entries 11 to 14 of term 3, of 10 bytes each.
     fn four_entries() -> LogView {
         recovered((11..=14).map(|index| entry(index, 3, 10)).collect(), Default::default()).unwrap()
     }

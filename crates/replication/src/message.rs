@@ -1,5 +1,5 @@
-//! What nodes say to each other about consensus, in bytes of our own: the library's protobuf never reads
-//! anything that came from a network (format: `docs/reference/peer-protocol.md`, "Consensus messages").
+//! Wire encoding of Raft messages. Ostler uses its own encoding, so the library's protobuf decoder never parses network
+//! input (format: `docs/reference/peer-protocol.md`, "Consensus messages").
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ostler_types::{LogIndex, NodeId, Term};
@@ -10,21 +10,21 @@ use crate::{conf_state, node_ids};
 
 /// Version of the encoding.
 const VERSION: u8 = 1;
-/// version, type, flags, then eight numbers.
+/// Size of the fixed header: version, type, flags and nine 64-bit numbers.
 const FIXED: usize = 3 + 9 * 8;
 const FLAG_REJECT: u8 = 1;
 const FLAG_SNAPSHOT: u8 = 2;
 
-/// A consensus message on its way to another node. Opaque: consensus makes it and consensus reads it.
+/// A Raft message between two nodes. Opaque outside this crate.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerMessage(pub(crate) Message);
 
-/// A message that cannot be read.
+/// A message that cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed consensus message: {0}")]
 pub struct MessageError(&'static str);
 
-/// A snapshot in a message: where it stands and what its receiver needs to fetch it.
+/// Describes a snapshot in a message: its log position, and the ticket that the receiver needs to download it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotOffer {
     /// Index of the last entry it covers.
@@ -35,17 +35,17 @@ pub struct SnapshotOffer {
     pub voters: Vec<NodeId>,
     /// The learners at that index.
     pub learners: Vec<NodeId>,
-    /// What the owner of the snapshot says about it; consensus does not read it.
+    /// Download details from the server that has the snapshot; opaque to consensus.
     pub ticket: Bytes,
 }
 
 impl PeerMessage {
-    /// The node it is for.
+    /// Returns the recipient.
     pub fn to(&self) -> NodeId {
         NodeId(self.0.to)
     }
 
-    /// The node it is from.
+    /// Returns the sender.
     pub fn from(&self) -> NodeId {
         NodeId(self.0.from)
     }
@@ -55,13 +55,13 @@ impl PeerMessage {
         Term(self.0.term)
     }
 
-    /// The snapshot it offers, if it does. It must be fetched, verified and durable before the message is handed to
-    /// [`Replicator::receive`](crate::Replicator::receive).
+    /// Returns the offered snapshot, if any. It must be downloaded, verified and durable before the message is passed
+    /// to [`Replicator::receive`](crate::Replicator::receive).
     pub fn snapshot(&self) -> Option<SnapshotOffer> {
         (self.0.get_msg_type() == MessageType::MsgSnapshot).then(|| offer(self.0.get_snapshot()))
     }
 
-    /// Appends its bytes to `out`.
+    /// Appends the encoded message to `out`.
     pub fn encode(&self, out: &mut BytesMut) {
         let m = &self.0;
         let has_snapshot = m.get_msg_type() == MessageType::MsgSnapshot;
@@ -99,10 +99,10 @@ impl PeerMessage {
         }
     }
 
-    /// Reads what [`encode`](Self::encode) wrote. Data is shared with `bytes`, not copied.
+    /// The inverse of [`encode`](Self::encode). Data is shared with `bytes`, not copied.
     ///
     /// # Errors
-    /// Unknown version or type, cut short, or something after the end.
+    /// Fails on an unknown version or type, on truncated input, and on trailing bytes.
     pub fn decode(mut bytes: Bytes) -> Result<PeerMessage, MessageError> {
         if bytes.len() < FIXED {
             return Err(MessageError("cut short"));
@@ -183,7 +183,7 @@ fn take(bytes: &mut Bytes) -> Result<Bytes, MessageError> {
     Ok(bytes.split_to(length))
 }
 
-/// Only what travels between nodes.
+/// Decodes a message type. Types that are local to a node are rejected.
 fn message_type(code: u8) -> Option<MessageType> {
     use MessageType::*;
     [

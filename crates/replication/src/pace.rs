@@ -1,17 +1,19 @@
-//! How long this ensemble takes to answer, and so how slowly an election must go. Everything is counted in ticks.
+//! Adaptive election timeout, based on measured disk and network latency. All times are in ticks.
 //!
-//! An election that is given up before the votes are there is held again and again, and nobody ever leads. A vote takes
-//! two fsyncs, the candidate's and the voter's, and the way there and back. On servers that are near each other this is
-//! far less than a tick; between continents, or on disks that take a second, it is more than a whole election timeout.
-//! So both are measured, and ticks of elections become longer where that is needed.
+//! If elections time out before the votes arrive, they repeat forever and no leader is elected. A vote takes two fsyncs
+//! (the candidate's and the voter's) and one network round trip. For nearby servers this is far less than a tick.
+//! Between continents, or with an fsync latency of a second, it exceeds the whole election timeout. Both latencies are
+//! therefore measured, and election ticks are lengthened as needed.
 
 use std::collections::VecDeque;
 
-/// How many measurements of each kind are kept. The shortest counts, as any other may have been held up.
+/// Number of samples kept of each latency. The minimum is used, because any other sample may include an unrelated
+/// delay.
 const KEPT: usize = 3;
-/// Elections whose votes may still come.
+/// Number of recent elections for which late votes are still measured.
 const ELECTIONS: usize = 8;
-/// An election tick takes so many ticks at most: with the default timing, a lost leader is missed after 13 s.
+/// Maximum length of an election tick, in ticks. With the default timing, a leader failure is then detected within 13
+/// s.
 const LONGEST_TICK: u64 = 16;
 
 #[derive(Debug, Default)]
@@ -28,21 +30,21 @@ impl Recent {
     }
 }
 
-/// See the module's documentation.
+/// Measures latencies and derives the length of an election tick from them.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
-    /// Ticks until now.
+    /// Elapsed ticks.
     now: u64,
-    /// From handing a round to the disk until it was durable.
+    /// Time from submitting a round to the disk until it is durable.
     disk: Recent,
-    /// There and back.
+    /// Network round-trip time.
     answers: Recent,
-    /// From standing for election until a vote came. Only until there are answers of a leader's time.
+    /// Time from starting an election until a vote arrives. Used only until round trips are measured under a leader.
     votes: Recent,
     at_disk: VecDeque<(u64, u64)>,
-    /// Terms in which this node stood for election, and since when.
+    /// Terms in which this node campaigned, each with its start tick.
     elections: VecDeque<(u64, u64)>,
-    /// Ticks since the last that counted for elections.
+    /// Ticks since the last election tick.
     since_counted: u64,
 }
 
@@ -51,16 +53,16 @@ impl Pace {
         self.now
     }
 
-    /// Ticks per tick of an election.
+    /// Returns the length of an election tick, in ticks.
     pub(crate) fn election_tick(&self, election_ticks: usize) -> u64 {
         let disk = self.disk.usual();
         let way = self.answers.usual().max(self.votes.usual().saturating_sub(2 * disk));
-        // Twice the way, so that two candidates seldom stand before they hear of each other.
+        // Allow two round trips, so that a second candidate rarely starts before the first one's request arrives.
         let timeout = 2 * way + 2 * disk;
         timeout.div_ceil(election_ticks as u64).clamp(1, LONGEST_TICK)
     }
 
-    /// A tick has passed. Returns whether it counts for elections.
+    /// Advances the clock by one tick. Returns whether an election tick has elapsed.
     pub(crate) fn tick(&mut self, election_ticks: usize) -> bool {
         self.now += 1;
         self.since_counted += 1;
@@ -71,14 +73,14 @@ impl Pace {
         counts
     }
 
-    /// This round is handed to the disk, and needs an fsync.
+    /// Records that a round that needs an fsync was submitted to the disk.
     pub(crate) fn handed(&mut self, round: u64) {
         self.at_disk.push_back((round, self.now));
     }
 
-    /// All rounds up to this one are durable.
+    /// Records that all rounds up to `round` are durable.
     pub(crate) fn persisted(&mut self, round: u64) {
-        // One fsync makes many rounds durable. The last of them has waited least for it to begin.
+        // One fsync covers many rounds. The last round has the least queueing delay.
         let mut last = None;
         while let Some((_, since)) = self.at_disk.pop_front_if(|&mut (number, _)| number <= round) {
             last = Some(since);
@@ -88,14 +90,14 @@ impl Pace {
         }
     }
 
-    /// Whether the disk has been at one round for so long, 6.4 s with the default timing, that it is not slow: it is full,
-    /// or does not answer.
+    /// Whether a round has been pending for so long (6.4 s with the default timing) that the disk must be full or
+    /// unresponsive rather than slow.
     pub(crate) fn is_disk_stuck(&self, election_ticks: usize) -> bool {
         let longest = LONGEST_TICK * election_ticks as u64;
         self.at_disk.front().is_some_and(|&(_, since)| self.now - since > longest)
     }
 
-    /// This node asks for votes in `term`.
+    /// Records that this node requests votes in `term`.
     pub(crate) fn stands(&mut self, term: u64) {
         if self.elections.back().is_none_or(|&(last, _)| last < term) {
             self.elections.push_back((term, self.now));
@@ -105,16 +107,16 @@ impl Pace {
         }
     }
 
-    /// Somebody has answered in that term, in time or not.
+    /// Records a vote response for `term`, even a late one.
     pub(crate) fn voted(&mut self, term: u64, election_ticks: usize) {
         if let Some(&(_, since)) = self.elections.iter().find(|&&(stood, _)| stood == term) {
-            // A vote may have waited for the end of a partition. So what it says is believed step by step.
+            // A vote may have been delayed by a partition, so each sample is capped at twice the current timeout.
             let most = 2 * self.election_tick(election_ticks) * election_ticks as u64;
             self.votes.add((self.now - since).min(most));
         }
     }
 
-    /// Something that waits for no disk has gone there and back since then.
+    /// Records a round trip without disk I/O that started at tick `since`.
     pub(crate) fn answered(&mut self, since: u64) {
         self.answers.add(self.now.saturating_sub(since));
         self.votes.0.clear();
@@ -135,7 +137,7 @@ mod tests {
     fn elections_go_as_slowly_as_disks_and_ways_ask_for() {
         let mut pace = Pace::default();
         assert_eq!(pass(&mut pace, 10), 10, "nothing is known");
-        // 300 ms there and back.
+        // A round trip of 300 ms.
         for _ in 0..KEPT {
             let since = pace.now();
             pass(&mut pace, 6);
@@ -149,7 +151,7 @@ mod tests {
             pace.persisted(round);
         }
         assert_eq!(pace.election_tick(ELECTION), 7);
-        // One quick round is enough: the disk can do it.
+        // One fast round is enough to show that the disk is fast.
         pace.handed(9);
         pace.persisted(9);
         assert_eq!(pace.election_tick(ELECTION), 2);
@@ -171,7 +173,7 @@ mod tests {
         assert_eq!(pace.election_tick(ELECTION), 1);
     }
 
-    /// A round that the disk takes so long for.
+    /// Simulates a round that takes `ticks` to become durable.
     fn write(pace: &mut Pace, ticks: u64) {
         pace.handed(1);
         pass(pace, ticks);

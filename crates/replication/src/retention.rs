@@ -1,7 +1,8 @@
-//! How many applied entries stay in memory for followers.
+//! Retention of applied entries in memory for lagging followers.
 //!
-//! A follower that needs a snapshot also needs every entry that comes while the snapshot is written, fetched and read, and while it
-//! takes the entries before. If one of them is gone, all of that begins again, and under steady load it never ends.
+//! A follower that needs a snapshot also needs every entry appended while the snapshot is written, downloaded and
+//! loaded, and while the follower catches up. If any of these entries is dropped, it needs another snapshot, and under
+//! steady load it never catches up.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +10,12 @@ use ostler_types::NodeId;
 
 use crate::Replicator;
 
-/// For such a follower so many times as many bytes are kept as usual.
+/// Factor by which the retention limit grows for such a follower.
 const TIMES: usize = 16;
-/// Nothing is kept for one that was silent for more ticks, unless it still counts as fetching.
+/// No entries are retained for a follower that has been silent for longer, unless it is still downloading a snapshot.
 const SILENT_TICKS: u32 = 200;
 
-/// The nodes that needed a snapshot and have not caught up since, and for how many ticks each has been silent.
+/// Nodes that needed a snapshot and have not caught up yet, each with the ticks since its last message.
 #[derive(Default)]
 pub(crate) struct Returning(BTreeMap<NodeId, u32>);
 
@@ -31,7 +32,7 @@ impl Returning {
 }
 
 impl Replicator {
-    /// Forgets the applied entries that need not be kept.
+    /// Drops the applied entries that need not be retained.
     pub(crate) fn release(&mut self) {
         let usual = if self.is_alone() { 0 } else { self.settings.keep_bytes };
         for node in self.node.mut_store().take_far_behind() {
@@ -44,7 +45,8 @@ impl Replicator {
         let log = self.node.mut_store();
         log.release(peers.iter().map(|peer| peer.matched.0).fold(self.applied, u64::min), usual);
         log.release(self.applied, usual.saturating_mul(TIMES));
-        // The others need no more than is kept for everybody. If one waits for a snapshot, the library asks for it again.
+        // The usual retention suffices for the other nodes. If such a node needs a snapshot, the library requests it
+        // again.
         peers.retain(|peer| peer.in_snapshot || log.bytes() > usual);
         self.returning.0.retain(|&node, _| peers.iter().any(|peer| peer.node == node));
     }

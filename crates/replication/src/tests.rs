@@ -1,4 +1,4 @@
-//! Consensus between a few nodes without a network or a disk.
+//! Tests of consensus between a few nodes, without network or disk I/O.
 
 mod elections;
 mod followers;
@@ -14,18 +14,18 @@ fn of(voters: &[u64]) -> Nodes {
     Nodes { voters: node_ids(voters), learners: vec![] }
 }
 
-/// Carries messages between these nodes until there are no more; everything is durable at once and applied. Messages to
-/// other nodes are lost.
+/// Delivers messages between `nodes` until none remain. Every round is immediately durable and applied. Messages to
+/// other nodes are dropped.
 fn exchange(nodes: &mut [Replicator]) {
     exchange_with(nodes, None);
 }
 
-/// The same, but nothing becomes durable on the node `stuck`. Returns how many entries it was sent.
+/// Like `exchange`, but nothing becomes durable on the node `stuck`. Returns the number of entries sent to that node.
 fn exchange_with(nodes: &mut [Replicator], stuck: Option<NodeId>) -> usize {
     exchange_through(nodes, stuck, |_| true)
 }
 
-/// The same, with only those messages that `passes` lets through.
+/// Like `exchange_with`, but delivers only the messages that `passes` accepts.
 fn exchange_through(
     nodes: &mut [Replicator],
     stuck: Option<NodeId>,
@@ -61,7 +61,7 @@ fn exchange_through(
     sent
 }
 
-/// As many voters, and the first leads.
+/// Returns `voters` voters, with the first as leader.
 fn led_by_first(voters: u64) -> Vec<Replicator> {
     let ids: Vec<u64> = (1..=voters).collect();
     let new = |&id| Replicator::new(Settings::new(NodeId(id)), Recovered::default(), &of(&ids)).unwrap();
@@ -85,7 +85,7 @@ fn a_commit_is_told_to_everybody_and_only_older_releases_answer() {
         exchange_through(&mut nodes, None, |message| {
             seen.push((message.to, message.get_msg_type(), message.entries.len()));
             if has_older {
-                // That is how a release that does not know it reads it.
+                // Simulates an older release, which ignores the context.
                 message.context.clear();
             }
             true
@@ -110,7 +110,7 @@ fn entries_that_are_just_leaving_tell_of_a_commit() {
         }
         !is_answer
     });
-    // The append is made first, and knows nothing of the commit.
+    // The append is created before the commit, so it has the old commit index.
     write(&mut nodes[0]);
     nodes[0].receive(PeerMessage(answer.unwrap())).unwrap();
     let round = nodes[0].poll().unwrap();
@@ -168,7 +168,7 @@ fn a_snapshot_under_way_keeps_its_node_from_elections_and_is_applied_when_it_is_
     node.receive(PeerMessage(message)).unwrap();
     let output = node.poll().unwrap();
     assert_eq!(output.install, Some((LogIndex(50), Term(3))));
-    // The leader has gone, or wants this node to lead, while the snapshot is not durable.
+    // The leader fails, or transfers leadership to this node, before the snapshot is durable.
     let mut take_over = Message { to: 2, from: 1, term: 3, ..Default::default() };
     take_over.set_msg_type(MessageType::MsgTimeoutNow);
     node.receive(PeerMessage(take_over)).unwrap();
@@ -218,7 +218,7 @@ fn whoever_has_installed_a_snapshot_gets_entries_though_its_answer_was_lost() {
         }
     };
     leader.campaign();
-    // Nobody hears of it.
+    // The response is lost.
     settle(leader);
     let (term, index) = leader.propose(vec![Bytes::from_static(b"x")]).unwrap();
     settle(leader);
@@ -248,7 +248,7 @@ fn a_leader_that_is_no_member_any_more_gives_up_leading() {
     nodes[0].propose_membership(&change).unwrap();
     exchange(&mut nodes);
     assert_eq!(nodes[0].membership().voters, [NodeId(2)]);
-    assert!(!nodes[0].is_leader(), "it could not be asked for anything");
+    assert!(!nodes[0].is_leader(), "a removed leader steps down");
     nodes[1].leader_is_gone();
     nodes[1].campaign();
     exchange(&mut nodes);
@@ -268,7 +268,7 @@ fn a_leader_that_contradicts_what_is_committed_is_not_followed() {
     append.entries.push(Entry { index: 3, term: 2, ..Default::default() });
     let contradicted = HistoryError::Contradicted { index: LogIndex(3), ours: Term(1), theirs: Term(2) };
     assert_eq!(node.receive(PeerMessage(append.clone())), Err(contradicted));
-    // Of a term that is over nothing counts.
+    // Messages from an earlier term are ignored.
     append.term = 1;
     assert_eq!(node.receive(PeerMessage(append)), Ok(()));
 }
@@ -301,7 +301,7 @@ fn nobody_hears_of_a_sole_voters_term_before_it_is_durable() {
     let term = leader.poll().unwrap();
     assert_eq!(term.hard_state.unwrap().term, 1);
     assert_eq!((kinds(&term.messages), kinds(&term.persisted_messages)), (vec![], vec![MsgAppend]));
-    // The entries after it reach no other node either.
+    // Later entries are held back too.
     leader.greet();
     let next = leader.poll().unwrap();
     assert_eq!((kinds(&next.messages), kinds(&next.persisted_messages)), (vec![], vec![MsgHeartbeat]));
@@ -362,7 +362,7 @@ fn votes_that_take_longer_than_an_election_are_waited_for_the_next_time() {
     let mut nodes: Vec<Replicator> = (1..=2)
         .map(|id| Replicator::new(Settings::new(NodeId(id)), Recovered::default(), &of(&[1, 2])).unwrap())
         .collect();
-    // Each message arrives 1.2 s later. No other node stands for election.
+    // Each message is delayed by 1.2 s. No other node campaigns.
     const WAY_TICKS: u64 = 24;
     let mut on_their_way = std::collections::VecDeque::new();
     let mut is_over = false;
@@ -545,17 +545,17 @@ fn a_log_that_does_not_continue_its_snapshot_is_refused() {
     assert!(Replicator::new(Settings::new(NodeId(1)), recovered, &alone()).is_err());
 }
 
-/// A node that has nothing yet.
+/// Returns a node with an empty log.
 fn fresh(id: u64, membership: &Nodes) -> Replicator {
     Replicator::new(Settings::new(NodeId(id)), Recovered::default(), membership).unwrap()
 }
 
-/// A message that says nothing but its kind.
+/// Returns a message without payload.
 fn bare(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
     Message { msg_type: kind, from, to, term, ..Default::default() }
 }
 
-/// What a node has to say, when all is durable.
+/// Returns a node's outgoing messages, making every round durable.
 fn said(node: &mut Replicator) -> Vec<PeerMessage> {
     let mut messages = Vec::new();
     while let Some(output) = node.poll() {
@@ -629,6 +629,6 @@ fn a_heartbeat_of_the_leader_shows_a_log_that_has_lost_what_it_acknowledged() {
     assert_eq!(hears(MsgHeartbeat, term, last.0), Ok(()));
     let lost = LostLog { acknowledged: LogIndex(last.0 + 1), last };
     assert_eq!(hears(MsgHeartbeat, term, last.0 + 1), Err(lost.into()));
-    assert_eq!(hears(MsgAppend, term + 1, last.0 + 1), Ok(()), "an append tells what others have");
+    assert_eq!(hears(MsgAppend, term + 1, last.0 + 1), Ok(()), "an append's commit index may exceed the local log");
     assert_eq!(hears(MsgHeartbeat, term, last.0 + 1), Ok(()), "that leader's entries may have been replaced");
 }

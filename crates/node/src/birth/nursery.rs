@@ -1,4 +1,4 @@
-//! What an unborn server knows of the others, and whether it is to found a cluster.
+//! Discovery of the other servers by an uninitialized server, and the decision to bootstrap or join a cluster.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,29 +14,30 @@ use super::{
     AWAIT_OTHERS_MS, Birth, Caller, FIRST, NEW, SILENT_MS, Standing, WORD, introduction, parse_voters,
 };
 
-/// See the module's documentation.
+/// Tracks the announcements that an uninitialized server receives, and decides whether it bootstraps a cluster or joins
+/// one.
 pub struct Nursery {
-    /// This server, and its disk.
+    /// Server id and node id of this server.
     server: ServerId,
     node: u64,
-    /// The servers of its configuration.
+    /// The configured servers.
     servers: BTreeMap<ServerId, ServerSpec>,
     past: Past,
     now: Millis,
-    /// Whether an operator has said here that the ensemble is new.
+    /// Set when the marker file [`WORD`] exists on this server.
     pub(super) has_word: bool,
-    /// The last introduction of each unborn server.
+    /// Latest announcement of each uninitialized server.
     unborn: BTreeMap<ServerId, Caller>,
-    /// And when that was.
+    /// Arrival time of each of those announcements.
     pub(super) heard_at: BTreeMap<ServerId, Millis>,
-    /// Servers that have a cluster, and what this one is to them.
+    /// Initialized servers, each with its cluster id and the status that it has reported for this server.
     born: BTreeMap<ServerId, (u64, Option<Standing>)>,
-    /// Since when nobody else has come.
+    /// Time at which the last new server was discovered.
     pub(super) unchanged_since: Millis,
 }
 
 impl Nursery {
-    /// For a server with this id and disk.
+    /// Starts discovery for the server with this server id and node id.
     pub fn new(
         (server, node): (ServerId, u64),
         servers: BTreeMap<ServerId, ServerSpec>,
@@ -57,12 +58,13 @@ impl Nursery {
         }
     }
 
-    /// Looks at the clock, and whether an operator has said here that the ensemble is new.
+    /// Updates the current time and the presence of the marker file [`WORD`].
     pub fn look(&mut self, now: Millis, has_word: bool) {
         (self.now, self.has_word) = (now, has_word);
     }
 
-    /// A server has introduced itself, or has answered what this one is to it. Returns the cluster that this one has joined.
+    /// Handles a peer's announcement, or its reply with this server's status. Returns `Some` if this server has joined
+    /// a cluster.
     pub fn heard(&mut self, caller: Caller, standing: Option<Standing>, now: Millis) -> Option<Birth> {
         self.now = now;
         let server = caller.server;
@@ -88,7 +90,8 @@ impl Nursery {
         self.servers.iter().filter(|(_, spec)| spec.votes()).map(|(&server, spec)| (server, spec))
     }
 
-    /// Founds the cluster if that is this server's to do. `random_id` draws ids that are not 0.
+    /// Bootstraps the cluster if this server is the one to do so and all conditions hold. `random_id` generates
+    /// non-zero ids.
     pub fn found(&self, random_id: &mut dyn FnMut() -> u64) -> Option<Birth> {
         let me = self.server;
         let is_enough = if !self.ages().is_empty() {
@@ -111,8 +114,9 @@ impl Nursery {
                 let heard = self.unborn.get(&server).map(|caller| caller.node);
                 let node = match heard {
                     _ if server == me => Some(self.node),
-                    // It votes like one that has lost its disk, whose place it takes when it comes. So nothing is ever
-                    // acknowledged by less than a majority of all, and there cannot be two clusters that do.
+                    // An absent voter gets a placeholder node id, and later replaces it like a server that has lost its
+                    // disk. Every write thus needs a majority of all voters, and two clusters cannot both acknowledge
+                    // writes.
                     None if spec.votes() => Some(random_id()),
                     heard => heard,
                 };
@@ -122,38 +126,38 @@ impl Nursery {
         Some(Birth::Founded(Identity::founding(random_id(), self.node), members))
     }
 
-    /// Whether servers are still coming, or one may come that has just been started too.
+    /// Whether the grace period for more servers is still running. It restarts with each newly discovered server.
     fn may_others_come(&self) -> bool {
         self.now < self.unchanged_since + AWAIT_OTHERS_MS
     }
 
-    /// The voters that have not introduced themselves.
+    /// Returns the voters that have not announced themselves.
     fn missing(&self) -> BTreeMap<ServerId, &ServerSpec> {
         let is_here = |server| server == self.server || self.unborn.contains_key(&server);
         self.voters().filter(|&(server, _)| !is_here(server)).collect()
     }
 
-    /// Whether an operator has said so, here or elsewhere.
+    /// Whether an operator has declared the ensemble new on any server.
     fn is_new(&self) -> bool {
         let says_so = |caller: &Caller| caller.says.split(',').any(|item| item == NEW);
         self.has_word || self.unborn.values().any(says_so)
     }
 
-    /// The servers that had data of Ostler and cannot go on from it.
+    /// Returns the servers whose Ostler data is lost or unusable.
     fn lost(&self) -> BTreeSet<ServerId> {
         let others = self.unborn.iter().filter(|(_, caller)| past::has_lost(&caller.says));
         let me = matches!(self.past, Past::Lost(_)).then_some(self.server);
         others.map(|(&server, _)| server).chain(me).collect()
     }
 
-    /// The servers with data of ZooKeeper that nobody can read or compare.
+    /// Returns the servers whose ZooKeeper data is unreadable, and so cannot be compared.
     fn unreadable(&self) -> BTreeSet<ServerId> {
         let others = self.unborn.iter().filter(|(_, caller)| past::has_unreadable(&caller.says));
         let me = matches!(self.past, Past::Unreadable(_)).then_some(self.server);
         others.map(|(&server, _)| server).chain(me).collect()
     }
 
-    /// How new the data of ZooKeeper is that voters here have.
+    /// Returns the epoch and zxid of the ZooKeeper data of each discovered voter.
     fn ages(&self) -> BTreeMap<ServerId, Age> {
         let age = |server| match self.past {
             Past::ZooKeeper(age) if server == self.server => Some(age),
@@ -162,9 +166,9 @@ impl Nursery {
         self.voters().filter_map(|(server, _)| Some((server, age(server)?))).collect()
     }
 
-    /// Whether every write that ZooKeeper has acknowledged is in the newest data here. More than half of the voters had
-    /// each of them, so more than half must show what they have. If fewer have data, an operator must say that the others
-    /// never had any, and all must be here.
+    /// Whether the newest discovered data contains every write that ZooKeeper has acknowledged. Each such write reached
+    /// a majority of the voters, so a majority must report their data. If fewer have data, all voters must be present
+    /// and an operator must declare that the others never had any.
     fn has_newest(&self) -> bool {
         let is_early = !self.missing().is_empty() && self.may_others_come();
         if is_early || self.is_rivalled() {
@@ -176,8 +180,8 @@ impl Nursery {
         holders * 2 > self.voters().count() || self.is_new() && self.unreadable().is_empty() && is_all()
     }
 
-    /// Whether a voter that answers names itself as the one to found, although it has heard of this server: it may be doing so,
-    /// which takes long with much data.
+    /// Whether a responsive voter still nominates itself for the bootstrap although it has discovered this server. Its
+    /// bootstrap may be in progress, which is slow with a large data set.
     fn is_rivalled(&self) -> bool {
         self.unborn.iter().filter(|&(&server, _)| self.answers(server)).any(|(server, caller)| {
             let itself = format!("{FIRST}{server}");
@@ -185,19 +189,20 @@ impl Nursery {
         })
     }
 
-    /// The voter that founds, of those that are here: the one with the newest data of ZooKeeper, or else the lowest id.
+    /// Returns the discovered voter that should bootstrap: the voter with the newest ZooKeeper data, or else with the
+    /// lowest id.
     fn first(&self) -> Option<ServerId> {
         let ages = self.ages();
         if ages.is_empty() {
             let missing = self.missing();
             return self.voters().map(|(server, _)| server).find(|server| !missing.contains_key(server));
         }
-        // The others need not wait for one that has gone again: what counts is that more than half are here.
+        // Skip voters that have become unreachable: any majority is sufficient.
         let here = ages.into_iter().filter(|&(server, _)| self.was_heard_within(server, AWAIT_OTHERS_MS));
         here.max_by_key(|&(server, age)| (age, Reverse(server))).map(|(server, _)| server)
     }
 
-    /// Whether a server answers now. One that is silent may have joined a cluster since.
+    /// Whether a server is responsive. A silent server may have joined a cluster in the meantime.
     fn answers(&self, server: ServerId) -> bool {
         self.was_heard_within(server, SILENT_MS)
     }
@@ -206,8 +211,8 @@ impl Nursery {
         server == self.server || self.heard_at.get(&server).is_some_and(|&at| self.now < at + within)
     }
 
-    /// Whether a server leaves it to this one to found the cluster. A voter that has heard of a better one, which this
-    /// server cannot reach, leaves it to that one.
+    /// Whether a server nominates this server for the bootstrap. It may instead nominate a better candidate that this
+    /// server cannot reach.
     fn follows(&self, server: ServerId) -> bool {
         let me = self.server;
         let mine = format!("{FIRST}{me}");
@@ -215,13 +220,13 @@ impl Nursery {
         server == me || self.unborn.get(&server).is_some_and(agrees)
     }
 
-    /// Whether more than half of the voters answer and follow.
+    /// Whether a majority of the voters is responsive and nominates this server.
     fn has_majority(&self) -> bool {
         let followers = self.voters().filter(|&(server, _)| self.answers(server) && self.follows(server));
         followers.count() * 2 > self.voters().count()
     }
 
-    /// Whether a voter here leaves it to another server to found the cluster, which may be doing so.
+    /// Whether a discovered voter nominates another server, whose bootstrap may be in progress.
     fn is_contested(&self) -> bool {
         let mine = format!("{FIRST}{}", self.server);
         let is_other = |item: &str| item.starts_with(FIRST) && item != mine;
@@ -229,10 +234,10 @@ impl Nursery {
         here.any(|caller| caller.says.split(',').any(is_other))
     }
 
-    /// What the others are told.
+    /// Returns the current announcement to send to the other servers.
     pub fn introduction(&self) -> String {
         let mut text = introduction(&self.servers, self.server, &self.past);
-        // A server that has seen a cluster agrees to no other.
+        // A server with evidence of an existing cluster nominates no server.
         let agrees = self.born.is_empty() && self.lost().is_empty();
         if let Some(first) = self.first().filter(|_| agrees) {
             text += &format!(",{FIRST}{first}");
@@ -243,14 +248,14 @@ impl Nursery {
         text
     }
 
-    /// A voter that is configured with others than this server, and the first difference.
+    /// Returns a voter whose list of voters differs from this server's, and the first difference.
     fn disagreement(&self) -> Option<(ServerId, String)> {
         let mut others = self.voters().filter_map(|(server, _)| Some((server, self.unborn.get(&server)?)));
         others.find_map(|(server, caller)| Some((server, self.difference(caller)?)))
     }
 
-    /// The line of a server as the others have it. Its line for itself says only where it listens: that may be 0.0.0.0, or an
-    /// address behind published ports.
+    /// Returns the line under which other servers reach `server`. A server's own line is only its listen address, which
+    /// may be 0.0.0.0 or an address behind published ports.
     fn reachable(&self, server: ServerId, spec: &ServerSpec) -> ServerSpec {
         if server != self.server && !spec.has_wildcard() {
             return spec.clone();
@@ -261,7 +266,7 @@ impl Nursery {
         theirs.filter(|line| spec.has_wildcard() || !same(spec, line)).unwrap_or_else(|| spec.clone())
     }
 
-    /// The first voter that is not the same in another server's configuration, with both lines. The addresses of the two
+    /// Returns both lines of the first voter that differs in another server's configuration. The addresses of the two
     /// servers themselves are not compared, because one line of each pair is a listen address.
     fn difference(&self, caller: &Caller) -> Option<String> {
         let theirs = parse_voters(&caller.says);
@@ -280,7 +285,7 @@ impl Nursery {
         })
     }
 
-    /// What is being waited for, why, and what can be done, in a line.
+    /// Explains in one line why this server is still waiting, and gives the remedy.
     pub fn reason(&self) -> String {
         let this = &self.past;
         if !self.born.is_empty() {
@@ -335,7 +340,7 @@ impl Nursery {
         )
     }
 
-    /// Too few servers have brought data of ZooKeeper.
+    /// Explains that too few servers have ZooKeeper data.
     fn reason_for_more_data(
         &self,
         missing: &BTreeMap<ServerId, &ServerSpec>,
@@ -374,7 +379,7 @@ impl Nursery {
     }
 }
 
-/// Servers with where they are.
+/// Formats a list of servers with their addresses.
 fn named(servers: &BTreeMap<ServerId, &ServerSpec>) -> String {
     let name = |(server, spec): (&ServerId, &&ServerSpec)| match spec.addresses.first() {
         Some(address) => format!("server {server} ({}:{})", address.host, address.quorum_port),
@@ -387,7 +392,7 @@ fn listed(servers: BTreeSet<ServerId>) -> String {
     servers.into_iter().map(|server| format!("server {server}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Whether two lines mean the same server.
+/// Whether two lines describe the same server.
 fn same(a: &ServerSpec, b: &ServerSpec) -> bool {
     a.role == b.role
         && a.addresses.len() == b.addresses.len()

@@ -1,41 +1,41 @@
-//! What a server without a cluster has had before, and how it tells the others.
+//! Data that an uninitialized server has or had, and its encoding in announcements.
 
 use std::fmt;
 
 use ostler_types::Zxid;
 
-/// What a server says that had data of Ostler.
+/// Announcement item of a server that has lost its Ostler data.
 const LOST: &str = "lost";
-/// What stands before the age of ZooKeeper's data.
+/// Prefix of the announcement item with the epoch and zxid of the ZooKeeper data.
 const ZOOKEEPER: &str = "zookeeper=";
 
-/// What a server says whose data of ZooKeeper cannot be read.
+/// Announcement item of a server whose ZooKeeper data is unreadable.
 const UNREADABLE: &str = "zookeeper=?";
 
-/// What an unborn server has had.
+/// Data that an uninitialized server has or had.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Past {
-    /// Nothing that it knows of.
+    /// No sign of earlier data.
     New,
-    /// Data that it cannot go on from, and why: a sentence without a full stop.
+    /// Unusable Ostler data. Holds the reason, as a sentence without a full stop.
     Lost(String),
-    /// Data of ZooKeeper up to here, which an ensemble can begin with.
+    /// ZooKeeper data up to this position, from which an ensemble can be bootstrapped.
     ZooKeeper(Age),
-    /// Data of ZooKeeper that cannot be read, and why.
+    /// Unreadable ZooKeeper data. Holds the reason.
     Unreadable(String),
 }
 
-/// How new the data of a server of ZooKeeper is, compared as in ZooKeeper's elections.
+/// Position of a ZooKeeper server's data, ordered as in ZooKeeper's leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Age {
-    /// The last epoch in which the server has followed or led.
+    /// Last epoch in which the server was a follower or the leader.
     pub epoch: i64,
     /// The last transaction in its log.
     pub zxid: Zxid,
 }
 
 impl Past {
-    /// The item of the introduction, if there is one.
+    /// Returns the announcement item for this data, if any.
     pub(super) fn item(&self) -> Option<String> {
         match self {
             Past::New => None,
@@ -46,17 +46,17 @@ impl Past {
     }
 }
 
-/// Whether a server says that it had data of Ostler.
+/// Whether an announcement reports lost Ostler data.
 pub(super) fn has_lost(introduction: &str) -> bool {
     introduction.split(',').any(|item| item == LOST)
 }
 
-/// Whether a server says that it cannot read its data of ZooKeeper.
+/// Whether an announcement reports unreadable ZooKeeper data.
 pub(super) fn has_unreadable(introduction: &str) -> bool {
     introduction.split(',').any(|item| item == UNREADABLE)
 }
 
-/// The age of the data of ZooKeeper that a server says it has.
+/// Parses the position of the ZooKeeper data from an announcement.
 pub(super) fn age(introduction: &str) -> Option<Age> {
     let text = introduction.split(',').find_map(|item| item.strip_prefix(ZOOKEEPER))?;
     let (epoch, zxid) = text.split_once('.')?;
@@ -64,7 +64,7 @@ pub(super) fn age(introduction: &str) -> Option<Age> {
     Some(Age { epoch: number(epoch)?, zxid: Zxid(number(zxid)?) })
 }
 
-/// What is the matter with this server, for people.
+/// Describes the server's condition, for log messages.
 impl fmt::Display for Past {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -4,26 +4,26 @@ use ostler_types::Zxid;
 use super::*;
 
 const LINES: [&str; 5] = ["a:1:9", "b:1:9", "c:1:9", "d:1:9", "e:1:9:observer"];
-/// When everything begins here.
+/// Start time of every test.
 const BEGIN: Millis = 100_000;
 
 fn servers(lines: &[&str]) -> BTreeMap<ServerId, ServerSpec> {
     (1..).map(|id: u8| id.into()).zip(lines.iter().map(|line| ServerSpec::parse(line).unwrap())).collect()
 }
 
-/// A server that is configured with these lines, on the disk 100 + `id`.
+/// Returns the discovery state of a server that is configured with `lines` and has node id 100 + `id`.
 fn unborn(id: u8, lines: &[&str], past: &Past) -> Nursery {
     Nursery::new((id.into(), 100 + u64::from(id)), servers(lines), past.clone(), BEGIN)
 }
 
-/// What such a server says, and `more`.
+/// Returns the announcement of such a server, with `more` appended.
 fn caller(id: u8, lines: &[&str], cluster_id: Option<u64>, more: &str) -> Caller {
     let (server, servers): (ServerId, _) = (id.into(), servers(lines));
     let says = members_text(&servers, &servers[&server]) + more;
     Caller { server, node: 100 + u64::from(id), cluster_id, says }
 }
 
-/// Ids that no server here has.
+/// Returns a generator of ids that no test server uses.
 fn random_id() -> impl FnMut() -> u64 {
     let mut last = 1_000;
     move || {
@@ -32,7 +32,7 @@ fn random_id() -> impl FnMut() -> u64 {
     }
 }
 
-/// What becomes of the server when it hears this.
+/// Delivers an announcement, then attempts to bootstrap.
 fn hears(nursery: &mut Nursery, caller: Caller, standing: Option<Standing>) -> Option<Birth> {
     nursery.heard(caller, standing, BEGIN).or_else(|| found(nursery))
 }
@@ -41,8 +41,8 @@ fn found(nursery: &Nursery) -> Option<Birth> {
     nursery.found(&mut random_id())
 }
 
-/// The members that server `me` founds an ensemble with, when the servers `heard` have introduced themselves with
-/// `more` and no other has come for long.
+/// Returns the members with which server `me` bootstraps, after the servers `heard` have announced themselves with
+/// `more` and the grace period has elapsed.
 fn birth(me: u8, heard: &[u8], more: &str) -> Option<BTreeMap<ServerId, Member>> {
     let mut nursery = unborn(me, &LINES, &Past::New);
     for &server in heard {
@@ -62,11 +62,11 @@ fn a_majority_founds_a_cluster_only_if_somebody_says_that_it_is_new() {
     let nodes: Vec<Option<u64>> = members.values().map(|member| member.node.map(|node| node.0)).collect();
     assert_eq!(nodes[..3], [Some(101), Some(102), Some(103)]);
     assert!(nodes[3].is_some_and(|node| node > 200), "it counts for the majority: {nodes:?}");
-    assert_eq!(nodes[4], None, "the observer has not come yet");
+    assert_eq!(nodes[4], None, "the observer has not connected yet");
     assert_eq!(birth(1, &[2], ",first=1,new"), None, "two of four");
-    assert_eq!(birth(2, &[1, 3], ",first=1,new"), None, "that is server 1's to do");
+    assert_eq!(birth(2, &[1, 3], ",first=1,new"), None, "server 1 must bootstrap");
     assert!(birth(2, &[3, 4], ",first=2,new").is_some());
-    assert_eq!(birth(2, &[3, 4], ",first=1,new"), None, "the others have heard of server 1");
+    assert_eq!(birth(2, &[3, 4], ",first=1,new"), None, "the others nominate server 1");
     assert_eq!(birth(5, &[1, 2, 3], ",first=1,new"), None, "an observer");
 }
 
@@ -91,7 +91,7 @@ fn who_comes_late_founds_nothing_while_a_majority_may() {
     assert_eq!(
         hears(&mut nursery, says(2, ",first=2,new"), None),
         None,
-        "it may be about to, and not have heard of server 1"
+        "server 2 may be about to bootstrap without server 1"
     );
     assert!(matches!(hears(&mut nursery, says(2, ",first=1,new"), None), Some(Birth::Founded(..))));
 }
@@ -116,7 +116,7 @@ fn where_there_is_a_cluster_no_other_is_founded() {
     assert_eq!(hears(&mut nursery, born.clone(), Some(Standing::Replaceable { node_id: 5 })), None);
     assert!(
         !nursery.introduction().contains("first="),
-        "another one, which cannot reach server 3, must not begin"
+        "a server that cannot reach server 3 must not bootstrap"
     );
     assert_eq!(hears(&mut nursery, caller(2, &LINES[..3], None, ",first=1,new"), None), None);
     nursery.unchanged_since -= AWAIT_OTHERS_MS;
@@ -126,7 +126,8 @@ fn where_there_is_a_cluster_no_other_is_founded() {
     assert_eq!(hears(&mut nursery, born, Some(Standing::Member)), Some(joined));
 }
 
-/// The state of a cluster of the servers 1 to 3, whose disks are 101 to 103, and of the observer 4, which has not come yet.
+/// Returns the state of a cluster with servers 1 to 3 (node ids 101 to 103) and observer 4, which has not connected
+/// yet.
 fn cluster() -> State {
     let member = |(server, spec): (ServerId, ServerSpec), node| {
         (server, Member { node: spec.votes().then_some(NodeId(node)), spec })
@@ -165,7 +166,7 @@ fn a_server_that_knows_no_members_yet_listens_to_its_cluster_and_takes_nobody_in
     assert_eq!((standing(true), standing(false)), (Standing::Member, Standing::Unknown));
 }
 
-/// One of three servers with this past, which says so first, and then `more`.
+/// Returns the announcement of one of three servers with this prior data, with `more` appended.
 fn caller_of(server: u8, past: &Past, more: &str) -> Caller {
     let says = introduction(&servers(&LINES[..3]), server.into(), past) + more;
     Caller { says, ..caller(server, &LINES[..3], None, "") }
@@ -179,7 +180,7 @@ fn zookeeper(epoch: i64, zxid: i64) -> Past {
     Past::ZooKeeper(Age { epoch, zxid: Zxid(zxid) })
 }
 
-/// Whether server `me` founds an ensemble of three with `past`, when the others have introduced themselves.
+/// Whether server `me` bootstraps an ensemble of three after the others have announced themselves.
 fn founds(me: u8, past: &Past, others: &[(u8, Past)], more: &str) -> bool {
     let mut nursery = unborn(me, &LINES[..3], past);
     if others.iter().any(|(server, past)| hears(&mut nursery, caller_of(*server, past, more), None).is_some())
@@ -199,7 +200,7 @@ fn no_empty_ensemble_begins_where_data_was_lost() {
         assert!(!founds(1, &lost(), &[(2, lost()), (3, lost())], more), "all");
         assert!(
             !founds(1, &zookeeper(1, 9), &[(2, zookeeper(1, 8)), (3, lost())], more),
-            "older data is no way out"
+            "older data must not replace lost data"
         );
     }
     let mut nursery = unborn(1, &LINES[..3], &lost());
@@ -210,10 +211,10 @@ fn no_empty_ensemble_begins_where_data_was_lost() {
     {
         assert!(reason.contains(part), "{reason}");
     }
-    assert!(!nursery.introduction().contains(FIRST), "it agrees to nobody");
+    assert!(!nursery.introduction().contains(FIRST), "it nominates no server");
 }
 
-/// The first release founds an ensemble if each other voter shows the `server.N` lines that it has itself.
+/// The first release bootstraps if every other voter announces the same `server.N` lines as its own.
 #[test]
 fn the_first_release_founds_nothing_with_a_server_that_had_data() {
     let (servers, me): (_, ServerId) = (servers(&LINES[..3]), 3.into());
@@ -223,7 +224,7 @@ fn the_first_release_founds_nothing_with_a_server_that_had_data() {
         assert_eq!(
             parse_voters(&said),
             parse_voters(&introduction(&servers, me, &Past::New)),
-            "this one reads them"
+            "this release parses them"
         );
         assert_eq!(own_line(&said).as_ref(), servers.get(&me));
     }
@@ -235,7 +236,7 @@ fn the_newest_data_of_zookeeper_founds_when_more_than_half_have_shown_theirs() {
     let said = |first: u8| format!(",first={first}");
     assert!(founds(2, &new, &[(1, old.clone())], &said(2)), "two of three have every acknowledged write");
     assert!(!founds(1, &old, &[(2, new.clone())], &said(2)), "the later epoch counts, not the id");
-    assert!(!founds(2, &new, &[(1, old.clone())], &said(3)), "server 1 has heard of newer data");
+    assert!(!founds(2, &new, &[(1, old.clone())], &said(3)), "server 1 has discovered newer data");
     assert!(
         founds(2, &new, &[(1, old.clone()), (3, Past::New)], &said(2)),
         "the third has lost its disk, or is new"
@@ -250,7 +251,7 @@ fn the_newest_data_of_zookeeper_that_has_gone_again_holds_up_nobody() {
     assert_eq!(hears(&mut nursery, caller_of(3, &zookeeper(1, 9), ",first=3"), None), None);
     assert_eq!(hears(&mut nursery, caller_of(1, &zookeeper(1, 7), ",first=2"), None), None);
     nursery.unchanged_since -= AWAIT_OTHERS_MS;
-    assert_eq!(found(&nursery), None, "server 3 is here");
+    assert_eq!(found(&nursery), None, "server 3 is reachable");
     *nursery.heard_at.get_mut(&3.into()).unwrap() -= AWAIT_OTHERS_MS;
     assert!(nursery.introduction().contains(",first=2"));
     assert!(
@@ -263,7 +264,7 @@ fn the_newest_data_of_zookeeper_that_has_gone_again_holds_up_nobody() {
     assert_eq!(hears(&mut nursery, caller_of(1, &Past::New, ",first=2,new"), None), None);
     nursery.unchanged_since -= AWAIT_OTHERS_MS;
     *nursery.heard_at.get_mut(&3.into()).unwrap() -= AWAIT_OTHERS_MS;
-    assert_eq!(found(&nursery), None, "there is data, wherever it is now");
+    assert_eq!(found(&nursery), None, "data exists, although its server is unreachable");
 }
 
 #[test]
@@ -291,7 +292,7 @@ fn data_of_zookeeper_on_fewer_servers_needs_an_operators_word_and_all_servers() 
     let unreadable = Past::Unreadable("a bit flipped".to_owned());
     assert!(
         !founds(1, &Past::New, &[empty(2), (3, unreadable)], ",first=1,new"),
-        "nor empty beside such data"
+        "no empty ensemble while unreadable data exists"
     );
     let mut nursery = unborn(1, &LINES[..3], &Past::New);
     assert_eq!(hears(&mut nursery, caller_of(3, &data, ""), None), None);
@@ -328,11 +329,12 @@ fn a_server_whose_cluster_is_gone_has_come_anew() {
     };
     assert!(!founds(0, None));
     assert!(!founds(5_000, Some(7)));
-    assert!(!founds(6_000, None), "server 3 may be about to come too");
+    assert!(!founds(6_000, None), "server 3 may be about to connect too");
     assert!(founds(11_000, None));
 }
 
-/// Server 1 of so many voters. It has this past, as have the others that follow it, and nobody has come for long.
+/// Returns server 1 of `voters` voters after the grace period. Servers 2 to `here` nominate it, and all have the same
+/// prior data.
 fn first_of(voters: usize, past: &Past, here: u8, more: &str) -> Nursery {
     let lines = &["a:1:9", "b:1:9", "c:1:9", "d:1:9", "e:1:9"][..voters];
     let mut nursery = unborn(1, lines, past);
@@ -373,7 +375,7 @@ fn the_reason_tells_whether_the_ensemble_begins_and_who_is_missing() {
     }
 }
 
-/// The members that server 1 founds with, if it has the lines `mine` and server 2 has `theirs`.
+/// Returns the members with which server 1 bootstraps if it has the lines `mine` and server 2 has `theirs`.
 fn founded_with(mine: [&str; 2], theirs: [&str; 2]) -> Option<BTreeMap<ServerId, ServerSpec>> {
     match hears(&mut unborn(1, &mine, &Past::New), caller(2, &theirs, None, ""), None)? {
         Birth::Founded(_, members) => {

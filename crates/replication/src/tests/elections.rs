@@ -1,20 +1,20 @@
-//! When a node stands for election, and when a leader stops leading.
+//! Tests of when a node campaigns and when a leader steps down.
 
 use super::*;
 use MessageType::{MsgRequestPreVote, MsgTimeoutNow};
 
 const ELECTION_TICKS: usize = 8;
 
-/// The ticks after which a node that hears nothing asks whether it would be elected.
+/// Returns the number of ticks until an isolated node requests pre-votes.
 fn ticks_until_it_asks(node: &mut Replicator) -> usize {
     let asks = |_: &usize| {
         node.tick();
         kinds(&said(node)).contains(&MsgRequestPreVote)
     };
-    (1..1_000).find(asks).expect("it never asks")
+    (1..1_000).find(asks).expect("no pre-vote request")
 }
 
-/// Makes each tick of an election two ticks long.
+/// Lengthens the election tick to two ticks.
 fn slow_down(node: &mut Replicator) {
     let since = node.ticks();
     (0..ELECTION_TICKS).for_each(|_| _ = node.pace.tick(ELECTION_TICKS));
@@ -22,7 +22,7 @@ fn slow_down(node: &mut Replicator) {
     assert_eq!(node.election_tick(), 2);
 }
 
-/// The seeds that the simulator has on record repeat their runs only as long as this stays.
+/// The simulator's recorded seeds reproduce their runs only while these timeouts are unchanged.
 #[test]
 fn timeouts_follow_from_seed_node_and_term() {
     let timeout = |seed, id, term| {
@@ -105,7 +105,7 @@ fn a_leader_that_hears_nobody_gives_up_at_the_pace_of_elections_and_beats_as_eve
             beats += kinds(&said(&mut leader)).iter().filter(|&&kind| kind == MsgHeartbeat).count();
             !leader.is_leader()
         };
-        // In the first timeout it has still heard the other one.
+        // During the first timeout the follower still counts as active.
         let ticks = (1..1_000).find(has_given_up).unwrap();
         assert!((2 * ELECTION_TICKS - 2..=2 * ELECTION_TICKS).contains(&(ticks / slowness)), "{ticks}");
         assert_eq!(beats, (ticks - 1) / 2);
@@ -206,7 +206,7 @@ fn a_new_leader_has_committed_nothing_in_its_term() {
     assert!(nodes[0].is_leader() && !nodes[0].has_committed_in_term());
 }
 
-/// Node 2 of three, whose leader has gone, and the ticks after which it would stand.
+/// Returns node 2 of three after a leader failure, and the number of ticks until it would campaign.
 fn without_leader() -> (Replicator, usize) {
     let [node, mut twin] = [(); 2].map(|()| {
         let mut node = led_by_first(3).remove(1);
@@ -216,7 +216,7 @@ fn without_leader() -> (Replicator, usize) {
     (node, ticks_until_it_asks(&mut twin))
 }
 
-/// Another node asks whether it would be elected, with a log that is as long as this node's, or empty.
+/// Delivers a pre-vote request from `other`, whose log is either as long as this node's or empty.
 fn is_asked(node: &mut Replicator, other: u64, has_all: bool) {
     let (LogIndex(index), Term(log_term)) = if has_all { node.last() } else { Default::default() };
     let question = Message { index, log_term, ..bare(MsgRequestPreVote, other, 2, node.term().0 + 1) };

@@ -1,8 +1,8 @@
-//! What a leader sends to nodes that are behind, and what it keeps for them.
+//! Tests of replication to lagging followers, and of the entries retained for them.
 
 use super::*;
 
-/// Three voters. The first leads, and node 3 has missed so many entries of one byte.
+/// Returns three voters, with the first as leader. Node 3 has missed `missed` one-byte entries.
 fn with_one_behind(settings: impl Fn(Settings) -> Settings, missed: usize) -> Vec<Replicator> {
     let new =
         |id| Replicator::new(settings(Settings::new(NodeId(id))), Recovered::default(), &of(&[1, 2, 3]));
@@ -14,7 +14,7 @@ fn with_one_behind(settings: impl Fn(Settings) -> Settings, missed: usize) -> Ve
     nodes
 }
 
-/// Lets the leader find out what node 3 lacks. Returns the snapshots that it offers, none of which arrives.
+/// Lets the leader probe node 3. Returns the offered snapshots, none of which is delivered.
 fn offered(nodes: &mut [Replicator]) -> Vec<SnapshotOffer> {
     let mut offered = Vec::new();
     nodes[0].greet();
@@ -25,7 +25,7 @@ fn offered(nodes: &mut [Replicator]) -> Vec<SnapshotOffer> {
     offered
 }
 
-/// Their indexes.
+/// Like `offered`, but returns only the indexes.
 fn offers(nodes: &mut [Replicator]) -> Vec<u64> {
     offered(nodes).iter().map(|offer| offer.index.0).collect()
 }
@@ -39,7 +39,7 @@ fn keeping(keep_bytes: usize) -> impl Fn(Settings) -> Settings {
     move |settings| Settings { keep_bytes, ..settings }
 }
 
-/// The applied entries that a node has in memory.
+/// Returns the number of applied entries that a node has in memory.
 fn kept(node: &Replicator) -> u64 {
     node.committed().0 + 1 - node.node.store().first()
 }
@@ -64,7 +64,7 @@ fn a_node_that_lacks_more_than_is_leaving_is_sent_more_with_the_news_of_a_commit
     said(&mut nodes[0])
         .into_iter()
         .for_each(|message| nodes[message.to().0 as usize - 1].receive(message).unwrap());
-    // Each message has room for one of them.
+    // Each message holds one entry.
     let (_, LogIndex(first)) = nodes[0].propose(vec![Bytes::from_static(b"x"); 2]).unwrap();
     said(&mut nodes[1]).into_iter().for_each(|answer| nodes[0].receive(answer).unwrap());
     let to_third = said(&mut nodes[0]).into_iter().filter(|message| message.to() == NodeId(3));
@@ -94,7 +94,7 @@ fn a_node_that_is_far_behind_is_offered_the_newest_snapshot_again_when_it_has_fa
         nodes[0].offer_snapshot(snapshot_at(index));
     }
     assert_eq!(offers(&mut nodes), [5]);
-    assert_eq!(offers(&mut nodes), [], "it is fetching it");
+    assert_eq!(offers(&mut nodes), [], "the download is in progress");
     nodes[0].snapshot_failed(NodeId(3));
     assert_eq!(offers(&mut nodes), [5]);
 }
@@ -125,7 +125,7 @@ fn more_is_kept_while_a_node_fetches_a_snapshot_and_nothing_by_a_node_alone() {
     assert_eq!(kept(&alone[0]), 0);
 }
 
-/// So many entries that the first two nodes apply, one after the other.
+/// Writes `count` entries one at a time, and applies them on the first two nodes.
 fn write_without_third(nodes: &mut [Replicator], count: usize) {
     for _ in 0..count {
         write(&mut nodes[0]);
@@ -142,7 +142,8 @@ fn entries_that_come_while_a_snapshot_is_written_are_kept_for_the_node_that_wait
     assert_eq!(offers(&mut nodes), [6]);
 }
 
-/// What the leader keeps after one more entry and so many ticks, in which so many nodes are heard.
+/// Returns the number of entries that the leader retains after one more write and `ticks` ticks, during which `heard`
+/// nodes are reachable.
 fn kept_after(nodes: &mut [Replicator], ticks: usize, heard: usize) -> u64 {
     write_without_third(nodes, 1);
     for _ in 0..ticks {

@@ -56,7 +56,7 @@ impl LostData {
             return Ok(Some(lost));
         }
         // A corrupt marker still counts. Rewrite it so that its node id is stable.
-        let why = format!("{} says so, and is damaged itself", path.display());
+        let why = format!("the lost-data marker {} exists but is corrupt", path.display());
         LostData { node: random_id(), is_void: true, why }.write(disk, data_dir).map(Some)
     }
 

@@ -27,10 +27,7 @@ pub enum DataError {
     Damaged(#[from] RecoverError),
     /// The snapshot has valid checksums but cannot be decoded.
     #[error("{}: {source}", file.display())]
-    Snapshot {
-        file: PathBuf,
-        source: RestoreError,
-    },
+    Snapshot { file: PathBuf, source: RestoreError },
     /// The snapshot could not be read.
     #[error(transparent)]
     Read(#[from] SnapshotError),
@@ -38,7 +35,7 @@ pub enum DataError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The log and the state are both intact but contradict each other.
-    #[error("{0}; restore dataDir and dataLogDir from the same moment")]
+    #[error("{0}; restore dataDir and dataLogDir from the same point in time")]
     Inconsistent(String),
     /// The data directory belongs to another member, or is a copy of that member's.
     #[error(
@@ -205,7 +202,7 @@ pub fn restore(
     let state = restorer.finish().map_err(wrap)?;
     if state.applied_index().0 != info.meta.index {
         return Err(DataError::Inconsistent(format!(
-            "snapshot {} says index {} but holds index {}",
+            "snapshot {} has index {} in its header but contains index {}",
             info.path.display(),
             info.meta.index,
             state.applied_index()

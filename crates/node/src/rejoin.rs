@@ -33,7 +33,7 @@ impl Rejoin {
     pub fn removed(&self) -> Option<String> {
         let before = self.before.as_ref()?;
         Some(format!(
-            "the ensemble has a new node in the place of this one, because of an earlier start: {before}"
+            "the ensemble has replaced this node, because its data was unusable at an earlier start: {before}"
         ))
     }
 
@@ -51,7 +51,8 @@ impl Rejoin {
         }
         (self.is_left_alone(cluster_id) && has_only_begun(status)).then(|| {
             format!(
-                "the other servers have begun cluster {cluster_id:016x} without this one, and nothing was ever written to its own"
+                "the other servers have bootstrapped cluster {cluster_id:016x} without this server, whose \
+                 own cluster has never had a write"
             )
         })
     }

@@ -52,7 +52,7 @@ pub struct MembershipEntry {
 
 /// An entry kind or membership entry that cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cannot be understood: {0}; it was written by a newer version of Ostler, or is damaged")]
+#[error("cannot be decoded: {0}; it was written by a newer version of Ostler, or is corrupt")]
 pub struct EntryError(pub &'static str);
 
 impl EntryKind {
@@ -95,7 +95,7 @@ impl MembershipEntry {
         let (Some(&version), Some(&step), Some(node)) =
             (data.first(), data.get(1), data.get(2..10).and_then(|b| b.first_chunk::<8>()))
         else {
-            return Err(EntryError("a membership entry is cut short"));
+            return Err(EntryError("truncated membership entry"));
         };
         if version != MEMBERSHIP_VERSION {
             return Err(EntryError("unknown version of a membership entry"));

@@ -148,10 +148,10 @@ pub enum HistoryError {
     LostLog(#[from] LostLog),
     /// The leader's log conflicts with a locally committed entry.
     #[error(
-        "the leader's log has an entry of term {theirs} at index {index}, where one of term {ours} was committed here: \
-         another server was started with an old copy of its data directory, and what was acknowledged since may be \
-         missing there. Decide which servers have the right data before any of them goes on; the others' data \
-         directories are to be emptied (myid stays)"
+        "the leader's log has an entry of term {theirs} at index {index}, but this server has committed an \
+         entry of term {ours} there: another server was started with an old copy of its data directory, \
+         and may lack acknowledged writes. Before restarting any server, decide which servers have the \
+         correct data, and empty the data directories of the others (keep myid)"
     )]
     Contradicted {
         index: LogIndex,
@@ -165,8 +165,8 @@ pub enum HistoryError {
 /// This node's log ends before the last entry that it has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the leader knows this server's log up to entry {acknowledged}, but it ends at {last}: data that was acknowledged \
-     is gone, as after restoring an old copy of the data directory"
+    "this server has acknowledged entries up to {acknowledged}, but its log ends at {last}: acknowledged \
+     data was lost, for example by restoring an old copy of the data directory"
 )]
 pub struct LostLog {
     /// Last index that this node had acknowledged.

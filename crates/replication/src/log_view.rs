@@ -44,7 +44,7 @@ impl LogView {
                 return Err(format!("expected entry {next}, found {}", entry.index));
             }
             if entry.term.0 < term {
-                return Err(format!("term goes back from {term} to {} at entry {next}", entry.term));
+                return Err(format!("term decreases from {term} to {} at entry {next}", entry.term));
             }
             term = entry.term.0;
             next += 1;
@@ -309,7 +309,7 @@ mod tests {
     #[test]
     fn a_log_that_contradicts_itself_is_refused_with_the_entry_that_does() {
         let refused = |entries| recovered(entries, Default::default()).err().unwrap();
-        assert_eq!(refused(vec![entry(11, 1, 0)]), "term goes back from 2 to 1 at entry 11");
+        assert_eq!(refused(vec![entry(11, 1, 0)]), "term decreases from 2 to 1 at entry 11");
         let unreadable = refused(vec![LogEntry { kind: EntryKind::Membership, ..entry(11, 2, 1) }]);
         assert!(unreadable.starts_with("entry 11: "), "{unreadable}");
     }

@@ -105,7 +105,7 @@ impl PeerMessage {
     /// Fails on an unknown version or type, on truncated input, and on trailing bytes.
     pub fn decode(mut bytes: Bytes) -> Result<PeerMessage, MessageError> {
         if bytes.len() < FIXED {
-            return Err(MessageError("cut short"));
+            return Err(MessageError("truncated"));
         }
         if bytes.get_u8() != VERSION {
             return Err(MessageError("unknown version"));
@@ -131,23 +131,23 @@ impl PeerMessage {
         m.reject_hint = bytes.get_u64();
         m.request_snapshot = bytes.get_u64();
         m.context = take(&mut bytes)?;
-        let count = bytes.try_get_u32().map_err(|_| MessageError("cut short"))?;
+        let count = bytes.try_get_u32().map_err(|_| MessageError("truncated"))?;
         for _ in 0..count {
             if bytes.len() < 17 {
-                return Err(MessageError("an entry is cut short"));
+                return Err(MessageError("truncated entry"));
             }
             let (term, index) = (Term(bytes.get_u64()), LogIndex(bytes.get_u64()));
             let kind =
                 EntryKind::from_code(bytes.get_u8()).map_err(|_| MessageError("unknown kind of entry"))?;
             let data = take(&mut bytes)?;
             let entry = to_raft(LogEntry { term, index, kind, data });
-            m.entries.push(entry.map_err(|_| MessageError("a membership entry cannot be read"))?);
+            m.entries.push(entry.map_err(|_| MessageError("invalid membership entry"))?);
         }
         if (flags & FLAG_SNAPSHOT != 0) != (m.get_msg_type() == MessageType::MsgSnapshot) {
-            return Err(MessageError("a snapshot where none belongs"));
+            return Err(MessageError("snapshot flag does not match the message type"));
         }
         if flags & FLAG_SNAPSHOT != 0 {
-            let cut = |_| MessageError("a snapshot is cut short");
+            let cut = |_| MessageError("truncated snapshot");
             let (index, term) = (bytes.try_get_u64().map_err(cut)?, bytes.try_get_u64().map_err(cut)?);
             let mut lists = [Vec::new(), Vec::new()];
             for nodes in &mut lists {
@@ -158,7 +158,7 @@ impl PeerMessage {
             let [voters, learners] = lists;
             let ticket = take(&mut bytes)?;
             if index == 0 {
-                return Err(MessageError("a snapshot of nothing"));
+                return Err(MessageError("snapshot at index 0"));
             }
             m.set_snapshot(snapshot(&SnapshotOffer {
                 index: LogIndex(index),
@@ -169,16 +169,16 @@ impl PeerMessage {
             }));
         }
         if !bytes.is_empty() {
-            return Err(MessageError("bytes after the end"));
+            return Err(MessageError("trailing bytes"));
         }
         Ok(PeerMessage(m))
     }
 }
 
 fn take(bytes: &mut Bytes) -> Result<Bytes, MessageError> {
-    let length = bytes.try_get_u32().map_err(|_| MessageError("cut short"))? as usize;
+    let length = bytes.try_get_u32().map_err(|_| MessageError("truncated"))? as usize;
     if bytes.len() < length {
-        return Err(MessageError("cut short"));
+        return Err(MessageError("truncated"));
     }
     Ok(bytes.split_to(length))
 }
@@ -318,11 +318,14 @@ mod tests {
             PeerMessage::decode(bytes.into()).unwrap_err().0
         };
         assert_eq!(refused(append(), |bytes| bytes[0] = 2), "unknown version");
-        assert_eq!(refused(append(), |bytes| bytes.push(0)), "bytes after the end");
-        assert_eq!(refused(with_snapshot(), |bytes| bytes[1] = 3), "a snapshot where none belongs");
+        assert_eq!(refused(append(), |bytes| bytes.push(0)), "trailing bytes");
+        assert_eq!(
+            refused(with_snapshot(), |bytes| bytes[1] = 3),
+            "snapshot flag does not match the message type"
+        );
         let mut of_nothing = with_snapshot();
         of_nothing.0.mut_snapshot().mut_metadata().index = 0;
-        assert_eq!(refused(of_nothing, |_| {}), "a snapshot of nothing");
+        assert_eq!(refused(of_nothing, |_| {}), "snapshot at index 0");
     }
 
     #[test]

@@ -629,6 +629,10 @@ fn a_heartbeat_of_the_leader_shows_a_log_that_has_lost_what_it_acknowledged() {
     assert_eq!(hears(MsgHeartbeat, term, last.0), Ok(()));
     let lost = LostLog { acknowledged: LogIndex(last.0 + 1), last };
     assert_eq!(hears(MsgHeartbeat, term, last.0 + 1), Err(lost.into()));
-    assert_eq!(hears(MsgAppend, term + 1, last.0 + 1), Ok(()), "an append's commit index may exceed the local log");
+    assert_eq!(
+        hears(MsgAppend, term + 1, last.0 + 1),
+        Ok(()),
+        "an append's commit index may exceed the local log"
+    );
     assert_eq!(hears(MsgHeartbeat, term, last.0 + 1), Ok(()), "that leader's entries may have been replaced");
 }

@@ -294,23 +294,25 @@ impl Nursery {
         let lost = self.lost();
         if !lost.is_empty() {
             return format!(
-                "{this}, and no new ensemble begins, because there was data on {}. It takes everything from the others as soon \
-                 as more than half of the servers serve. If they cannot, because their data is lost too, stop all servers and \
-                 run `ostler recover DATADIR --new-cluster` on the one with the newest data",
+                "{this}. Refusing to bootstrap a new ensemble: data was lost on {}. This server \
+                 resynchronizes as soon as the other servers have a quorum. If their data is lost too, \
+                 stop all servers and run `ostler recover DATADIR --new-cluster` on the one with the \
+                 newest data",
                 listed(lost)
             );
         }
         if let Some((server, difference)) = self.disagreement() {
             return format!(
-                "{this} and cannot begin a new ensemble with server {server}, which has other server.N lines ({difference}): \
-                 give all servers the same ones"
+                "{this} and cannot bootstrap a new ensemble with server {server}, which has different \
+                 server.N lines ({difference}): configure the same lines on all servers"
             );
         }
         let (missing, ages, unreadable) = (self.missing(), self.ages(), self.unreadable());
         if ages.is_empty() && !unreadable.is_empty() {
             return format!(
-                "{this}, and no new ensemble begins, because data of ZooKeeper cannot be read on {}: the log there says why. \
-                 `ostler import-zookeeper --ignore-gaps` makes data of what can be read",
+                "{this}. Refusing to bootstrap a new ensemble: the ZooKeeper data cannot be read on {}: \
+                 see the log there for the cause. Run `ostler import-zookeeper --ignore-gaps` to import \
+                 the readable part",
                 listed(unreadable)
             );
         }
@@ -320,22 +322,23 @@ impl Nursery {
         if missing.is_empty() {
             return match this {
                 Past::New if ages.is_empty() => {
-                    "this server is empty, like all the others: the new ensemble is about to begin".to_owned()
+                    "this server is empty, like all the others: about to bootstrap a new ensemble".to_owned()
                 }
-                _ => format!("{this}: the ensemble is about to begin with the newest data of ZooKeeper"),
+                _ => format!("{this}: about to bootstrap the ensemble from the newest ZooKeeper data"),
             };
         }
         if self.is_new() || !ages.is_empty() {
             let silent =
                 self.voters().filter(|&(server, _)| !self.answers(server)).collect::<BTreeMap<_, _>>();
             return format!(
-                "{this} and is to begin a new ensemble with more than half of its voters; missing: {}",
+                "{this} and will bootstrap a new ensemble with a majority of its voters; missing: {}",
                 named(&silent)
             );
         }
         format!(
-            "{this} and waits for {}, because empty servers cannot tell a new ensemble from one that has lost disks. If it is \
-             new, create the file {WORD} in dataDir of one of its servers, and a majority begins it",
+            "{this} and waits for {}, because empty servers cannot distinguish a new ensemble from one \
+             that has lost disks. To bootstrap a new ensemble with only a majority, create the file {WORD} \
+             in dataDir on one of its servers",
             named(&missing)
         )
     }
@@ -350,9 +353,9 @@ impl Nursery {
         let waits =
             if missing.is_empty() { String::new() } else { format!(" and waits for {}", named(missing)) };
         format!(
-            "{this}{waits}: data of ZooKeeper is only on {}, and a write may be missing there that others had. More than half \
-             of the voters must bring theirs. If the others are new, start them all and create the file {WORD} in dataDir of \
-             one of them",
+            "{this}{waits}: ZooKeeper data was found only on {}, and may lack acknowledged writes. Start a \
+             majority of the voters with their ZooKeeper data. If the other servers are new, start them \
+             all and create the file {WORD} in dataDir on one of them",
             listed(holders)
         )
     }
@@ -362,18 +365,20 @@ impl Nursery {
         let servers = self.born.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         match self.born.values().find_map(|(_, standing)| standing.clone()) {
             Some(Standing::Replaceable { node_id }) => format!(
-                "{this}, and the cluster (seen at {servers}) knows server {me} with another disk ({node_id:016x}): the leader \
-                 gives this one its place as soon as the old one is not connected. If most servers have lost their disks \
-                 there is no leader; then see `ostler recover --help`"
+                "{this}, and the cluster (seen at {servers}) has server {me} registered with another disk \
+                 ({node_id:016x}): the leader replaces the old node as soon as it is disconnected. If a \
+                 majority of the servers has lost its disks, there is no leader; see `ostler recover --help`"
             ),
             _ if matches!(this, Past::ZooKeeper(_) | Past::Unreadable(_)) => format!(
-                "{this}, and the cluster (seen at {servers}) was not founded with server {me}, so joining it would discard that \
-                 data. To keep it, stop that cluster and remove everything named `ostler*` from its data directories. To discard \
-                 it, move `version-2` away here"
+                "{this}, and the cluster (seen at {servers}) was bootstrapped without server {me}, so \
+                 joining it would discard that data. To keep the data, stop that cluster and remove \
+                 everything named `ostler*` from its data directories. To discard the data, move \
+                 `version-2` out of this server's data directories"
             ),
             _ => format!(
-                "{this}, and the cluster (seen at {servers}) does not know server {me}: add it with reconfig. A single server \
-                 also adds the servers of its server.N lines when it starts with reconfigEnabled=false"
+                "{this}, and server {me} is not a member of the cluster (seen at {servers}): add it with \
+                 reconfig. A single server also adds the servers in its server.N lines when it starts with \
+                 reconfigEnabled=false"
             ),
         }
     }

@@ -70,8 +70,8 @@ impl fmt::Display for Past {
         match self {
             Past::New => write!(f, "this server is empty"),
             Past::Lost(why) => write!(f, "this server cannot use its data ({why})"),
-            Past::ZooKeeper(age) => write!(f, "this server has data of ZooKeeper up to zxid {}", age.zxid),
-            Past::Unreadable(why) => write!(f, "this server cannot read its data of ZooKeeper ({why})"),
+            Past::ZooKeeper(age) => write!(f, "this server has ZooKeeper data up to zxid {}", age.zxid),
+            Past::Unreadable(why) => write!(f, "this server cannot read its ZooKeeper data ({why})"),
         }
     }
 }

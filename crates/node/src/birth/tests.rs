@@ -78,7 +78,7 @@ fn all_voters_found_a_cluster_at_once() {
     assert!(nursery.reason().contains("waits for server 3 (c:1), "), "{}", nursery.reason());
     let other = caller(3, &LINES[..4], None, "");
     assert_eq!(hears(&mut nursery, other, None), None);
-    let difference = "with server 3, which has other server.N lines (server.4=d:1:9:participant there, no such voter here)";
+    let difference = "with server 3, which has different server.N lines (server.4=d:1:9:participant there, no such voter here)";
     assert!(nursery.reason().contains(difference), "{}", nursery.reason());
     assert!(matches!(hears(&mut nursery, caller(3, &LINES[..3], None, ""), None), Some(Birth::Founded(..))));
 }
@@ -298,7 +298,7 @@ fn data_of_zookeeper_on_fewer_servers_needs_an_operators_word_and_all_servers() 
     assert_eq!(hears(&mut nursery, caller_of(3, &data, ""), None), None);
     let reason = nursery.reason();
     assert!(
-        reason.contains("data of ZooKeeper is only on server 3") && reason.contains("server 2 (b:1)"),
+        reason.contains("ZooKeeper data was found only on server 3") && reason.contains("server 2 (b:1)"),
         "{reason}"
     );
 }
@@ -353,22 +353,22 @@ fn a_majority_is_more_than_half() {
         assert_eq!(found(&with_word).is_some(), is_enough, "{here} of {voters}");
         let with_data = first_of(voters, &zookeeper(1, 9), here, "");
         assert_eq!(found(&with_data).is_some(), is_enough, "{here} of {voters}");
-        assert_eq!(with_data.reason().contains("data of ZooKeeper is only on"), !is_enough);
+        assert_eq!(with_data.reason().contains("ZooKeeper data was found only on"), !is_enough);
     }
 }
 
 #[test]
 fn the_reason_tells_whether_the_ensemble_begins_and_who_is_missing() {
     let reason = |past, here, more| first_of(3, &past, here, more).reason();
-    assert!(reason(Past::New, 3, "").ends_with("the new ensemble is about to begin"));
+    assert!(reason(Past::New, 3, "").ends_with("about to bootstrap a new ensemble"));
     for reason in [reason(Past::New, 2, ",new"), reason(zookeeper(1, 9), 2, "")] {
-        assert!(reason.ends_with("more than half of its voters; missing: server 3 (c:1)"), "{reason}");
+        assert!(reason.ends_with("a majority of its voters; missing: server 3 (c:1)"), "{reason}");
     }
     let mut empty = unborn(1, &LINES[..3], &Past::New);
     for server in [2, 3] {
         empty.heard(caller_of(server, &zookeeper(1, 9), ""), None, BEGIN);
     }
-    assert!(empty.reason().ends_with("about to begin with the newest data of ZooKeeper"));
+    assert!(empty.reason().ends_with("from the newest ZooKeeper data"));
     let unreadable = reason(Past::Unreadable("a bit flipped".to_owned()), 2, "");
     for part in ["cannot be read on server 1, server 2: ", "ostler import-zookeeper --ignore-gaps"] {
         assert!(unreadable.contains(part), "{unreadable}");

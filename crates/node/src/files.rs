@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use ostler_storage::{Disk, DiskError, OpenMode};
 
 /// Read limit. Ostler's own files are never longer, so further bytes are ignored.
-const MOST_BYTES: usize = 64 << 10;
+const MAX_FILE_BYTES: usize = 64 << 10;
 
 /// Reads a file. Returns `None` if it does not exist.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<String>, DiskError> {
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(refused("open", path))?,
+        file => file.map_err(disk_error("open", path))?,
     };
-    let (mut bytes, mut length) = (vec![0; MOST_BYTES], 0);
-    while length < MOST_BYTES {
-        match file.read_at(&mut bytes[length..], length as u64).map_err(refused("read", path))? {
+    let (mut bytes, mut length) = (vec![0; MAX_FILE_BYTES], 0);
+    while length < MAX_FILE_BYTES {
+        match file.read_at(&mut bytes[length..], length as u64).map_err(disk_error("read", path))? {
             0 => break,
             read => length += read,
         }
@@ -39,7 +39,7 @@ pub(crate) fn write(disk: &dyn Disk, path: &Path, text: &str) -> Result<(), Disk
         file.sync_data()?;
         disk.rename(&temporary, path)
     };
-    written().map_err(refused("write", path))?;
+    written().map_err(disk_error("write", path))?;
     sync_parent(disk, path)
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn write(disk: &dyn Disk, path: &Path, text: &str) -> Result<(), Disk
 pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     match disk.remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(refused("remove", path)(error)),
+        Err(error) => Err(disk_error("remove", path)(error)),
         Ok(()) => sync_parent(disk, path),
     }
 }
@@ -55,7 +55,7 @@ pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
 /// Removes a directory recursively, if it exists.
 pub(crate) fn remove_dir_all(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
     match disk.remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(refused("remove", dir)(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(disk_error("remove", dir)(error)),
         _ => Ok(()),
     }
 }
@@ -64,18 +64,21 @@ pub(crate) fn remove_dir_all(disk: &dyn Disk, dir: &Path) -> Result<(), DiskErro
 pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, DiskError> {
     match disk.list(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        names => names.map_err(refused("list", dir)),
+        names => names.map_err(disk_error("list", dir)),
     }
 }
 
 /// Syncs the parent directory, which makes the directory entry of `path` durable.
 pub(crate) fn sync_parent(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     let dir = path.parent().unwrap_or(path);
-    disk.sync_dir(dir).map_err(refused("sync", dir))
+    disk.sync_dir(dir).map_err(disk_error("sync", dir))
 }
 
 /// Returns a function that adds the operation and the path to an I/O error.
-pub(crate) fn refused<'p>(op: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> DiskError + use<'p> {
+pub(crate) fn disk_error<'p>(
+    op: &'static str,
+    path: &'p Path,
+) -> impl FnOnce(io::Error) -> DiskError + use<'p> {
     move |source| DiskError { op, path: path.to_owned(), source }
 }
 
@@ -94,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_or_removed_stays_so_after_a_power_cut() {
+    fn writes_and_removals_survive_a_power_cut() {
         for seed in 0..16 {
             let (disk, path) = disk_with("old");
             write(&disk, path, "new").unwrap();
@@ -107,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_disk_refuses_is_not_taken_for_missing() {
+    fn io_error_is_not_treated_as_not_found() {
         let (disk, path) = disk_with("text");
         let (dir, missing) = (Path::new("/d"), Path::new("/missing"));
         assert_eq!(list(&disk, missing).unwrap(), [""; 0]);
@@ -123,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_interrupted_write_has_left_is_replaced_unless_the_disk_refuses() {
+    fn leftover_temporary_file_is_replaced_unless_removal_fails() {
         let (disk, path) = disk_with("old");
         write(&disk, Path::new("/d/f.tmp"), "left").unwrap();
         write(&disk, path, "new").unwrap();
@@ -137,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_long_file_only_the_beginning_is_read() {
+    fn long_file_is_read_up_to_the_limit() {
         let (disk, path) = disk_with(&"x".repeat(100_000));
         assert_eq!(read(&disk, path).unwrap().unwrap().len(), 65_536);
     }

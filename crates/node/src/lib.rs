@@ -13,25 +13,25 @@
 //! * [`SnapshotInProgress`] writes a snapshot while the state continues to change.
 //! * [`Rejoin`] decides when a running member must discard its data and rejoin.
 
-mod birth;
+mod append_queue;
+mod bootstrap;
+mod core_schedule;
 mod files;
-mod founding;
-mod home;
+mod initial_state;
 mod lost_data;
 mod recovery;
 mod rejoin;
-mod rounds;
 mod snapshots;
-mod turns;
+mod startup;
 
-pub use birth::{
+pub use append_queue::{Durable, Rounds};
+pub use bootstrap::{
     Age, Birth, Caller, Nursery, Past, Standing, WORD, introduction, may_join, members_text, own_line,
 };
-pub use founding::{founded, write_founding};
-pub use home::{Home, Host, Place, SECRET_FILE, Start, Unborn};
+pub use core_schedule::CoreTurns;
+pub use initial_state::{founded, write_founding};
 pub use lost_data::{LostData, SetAside};
 pub use recovery::{DataError, Recovered, log_entries, replicator, restore};
 pub use rejoin::Rejoin;
-pub use rounds::{Durable, Rounds};
 pub use snapshots::{SnapshotInProgress, SnapshotRequest, Written, offer, ticket_from};
-pub use turns::CoreTurns;
+pub use startup::{Home, Host, Place, SECRET_FILE, Start, Unborn};

@@ -19,15 +19,15 @@ use ostler_storage::{
     Disk, DiskError, OpenError, OpenMode, REMEDY, RecoverError, SUBDIRECTORY, SnapshotError,
 };
 
-use crate::files::{self, refused};
+use crate::files::{self, disk_error};
 use crate::{DataError, Home};
 
 /// Name of the marker file in dataDir.
-const MARK: &str = "ostler.lost";
+const MARKER_FILE: &str = "ostler.lost";
 /// Name prefix of the directories that hold data that was set aside.
-const ASIDE: &str = "ostler.damaged-";
+const SET_ASIDE_PREFIX: &str = "ostler.damaged-";
 /// File in such a directory that records why the data was set aside.
-const REASON: &str = "reason";
+const REASON_FILE: &str = "reason";
 
 /// Contents of the lost-data marker file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl LostData {
         data_dir: &Path,
         random_id: &mut dyn FnMut() -> u64,
     ) -> Result<Option<LostData>, DiskError> {
-        let path = data_dir.join(MARK);
+        let path = data_dir.join(MARKER_FILE);
         let Some(text) = files::read(disk, &path)? else { return Ok(None) };
         if let Some(lost) = LostData::parse(&text) {
             return Ok(Some(lost));
@@ -62,7 +62,7 @@ impl LostData {
 
     pub fn is_marked(disk: &dyn Disk, data_dir: &Path) -> bool {
         // If the directory cannot be listed, assume that the marker exists.
-        files::list(disk, data_dir).map_or(true, |names| names.iter().any(|name| name == MARK))
+        files::list(disk, data_dir).map_or(true, |names| names.iter().any(|name| name == MARKER_FILE))
     }
 
     /// Writes the marker. Keeps the node id of an existing marker, because that node may already be a member.
@@ -75,13 +75,13 @@ impl LostData {
         (is_void, why): (bool, &str),
         random_id: &mut dyn FnMut() -> u64,
     ) -> Result<LostData, DiskError> {
-        let before = LostData::find(disk, data_dir, random_id)?;
-        let node = before.map_or_else(random_id, |before| before.node);
+        let earlier_failure = LostData::find(disk, data_dir, random_id)?;
+        let node = earlier_failure.map_or_else(random_id, |earlier_failure| earlier_failure.node);
         LostData { node, is_void, why: why.replace('\n', " ") }.write(disk, data_dir)
     }
 
     fn write(self, disk: &dyn Disk, data_dir: &Path) -> Result<LostData, DiskError> {
-        files::write(disk, &data_dir.join(MARK), &self.text())?;
+        files::write(disk, &data_dir.join(MARKER_FILE), &self.text())?;
         Ok(self)
     }
 
@@ -90,7 +90,7 @@ impl LostData {
     /// # Errors
     /// Fails on an I/O error.
     pub fn forget(disk: &dyn Disk, data_dir: &Path) -> Result<(), DiskError> {
-        files::remove(disk, &data_dir.join(MARK))
+        files::remove(disk, &data_dir.join(MARKER_FILE))
     }
 
     fn text(&self) -> String {
@@ -124,12 +124,12 @@ impl SetAside {
     /// # Errors
     /// Fails if dataDir cannot be read.
     pub fn last(disk: &dyn Disk, data_dir: &Path) -> Result<Option<PathBuf>, DiskError> {
-        Ok(all_aside(disk, data_dir)?.pop())
+        Ok(set_aside_dirs(disk, data_dir)?.pop())
     }
 
     /// Returns the timestamp in the name of such a directory, like `20261220T021000Z`.
     pub fn stamp(dir: &Path) -> Option<&str> {
-        dir.file_name()?.to_str()?.strip_prefix(ASIDE).filter(|text| is_stamp(text))
+        dir.file_name()?.to_str()?.strip_prefix(SET_ASIDE_PREFIX).filter(|text| is_stamp(text))
     }
 }
 
@@ -138,7 +138,7 @@ impl Home {
     /// server recovers by itself. Returns `None` if the cause may be transient or requires an operator: an unmounted
     /// disk, a mix of two servers' files, or files of a later release.
     pub fn fault(&self, error: &DataError) -> Option<String> {
-        let is_damage = |error: &OpenError| match error {
+        let is_corruption = |error: &OpenError| match error {
             OpenError::Damage(_) | OpenError::MissingSegment { .. } | OpenError::Gap { .. } => true,
             // A separate log disk may just not be mounted.
             OpenError::NoLog { .. } => self.data_dir == self.data_log_dir,
@@ -149,9 +149,10 @@ impl Home {
         };
         let is_lost = match error {
             DataError::Damaged(error) => match error {
-                RecoverError::Log(log) => is_damage(log),
+                RecoverError::Log(log) => is_corruption(log),
                 RecoverError::NoUsableSnapshot { log, unusable } => {
-                    is_damage(log) && unusable.iter().all(|error| matches!(error, SnapshotError::Damage(_)))
+                    is_corruption(log)
+                        && unusable.iter().all(|error| matches!(error, SnapshotError::Damage(_)))
                 }
                 RecoverError::LogLostEntries { .. } | RecoverError::IdentityFile { .. } => true,
                 RecoverError::Append(_) => false,
@@ -177,15 +178,15 @@ impl Home {
                 files::remove_dir_all(disk, &current)?;
                 continue;
             }
-            for older in all_aside(disk, dir)? {
+            for older in set_aside_dirs(disk, dir)? {
                 files::remove_dir_all(disk, &older)?;
             }
-            let to = dir.join(format!("{ASIDE}{stamp}"));
-            disk.rename(&current, &to).map_err(refused("set aside", &current))?;
+            let to = dir.join(format!("{SET_ASIDE_PREFIX}{stamp}"));
+            disk.rename(&current, &to).map_err(disk_error("set aside", &current))?;
             files::sync_parent(disk, &to)?;
             // Best effort: the reason is also logged.
-            let _ = files::write(disk, &to.join(REASON), &format!("{why}\n"));
-            let is_kept = self.has_room_beside(&to)?;
+            let _ = files::write(disk, &to.join(REASON_FILE), &format!("{why}\n"));
+            let is_kept = self.has_space_for_copy(&to)?;
             if !is_kept {
                 remove_data(disk, &to)?;
             }
@@ -195,19 +196,19 @@ impl Home {
     }
 
     /// Whether the disk has space for a second copy of `dir` plus two log segments.
-    fn has_room_beside(&self, dir: &Path) -> Result<bool, DiskError> {
+    fn has_space_for_copy(&self, dir: &Path) -> Result<bool, DiskError> {
         let length =
             |name: String| self.disk.open(&dir.join(name), OpenMode::Read).and_then(|file| file.len());
         let used: u64 = files::list(&*self.disk, dir)?.into_iter().filter_map(|name| length(name).ok()).sum();
-        let free = self.disk.free_bytes(dir).map_err(refused("measure", dir))?;
+        let free = self.disk.free_bytes(dir).map_err(disk_error("measure", dir))?;
         Ok(free > used.saturating_add(2 * self.log.segment_bytes))
     }
 }
 
 /// Lists the directories of data that was set aside, oldest first.
-fn all_aside(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
+fn set_aside_dirs(disk: &dyn Disk, dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
     // Directories with a similar name were not created by Ostler and must not be removed.
-    let is_ours = |name: &String| name.strip_prefix(ASIDE).is_some_and(is_stamp);
+    let is_ours = |name: &String| name.strip_prefix(SET_ASIDE_PREFIX).is_some_and(is_stamp);
     Ok(files::list(disk, dir)?.into_iter().filter(is_ours).map(|name| dir.join(name)).collect())
 }
 
@@ -222,9 +223,9 @@ fn is_stamp(text: &str) -> bool {
 fn remove_data(disk: &dyn Disk, dir: &Path) -> Result<(), DiskError> {
     let is_large = |name: &String| [".wal", ".snap", ".free", ".tmp"].iter().any(|kind| name.ends_with(kind));
     for path in files::list(disk, dir)?.into_iter().filter(is_large).map(|name| dir.join(name)) {
-        disk.remove(&path).map_err(refused("remove", &path))?;
+        disk.remove(&path).map_err(disk_error("remove", &path))?;
     }
-    disk.sync_dir(dir).map_err(refused("sync", dir))
+    disk.sync_dir(dir).map_err(disk_error("sync", dir))
 }
 
 #[cfg(test)]
@@ -235,7 +236,7 @@ mod tests {
 
     use super::*;
 
-    fn home(disk: &SimDisk, log_dir: &str) -> Home {
+    fn paths(disk: &SimDisk, log_dir: &str) -> Home {
         Home {
             disk: Arc::new(disk.clone()),
             data_dir: "/data".into(),
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_keeps_its_node_and_says_at_last_that_the_data_is_void() {
+    fn marker_keeps_its_node_id_when_the_data_becomes_void() {
         let (disk, dir) = (SimDisk::new(1), Path::new("/data"));
         disk.create_dir_all(dir).unwrap();
         let mut next = 0;
@@ -264,7 +265,7 @@ mod tests {
         assert_eq!((second.node, second.is_void), (first.node, true));
         disk.power_cut(1);
         assert_eq!(LostData::find(&disk, dir, &mut random_id).unwrap(), Some(second));
-        disk.damage(&dir.join(MARK), |bytes| bytes.truncate(3));
+        disk.damage(&dir.join(MARKER_FILE), |bytes| bytes.truncate(3));
         let damaged =
             LostData::find(&disk, dir, &mut random_id).unwrap().expect("there was data all the same");
         assert!(damaged.is_void);
@@ -275,21 +276,21 @@ mod tests {
     }
 
     #[test]
-    fn one_set_of_data_is_kept_and_an_interrupted_step_is_no_second_one() {
+    fn only_one_copy_is_kept_even_after_an_interruption() {
         let disk = SimDisk::new(1);
-        let home = home(&disk, "/log");
-        let [data, log] = [&home.data_dir, &home.data_log_dir];
+        let paths = paths(&disk, "/log");
+        let [data, log] = [&paths.data_dir, &paths.data_log_dir];
         for dir in [data, log] {
             disk.create_dir_all(&dir.join(SUBDIRECTORY)).unwrap();
             files::write(&disk, &dir.join(SUBDIRECTORY).join("1.wal"), "new").unwrap();
         }
         for name in ["20200102T030405Z", "by-hand"] {
-            disk.create_dir_all(&data.join(format!("{ASIDE}{name}"))).unwrap();
+            disk.create_dir_all(&data.join(format!("{SET_ASIDE_PREFIX}{name}"))).unwrap();
         }
-        let aside = home.set_aside("a bit flipped", "20261220T021000Z").unwrap().pop().unwrap();
+        let aside = paths.set_aside("a bit flipped", "20261220T021000Z").unwrap().pop().unwrap();
         assert!(aside.is_kept);
         assert_eq!(disk.contents(&aside.dir.join("1.wal")).unwrap(), b"new");
-        assert_eq!(disk.contents(&aside.dir.join(REASON)).unwrap(), b"a bit flipped\n");
+        assert_eq!(disk.contents(&aside.dir.join(REASON_FILE)).unwrap(), b"a bit flipped\n");
         let left = ["ostler.damaged-20261220T021000Z", "ostler.damaged-by-hand"];
         assert_eq!(names(&disk, data), left);
         assert_eq!(names(&disk, log).len(), 1);
@@ -299,43 +300,43 @@ mod tests {
         // Simulates a crash at this point, after which the restart has locked new directories.
         disk.create_dir_all(&data.join(SUBDIRECTORY)).unwrap();
         files::write(&disk, &data.join(SUBDIRECTORY).join("lock"), "pid 1\n").unwrap();
-        assert_eq!(home.set_aside("again", "20261220T021001Z").unwrap(), []);
+        assert_eq!(paths.set_aside("again", "20261220T021001Z").unwrap(), []);
         assert_eq!(names(&disk, data), left, "the evidence is still there");
     }
 
     #[test]
-    fn data_that_is_set_aside_does_not_come_back_after_a_power_cut() {
+    fn setting_data_aside_survives_a_power_cut() {
         for seed in 0..16 {
             let disk = SimDisk::new(1);
-            let home = home(&disk, "/data");
-            let ours = home.data_dir.join(SUBDIRECTORY);
+            let paths = paths(&disk, "/data");
+            let ours = paths.data_dir.join(SUBDIRECTORY);
             disk.create_dir_all(&ours).unwrap();
             files::write(&disk, &ours.join("1.wal"), "x").unwrap();
-            home.set_aside("a bit flipped", "20261220T021000Z").unwrap();
+            paths.set_aside("a bit flipped", "20261220T021000Z").unwrap();
             disk.power_cut(seed);
-            assert_eq!(names(&disk, &home.data_dir), ["ostler.damaged-20261220T021000Z"], "seed {seed}");
+            assert_eq!(names(&disk, &paths.data_dir), ["ostler.damaged-20261220T021000Z"], "seed {seed}");
         }
     }
 
     #[test]
-    fn data_is_removed_where_there_is_no_room_for_more() {
+    fn data_is_removed_when_disk_space_is_low() {
         let disk = SimDisk::new(1);
-        let home = home(&disk, "/data");
-        let ours = home.data_dir.join(SUBDIRECTORY);
+        let paths = paths(&disk, "/data");
+        let ours = paths.data_dir.join(SUBDIRECTORY);
         disk.create_dir_all(&ours).unwrap();
         ["1.wal", "1.snap", "identity"].iter().for_each(|name| {
             files::write(&disk, &ours.join(name), "x").unwrap();
         });
         disk.set_capacity(Some(disk.used() + 1_000));
-        let aside = home.set_aside("a bit flipped", "20261220T021000Z").unwrap().pop().unwrap();
+        let aside = paths.set_aside("a bit flipped", "20261220T021000Z").unwrap().pop().unwrap();
         assert!(!aside.is_kept);
-        assert_eq!(names(&disk, &aside.dir), ["identity", REASON]);
+        assert_eq!(names(&disk, &aside.dir), ["identity", REASON_FILE]);
     }
 
     #[test]
-    fn what_may_pass_or_needs_a_person_is_no_lost_data() {
+    fn transient_and_operator_errors_are_not_data_loss() {
         let disk = SimDisk::new(1);
-        let (together, apart) = (home(&disk, "/data"), home(&disk, "/log"));
+        let (together, apart) = (paths(&disk, "/data"), paths(&disk, "/log"));
         let damaged = |error: OpenError| DataError::Damaged(error.into());
         let no_log = || damaged(OpenError::NoLog { dir: "/log".into() });
         assert!(together.fault(&no_log()).is_some());
@@ -349,42 +350,42 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_are_lost_data_only_if_all_are_damaged_and_the_log_does_not_help() {
-        let home = home(&SimDisk::new(1), "/data");
+    fn data_is_lost_only_if_all_snapshots_are_corrupt_and_the_log_is_insufficient() {
+        let paths = paths(&SimDisk::new(1), "/data");
         let damage = || SnapshotError::Damage(Damage { file: "/f".into(), offset: 1, found: "x".to_owned() });
         let newer = || SnapshotError::Newer { file: "/f".into(), version: 9 };
         let is_lost =
-            |log, unusable| home.fault(&RecoverError::NoUsableSnapshot { log, unusable }.into()).is_some();
+            |log, unusable| paths.fault(&RecoverError::NoUsableSnapshot { log, unusable }.into()).is_some();
         let gap = || OpenError::Gap { dir: "/data".into(), first: 9, needed: 1 };
         assert!(is_lost(gap(), vec![damage(), damage()]));
         assert!(!is_lost(gap(), vec![damage(), newer()]));
         let later = OpenError::Newer { file: "/f".into(), offset: 1, what: "x".to_owned() };
         assert!(!is_lost(later, vec![damage()]));
-        assert!(home.fault(&damage().into()).is_some());
-        assert_eq!(home.fault(&newer().into()), None);
+        assert!(paths.fault(&damage().into()).is_some());
+        assert_eq!(paths.fault(&newer().into()), None);
     }
 
     #[test]
-    fn data_is_kept_if_there_is_room_for_as_much_again_and_two_segments() {
+    fn data_is_kept_if_a_copy_and_two_segments_fit() {
         let disk = SimDisk::new(1);
-        let home = home(&disk, "/data");
-        disk.create_dir_all(&home.data_dir).unwrap();
-        files::write(&disk, &home.data_dir.join("1.wal"), &"x".repeat(1_000)).unwrap();
+        let paths = paths(&disk, "/data");
+        disk.create_dir_all(&paths.data_dir).unwrap();
+        files::write(&disk, &paths.data_dir.join("1.wal"), &"x".repeat(1_000)).unwrap();
         for (free, has_room) in [(1_000 + (128 << 10), false), (1_001 + (128 << 10), true)] {
             disk.set_capacity(Some(disk.used() + free));
-            assert_eq!(home.has_room_beside(&home.data_dir).unwrap(), has_room, "{free}");
+            assert_eq!(paths.has_space_for_copy(&paths.data_dir).unwrap(), has_room, "{free}");
         }
     }
 
     #[test]
-    fn only_a_whole_time_in_its_name_makes_a_directory_ours() {
+    fn set_aside_directory_needs_a_complete_timestamp() {
         for other in ["20261220T0210Z", "2026T021000Z", "2026122xT021000Z", "20261220T021000"] {
-            assert_eq!(SetAside::stamp(Path::new(&format!("/data/{ASIDE}{other}"))), None);
+            assert_eq!(SetAside::stamp(Path::new(&format!("/data/{SET_ASIDE_PREFIX}{other}"))), None);
         }
     }
 
     #[test]
-    fn a_mark_is_there_unless_the_disk_says_that_it_is_not() {
+    fn marker_is_assumed_present_on_an_io_error() {
         let (disk, dir) = (SimDisk::new(1), Path::new("/data"));
         disk.create_dir_all(dir).unwrap();
         disk.fail_read_at(0);

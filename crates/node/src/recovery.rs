@@ -59,7 +59,7 @@ pub struct Recovered {
 }
 
 impl Recovered {
-    /// Loads the data that [`DataDir::recover`] has verified. `tell` receives the number of uncompressed snapshot bytes
+    /// Loads the data that [`DataDir::recover`] has verified. `on_progress` receives the number of uncompressed snapshot bytes
     /// read so far.
     ///
     /// # Errors
@@ -68,11 +68,13 @@ impl Recovered {
         data_dir: DataDir,
         data: RecoveredData,
         hash_seed: u64,
-        tell: &mut dyn FnMut(&SnapshotInfo, u64),
+        on_progress: &mut dyn FnMut(&SnapshotInfo, u64),
     ) -> Result<Recovered, DataError> {
         let RecoveredData { log, recovered, snapshots, snapshot, .. } = data;
         let state = match &snapshot {
-            Some(info) => restore(snapshots.read(info)?, info, hash_seed, &mut |bytes| tell(info, bytes))?,
+            Some(info) => {
+                restore(snapshots.read(info)?, info, hash_seed, &mut |bytes| on_progress(info, bytes))?
+            }
             None => State::with_index_seed(hash_seed),
         };
         let hard_state = recovered.hard_state.unwrap_or_default();
@@ -177,7 +179,7 @@ pub fn replicator(
     Ok(replicator)
 }
 
-/// Restores the state from a snapshot. `tell` receives the number of uncompressed bytes read so far.
+/// Restores the state from a snapshot. `on_progress` receives the number of uncompressed bytes read so far.
 ///
 /// # Errors
 /// Fails if the snapshot is unreadable or does not match its header.
@@ -185,7 +187,7 @@ pub fn restore(
     mut reader: SnapshotReader,
     info: &SnapshotInfo,
     hash_seed: u64,
-    tell: &mut dyn FnMut(u64),
+    on_progress: &mut dyn FnMut(u64),
 ) -> Result<State, DataError> {
     let wrap = |source| DataError::Snapshot { file: info.path.clone(), source };
     let mut restorer = Restorer::new(hash_seed);
@@ -196,7 +198,7 @@ pub fn restore(
             break;
         }
         bytes += block.len() as u64;
-        tell(bytes);
+        on_progress(bytes);
         restorer.feed(block).map_err(wrap)?;
     }
     let state = restorer.finish().map_err(wrap)?;
@@ -253,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_knows_term_vote_and_entries_of_the_run_before() {
+    fn startup_recovers_term_vote_and_entries() {
         let disk = SimDisk::new(1);
         let mut first = start(&disk);
         let entries = vec![Entry { term: 3, index: 1, ..Entry::default() }];
@@ -272,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_are_known_by_the_data() {
+    fn other_nodes_are_detected_from_the_data() {
         let spec = ServerSpec::parse("a:1:2").unwrap();
         let member = |id: u8| (id.into(), Member { node: Some(NodeId(id.into())), spec: spec.clone() });
         for (ids, others) in [(1..=1, false), (1..=3, true)] {
@@ -295,7 +297,7 @@ mod tests {
     }
 
     /// Returns a server that has bootstrapped a cluster with the servers `others`.
-    fn founder(disk: &SimDisk, others: &[u8]) -> Recovered {
+    fn bootstrapped(disk: &SimDisk, others: &[u8]) -> Recovered {
         let spec = ServerSpec::parse("a:1:2").unwrap();
         let member = |&id: &u8| (id.into(), Member { node: Some(NodeId(id.into())), spec: spec.clone() });
         let mut state = crate::founded([1].iter().chain(others).map(member).collect(), 7, 1);
@@ -310,9 +312,9 @@ mod tests {
     }
 
     #[test]
-    fn others_come_and_go_with_entries_that_are_not_applied_yet() {
+    fn unapplied_entries_add_and_remove_other_nodes() {
         let has_others = |others: &[u8], entries: &[LogEntry]| {
-            let mut data = founder(&SimDisk::new(1), others);
+            let mut data = bootstrapped(&SimDisk::new(1), others);
             data.log_tail.entries = entries.to_vec();
             data.has_others()
         };
@@ -326,7 +328,7 @@ mod tests {
     #[test]
     fn the_owner_of_the_data_is_the_server_that_the_end_of_the_log_assigns_its_node_to() {
         let owner = |server: i64, entries: &[LogEntry]| {
-            let mut data = founder(&SimDisk::new(1), &[2, 3]);
+            let mut data = bootstrapped(&SimDisk::new(1), &[2, 3]);
             data.log_tail.entries = entries.to_vec();
             match data.check_owner(server.to_string().parse().unwrap()) {
                 Ok(()) => server,
@@ -352,13 +354,13 @@ mod tests {
         let mut with_snapshot = start(&SimDisk::new(1));
         with_snapshot.log_tail.snapshot = (5, 1);
         assert_eq!(with_snapshot.membership(true).voters, [NodeId(1)]);
-        let with_others = founder(&SimDisk::new(1), &[2]);
+        let with_others = bootstrapped(&SimDisk::new(1), &[2]);
         assert_eq!(with_others.membership(false).voters, [NodeId(1), NodeId(2)], "the data decides");
     }
 
     #[test]
-    fn the_snapshot_of_a_start_is_offered_to_who_has_nothing() {
-        let data = founder(&SimDisk::new(1), &[2]);
+    fn recovered_snapshot_is_offered_to_an_empty_node() {
+        let data = bootstrapped(&SimDisk::new(1), &[2]);
         assert_eq!(data.last(), (1, 1));
         let (nodes, info) = (data.membership(true), data.snapshot.unwrap());
         let mut leader = replicator(Settings::new(NodeId(1)), data.log_tail, Some(&info), nodes).unwrap();
@@ -383,12 +385,12 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_tells_how_far_it_is_and_refuses_a_snapshot_of_another_index() {
-        let data = founder(&SimDisk::new(1), &[]);
+    fn restore_reports_progress_and_rejects_an_index_mismatch() {
+        let data = bootstrapped(&SimDisk::new(1), &[]);
         let mut info = data.snapshot.unwrap();
-        let mut told = 0;
-        restore(data.snapshots.read(&info).unwrap(), &info, 7, &mut |bytes| told = bytes).unwrap();
-        assert_eq!(told, info.raw_bytes);
+        let mut notifications = 0;
+        restore(data.snapshots.read(&info).unwrap(), &info, 7, &mut |bytes| notifications = bytes).unwrap();
+        assert_eq!(notifications, info.raw_bytes);
         let reader = data.snapshots.read(&info).unwrap();
         info.meta.index += 1;
         assert!(matches!(restore(reader, &info, 7, &mut |_| {}), Err(DataError::Inconsistent(_))));

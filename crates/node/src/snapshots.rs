@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_is_whole_is_offered_and_frees_the_state() {
+    fn complete_snapshot_is_offered_and_releases_the_state() {
         let store = recover(&SimDisk::new(1)).unwrap();
         let (state, mut snapshot) = begun();
         assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::More)));
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_without_room_frees_the_state() {
+    fn snapshot_on_a_full_disk_releases_the_state() {
         let disk = SimDisk::new(1);
         let store = recover(&disk).unwrap();
         let (state, mut snapshot) = begun();
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_of_a_state_that_was_replaced_is_given_up() {
+    fn snapshot_is_aborted_when_the_state_is_replaced() {
         let store = recover(&SimDisk::new(1)).unwrap();
         let (state, mut snapshot) = begun();
         assert!(matches!(snapshot.write(&store, &state, 1), Ok(Written::More)));
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_whose_stash_overflows_is_given_up() {
+    fn snapshot_is_aborted_when_its_stash_overflows() {
         let store = recover(&SimDisk::new(1)).unwrap();
         let (state, mut snapshot) = begun();
         state.write().limit_stash(0);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_of_another_length_makes_no_sense() {
+    fn ticket_of_the_wrong_length_is_rejected() {
         let whole = offer(&SnapshotTicket { index: 5, term: 2, file_bytes: 3, digest: 4 }, nodes());
         for length in [0, 23, 25] {
             assert_eq!(ticket_from(&SnapshotOffer { ticket: vec![0; length].into(), ..whole.clone() }), None);

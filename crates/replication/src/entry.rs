@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_encoding_of_a_membership_entry_stays() {
+    fn membership_entry_encoding_is_stable() {
         let change = MembershipEntry {
             step: Step::AddLearner,
             node: NodeId(0x0102),

@@ -23,11 +23,11 @@
 //! assert_eq!(committed.last().unwrap().data, "batch");
 //! ```
 
-mod commit_news;
+mod commit_notice;
+mod election_timeout;
 mod entry;
 mod log_view;
 mod message;
-mod pace;
 mod retention;
 
 use bytes::Bytes;
@@ -35,11 +35,11 @@ use ostler_types::{LogIndex, NodeId, Term};
 use raft::eraftpb::{ConfState, Entry, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 
-use commit_news::is_commit_news;
+use commit_notice::is_commit_notice;
+use election_timeout::ElectionTiming;
 use entry::from_raft;
 use log_view::LogView;
-use pace::Pace;
-use retention::Returning;
+use retention::CatchingUp;
 
 pub use entry::{EntryError, EntryKind, LogEntry, MembershipEntry, Step};
 pub use message::{MessageError, PeerMessage, SnapshotOffer};
@@ -153,7 +153,7 @@ pub enum HistoryError {
          and may lack acknowledged writes. Before restarting any server, decide which servers have the \
          correct data, and empty the data directories of the others (keep myid)"
     )]
-    Contradicted {
+    Diverged {
         index: LogIndex,
         /// Term of the local entry.
         ours: Term,
@@ -197,20 +197,20 @@ pub struct Replicator {
     /// after a restart, so it is written together with the next entries.
     unwritten: Option<HardState>,
     applied: u64,
-    returning: Returning,
+    catching_up: CatchingUp,
     /// Round and index of a snapshot that is being installed. This node must not campaign until the round is durable,
     /// because the library would read entries that the snapshot has replaced.
     installing: Option<(u64, u64)>,
     /// The last term and vote returned by `poll`, and the round that writes them while it is not yet durable.
     vote: (u64, NodeId),
-    vote_at_disk: Option<u64>,
+    pending_vote_round: Option<u64>,
     /// The newest round, until it is durable.
     open_round: Option<u64>,
     /// The last term in which this node yielded to another candidate.
-    gave_way: u64,
+    yielded_in_term: u64,
     /// The last commit index that this node sent to the others as leader.
-    told_commit: u64,
-    pace: Pace,
+    broadcast_commit_index: u64,
+    timing: ElectionTiming,
 }
 
 impl Settings {
@@ -264,58 +264,58 @@ impl Replicator {
             settings,
             unwritten: None,
             applied: snapshot_index,
-            returning: Returning::default(),
+            catching_up: CatchingUp::default(),
             installing: None,
             vote,
-            vote_at_disk: None,
+            pending_vote_round: None,
             open_round: None,
-            gave_way: 0,
-            told_commit: 0,
-            pace: Pace::default(),
+            yielded_in_term: 0,
+            broadcast_commit_index: 0,
+            timing: ElectionTiming::default(),
         };
-        replicator.draw_timeout();
+        replicator.set_election_timeout();
         Ok(replicator)
     }
 
     /// Starts an election without waiting for the timeout. A sole voter wins immediately. Has no effect on a candidate.
     pub fn campaign(&mut self) {
-        if !self.may_stand() || self.node.raft.state == StateRole::Candidate {
+        if !self.may_campaign() || self.node.raft.state == StateRole::Candidate {
             return;
         }
         // Fails only while membership entries are unapplied. The election timeout retries.
         let _ = self.node.campaign();
-        self.draw_timeout();
+        self.set_election_timeout();
     }
 
     /// Reports that the leader's process has exited, which allows an election before the leader's lease expires.
     pub fn leader_is_gone(&mut self) {
         let term = self.node.raft.term;
         self.node.raft.become_follower(term, raft::INVALID_ID);
-        self.draw_timeout();
+        self.set_election_timeout();
     }
 
     /// Advances the logical clock by one tick.
     pub fn tick(&mut self) {
-        self.returning.tick();
+        self.catching_up.tick();
         self.release();
-        let counts_for_elections = self.pace.tick(self.settings.election_ticks);
+        let counts_for_elections = self.timing.tick(self.settings.election_ticks);
         if self.is_leader() {
             // The heartbeat interval stays the same when the election timeout is extended.
             if !counts_for_elections {
                 let elapsed = &mut self.node.raft.election_elapsed;
                 *elapsed = elapsed.saturating_sub(1);
             }
-        } else if !counts_for_elections || !self.may_stand() || self.vote_at_disk.is_some() {
+        } else if !counts_for_elections || !self.may_campaign() || self.pending_vote_round.is_some() {
             // A vote is sent only once it is durable, so the election timer is paused until then.
             return;
         }
         self.node.tick();
-        self.draw_timeout();
+        self.set_election_timeout();
     }
 
     /// Whether this node may campaign now. The library panics if a node wins before its log is durable. Vote requests
     /// wait for durability, but a sole voter sends none.
-    fn may_stand(&self) -> bool {
+    fn may_campaign(&self) -> bool {
         let log = &self.node.raft.raft_log;
         self.installing.is_none() && (!self.is_only_voter() || log.persisted == log.last_index())
     }
@@ -327,17 +327,17 @@ impl Replicator {
 
     /// Returns the number of elapsed ticks.
     pub fn ticks(&self) -> u64 {
-        self.pace.now()
+        self.timing.now()
     }
 
     /// Records a round trip without disk I/O that started at tick `since` and has just completed.
     pub fn answered(&mut self, since: u64) {
-        self.pace.answered(since);
+        self.timing.answered(since);
     }
 
     /// Returns the length of an election tick, in ticks. It exceeds 1 if disks or links are slow.
     pub fn election_tick(&self) -> u64 {
-        self.pace.election_tick(self.settings.election_ticks)
+        self.timing.election_tick(self.settings.election_ticks)
     }
 
     /// Returns the last locally durable index.
@@ -352,7 +352,7 @@ impl Replicator {
     /// Fails if this node has lost acknowledged entries, or a committed entry differs from the leader's. The server
     /// must stop.
     pub fn receive(&mut self, message: PeerMessage) -> Result<(), HistoryError> {
-        self.returning.heard(message.from());
+        self.catching_up.heard(message.from());
         let message = message.0;
         let last = self.node.raft.raft_log.last_index();
         // A heartbeat's commit index never exceeds the index that the follower has acknowledged.
@@ -376,24 +376,24 @@ impl Replicator {
             return Ok(());
         }
         // This message would start an election.
-        if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_stand() {
+        if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_campaign() {
             return Ok(());
         }
         if message.get_msg_type() == MessageType::MsgRequestVoteResponse {
-            self.pace.voted(message.term, self.settings.election_ticks);
+            self.timing.vote_received(message.term, self.settings.election_ticks);
         }
-        let asks_before_it_stands =
+        let pre_candidate =
             (message.get_msg_type() == MessageType::MsgRequestPreVote).then_some(message.from);
-        let news = is_commit_news(&message).then_some((message.term, self.node.raft.msgs.len()));
+        let notice = is_commit_notice(&message).then_some((message.term, self.node.raft.msgs.len()));
         // The only error is that the sender is no member.
         let _ = self.node.step(message);
-        if let Some((term, before)) = news {
-            self.leave_unanswered(term, before);
+        if let Some((term, before)) = notice {
+            self.drop_notice_response(term, before);
         }
-        if let Some(other) = asks_before_it_stands {
-            self.give_way(other);
+        if let Some(other) = pre_candidate {
+            self.yield_to_candidate(other);
         }
-        self.draw_timeout();
+        self.set_election_timeout();
         Ok(())
     }
 
@@ -401,18 +401,18 @@ impl Replicator {
     /// happens at most once per term, since that node may never win. If two nodes request pre-votes from each other
     /// simultaneously, the lower id yields. Otherwise a split vote could leave the cluster without a leader until the
     /// next timeout.
-    fn give_way(&mut self, other: u64) {
+    fn yield_to_candidate(&mut self, other: u64) {
         let raft = &mut self.node.raft;
-        let is_assured = raft.msgs.last().is_some_and(|answer| {
-            answer.get_msg_type() == MessageType::MsgRequestPreVoteResponse && !answer.reject
+        let is_granted = raft.msgs.last().is_some_and(|response| {
+            response.get_msg_type() == MessageType::MsgRequestPreVoteResponse && !response.reject
         });
-        let gives_way = match raft.state {
+        let yields = match raft.state {
             StateRole::Follower => true,
             StateRole::PreCandidate => raft.id < other,
             StateRole::Candidate | StateRole::Leader => false,
         };
-        if is_assured && gives_way && self.gave_way < raft.term {
-            self.gave_way = raft.term;
+        if is_granted && yields && self.yielded_in_term < raft.term {
+            self.yielded_in_term = raft.term;
             if raft.state == StateRole::PreCandidate {
                 let term = raft.term;
                 raft.become_follower(term, raft::INVALID_ID);
@@ -437,7 +437,7 @@ impl Replicator {
                 && ours != theirs
             {
                 let (ours, theirs) = (Term(ours), Term(theirs));
-                return Err(HistoryError::Contradicted { index: LogIndex(index), ours, theirs });
+                return Err(HistoryError::Diverged { index: LogIndex(index), ours, theirs });
             }
         }
         Ok(())
@@ -564,7 +564,7 @@ impl Replicator {
             let term = self.node.raft.term;
             self.node.raft.become_follower(term, raft::INVALID_ID);
         }
-        self.draw_timeout();
+        self.set_election_timeout();
         Ok(change)
     }
 
@@ -633,7 +633,7 @@ impl Replicator {
 
     /// The next round of work, if there is any.
     pub fn poll(&mut self) -> Option<Output> {
-        self.tell_commit();
+        self.broadcast_commit();
         if !self.node.has_ready() {
             return None;
         }
@@ -646,14 +646,14 @@ impl Replicator {
         let vote = (now.term, NodeId(now.vote));
         let is_new_vote = std::mem::replace(&mut self.vote, vote) != vote;
         if is_new_vote {
-            self.vote_at_disk = Some(number);
+            self.pending_vote_round = Some(number);
         }
         let must_sync = ready.must_sync() || is_new_vote;
         if must_sync {
-            self.pace.handed(number);
+            self.timing.submitted(number);
         }
         let (messages, persisted_messages) =
-            self.part_messages(ready.take_messages(), ready.take_persisted_messages());
+            self.split_messages(ready.take_messages(), ready.take_persisted_messages());
         let install = (!ready.snapshot().is_empty()).then(|| {
             let metadata = ready.snapshot().get_metadata().clone();
             let conf_state: ConfState = metadata.get_conf_state().clone();
@@ -685,7 +685,7 @@ impl Replicator {
             self.unwritten = hard_state.take();
         }
         self.node.advance_append_async(ready);
-        self.draw_timeout();
+        self.set_election_timeout();
         Some(Output {
             number,
             messages,
@@ -705,7 +705,7 @@ impl Replicator {
     /// voter becomes leader without requesting votes, so its term may not be durable yet. After a power failure it
     /// would reuse that term, with entries that differ from its learners'. Second, heartbeat responses would wait for
     /// entries that they do not acknowledge, so leadership could not be confirmed on slow disks.
-    fn part_messages(
+    fn split_messages(
         &mut self,
         at_once: Vec<Message>,
         when_durable: Vec<Message>,
@@ -713,11 +713,11 @@ impl Replicator {
         if let Some(asking) =
             when_durable.iter().find(|message| message.get_msg_type() == MessageType::MsgRequestVote)
         {
-            self.pace.stands(asking.term);
+            self.timing.campaign_started(asking.term);
         }
-        let is_early = self.vote_at_disk.is_none();
+        let is_early = self.pending_vote_round.is_none();
         // A response would trigger more entries, which a stalled disk cannot write.
-        let may_answer = is_early && !self.pace.is_disk_stuck(self.settings.election_ticks);
+        let may_answer = is_early && !self.timing.is_disk_stuck(self.settings.election_ticks);
         let durable = self.node.raft.raft_log.persisted;
         let (mut now, mut later) = (Vec::new(), Vec::new());
         if is_early { &mut now } else { &mut later }.extend(at_once.into_iter().map(PeerMessage));
@@ -743,15 +743,15 @@ impl Replicator {
 
     /// Reports that round `number` and all earlier rounds are durable.
     pub fn persisted(&mut self, number: u64) {
-        self.vote_at_disk.take_if(|round| *round <= number);
+        self.pending_vote_round.take_if(|round| *round <= number);
         self.open_round.take_if(|round| *round <= number);
-        self.pace.persisted(number);
+        self.timing.persisted(number);
         self.node.on_persist_ready(number);
         if let Some((_, index)) = self.installing.take_if(|&mut (round, _)| round <= number) {
             self.applied = self.applied.max(index);
             self.node.advance_apply_to(self.applied);
         }
-        self.draw_timeout();
+        self.set_election_timeout();
     }
 
     /// Reports that all entries up to `index` are applied. Entries that followers may still need stay in memory, up to
@@ -765,7 +765,7 @@ impl Replicator {
 
     /// Sets the election timeout. Unlike the library's random timeouts, it is derived from the seed, so that
     /// simulations are reproducible. It varies by term and by node.
-    fn draw_timeout(&mut self) {
+    fn set_election_timeout(&mut self) {
         let Settings { node_id, election_ticks, seed, .. } = self.settings;
         let mut mixed =
             seed ^ node_id.0.rotate_left(32) ^ self.node.raft.term.wrapping_mul(0x9e37_79b9_7f4a_7c15);

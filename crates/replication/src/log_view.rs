@@ -12,7 +12,7 @@ use crate::message::{self, SnapshotOffer};
 use crate::{Nodes, Recovered, conf_state};
 
 /// The buffer is not shrunk while its capacity is within a small multiple of this number of entries.
-const FEW_ENTRIES: usize = 1_000;
+const MIN_SHRINK_ENTRIES: usize = 1_000;
 
 /// The entries after `released`, oldest first. Earlier entries are applied, and are on disk in a snapshot or in the
 /// log. The library needs only the term of the last released entry.
@@ -102,7 +102,7 @@ impl LogView {
                 _ => break,
             }
         }
-        if self.entries.capacity() / 4 > self.entries.len().max(FEW_ENTRIES) {
+        if self.entries.capacity() / 4 > self.entries.len().max(MIN_SHRINK_ENTRIES) {
             self.entries.shrink_to(2 * self.entries.len());
         }
     }
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn room_for_entries_is_given_back_when_a_quarter_of_it_is_used() {
+    fn buffer_shrinks_when_a_quarter_of_it_is_used() {
         let mut view = LogView::new(Recovered::default(), &Nodes::default()).unwrap();
         let entry = |index| Entry { index, data: Bytes::from_static(b"x"), ..Entry::default() };
         view.append((1..=16_000).map(entry).collect());
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_recovered_is_counted_as_it_is_released() {
+    fn recovered_and_released_bytes_are_counted_alike() {
         let change =
             MembershipEntry { step: Step::AddVoter, node: NodeId(3), context: Bytes::from_static(b"3") };
         let entries = vec![
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn of_what_is_released_only_the_last_term_is_known() {
+    fn only_the_last_released_term_is_known() {
         let view = four_entries();
         assert_eq!((view.first_index(), view.last_index()), (Ok(11), Ok(14)));
         assert_eq!(view.term(9), Err(Error::Store(StorageError::Compacted)));

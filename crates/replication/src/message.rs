@@ -11,7 +11,7 @@ use crate::{conf_state, node_ids};
 /// Version of the encoding.
 const VERSION: u8 = 1;
 /// Size of the fixed header: version, type, flags and nine 64-bit numbers.
-const FIXED: usize = 3 + 9 * 8;
+const HEADER_BYTES: usize = 3 + 9 * 8;
 const FLAG_REJECT: u8 = 1;
 const FLAG_SNAPSHOT: u8 = 2;
 
@@ -66,7 +66,7 @@ impl PeerMessage {
         let m = &self.0;
         let has_snapshot = m.get_msg_type() == MessageType::MsgSnapshot;
         let data: usize = m.entries.iter().map(|e| 21 + e.data.len()).sum();
-        out.reserve(FIXED + 8 + m.context.len() + data);
+        out.reserve(HEADER_BYTES + 8 + m.context.len() + data);
         out.put_u8(VERSION);
         out.put_u8(m.get_msg_type() as u8);
         out.put_u8(if m.reject { FLAG_REJECT } else { 0 } | if has_snapshot { FLAG_SNAPSHOT } else { 0 });
@@ -104,7 +104,7 @@ impl PeerMessage {
     /// # Errors
     /// Fails on an unknown version or type, on truncated input, and on trailing bytes.
     pub fn decode(mut bytes: Bytes) -> Result<PeerMessage, MessageError> {
-        if bytes.len() < FIXED {
+        if bytes.len() < HEADER_BYTES {
             return Err(MessageError("truncated"));
         }
         if bytes.get_u8() != VERSION {
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_back_as_they_went() {
+    fn messages_round_trip() {
         let with_context = PeerMessage(Message { context: Bytes::from_static(b"context"), ..append().0 });
         for message in [append(), with_context, with_snapshot()] {
             assert_eq!(PeerMessage::decode(encoded(&message)).unwrap(), message);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn the_encoding_stays() {
+    fn encoding_is_stable() {
         let bytes = encoded(&append());
         assert_eq!(bytes[..3], [1, 3, 0]);
         assert_eq!(bytes[3..11], 2u64.to_be_bytes());
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_arrives_is_read_or_refused() {
+    fn arbitrary_input_is_decoded_or_rejected() {
         for message in [append(), with_snapshot()] {
             let whole = encoded(&message);
             for cut in 0..whole.len() {
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_node_of_this_release_sends_is_refused_with_the_reason() {
+    fn invalid_messages_are_rejected_with_the_reason() {
         let refused = |message: PeerMessage, change: fn(&mut Vec<u8>)| {
             let mut bytes = encoded(&message).to_vec();
             change(&mut bytes);
@@ -329,14 +329,14 @@ mod tests {
     }
 
     #[test]
-    fn a_message_tells_whose_it_is() {
+    fn message_exposes_its_header_fields() {
         let message = append();
         assert_eq!((message.from(), message.to(), message.term()), (NodeId(1), NodeId(2), Term(5)));
         assert_eq!(message.snapshot(), None);
     }
 
     #[test]
-    fn a_refusal_stays_one_and_unknown_flags_are_not_ignored() {
+    fn reject_flag_round_trips_and_unknown_flags_are_rejected() {
         let mut refusal = Message { reject: true, reject_hint: 4, ..Default::default() };
         refusal.set_msg_type(MessageType::MsgAppendResponse);
         let mut bytes = encoded(&PeerMessage(refusal.clone())).to_vec();
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_message_takes_hardly_more_room_than_it_needs() {
+    fn long_message_does_not_overallocate() {
         let mut message = append();
         message.0.entries.truncate(1);
         message.0.entries[0].data = vec![7; 10_000].into();

@@ -77,7 +77,7 @@ fn write(leader: &mut Replicator) -> LogIndex {
 }
 
 #[test]
-fn a_commit_is_told_to_everybody_and_only_older_releases_answer() {
+fn commit_is_broadcast_and_only_older_releases_respond() {
     for has_older in [false, true] {
         let mut nodes = led_by_first(3);
         let index = write(&mut nodes[0]);
@@ -99,20 +99,20 @@ fn a_commit_is_told_to_everybody_and_only_older_releases_answer() {
 }
 
 #[test]
-fn entries_that_are_just_leaving_tell_of_a_commit() {
+fn commit_is_piggybacked_on_outgoing_entries() {
     let mut nodes = led_by_first(3);
     let first = write(&mut nodes[0]);
-    let mut answer = None;
+    let mut response = None;
     exchange_through(&mut nodes, None, |message| {
         let is_answer = message.get_msg_type() == MsgAppendResponse;
         if is_answer {
-            answer = Some(message.clone());
+            response = Some(message.clone());
         }
         !is_answer
     });
     // The append is created before the commit, so it has the old commit index.
     write(&mut nodes[0]);
-    nodes[0].receive(PeerMessage(answer.unwrap())).unwrap();
+    nodes[0].receive(PeerMessage(response.unwrap())).unwrap();
     let round = nodes[0].poll().unwrap();
     let told: Vec<_> =
         round.messages.iter().map(|message| (message.0.entries.len(), message.0.commit)).collect();
@@ -120,7 +120,7 @@ fn entries_that_are_just_leaving_tell_of_a_commit() {
 }
 
 #[test]
-fn an_answer_that_was_lost_is_asked_for_with_the_next_heartbeat() {
+fn lost_response_is_recovered_after_the_next_heartbeat() {
     let mut nodes = led_by_first(2);
     let index = write(&mut nodes[0]);
     exchange_through(&mut nodes, None, |message| message.get_msg_type() != MsgAppendResponse);
@@ -133,17 +133,18 @@ fn an_answer_that_was_lost_is_asked_for_with_the_next_heartbeat() {
 }
 
 #[test]
-fn news_of_a_commit_are_answered_if_something_is_wrong() {
+fn commit_notice_gets_a_response_on_a_mismatch() {
     let mut node = led_by_first(2).remove(1);
     let (LogIndex(last), Term(log_term)) = node.last();
     let mut answers_to = |index, term| {
-        let mut news = Message { from: 1, to: 2, term, log_term, index, commit: index, ..Default::default() };
-        news.set_msg_type(MsgAppend);
-        news.context = Bytes::from_static(&[1]);
-        node.receive(PeerMessage(news)).unwrap();
+        let mut notice =
+            Message { from: 1, to: 2, term, log_term, index, commit: index, ..Default::default() };
+        notice.set_msg_type(MsgAppend);
+        notice.context = Bytes::from_static(&[1]);
+        node.receive(PeerMessage(notice)).unwrap();
         let Some(round) = node.poll() else { return Vec::new() };
         node.persisted(round.number);
-        round.persisted_messages.iter().map(|answer| (answer.0.reject, answer.0.term)).collect()
+        round.persisted_messages.iter().map(|response| (response.0.reject, response.0.term)).collect()
     };
     let term = log_term;
     assert!(answers_to(last, term).is_empty());
@@ -153,7 +154,7 @@ fn news_of_a_commit_are_answered_if_something_is_wrong() {
 }
 
 #[test]
-fn a_snapshot_under_way_keeps_its_node_from_elections_and_is_applied_when_it_is_durable() {
+fn pending_snapshot_prevents_campaigns_and_is_applied_when_durable() {
     let mut node = Replicator::new(Settings::new(NodeId(2)), Recovered::default(), &of(&[1, 2])).unwrap();
     let offer = SnapshotOffer {
         index: LogIndex(50),
@@ -188,7 +189,7 @@ fn a_snapshot_under_way_keeps_its_node_from_elections_and_is_applied_when_it_is_
 }
 
 #[test]
-fn whoever_has_installed_a_snapshot_gets_entries_though_its_answer_was_lost() {
+fn replication_resumes_after_a_lost_snapshot_response() {
     let membership = Nodes { voters: vec![NodeId(1)], learners: vec![NodeId(2)] };
     let new = |id| {
         let settings = Settings { keep_bytes: 0, ..Settings::new(NodeId(id)) };
@@ -237,7 +238,7 @@ fn whoever_has_installed_a_snapshot_gets_entries_though_its_answer_was_lost() {
 }
 
 #[test]
-fn a_leader_that_is_no_member_any_more_gives_up_leading() {
+fn removed_leader_steps_down() {
     let mut nodes: Vec<Replicator> = (1..=2)
         .map(|id| Replicator::new(Settings::new(NodeId(id)), Recovered::default(), &of(&[1, 2])).unwrap())
         .collect();
@@ -256,7 +257,7 @@ fn a_leader_that_is_no_member_any_more_gives_up_leading() {
 }
 
 #[test]
-fn a_leader_that_contradicts_what_is_committed_is_not_followed() {
+fn leader_that_contradicts_committed_entries_is_rejected() {
     let entries =
         (1..=3).map(|index| LogEntry { term: Term(1), index: LogIndex(index), ..Default::default() });
     let hard_state = HardState { term: 1, vote: NodeId::NONE, commit: 3 };
@@ -266,7 +267,7 @@ fn a_leader_that_contradicts_what_is_committed_is_not_followed() {
     append.set_msg_type(MessageType::MsgAppend);
     assert_eq!(node.receive(PeerMessage(append.clone())), Ok(()));
     append.entries.push(Entry { index: 3, term: 2, ..Default::default() });
-    let contradicted = HistoryError::Contradicted { index: LogIndex(3), ours: Term(1), theirs: Term(2) };
+    let contradicted = HistoryError::Diverged { index: LogIndex(3), ours: Term(1), theirs: Term(2) };
     assert_eq!(node.receive(PeerMessage(append.clone())), Err(contradicted));
     // Messages from an earlier term are ignored.
     append.term = 1;
@@ -274,17 +275,17 @@ fn a_leader_that_contradicts_what_is_committed_is_not_followed() {
 }
 
 #[test]
-fn nobody_has_more_of_a_leaders_log_than_the_leader() {
+fn response_beyond_the_leaders_log_is_ignored() {
     let mut nodes: Vec<Replicator> = (1..=2)
         .map(|id| Replicator::new(Settings::new(NodeId(id)), Recovered::default(), &of(&[1, 2])).unwrap())
         .collect();
     nodes[0].campaign();
     exchange(&mut nodes);
     let last = nodes[0].last().0;
-    let mut answer =
+    let mut response =
         Message { from: 2, to: 1, term: nodes[0].term().0, index: last.0 + 5, ..Default::default() };
-    answer.set_msg_type(MessageType::MsgAppendResponse);
-    nodes[0].receive(PeerMessage(answer)).unwrap();
+    response.set_msg_type(MessageType::MsgAppendResponse);
+    nodes[0].receive(PeerMessage(response)).unwrap();
     assert_eq!(nodes[0].progress()[0].matched, last);
 }
 
@@ -293,7 +294,7 @@ fn kinds(messages: &[PeerMessage]) -> Vec<MessageType> {
 }
 
 #[test]
-fn nobody_hears_of_a_sole_voters_term_before_it_is_durable() {
+fn sole_voter_sends_nothing_before_its_term_is_durable() {
     let membership = Nodes { voters: vec![NodeId(1)], learners: vec![NodeId(2)] };
     let mut leader = Replicator::new(Settings::new(NodeId(1)), Recovered::default(), &membership).unwrap();
     leader.campaign();
@@ -308,9 +309,9 @@ fn nobody_hears_of_a_sole_voters_term_before_it_is_durable() {
     leader.persisted(term.number);
     // Entries of a durable term need not wait.
     settle(&mut leader);
-    let mut answer = Message { from: 2, to: 1, term: 1, index: 1, ..Default::default() };
-    answer.set_msg_type(MessageType::MsgAppendResponse);
-    leader.receive(PeerMessage(answer)).unwrap();
+    let mut response = Message { from: 2, to: 1, term: 1, index: 1, ..Default::default() };
+    response.set_msg_type(MessageType::MsgAppendResponse);
+    leader.receive(PeerMessage(response)).unwrap();
     settle(&mut leader);
     leader.propose(vec![Bytes::from_static(b"x")]).unwrap();
     let write = leader.poll().unwrap();
@@ -363,7 +364,7 @@ fn votes_that_take_longer_than_an_election_are_waited_for_the_next_time() {
         .map(|id| Replicator::new(Settings::new(NodeId(id)), Recovered::default(), &of(&[1, 2])).unwrap())
         .collect();
     // Each message is delayed by 1.2 s. No other node campaigns.
-    const WAY_TICKS: u64 = 24;
+    const DELAY_TICKS: u64 = 24;
     let mut on_their_way = std::collections::VecDeque::new();
     let mut is_over = false;
     for tick in 0..1_000 {
@@ -376,7 +377,7 @@ fn votes_that_take_longer_than_an_election_are_waited_for_the_next_time() {
             while let Some(output) = node.poll() {
                 node.persisted(output.number);
                 let messages = output.messages.into_iter().chain(output.persisted_messages);
-                on_their_way.extend(messages.map(|message| (tick + WAY_TICKS, message)));
+                on_their_way.extend(messages.map(|message| (tick + DELAY_TICKS, message)));
             }
         }
         is_over |= nodes[0].has_committed_in_term();
@@ -386,7 +387,7 @@ fn votes_that_take_longer_than_an_election_are_waited_for_the_next_time() {
 }
 
 #[test]
-fn whoever_misses_a_lost_leader_first_takes_its_place() {
+fn first_node_to_time_out_becomes_leader() {
     for seed in 0..20 {
         let new = |id| {
             let settings = Settings { seed, ..Settings::new(NodeId(id)) };
@@ -410,7 +411,7 @@ fn whoever_misses_a_lost_leader_first_takes_its_place() {
 }
 
 #[test]
-fn of_two_nodes_that_stand_at_the_same_time_one_leads() {
+fn simultaneous_campaigns_elect_one_leader() {
     let mut nodes = led_by_first(3).split_off(1);
     let term = nodes[0].term();
     for node in &mut nodes {
@@ -423,7 +424,7 @@ fn of_two_nodes_that_stand_at_the_same_time_one_leads() {
 }
 
 #[test]
-fn a_follower_whose_disk_stands_still_is_sent_no_more_and_more() {
+fn entries_sent_to_a_follower_with_a_stalled_disk_are_bounded() {
     let mut nodes: Vec<Replicator> = (1..=3)
         .map(|id| Replicator::new(Settings::new(NodeId(id)), Recovered::default(), &of(&[1, 2, 3])).unwrap())
         .collect();
@@ -556,7 +557,7 @@ fn bare(kind: MessageType, from: u64, to: u64, term: u64) -> Message {
 }
 
 /// Returns a node's outgoing messages, making every round durable.
-fn said(node: &mut Replicator) -> Vec<PeerMessage> {
+fn outgoing_messages(node: &mut Replicator) -> Vec<PeerMessage> {
     let mut messages = Vec::new();
     while let Some(output) = node.poll() {
         node.persisted(output.number);
@@ -566,7 +567,7 @@ fn said(node: &mut Replicator) -> Vec<PeerMessage> {
 }
 
 #[test]
-fn each_thing_to_write_is_work_for_the_disk() {
+fn every_kind_of_write_needs_the_disk() {
     let nothing = Output::default;
     assert!(Output { must_sync: true, ..nothing() }.needs_disk());
     assert!(Output { append: vec![LogEntry::default()], ..nothing() }.needs_disk());
@@ -616,12 +617,12 @@ fn leadership_is_confirmed_by_a_majority_and_only_to_the_leader() {
     let asking = nodes[0].poll().unwrap();
     assert_eq!(asking.confirmed, []);
     asking.messages.into_iter().for_each(|message| nodes[1].receive(message).unwrap());
-    said(&mut nodes[1]).into_iter().for_each(|message| nodes[0].receive(message).unwrap());
+    outgoing_messages(&mut nodes[1]).into_iter().for_each(|message| nodes[0].receive(message).unwrap());
     assert_eq!(nodes[0].poll().unwrap().confirmed, [(7, nodes[0].committed())]);
 }
 
 #[test]
-fn a_heartbeat_of_the_leader_shows_a_log_that_has_lost_what_it_acknowledged() {
+fn heartbeat_detects_lost_acknowledged_entries() {
     let mut node = led_by_first(2).remove(1);
     let (last, Term(term)) = node.last();
     let mut hears =

@@ -6,10 +6,10 @@ use MessageType::{MsgRequestPreVote, MsgTimeoutNow};
 const ELECTION_TICKS: usize = 8;
 
 /// Returns the number of ticks until an isolated node requests pre-votes.
-fn ticks_until_it_asks(node: &mut Replicator) -> usize {
+fn ticks_until_pre_vote(node: &mut Replicator) -> usize {
     let asks = |_: &usize| {
         node.tick();
-        kinds(&said(node)).contains(&MsgRequestPreVote)
+        kinds(&outgoing_messages(node)).contains(&MsgRequestPreVote)
     };
     (1..1_000).find(asks).expect("no pre-vote request")
 }
@@ -17,7 +17,7 @@ fn ticks_until_it_asks(node: &mut Replicator) -> usize {
 /// Lengthens the election tick to two ticks.
 fn slow_down(node: &mut Replicator) {
     let since = node.ticks();
-    (0..ELECTION_TICKS).for_each(|_| _ = node.pace.tick(ELECTION_TICKS));
+    (0..ELECTION_TICKS).for_each(|_| _ = node.timing.tick(ELECTION_TICKS));
     node.answered(since);
     assert_eq!(node.election_tick(), 2);
 }
@@ -86,14 +86,14 @@ fn elections_are_slower_where_the_disk_is_slow() {
 fn elections_are_slower_where_answers_take_long() {
     let (mut near, mut far) = (fresh(1, &of(&[1, 2])), fresh(1, &of(&[1, 2])));
     slow_down(&mut far);
-    let ticks = ticks_until_it_asks(&mut near);
+    let ticks = ticks_until_pre_vote(&mut near);
     assert!((ELECTION_TICKS..2 * ELECTION_TICKS).contains(&ticks), "{ticks}");
     assert_eq!(near.ticks(), ticks as u64);
-    assert_eq!(ticks_until_it_asks(&mut far), 2 * ticks);
+    assert_eq!(ticks_until_pre_vote(&mut far), 2 * ticks);
 }
 
 #[test]
-fn a_leader_that_hears_nobody_gives_up_at_the_pace_of_elections_and_beats_as_ever() {
+fn isolated_leader_steps_down_after_the_extended_timeout_and_keeps_its_heartbeat_rate() {
     for slowness in [1, 2] {
         let mut leader = led_by_first(2).remove(0);
         if slowness == 2 {
@@ -102,7 +102,8 @@ fn a_leader_that_hears_nobody_gives_up_at_the_pace_of_elections_and_beats_as_eve
         let mut beats = 0;
         let has_given_up = |_: &usize| {
             leader.tick();
-            beats += kinds(&said(&mut leader)).iter().filter(|&&kind| kind == MsgHeartbeat).count();
+            beats +=
+                kinds(&outgoing_messages(&mut leader)).iter().filter(|&&kind| kind == MsgHeartbeat).count();
             !leader.is_leader()
         };
         // During the first timeout the follower still counts as active.
@@ -126,7 +127,7 @@ fn a_vote_is_written_and_synced_before_it_is_sent() {
 }
 
 #[test]
-fn a_term_that_only_the_last_entry_knows_is_written_and_synced_before_it_is_spoken_in() {
+fn term_recovered_from_the_last_entry_is_synced_before_use() {
     for (written, must_be_written) in [(1, true), (2, false)] {
         let hard_state = HardState { term: written, vote: NodeId(3), commit: 0 };
         let entries = vec![LogEntry { term: Term(2), index: LogIndex(1), ..Default::default() }];
@@ -145,17 +146,17 @@ fn a_term_that_only_the_last_entry_knows_is_written_and_synced_before_it_is_spok
 fn only_the_time_since_a_node_asked_for_votes_makes_its_elections_slower() {
     let mut node = fresh(1, &of(&[1, 2]));
     node.campaign();
-    said(&mut node);
+    outgoing_messages(&mut node);
     node.receive(PeerMessage(bare(MessageType::MsgRequestPreVoteResponse, 2, 1, 1))).unwrap();
-    (0..100).for_each(|_| _ = node.pace.tick(ELECTION_TICKS));
-    assert_eq!(kinds(&said(&mut node)), [MessageType::MsgRequestVote]);
-    (0..ELECTION_TICKS).for_each(|_| _ = node.pace.tick(ELECTION_TICKS));
+    (0..100).for_each(|_| _ = node.timing.tick(ELECTION_TICKS));
+    assert_eq!(kinds(&outgoing_messages(&mut node)), [MessageType::MsgRequestVote]);
+    (0..ELECTION_TICKS).for_each(|_| _ = node.timing.tick(ELECTION_TICKS));
     node.receive(PeerMessage(bare(MessageType::MsgRequestVoteResponse, 2, 1, 1))).unwrap();
     assert_eq!(node.election_tick(), 2);
 }
 
 #[test]
-fn no_timeout_runs_while_a_vote_is_on_its_way_to_the_disk() {
+fn election_timer_pauses_until_a_vote_is_durable() {
     let mut node = fresh(2, &of(&[1, 2, 3]));
     node.receive(PeerMessage(bare(MessageType::MsgRequestVote, 1, 2, 1))).unwrap();
     let vote = node.poll().unwrap();
@@ -164,11 +165,11 @@ fn no_timeout_runs_while_a_vote_is_on_its_way_to_the_disk() {
     assert!(node.poll().is_none() && !node.is_persisted());
     node.persisted(vote.number);
     assert!(node.is_persisted());
-    assert!(ticks_until_it_asks(&mut node) >= ELECTION_TICKS);
+    assert!(ticks_until_pre_vote(&mut node) >= ELECTION_TICKS);
 }
 
 #[test]
-fn asking_about_an_election_waits_for_no_disk() {
+fn pre_vote_does_not_wait_for_the_disk() {
     let mut node = fresh(1, &of(&[1, 2]));
     node.campaign();
     assert_eq!(kinds(&node.poll().unwrap().messages), [MsgRequestPreVote]);
@@ -213,11 +214,11 @@ fn without_leader() -> (Replicator, usize) {
         node.leader_is_gone();
         node
     });
-    (node, ticks_until_it_asks(&mut twin))
+    (node, ticks_until_pre_vote(&mut twin))
 }
 
 /// Delivers a pre-vote request from `other`, whose log is either as long as this node's or empty.
-fn is_asked(node: &mut Replicator, other: u64, has_all: bool) {
+fn receive_pre_vote(node: &mut Replicator, other: u64, has_all: bool) {
     let (LogIndex(index), Term(log_term)) = if has_all { node.last() } else { Default::default() };
     let question = Message { index, log_term, ..bare(MsgRequestPreVote, other, 2, node.term().0 + 1) };
     node.receive(PeerMessage(question)).unwrap();
@@ -228,25 +229,25 @@ fn a_node_that_has_promised_its_vote_waits_for_the_other_one_once_in_a_term() {
     let (mut node, timeout) = without_leader();
     for _ in 0..2 {
         (0..3).for_each(|_| node.tick());
-        is_asked(&mut node, 3, true);
+        receive_pre_vote(&mut node, 3, true);
     }
-    assert_eq!(ticks_until_it_asks(&mut node), timeout - 3);
+    assert_eq!(ticks_until_pre_vote(&mut node), timeout - 3);
 }
 
 #[test]
 fn a_node_that_has_refused_its_vote_does_not_wait() {
     let (mut node, timeout) = without_leader();
     (0..3).for_each(|_| node.tick());
-    is_asked(&mut node, 3, false);
-    assert_eq!(ticks_until_it_asks(&mut node), timeout - 3);
+    receive_pre_vote(&mut node, 3, false);
+    assert_eq!(ticks_until_pre_vote(&mut node), timeout - 3);
 }
 
 #[test]
-fn of_two_nodes_that_ask_each_other_the_lower_one_gives_way() {
+fn lower_id_yields_on_simultaneous_pre_votes() {
     for (other, state) in [(1, StateRole::PreCandidate), (3, StateRole::Follower)] {
         let (mut node, _) = without_leader();
         node.campaign();
-        is_asked(&mut node, other, true);
+        receive_pre_vote(&mut node, other, true);
         assert_eq!(node.node.raft.state, state);
     }
 }

@@ -58,16 +58,16 @@ fn a_node_that_is_a_little_behind_gets_all_it_lacks_in_one_message() {
 }
 
 #[test]
-fn a_node_that_lacks_more_than_is_leaving_is_sent_more_with_the_news_of_a_commit() {
+fn commit_notice_carries_more_entries_to_a_lagging_node() {
     let mut nodes = with_one_behind(|settings| Settings { message_bytes: 1, ..settings }, 0);
     write(&mut nodes[0]);
-    said(&mut nodes[0])
+    outgoing_messages(&mut nodes[0])
         .into_iter()
         .for_each(|message| nodes[message.to().0 as usize - 1].receive(message).unwrap());
     // Each message holds one entry.
     let (_, LogIndex(first)) = nodes[0].propose(vec![Bytes::from_static(b"x"); 2]).unwrap();
-    said(&mut nodes[1]).into_iter().for_each(|answer| nodes[0].receive(answer).unwrap());
-    let to_third = said(&mut nodes[0]).into_iter().filter(|message| message.to() == NodeId(3));
+    outgoing_messages(&mut nodes[1]).into_iter().for_each(|response| nodes[0].receive(response).unwrap());
+    let to_third = outgoing_messages(&mut nodes[0]).into_iter().filter(|message| message.to() == NodeId(3));
     let sent: Vec<u64> = to_third.flat_map(|message| message.0.entries).map(|entry| entry.index).collect();
     assert_eq!(sent, [first, first + 1]);
 }
@@ -80,7 +80,7 @@ fn a_node_that_does_not_answer_is_sent_sixty_four_messages_or_one_if_it_cannot_b
             leader.unreachable(NodeId(2));
         }
         (0..100).for_each(|_| _ = write(&mut leader));
-        assert_eq!(said(&mut leader).len(), most);
+        assert_eq!(outgoing_messages(&mut leader).len(), most);
     }
 }
 
@@ -134,7 +134,7 @@ fn write_without_third(nodes: &mut [Replicator], count: usize) {
 }
 
 #[test]
-fn entries_that_come_while_a_snapshot_is_written_are_kept_for_the_node_that_waits_for_it() {
+fn entries_appended_during_a_snapshot_are_kept_for_the_waiting_node() {
     let mut nodes = with_one_behind(keeping(2), 5);
     assert_eq!(offers(&mut nodes), []);
     write_without_third(&mut nodes, 10);
@@ -182,7 +182,7 @@ fn entries_behind_a_snapshot_are_kept_until_its_receiver_has_them() {
     let mut offer = bare(MessageType::MsgSnapshot, 1, 3, 1);
     offer.set_snapshot(message::snapshot(&snapshot_at(6)));
     nodes[2].receive(PeerMessage(offer)).unwrap();
-    said(&mut nodes[2]).into_iter().for_each(|answer| nodes[0].receive(answer).unwrap());
+    outgoing_messages(&mut nodes[2]).into_iter().for_each(|response| nodes[0].receive(response).unwrap());
     write_without_third(&mut nodes, 10);
     assert_eq!(kept(&nodes[0]), 20, "none that the snapshot has");
 

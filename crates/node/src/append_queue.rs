@@ -17,10 +17,10 @@ pub struct Rounds {
     /// Oldest first.
     waiting: VecDeque<Persist>,
     /// The rounds of the next write. They remain here while the disk is full.
-    next: Option<Next>,
+    next: Option<PendingWrite>,
 }
 
-struct Next {
+struct PendingWrite {
     batches: Vec<Batch>,
     durable: Durable,
 }
@@ -47,7 +47,8 @@ impl Rounds {
     /// following write.
     pub fn gather(&mut self) -> &[Batch] {
         if self.next.is_none() && !self.waiting.is_empty() {
-            let mut next = Next { batches: Vec::new(), durable: Durable { number: 0, frames: Vec::new() } };
+            let mut next =
+                PendingWrite { batches: Vec::new(), durable: Durable { number: 0, frames: Vec::new() } };
             let mut bytes = 0;
             while bytes < scaled(MAX_APPEND_BYTES)
                 && let Some(mut round) = self.waiting.pop_front()
@@ -137,17 +138,17 @@ mod tests {
     }
 
     /// Returns the notifications in order.
-    fn told(durable: Durable) -> Vec<String> {
-        let told = std::cell::RefCell::new(Vec::new());
+    fn notifications(durable: Durable) -> Vec<String> {
+        let notifications = std::cell::RefCell::new(Vec::new());
         durable.tell(
-            |number| told.borrow_mut().push(format!("core {number}")),
-            |node, _| told.borrow_mut().push(format!("node {}", node.0)),
+            |number| notifications.borrow_mut().push(format!("core {number}")),
+            |node, _| notifications.borrow_mut().push(format!("node {}", node.0)),
         );
-        told.into_inner()
+        notifications.into_inner()
     }
 
     #[test]
-    fn one_write_takes_all_that_wait_and_the_core_hears_first() {
+    fn one_write_takes_all_rounds_and_the_core_is_notified_first() {
         let mut log = log(&SimDisk::new(1));
         let mut rounds = Rounds::default();
         assert!(rounds.write(&mut log).unwrap().is_none());
@@ -155,15 +156,15 @@ mod tests {
         rounds.push(round(2, 100));
         assert_eq!(rounds.gather().len(), 2);
         rounds.push(round(3, 100));
-        assert_eq!(told(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 1", "node 2"]);
+        assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 1", "node 2"]);
         assert!(!rounds.are_written());
-        assert_eq!(told(rounds.write(&mut log).unwrap().unwrap()), ["core 3", "node 3"]);
+        assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 3", "node 3"]);
         assert!(rounds.are_written());
         assert_eq!((log.last_index(), log.syncs()), (3, 2));
     }
 
     #[test]
-    fn nobody_hears_of_rounds_that_found_no_room_until_they_do() {
+    fn rounds_are_not_reported_while_the_disk_is_full() {
         let disk = SimDisk::new(1);
         let mut log = log(&disk);
         let mut rounds = Rounds::default();
@@ -174,8 +175,8 @@ mod tests {
         rounds.push(round(2, 10));
         assert!(matches!(rounds.write(&mut log), Err(AppendError::Full(_))));
         disk.set_capacity(None);
-        assert_eq!(told(rounds.write(&mut log).unwrap().unwrap()), ["core 1", "node 1"]);
-        assert_eq!(told(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 2"]);
+        assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 1", "node 1"]);
+        assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 2"]);
     }
 
     #[test]
@@ -202,14 +203,14 @@ mod tests {
     }
 
     #[test]
-    fn nobody_hears_of_rounds_that_were_too_much_for_one_write() {
+    fn rounds_deferred_to_the_next_write_are_not_reported() {
         let mut log = log(&SimDisk::new(1));
         let mut rounds = Rounds::default();
         for (number, bytes) in [(1, MAX_APPEND_BYTES - 1), (2, 1), (3, 1)] {
             rounds.push(round(number, bytes));
         }
-        assert_eq!(told(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 1", "node 2"]);
+        assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 2", "node 1", "node 2"]);
         assert_eq!(log.last_index(), 2);
-        assert_eq!(told(rounds.write(&mut log).unwrap().unwrap()), ["core 3", "node 3"]);
+        assert_eq!(notifications(rounds.write(&mut log).unwrap().unwrap()), ["core 3", "node 3"]);
     }
 }

@@ -13,25 +13,25 @@ use raft::{ProgressState, StateRole};
 use crate::Replicator;
 
 /// Context of an append that needs no response. Older releases ignore it and respond.
-const NEEDS_NO_ANSWER: &[u8] = &[1];
+const NO_RESPONSE_NEEDED: &[u8] = &[1];
 
 /// Whether this message carries only a commit index.
-pub(crate) fn is_commit_news(message: &Message) -> bool {
+pub(crate) fn is_commit_notice(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgAppend
         && message.entries.is_empty()
-        && message.context == NEEDS_NO_ANSWER
+        && message.context == NO_RESPONSE_NEEDED
 }
 
 impl Replicator {
     /// Sends a new commit index to the other nodes, piggybacked on an outgoing append if possible and otherwise in an
     /// empty append.
-    pub(crate) fn tell_commit(&mut self) {
+    pub(crate) fn broadcast_commit(&mut self) {
         let raft = &mut self.node.raft;
         let committed = raft.raft_log.committed;
-        if raft.state != StateRole::Leader || committed == self.told_commit {
+        if raft.state != StateRole::Leader || committed == self.broadcast_commit_index {
             return;
         }
-        self.told_commit = committed;
+        self.broadcast_commit_index = committed;
         let last = raft.raft_log.last_index();
         let others = raft.prs().iter().filter(|&(&node, _)| node != raft.id);
         let others: Vec<_> =
@@ -40,8 +40,8 @@ impl Replicator {
             let is_append = |message: &&mut Message| {
                 message.to == node && message.get_msg_type() == MessageType::MsgAppend
             };
-            if let Some(leaving) = raft.msgs.iter_mut().rfind(is_append) {
-                leaving.commit = committed;
+            if let Some(outgoing) = raft.msgs.iter_mut().rfind(is_append) {
+                outgoing.commit = committed;
                 if has_all {
                     continue;
                 }
@@ -51,24 +51,24 @@ impl Replicator {
             raft.send_append(node);
             // A probe always needs a response, from which the leader finds the node's first missing entry.
             if state == ProgressState::Replicate
-                && let Some(news) = raft.msgs.get_mut(before)
-                && news.get_msg_type() == MessageType::MsgAppend
-                && news.entries.is_empty()
+                && let Some(notice) = raft.msgs.get_mut(before)
+                && notice.get_msg_type() == MessageType::MsgAppend
+                && notice.entries.is_empty()
             {
-                news.context = Bytes::from_static(NEEDS_NO_ANSWER);
+                notice.context = Bytes::from_static(NO_RESPONSE_NEEDED);
             }
         }
     }
 
     /// Drops the response to a commit notice from the leader of `term`. `before` is the number of queued messages when
     /// the notice arrived. A response that reports a log mismatch or a newer term is kept.
-    pub(crate) fn leave_unanswered(&mut self, term: u64, before: usize) {
+    pub(crate) fn drop_notice_response(&mut self, term: u64, before: usize) {
         let messages = &mut self.node.raft.msgs;
         if messages.len() > before {
-            messages.pop_if(|answer| {
-                answer.get_msg_type() == MessageType::MsgAppendResponse
-                    && !answer.reject
-                    && answer.term == term
+            messages.pop_if(|response| {
+                response.get_msg_type() == MessageType::MsgAppendResponse
+                    && !response.reject
+                    && response.term == term
             });
         }
     }

@@ -5,12 +5,12 @@ use std::fmt;
 use ostler_types::Zxid;
 
 /// Announcement item of a server that has lost its Ostler data.
-const LOST: &str = "lost";
+const LOST_ITEM: &str = "lost";
 /// Prefix of the announcement item with the epoch and zxid of the ZooKeeper data.
-const ZOOKEEPER: &str = "zookeeper=";
+const ZOOKEEPER_PREFIX: &str = "zookeeper=";
 
 /// Announcement item of a server whose ZooKeeper data is unreadable.
-const UNREADABLE: &str = "zookeeper=?";
+const UNREADABLE_ITEM: &str = "zookeeper=?";
 
 /// Data that an uninitialized server has or had.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,26 +39,26 @@ impl Past {
     pub(super) fn item(&self) -> Option<String> {
         match self {
             Past::New => None,
-            Past::Lost(_) => Some(LOST.to_owned()),
-            Past::ZooKeeper(Age { epoch, zxid }) => Some(format!("{ZOOKEEPER}{epoch:x}.{:x}", zxid.0)),
-            Past::Unreadable(_) => Some(UNREADABLE.to_owned()),
+            Past::Lost(_) => Some(LOST_ITEM.to_owned()),
+            Past::ZooKeeper(Age { epoch, zxid }) => Some(format!("{ZOOKEEPER_PREFIX}{epoch:x}.{:x}", zxid.0)),
+            Past::Unreadable(_) => Some(UNREADABLE_ITEM.to_owned()),
         }
     }
 }
 
 /// Whether an announcement reports lost Ostler data.
 pub(super) fn has_lost(introduction: &str) -> bool {
-    introduction.split(',').any(|item| item == LOST)
+    introduction.split(',').any(|item| item == LOST_ITEM)
 }
 
 /// Whether an announcement reports unreadable ZooKeeper data.
 pub(super) fn has_unreadable(introduction: &str) -> bool {
-    introduction.split(',').any(|item| item == UNREADABLE)
+    introduction.split(',').any(|item| item == UNREADABLE_ITEM)
 }
 
 /// Parses the position of the ZooKeeper data from an announcement.
-pub(super) fn age(introduction: &str) -> Option<Age> {
-    let text = introduction.split(',').find_map(|item| item.strip_prefix(ZOOKEEPER))?;
+pub(super) fn zookeeper_position(introduction: &str) -> Option<Age> {
+    let text = introduction.split(',').find_map(|item| item.strip_prefix(ZOOKEEPER_PREFIX))?;
     let (epoch, zxid) = text.split_once('.')?;
     let number = |text| i64::from_str_radix(text, 16).ok();
     Some(Age { epoch: number(epoch)?, zxid: Zxid(number(zxid)?) })
@@ -70,7 +70,9 @@ impl fmt::Display for Past {
         match self {
             Past::New => write!(f, "this server is empty"),
             Past::Lost(why) => write!(f, "this server cannot use its data ({why})"),
-            Past::ZooKeeper(age) => write!(f, "this server has ZooKeeper data up to zxid {}", age.zxid),
+            Past::ZooKeeper(zookeeper_position) => {
+                write!(f, "this server has ZooKeeper data up to zxid {}", zookeeper_position.zxid)
+            }
             Past::Unreadable(why) => write!(f, "this server cannot read its ZooKeeper data ({why})"),
         }
     }

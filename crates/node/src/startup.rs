@@ -17,7 +17,7 @@ use crate::files;
 use crate::{DataError, LostData, Past, SetAside, WORD, write_founding};
 
 /// Marker file of an uninitialized directory.
-const UNBORN: &str = "unborn";
+const UNINITIALIZED_FILE: &str = "unborn";
 /// File in the snapshot directory that holds the servers' shared secret. It is removed or set aside together with the
 /// data.
 pub const SECRET_FILE: &str = "quorum-secret";
@@ -46,8 +46,8 @@ pub trait Host {
 
     /// Opens and locks the directories. ZooKeeper data in them is an error unless `is_lost` is set, which means that
     /// the server has had Ostler data.
-    fn open(&mut self, home: &Home, is_lost: bool) -> Result<DataDir, Self::Error> {
-        let opened = if is_lost { home.open_beside_zookeeper() } else { home.open() };
+    fn open(&mut self, paths: &Home, is_lost: bool) -> Result<DataDir, Self::Error> {
+        let opened = if is_lost { paths.open_beside_zookeeper() } else { paths.open() };
         Ok(opened.map_err(DataError::from)?)
     }
 
@@ -113,11 +113,13 @@ impl Home {
     ///
     /// # Errors
     /// Fails if the cause may be transient or requires an operator.
-    pub fn start<H: Host>(&self, host: &mut H) -> Result<Start<H::Data>, H::Error> {
-        let mut lost = self.lost(host)?;
-        let data_dir = match host.open(self, lost.is_some()) {
+    pub fn start<H: Host>(&self, hooks: &mut H) -> Result<Start<H::Data>, H::Error> {
+        let mut lost = self.lost(hooks)?;
+        let data_dir = match hooks.open(self, lost.is_some()) {
             Ok(data_dir) => data_dir,
-            Err(error) => return Ok(Start::Unborn(again(self.lose(host, error)?, None))),
+            Err(error) => {
+                return Ok(Start::Unborn(rejoining(self.mark_lost_if_permanent(hooks, error)?, None)));
+            }
         };
         let node = self.unborn_node(&data_dir)?;
         let identity = data_dir.identity().ok().flatten();
@@ -125,64 +127,69 @@ impl Home {
             && lost.as_ref().is_some_and(|lost| identity.is_some_and(|data| data.node_id == lost.node))
         {
             // The new data is complete, and the node has not yet acted as a member with data.
-            self.forget_loss()?;
+            self.clear_lost_marker()?;
             lost = None;
         }
         if node.is_some() || data_dir.is_fresh().map_err(DataError::from)? {
             let past = match lost {
                 Some(lost) => Past::Lost(lost.why),
-                None => host.past()?,
+                None => hooks.past()?,
             };
             let node = match node {
                 Some(node) => node,
-                None => self.begin_again(host, &data_dir, &past)?,
+                None => self.restart_bootstrap(hooks, &data_dir, &past)?,
             };
             return Ok(Start::Unborn(Unborn { node, past, place: Place::Empty(data_dir) }));
         }
         if let Some(lost) = lost.filter(|lost| lost.is_void) {
-            return Ok(Start::Unborn(again(lost, Some(data_dir))));
+            return Ok(Start::Unborn(rejoining(lost, Some(data_dir))));
         }
-        host.may_go_on()?;
-        let fresh = Identity::founding(host.random_id(), host.random_id());
-        match host.read(data_dir, fresh) {
+        hooks.may_go_on()?;
+        let fresh = Identity::founding(hooks.random_id(), hooks.random_id());
+        match hooks.read(data_dir, fresh) {
             Ok(data) => {
                 self.withdraw_word()?;
                 Ok(Start::Data(data))
             }
             Err(error) => {
-                let lost = self.lose(host, error)?;
-                Ok(Start::Unborn(again(lost, Some(host.open(self, true)?))))
+                let lost = self.mark_lost_if_permanent(hooks, error)?;
+                Ok(Start::Unborn(rejoining(lost, Some(hooks.open(self, true)?))))
             }
         }
     }
 
-    fn lost<H: Host>(&self, host: &mut H) -> Result<Option<LostData>, DataError> {
-        Ok(LostData::find(&*self.disk, &self.data_dir, &mut || host.random_id())?)
+    fn lost<H: Host>(&self, hooks: &mut H) -> Result<Option<LostData>, DataError> {
+        Ok(LostData::find(&*self.disk, &self.data_dir, &mut || hooks.random_id())?)
     }
 
     /// Marks the data as lost if the error is permanent, and otherwise returns the error.
-    fn lose<H: Host>(&self, host: &mut H, error: H::Error) -> Result<LostData, H::Error> {
-        let Some(why) = host.fault(&error) else { return Err(error) };
-        Ok(self.mark(host, false, &why)?)
+    fn mark_lost_if_permanent<H: Host>(&self, hooks: &mut H, error: H::Error) -> Result<LostData, H::Error> {
+        let Some(why) = hooks.fault(&error) else { return Err(error) };
+        Ok(self.mark(hooks, false, &why)?)
     }
 
-    fn mark<H: Host>(&self, host: &mut H, is_void: bool, why: &str) -> Result<LostData, DataError> {
-        Ok(LostData::mark(&*self.disk, &self.data_dir, (is_void, why), &mut || host.random_id())?)
+    fn mark<H: Host>(&self, hooks: &mut H, is_void: bool, why: &str) -> Result<LostData, DataError> {
+        Ok(LostData::mark(&*self.disk, &self.data_dir, (is_void, why), &mut || hooks.random_id())?)
     }
 
     /// Removes the lost-data marker once the server has usable data.
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn forget_loss(&self) -> Result<(), DataError> {
+    pub fn clear_lost_marker(&self) -> Result<(), DataError> {
         Ok(LostData::forget(&*self.disk, &self.data_dir)?)
     }
 
     /// Marks the directory as uninitialized. After a data loss, reuses the node id that may already have been
     /// announced.
-    fn begin_again<H: Host>(&self, host: &mut H, data_dir: &DataDir, past: &Past) -> Result<u64, DataError> {
-        let lost = if matches!(past, Past::Lost(_)) { self.lost(host)? } else { None };
-        let node = lost.map_or_else(|| host.random_id(), |lost| lost.node);
+    fn restart_bootstrap<H: Host>(
+        &self,
+        hooks: &mut H,
+        data_dir: &DataDir,
+        past: &Past,
+    ) -> Result<u64, DataError> {
+        let lost = if matches!(past, Past::Lost(_)) { self.lost(hooks)? } else { None };
+        let node = lost.map_or_else(|| hooks.random_id(), |lost| lost.node);
         self.begin_birth(data_dir, node)?;
         Ok(node)
     }
@@ -193,7 +200,7 @@ impl Home {
     /// # Errors
     /// Fails on an I/O error.
     pub fn unborn_node(&self, data_dir: &DataDir) -> Result<Option<u64>, DataError> {
-        let text = files::read(&*self.disk, &data_dir.snapshot_dir().join(UNBORN))?;
+        let text = files::read(&*self.disk, &data_dir.snapshot_dir().join(UNINITIALIZED_FILE))?;
         // A partially written node id was never announced.
         let node = text.and_then(|text| u64::from_str_radix(text.trim(), 16).ok()).filter(|&node| node != 0);
         let Some(node) = node else { return Ok(None) };
@@ -222,11 +229,11 @@ impl Home {
     /// Removes the files left by an interrupted bootstrap, except the marker with the node id.
     fn clear(&self, directories: [&Path; 2]) -> Result<(), DiskError> {
         for directory in directories {
-            let is_left = |name: &String| {
+            let is_leftover = |name: &String| {
                 ["identity", SECRET_FILE].contains(&name.as_str())
                     || [".wal", ".snap", ".tmp"].iter().any(|kind| name.ends_with(kind))
             };
-            for name in files::list(&*self.disk, directory)?.iter().filter(|name| is_left(name)) {
+            for name in files::list(&*self.disk, directory)?.iter().filter(|name| is_leftover(name)) {
                 files::remove(&*self.disk, &directory.join(name))?;
             }
         }
@@ -238,7 +245,7 @@ impl Home {
     /// # Errors
     /// Fails on an I/O error.
     pub fn begin_birth(&self, data_dir: &DataDir, node: u64) -> Result<(), DataError> {
-        let file = data_dir.snapshot_dir().join(UNBORN);
+        let file = data_dir.snapshot_dir().join(UNINITIALIZED_FILE);
         Ok(files::write(&*self.disk, &file, &format!("{node:016x}\n"))?)
     }
 
@@ -247,7 +254,7 @@ impl Home {
     /// # Errors
     /// Fails on an I/O error.
     pub fn end_birth(&self, snapshot_dir: &Path) -> Result<(), DataError> {
-        Ok(files::remove(&*self.disk, &snapshot_dir.join(UNBORN))?)
+        Ok(files::remove(&*self.disk, &snapshot_dir.join(UNINITIALIZED_FILE))?)
     }
 
     /// Creates the data of a node that has bootstrapped a cluster (with `state`) or joined one. A crash at any point
@@ -257,30 +264,30 @@ impl Home {
     /// Fails on an I/O error.
     pub fn begin_life<H: Host>(
         &self,
-        host: &mut H,
+        hooks: &mut H,
         unborn: Unborn,
         identity: Identity,
         state: Option<Box<State>>,
     ) -> Result<H::Data, H::Error> {
-        let data_dir = self.make_room(host, unborn)?;
+        let data_dir = self.prepare_empty_dir(hooks, unborn)?;
         let snapshot_dir = data_dir.snapshot_dir().to_owned();
         if let Some(mut state) = state {
-            write_founding(&data_dir, identity, &mut state, self.log, host.now().0)?;
+            write_founding(&data_dir, identity, &mut state, self.log, hooks.now().0)?;
         }
         // The data is durable before the marker is removed. After a crash in between, bootstrap restarts with the same
         // node id.
-        let data = host.read(data_dir, identity)?;
+        let data = hooks.read(data_dir, identity)?;
         self.end_birth(&snapshot_dir)?;
         // These markers are removed last, because a restarted bootstrap still needs them.
         self.withdraw_word()?;
-        self.forget_loss()?;
+        self.clear_lost_marker()?;
         Ok(data)
     }
 
     /// Sets any old data aside and returns an empty directory for a node that has become a member.
-    fn make_room<H: Host>(
+    fn prepare_empty_dir<H: Host>(
         &self,
-        host: &mut H,
+        hooks: &mut H,
         Unborn { node, past, place }: Unborn,
     ) -> Result<DataDir, H::Error> {
         let held = match place {
@@ -289,12 +296,12 @@ impl Home {
         };
         let why = if let Past::Lost(why) = &past { why } else { "" };
         // From here on, a restart ignores the old data, even if some of it is still in place.
-        self.mark(host, true, why)?;
+        self.mark(hooks, true, why)?;
         drop(held);
-        let aside = self.set_aside(why, &host.now().1).map_err(DataError::from)?;
-        let data_dir = host.open(self, true)?;
+        let aside = self.set_aside(why, &hooks.now().1).map_err(DataError::from)?;
+        let data_dir = hooks.open(self, true)?;
         for aside in aside {
-            host.has_set_aside(aside, data_dir.snapshot_dir());
+            hooks.has_set_aside(aside, data_dir.snapshot_dir());
         }
         self.begin_birth(&data_dir, node)?;
         Ok(data_dir)
@@ -316,7 +323,7 @@ impl Home {
 }
 
 /// Returns the state of a server whose unusable data is still in place.
-fn again(lost: LostData, held: Option<DataDir>) -> Unborn {
+fn rejoining(lost: LostData, held: Option<DataDir>) -> Unborn {
     let LostData { node, why, .. } = lost;
     Unborn { node, past: Past::Lost(why), place: Place::Taken(held) }
 }
@@ -333,7 +340,7 @@ mod tests {
     const OLD: Identity = Identity { cluster_id: 7, node_id: 8 };
 
     struct Server {
-        home: Home,
+        paths: Home,
         last_id: u64,
         aside: Vec<SetAside>,
         may_go_on: bool,
@@ -361,12 +368,12 @@ mod tests {
         }
 
         fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, DataError> {
-            let data = data_dir.recover(ExpectIdentity::OrCreate(fresh), self.home.log)?;
+            let data = data_dir.recover(ExpectIdentity::OrCreate(fresh), self.paths.log)?;
             Recovered::read(data_dir, data, 7, &mut |_, _| {})
         }
 
         fn fault(&mut self, error: &DataError) -> Option<String> {
-            self.home.fault(error)
+            self.paths.fault(error)
         }
 
         fn has_set_aside(&mut self, aside: SetAside, _snapshot_dir: &Path) {
@@ -375,18 +382,18 @@ mod tests {
     }
 
     fn server(disk: &SimDisk, data_log_dir: &str, last_id: u64) -> Server {
-        let home = Home {
+        let paths = Home {
             disk: Arc::new(disk.clone()),
             data_dir: "/data".into(),
             data_log_dir: data_log_dir.into(),
             log: LogOptions::with_segment_bytes(4096),
         };
-        Server { home, last_id, aside: Vec::new(), may_go_on: true }
+        Server { paths, last_id, aside: Vec::new(), may_go_on: true }
     }
 
     impl Server {
         fn start(&mut self) -> Start<Recovered> {
-            self.home.clone().start(self).unwrap()
+            self.paths.clone().start(self).unwrap()
         }
 
         fn unborn(&mut self) -> Unborn {
@@ -400,14 +407,14 @@ mod tests {
         }
 
         /// Bootstraps a cluster with this node, or joins one.
-        fn begin_life(&mut self, unborn: Unborn, founds: bool) -> Result<Recovered, DataError> {
+        fn begin_life(&mut self, unborn: Unborn, bootstraps: bool) -> Result<Recovered, DataError> {
             let identity = Identity { cluster_id: 9, node_id: unborn.node };
-            let state = founds.then(|| Box::new(founded(BTreeMap::new(), 7, 1)));
-            self.home.clone().begin_life(self, unborn, identity, state)
+            let state = bootstraps.then(|| Box::new(founded(BTreeMap::new(), 7, 1)));
+            self.paths.clone().begin_life(self, unborn, identity, state)
         }
 
         fn write_entries(&mut self) {
-            let mut data = self.read(self.home.open().unwrap(), OLD).unwrap();
+            let mut data = self.read(self.paths.open().unwrap(), OLD).unwrap();
             let entry = |index| Entry { term: 1, index, data: vec![7; 900].into(), ..Entry::default() };
             for index in 1..=3 {
                 let batch = Batch { entries: vec![entry(index)], must_sync: true, ..Batch::default() };
@@ -417,22 +424,22 @@ mod tests {
 
         /// Corrupts the first of those entries. A second call repairs it.
         fn flip_bit(&self, disk: &SimDisk) {
-            let segment = self.home.data_log_dir.join(SUBDIRECTORY).join("0000000000000001.wal");
+            let segment = self.paths.data_log_dir.join(SUBDIRECTORY).join("0000000000000001.wal");
             disk.damage(&segment, |bytes| bytes[600] ^= 1);
         }
 
         /// Leaves data of a previous node, which must not be used.
         fn lose_data(&mut self) {
-            drop(self.read(self.home.open().unwrap(), OLD).unwrap());
-            let home = self.home.clone();
-            home.mark(self, true, "it is old").unwrap();
+            drop(self.read(self.paths.open().unwrap(), OLD).unwrap());
+            let paths = self.paths.clone();
+            paths.mark(self, true, "it is old").unwrap();
         }
     }
 
     #[test]
-    fn a_crash_anywhere_in_a_birth_leaves_the_same_node_unborn_or_born() {
+    fn crash_during_bootstrap_preserves_the_node_id() {
         let mut outcomes = BTreeSet::new();
-        for (has_lost, log_dir, founds) in
+        for (has_lost, log_dir, bootstraps) in
             [(false, "/data", true), (false, "/log", false), (true, "/data", false), (true, "/log", true)]
         {
             for (seed, operation) in (0..).map(|seed| (seed, seed / 4)) {
@@ -444,7 +451,7 @@ mod tests {
                 let unborn = first.unborn();
                 let node = unborn.node;
                 disk.fail_at(operation, Fault::Crash);
-                let born = first.begin_life(unborn, founds);
+                let born = first.begin_life(unborn, bootstraps);
                 let has_crashed = disk.crashed();
                 assert_ne!(has_crashed, born.is_ok());
                 drop(born);
@@ -459,21 +466,21 @@ mod tests {
                 match next.start() {
                     Start::Data(data) => {
                         assert_eq!(data.identity, Identity { cluster_id: 9, node_id: node }, "{what}");
-                        assert_eq!(data.log_tail.snapshot.0, u64::from(founds), "{what}");
+                        assert_eq!(data.log_tail.snapshot.0, u64::from(bootstraps), "{what}");
                         outcomes.insert("born");
                     }
                     Start::Unborn(unborn) => {
                         assert!(has_crashed, "{what}: it was born");
                         assert_eq!(unborn.node, node, "{what}");
                         assert_eq!(matches!(unborn.past, Past::Lost(_)), has_lost, "{what}");
-                        let data = next.begin_life(unborn, founds).unwrap();
+                        let data = next.begin_life(unborn, bootstraps).unwrap();
                         assert_eq!(data.identity.node_id, node, "{what}");
                         drop(data);
                         next.data();
                         outcomes.insert("unborn");
                     }
                 }
-                assert!(!LostData::is_marked(&disk, &next.home.data_dir), "{what}");
+                assert!(!LostData::is_marked(&disk, &next.paths.data_dir), "{what}");
                 if !has_crashed {
                     break;
                 }
@@ -483,7 +490,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_data_stays_until_the_new_node_is_a_member() {
+    fn corrupt_data_is_kept_until_the_new_node_is_a_member() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
         server.write_entries();
@@ -502,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_while_damaged_data_is_replaced_leaves_the_loss_known_or_the_new_data_whole() {
+    fn crash_while_replacing_corrupt_data_leaves_the_marker_or_complete_data() {
         let damaged = SimDisk::new(1);
         let mut old = server(&damaged, "/log", 100);
         old.write_entries();
@@ -530,46 +537,46 @@ mod tests {
     }
 
     #[test]
-    fn data_that_the_server_may_not_go_on_from_is_neither_used_nor_lost() {
+    fn data_rejected_by_the_hooks_is_neither_used_nor_lost() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
         server.write_entries();
         server.may_go_on = false;
-        assert!(matches!(server.home.clone().start(&mut server), Err(DataError::Inconsistent(_))));
+        assert!(matches!(server.paths.clone().start(&mut server), Err(DataError::Inconsistent(_))));
         server.may_go_on = true;
         assert_eq!(server.data().identity, OLD);
     }
 
     #[test]
-    fn what_a_standalone_server_wrote_since_an_interrupted_birth_is_kept() {
+    fn standalone_data_written_after_an_interrupted_bootstrap_is_kept() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
         let node_id = server.unborn().node;
-        let home = server.home.clone();
-        drop(server.read(home.open().unwrap(), Identity { cluster_id: 9, node_id }).unwrap());
-        let data_dir = home.open().unwrap();
-        assert_eq!(home.unborn_node(&data_dir).unwrap(), Some(node_id));
+        let paths = server.paths.clone();
+        drop(server.read(paths.open().unwrap(), Identity { cluster_id: 9, node_id }).unwrap());
+        let data_dir = paths.open().unwrap();
+        assert_eq!(paths.unborn_node(&data_dir).unwrap(), Some(node_id));
         assert!(data_dir.is_fresh().unwrap(), "its own beginnings are removed");
         drop(server.read(data_dir, OLD).unwrap());
         for _ in 0..2 {
-            let data_dir = home.open().unwrap();
-            assert_eq!(home.unborn_node(&data_dir).unwrap(), None);
+            let data_dir = paths.open().unwrap();
+            assert_eq!(paths.unborn_node(&data_dir).unwrap(), None);
             assert!(!data_dir.is_fresh().unwrap());
         }
     }
 
     #[test]
-    fn what_was_written_under_the_identity_of_an_interrupted_birth_is_kept() {
+    fn data_written_under_the_identity_of_an_interrupted_bootstrap_is_kept() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
         let identity = Identity { cluster_id: 9, node_id: server.unborn().node };
-        let mut used = server.read(server.home.open().unwrap(), identity).unwrap();
+        let mut used = server.read(server.paths.open().unwrap(), identity).unwrap();
         let entries = [1, 2].map(|index| Entry { term: 1, index, ..Entry::default() }).into();
         used.log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
         drop(used);
         let data = server.data();
         assert_eq!((data.identity, data.log_tail.entries.len()), (identity, 2));
-        let unborn = disk.contents(&data.data_dir.snapshot_dir().join(UNBORN));
+        let unborn = disk.contents(&data.data_dir.snapshot_dir().join(UNINITIALIZED_FILE));
         assert_eq!(
             unborn, None,
             "once damaged, the log would pass for what a birth has left, and be removed"
@@ -577,7 +584,7 @@ mod tests {
     }
 
     #[test]
-    fn a_birth_that_begins_again_removes_its_own_files_and_no_others() {
+    fn restarted_bootstrap_removes_only_its_own_files() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/log", 100);
         let node = server.unborn().node;
@@ -590,17 +597,19 @@ mod tests {
         assert_eq!(server.unborn().node, node);
         let left =
             |dir| disk.list(dir).unwrap().into_iter().filter(|name| name != "lock").collect::<Vec<_>>();
-        assert_eq!(left(&dirs[0]), ["notes", UNBORN]);
+        assert_eq!(left(&dirs[0]), ["notes", UNINITIALIZED_FILE]);
         assert_eq!(left(&dirs[1]), ["notes"]);
     }
 
     #[test]
-    fn a_node_id_that_was_not_written_whole_is_drawn_again() {
+    fn partially_written_node_id_is_regenerated() {
         for text in ["", "0000000", "?"] {
             let disk = SimDisk::new(1);
             let mut server = server(&disk, "/data", 100);
             let node = server.unborn().node;
-            disk.damage(&Path::new("/data").join(SUBDIRECTORY).join(UNBORN), |bytes| *bytes = text.into());
+            disk.damage(&Path::new("/data").join(SUBDIRECTORY).join(UNINITIALIZED_FILE), |bytes| {
+                *bytes = text.into()
+            });
             assert_eq!(server.unborn().node, node + 1, "{text}");
         }
     }
@@ -609,7 +618,7 @@ mod tests {
     fn interrupted(disk: &SimDisk, entries: u64) -> Server {
         let mut server = server(disk, "/data", 100);
         let identity = Identity { cluster_id: 9, node_id: server.unborn().node };
-        let mut data = server.read(server.home.open().unwrap(), identity).unwrap();
+        let mut data = server.read(server.paths.open().unwrap(), identity).unwrap();
         let entries = (1..=entries).map(|index| Entry { term: 1, index, ..Entry::default() }).collect();
         data.log.append(&[Batch { entries, must_sync: true, ..Batch::default() }]).unwrap();
         server
@@ -627,10 +636,10 @@ mod tests {
         for read in 0.. {
             let disk = whole.fork();
             let mut server = server(&disk, "/data", 200);
-            let before = disk.reads();
+            let earlier_failure = disk.reads();
             disk.fail_read_at(read);
-            drop(server.home.clone().start(&mut server));
-            if disk.reads() <= before + read {
+            drop(server.paths.clone().start(&mut server));
+            if disk.reads() <= earlier_failure + read {
                 break;
             }
             assert_eq!(server.data().log_tail.entries.len(), 2, "read {read}");
@@ -652,37 +661,37 @@ mod tests {
     }
 
     #[test]
-    fn data_of_zookeeper_keeps_only_a_server_from_starting_that_never_had_data() {
+    fn zookeeper_data_blocks_startup_only_if_the_server_never_had_data() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
         disk.create_dir_all(Path::new("/data/version-2")).unwrap();
         files::write(&disk, Path::new("/data/version-2/log.1"), "x").unwrap();
-        let home = server.home.clone();
-        let refused = home.start(&mut server);
-        assert!(matches!(refused, Err(DataError::DataDir(DataDirError::ZooKeeperData { .. }))));
-        assert!(!LostData::is_marked(&disk, &home.data_dir));
+        let paths = server.paths.clone();
+        let disk_error = paths.start(&mut server);
+        assert!(matches!(disk_error, Err(DataError::DataDir(DataDirError::ZooKeeperData { .. }))));
+        assert!(!LostData::is_marked(&disk, &paths.data_dir));
 
-        let node = home.mark(&mut server, true, "it is old").unwrap().node;
+        let node = paths.mark(&mut server, true, "it is old").unwrap().node;
         let unborn = server.unborn();
         assert_eq!(unborn.node, node);
         assert_eq!(server.begin_life(unborn, false).unwrap().identity.node_id, node);
     }
 
     #[test]
-    fn an_operators_word_lasts_until_the_server_has_data() {
+    fn new_ensemble_file_is_removed_once_the_server_has_data() {
         let disk = SimDisk::new(1);
         let mut server = server(&disk, "/data", 100);
         let say = || files::write(&disk, &Path::new("/data").join(WORD), "").unwrap();
         drop(server.unborn());
-        assert!(!server.home.has_word());
+        assert!(!server.paths.has_word());
         say();
         let unborn = server.unborn();
-        assert!(server.home.has_word());
+        assert!(server.paths.has_word());
         server.begin_life(unborn, true).unwrap();
-        assert!(!server.home.has_word());
+        assert!(!server.paths.has_word());
         // A marker created on an initialized server must be removed, or it would take effect after a later data loss.
         say();
         server.data();
-        assert!(!server.home.has_word());
+        assert!(!server.paths.has_word());
     }
 }

@@ -15,8 +15,8 @@
 //! `docs/internals/decisions/0015-newest-zookeeper-data-bootstraps.md` why it is enough with ZooKeeper data. No cluster
 //! is bootstrapped while any server reports [lost](Past::Lost) Ostler data.
 
-mod nursery;
-mod past;
+mod discovery;
+mod prior_data;
 #[cfg(test)]
 mod tests;
 
@@ -28,28 +28,28 @@ use ostler_tree::{Member, State};
 use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 
-pub use self::nursery::Nursery;
-pub use self::past::{Age, Past};
+pub use self::discovery::Nursery;
+pub use self::prior_data::{Age, Past};
 
 /// Prefix of each voter's line in an announcement.
-const VOTER: &str = "server.";
+const VOTER_PREFIX: &str = "server.";
 /// Replaces that prefix if the server has had data. Earlier releases treat such lines as a configuration mismatch, and
 /// so do not bootstrap with that server.
-const VOTER_OF_OLD: &str = "voter.";
+const VOTER_WITH_DATA_PREFIX: &str = "voter.";
 /// Prefix of the server's own line in an announcement.
-const OWN_LINE: &str = "self=";
+const OWN_LINE_PREFIX: &str = "self=";
 /// Marker file in dataDir. An operator creates it to declare that no server of the ensemble has ever had data.
 pub const WORD: &str = "new-ensemble";
 /// Announcement item, next to the `server.N` lines, that reports the marker file to the other servers.
-const NEW: &str = "new";
+const NEW_ENSEMBLE_ITEM: &str = "new";
 /// Prefix of the announcement item that names the voter which the sender expects to bootstrap the cluster, possibly
 /// itself.
-const FIRST: &str = "first=";
+const NOMINEE_PREFIX: &str = "first=";
 /// Time that a majority waits for more servers before it bootstraps a cluster.
-const AWAIT_OTHERS_MS: Millis = 5_000;
+const GRACE_PERIOD_MS: Millis = 5_000;
 /// A server counts as unresponsive after this long without an announcement. Servers announce themselves several times a
 /// second.
-const SILENT_MS: Millis = 2_000;
+const UNRESPONSIVE_AFTER_MS: Millis = 2_000;
 
 /// The way in which a server became a member of a cluster.
 #[derive(Debug, PartialEq, Eq)]
@@ -94,15 +94,16 @@ pub enum Standing {
 }
 
 impl Standing {
-    /// Returns the status of `node`, which claims the id `server`, according to `state`. `is_born` is set if the node
+    /// Returns the status of `node`, which claims the id `server`, according to `state`. `has_cluster_id` is set if the node
     /// has this cluster's id.
-    pub fn of(server: ServerId, node: NodeId, is_born: bool, state: &State) -> Standing {
+    pub fn of(server: ServerId, node: NodeId, has_cluster_id: bool, state: &State) -> Standing {
         let membership = state.membership();
         let is_node = membership.voters.contains(&node) || membership.learners.contains(&node);
-        if is_node || membership.members.is_empty() && is_born || membership.server_of(node).is_some() {
+        if is_node || membership.members.is_empty() && has_cluster_id || membership.server_of(node).is_some()
+        {
             return Standing::Member;
         }
-        if is_born {
+        if has_cluster_id {
             // Either it is a former member or this server is lagging. The connection is accepted, and Raft decides
             // whether to ignore its messages.
             return Standing::NotMember { index: state.applied_index().0 };
@@ -123,39 +124,41 @@ impl Standing {
 pub fn may_join(server: ServerId, introduction: &str, state: &State) -> bool {
     let membership = state.membership();
     let member = membership.slot_of(server).and_then(|slot| membership.members.get(&slot));
-    let has_zookeeper_data = past::age(introduction).is_some() || past::has_unreadable(introduction);
+    let has_zookeeper_data =
+        prior_data::zookeeper_position(introduction).is_some() || prior_data::has_unreadable(introduction);
     !(has_zookeeper_data && member.is_some_and(|member| member.node.is_none() && member.spec.votes()))
 }
 
 /// Formats the voters' `server.N` lines, which uninitialized servers compare, followed by this server's own line.
 pub fn members_text(servers: &BTreeMap<ServerId, ServerSpec>, own: &ServerSpec) -> String {
-    lines_text(VOTER, servers, own)
+    lines_text(VOTER_PREFIX, servers, own)
 }
 
 /// Returns a server's initial announcement, before it has received any from other servers.
-pub fn introduction(servers: &BTreeMap<ServerId, ServerSpec>, server: ServerId, past: &Past) -> String {
+pub fn introduction(servers: &BTreeMap<ServerId, ServerSpec>, server: ServerId, prior_data: &Past) -> String {
     let own = &servers[&server];
-    match past.item() {
+    match prior_data.item() {
         None => members_text(servers, own),
-        Some(item) => format!("{},{item}", lines_text(VOTER_OF_OLD, servers, own)),
+        Some(item) => format!("{},{item}", lines_text(VOTER_WITH_DATA_PREFIX, servers, own)),
     }
 }
 
 fn lines_text(voter: &str, servers: &BTreeMap<ServerId, ServerSpec>, own: &ServerSpec) -> String {
     let voters = servers.iter().filter(|(_, spec)| spec.votes());
     let lines = voters.map(|(server, spec)| format!("{voter}{server}={spec}"));
-    lines.chain([format!("{OWN_LINE}{own}")]).collect::<Vec<_>>().join(",")
+    lines.chain([format!("{OWN_LINE_PREFIX}{own}")]).collect::<Vec<_>>().join(",")
 }
 
 /// Parses the sender's own line from an announcement.
 pub fn own_line(text: &str) -> Option<ServerSpec> {
-    ServerSpec::parse(text.split(',').find_map(|line| line.strip_prefix(OWN_LINE))?)
+    ServerSpec::parse(text.split(',').find_map(|line| line.strip_prefix(OWN_LINE_PREFIX))?)
 }
 
 fn parse_voters(text: &str) -> BTreeMap<ServerId, ServerSpec> {
     text.split(',')
         .filter_map(|line| {
-            let line = line.strip_prefix(VOTER).or_else(|| line.strip_prefix(VOTER_OF_OLD))?;
+            let line =
+                line.strip_prefix(VOTER_PREFIX).or_else(|| line.strip_prefix(VOTER_WITH_DATA_PREFIX))?;
             let (server, spec) = line.split_once('=')?;
             Some((server.parse().ok()?, ServerSpec::parse(spec)?))
         })

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ensemble_begins_with_a_state_that_is_longer_than_a_slice() {
+    fn initial_state_may_be_larger_than_a_slice() {
         let stamp = Stamp { zxid: Zxid(1), time_ms: 1 };
         let mut importer = Importer::of_new_server(7);
         for (path, bytes) in [("/long", 1 << 20), ("/short", 1)] {

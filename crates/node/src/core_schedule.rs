@@ -7,10 +7,10 @@
 use ostler_engine::{BetweenSteps, Core, CoreError, Millis};
 
 /// Maximum events handled in one iteration before the log and the frontends are served.
-const EVENTS: usize = 4_096;
+const MAX_EVENTS: usize = 4_096;
 /// Maximum events handled, and slices of work applied, in an inline iteration. This takes at most a millisecond.
-const VISITOR_EVENTS: usize = 64;
-const VISITOR_SLICES: usize = 4;
+const MAX_INLINE_EVENTS: usize = 64;
+const MAX_INLINE_SLICES: usize = 4;
 
 /// Schedules the iterations and ticks of a core.
 pub struct CoreTurns {
@@ -25,13 +25,13 @@ impl CoreTurns {
     }
 
     /// Returns the maximum number of events to handle in one iteration.
-    pub fn events(is_visitor: bool) -> usize {
-        if is_visitor { VISITOR_EVENTS } else { EVENTS }
+    pub fn events(is_inline: bool) -> usize {
+        if is_inline { MAX_INLINE_EVENTS } else { MAX_EVENTS }
     }
 
     /// Ticks the core if a tick is due, and returns whether it did. Call this after handling the events.
-    pub fn tick(&mut self, core: &mut Core, is_visitor: bool, now: Millis) -> bool {
-        let is_tick = !is_visitor && now >= self.next_tick;
+    pub fn tick(&mut self, core: &mut Core, is_inline: bool, now: Millis) -> bool {
+        let is_tick = !is_inline && now >= self.next_tick;
         if is_tick {
             core.tick(now);
             // Ticks missed during a stall are skipped: a burst of ticks would depose the leader.
@@ -44,8 +44,8 @@ impl CoreTurns {
     ///
     /// # Errors
     /// Any error is fatal: continuing would be unsafe.
-    pub fn advance(core: &mut Core, is_visitor: bool, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
-        CoreTurns::advance_with(core, is_visitor, now, wall_ms, None)
+    pub fn advance(core: &mut Core, is_inline: bool, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
+        CoreTurns::advance_with(core, is_inline, now, wall_ms, None)
     }
 
     /// Like [`advance`](Self::advance), for a caller that runs the frontends on the same thread.
@@ -54,12 +54,12 @@ impl CoreTurns {
     /// Any error is fatal: continuing would be unsafe.
     pub fn advance_with(
         core: &mut Core,
-        is_visitor: bool,
+        is_inline: bool,
         now: Millis,
         wall_ms: i64,
         between_steps: BetweenSteps<'_>,
     ) -> Result<(), CoreError> {
-        core.advance_with(now, wall_ms, is_visitor.then_some(VISITOR_SLICES), between_steps)
+        core.advance_with(now, wall_ms, is_inline.then_some(MAX_INLINE_SLICES), between_steps)
     }
 
     /// Returns the time at which the core's thread must wake up even without events. 0 means immediately.
@@ -82,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    const BEGIN: Millis = 1_000;
+    const START_MS: Millis = 1_000;
 
     /// Returns the new core of a standalone server.
     fn core() -> Core {
@@ -110,56 +110,56 @@ mod tests {
             is_standalone: true,
             queue_bytes: 0,
         };
-        Core::new(settings, replicator, replica, Arc::new(Lease::new(800)), 1, BEGIN)
+        Core::new(settings, replicator, replica, Arc::new(Lease::new(800)), 1, START_MS)
     }
 
     #[test]
-    fn only_its_own_thread_lets_a_core_tick_and_not_for_ticks_that_it_missed() {
-        let (mut core, mut turns) = (core(), CoreTurns::new(50, BEGIN));
-        assert!(!turns.tick(&mut core, true, BEGIN + 50));
-        let ticks = [49, 50, 50, 500, 549, 550].map(|after| turns.tick(&mut core, false, BEGIN + after));
+    fn only_the_core_thread_ticks_and_missed_ticks_are_skipped() {
+        let (mut core, mut turns) = (core(), CoreTurns::new(50, START_MS));
+        assert!(!turns.tick(&mut core, true, START_MS + 50));
+        let ticks = [49, 50, 50, 500, 549, 550].map(|after| turns.tick(&mut core, false, START_MS + after));
         assert_eq!(ticks, [false, true, false, true, false, true]);
     }
 
     #[test]
-    fn a_visitor_handles_fewer_events_and_lets_the_core_decide_too() {
+    fn inline_iteration_handles_fewer_events_and_advances_the_core() {
         assert!(CoreTurns::events(true) < CoreTurns::events(false));
-        for is_visitor in [false, true] {
+        for is_inline in [false, true] {
             let mut core = core();
             core.take_effects();
-            CoreTurns::advance(&mut core, is_visitor, BEGIN, 1).unwrap();
+            CoreTurns::advance(&mut core, is_inline, START_MS, 1).unwrap();
             assert!(!core.take_effects().is_empty());
         }
     }
 
     #[test]
-    fn a_deadline_that_has_passed_does_not_keep_the_thread_from_resting() {
+    fn expired_deadline_does_not_cause_a_busy_loop() {
         let core = core();
-        let late = core.next_deadline().unwrap().max(BEGIN) + 10;
+        let late = core.next_deadline().unwrap().max(START_MS) + 10;
         assert_eq!(CoreTurns::new(50, late).next(&core, late), late + 1);
         assert_eq!(CoreTurns::new(50, late - 50).next(&core, late), late, "a tick is due");
     }
 
     #[test]
-    fn ticks_bring_an_election_about() {
-        let (mut core, mut turns) = (core_with(vec![NodeId(2)]), CoreTurns::new(50, BEGIN));
+    fn ticks_trigger_an_election() {
+        let (mut core, mut turns) = (core_with(vec![NodeId(2)]), CoreTurns::new(50, START_MS));
         assert!(!core.is_leader());
         for tick in 1..=16 {
-            turns.tick(&mut core, false, BEGIN + 50 * tick);
+            turns.tick(&mut core, false, START_MS + 50 * tick);
         }
         assert!(core.is_leader());
     }
 
     #[test]
-    fn the_thread_does_not_rest_while_committed_entries_wait() {
-        let (mut core, turns) = (core(), CoreTurns::new(50, BEGIN));
-        CoreTurns::advance(&mut core, false, BEGIN, 1).unwrap();
+    fn thread_does_not_sleep_while_committed_entries_are_pending() {
+        let (mut core, turns) = (core(), CoreTurns::new(50, START_MS));
+        CoreTurns::advance(&mut core, false, START_MS, 1).unwrap();
         for effect in core.take_effects() {
             if let CoreEffect::Persist(round) = effect {
                 core.persisted(round.number);
             }
         }
-        core.advance_briefly(BEGIN, 1, 0).unwrap();
-        assert_eq!(turns.next(&core, BEGIN), 0);
+        core.advance_briefly(START_MS, 1, 0).unwrap();
+        assert_eq!(turns.next(&core, START_MS), 0);
     }
 }

@@ -9,9 +9,10 @@ use ostler_tree::Member;
 use ostler_types::member::{ServerSpec, is_everywhere};
 use ostler_types::{NodeId, ServerId};
 
-use super::past::{self, Age, Past};
+use super::prior_data::{self, Age, Past};
 use super::{
-    AWAIT_OTHERS_MS, Birth, Caller, FIRST, NEW, SILENT_MS, Standing, WORD, introduction, parse_voters,
+    Birth, Caller, GRACE_PERIOD_MS, NEW_ENSEMBLE_ITEM, NOMINEE_PREFIX, Standing, UNRESPONSIVE_AFTER_MS, WORD,
+    introduction, parse_voters,
 };
 
 /// Tracks the announcements that an uninitialized server receives, and decides whether it bootstraps a cluster or joins
@@ -22,18 +23,18 @@ pub struct Nursery {
     node: u64,
     /// The configured servers.
     servers: BTreeMap<ServerId, ServerSpec>,
-    past: Past,
+    prior_data: Past,
     now: Millis,
     /// Set when the marker file [`WORD`] exists on this server.
-    pub(super) has_word: bool,
+    pub(super) has_new_ensemble_file: bool,
     /// Latest announcement of each uninitialized server.
-    unborn: BTreeMap<ServerId, Caller>,
+    uninitialized: BTreeMap<ServerId, Caller>,
     /// Arrival time of each of those announcements.
-    pub(super) heard_at: BTreeMap<ServerId, Millis>,
+    pub(super) last_seen: BTreeMap<ServerId, Millis>,
     /// Initialized servers, each with its cluster id and the status that it has reported for this server.
-    born: BTreeMap<ServerId, (u64, Option<Standing>)>,
+    initialized: BTreeMap<ServerId, (u64, Option<Standing>)>,
     /// Time at which the last new server was discovered.
-    pub(super) unchanged_since: Millis,
+    pub(super) last_discovery: Millis,
 }
 
 impl Nursery {
@@ -41,47 +42,47 @@ impl Nursery {
     pub fn new(
         (server, node): (ServerId, u64),
         servers: BTreeMap<ServerId, ServerSpec>,
-        past: Past,
+        prior_data: Past,
         now: Millis,
     ) -> Nursery {
         Nursery {
             server,
             node,
             servers,
-            past,
+            prior_data,
             now,
-            has_word: false,
-            unborn: BTreeMap::new(),
-            heard_at: BTreeMap::new(),
-            born: BTreeMap::new(),
-            unchanged_since: now,
+            has_new_ensemble_file: false,
+            uninitialized: BTreeMap::new(),
+            last_seen: BTreeMap::new(),
+            initialized: BTreeMap::new(),
+            last_discovery: now,
         }
     }
 
     /// Updates the current time and the presence of the marker file [`WORD`].
-    pub fn look(&mut self, now: Millis, has_word: bool) {
-        (self.now, self.has_word) = (now, has_word);
+    pub fn look(&mut self, now: Millis, has_new_ensemble_file: bool) {
+        (self.now, self.has_new_ensemble_file) = (now, has_new_ensemble_file);
     }
 
     /// Handles a peer's announcement, or its reply with this server's status. Returns `Some` if this server has joined
     /// a cluster.
-    pub fn heard(&mut self, caller: Caller, standing: Option<Standing>, now: Millis) -> Option<Birth> {
+    pub fn heard(&mut self, peer: Caller, status: Option<Standing>, now: Millis) -> Option<Birth> {
         self.now = now;
-        let server = caller.server;
-        if let Some(cluster_id) = caller.cluster_id {
-            self.unborn.remove(&server);
-            let is_member = standing == Some(Standing::Member);
-            let known = self.born.entry(server).or_insert((cluster_id, None));
+        let server = peer.server;
+        if let Some(cluster_id) = peer.cluster_id {
+            self.uninitialized.remove(&server);
+            let is_member = status == Some(Standing::Member);
+            let known = self.initialized.entry(server).or_insert((cluster_id, None));
             known.0 = cluster_id;
-            if standing.is_some() {
-                known.1 = standing;
+            if status.is_some() {
+                known.1 = status;
             }
             return is_member.then_some(Birth::Joined(Identity { cluster_id, node_id: self.node }));
         }
-        self.born.remove(&server);
-        self.heard_at.insert(server, now);
-        if self.unborn.insert(server, caller).is_none() {
-            self.unchanged_since = now;
+        self.initialized.remove(&server);
+        self.last_seen.insert(server, now);
+        if self.uninitialized.insert(server, peer).is_none() {
+            self.last_discovery = now;
         }
         None
     }
@@ -94,24 +95,25 @@ impl Nursery {
     /// non-zero ids.
     pub fn found(&self, random_id: &mut dyn FnMut() -> u64) -> Option<Birth> {
         let me = self.server;
-        let is_enough = if !self.ages().is_empty() {
-            self.has_newest()
+        let is_enough = if !self.zookeeper_positions().is_empty() {
+            self.has_all_acknowledged_writes()
         } else if !self.unreadable().is_empty() {
             false
         } else if self.missing().is_empty() {
             !self.is_contested()
         } else {
-            self.is_new() && self.has_majority() && !self.may_others_come()
+            self.is_declared_new() && self.has_majority() && !self.is_in_grace_period()
         };
-        let is_held_up = !self.born.is_empty() || !self.lost().is_empty() || self.disagreement().is_some();
-        if self.first() != Some(me) || !is_enough || is_held_up {
+        let is_blocked =
+            !self.initialized.is_empty() || !self.lost().is_empty() || self.disagreement().is_some();
+        if self.nominee() != Some(me) || !is_enough || is_blocked {
             return None;
         }
         let members = self
             .servers
             .iter()
             .map(|(&server, spec)| {
-                let heard = self.unborn.get(&server).map(|caller| caller.node);
+                let heard = self.uninitialized.get(&server).map(|peer| peer.node);
                 let node = match heard {
                     _ if server == me => Some(self.node),
                     // An absent voter gets a placeholder node id, and later replaces it like a server that has lost its
@@ -127,131 +129,139 @@ impl Nursery {
     }
 
     /// Whether the grace period for more servers is still running. It restarts with each newly discovered server.
-    fn may_others_come(&self) -> bool {
-        self.now < self.unchanged_since + AWAIT_OTHERS_MS
+    fn is_in_grace_period(&self) -> bool {
+        self.now < self.last_discovery + GRACE_PERIOD_MS
     }
 
     /// Returns the voters that have not announced themselves.
     fn missing(&self) -> BTreeMap<ServerId, &ServerSpec> {
-        let is_here = |server| server == self.server || self.unborn.contains_key(&server);
-        self.voters().filter(|&(server, _)| !is_here(server)).collect()
+        let is_present = |server| server == self.server || self.uninitialized.contains_key(&server);
+        self.voters().filter(|&(server, _)| !is_present(server)).collect()
     }
 
     /// Whether an operator has declared the ensemble new on any server.
-    fn is_new(&self) -> bool {
-        let says_so = |caller: &Caller| caller.says.split(',').any(|item| item == NEW);
-        self.has_word || self.unborn.values().any(says_so)
+    fn is_declared_new(&self) -> bool {
+        let declares_new = |peer: &Caller| peer.says.split(',').any(|item| item == NEW_ENSEMBLE_ITEM);
+        self.has_new_ensemble_file || self.uninitialized.values().any(declares_new)
     }
 
     /// Returns the servers whose Ostler data is lost or unusable.
     fn lost(&self) -> BTreeSet<ServerId> {
-        let others = self.unborn.iter().filter(|(_, caller)| past::has_lost(&caller.says));
-        let me = matches!(self.past, Past::Lost(_)).then_some(self.server);
+        let others = self.uninitialized.iter().filter(|(_, peer)| prior_data::has_lost(&peer.says));
+        let me = matches!(self.prior_data, Past::Lost(_)).then_some(self.server);
         others.map(|(&server, _)| server).chain(me).collect()
     }
 
     /// Returns the servers whose ZooKeeper data is unreadable, and so cannot be compared.
     fn unreadable(&self) -> BTreeSet<ServerId> {
-        let others = self.unborn.iter().filter(|(_, caller)| past::has_unreadable(&caller.says));
-        let me = matches!(self.past, Past::Unreadable(_)).then_some(self.server);
+        let others = self.uninitialized.iter().filter(|(_, peer)| prior_data::has_unreadable(&peer.says));
+        let me = matches!(self.prior_data, Past::Unreadable(_)).then_some(self.server);
         others.map(|(&server, _)| server).chain(me).collect()
     }
 
     /// Returns the epoch and zxid of the ZooKeeper data of each discovered voter.
-    fn ages(&self) -> BTreeMap<ServerId, Age> {
-        let age = |server| match self.past {
-            Past::ZooKeeper(age) if server == self.server => Some(age),
-            _ => past::age(&self.unborn.get(&server)?.says),
+    fn zookeeper_positions(&self) -> BTreeMap<ServerId, Age> {
+        let zookeeper_position = |server| match self.prior_data {
+            Past::ZooKeeper(zookeeper_position) if server == self.server => Some(zookeeper_position),
+            _ => prior_data::zookeeper_position(&self.uninitialized.get(&server)?.says),
         };
-        self.voters().filter_map(|(server, _)| Some((server, age(server)?))).collect()
+        self.voters().filter_map(|(server, _)| Some((server, zookeeper_position(server)?))).collect()
     }
 
     /// Whether the newest discovered data contains every write that ZooKeeper has acknowledged. Each such write reached
     /// a majority of the voters, so a majority must report their data. If fewer have data, all voters must be present
     /// and an operator must declare that the others never had any.
-    fn has_newest(&self) -> bool {
-        let is_early = !self.missing().is_empty() && self.may_others_come();
-        if is_early || self.is_rivalled() {
+    fn has_all_acknowledged_writes(&self) -> bool {
+        let is_early = !self.missing().is_empty() && self.is_in_grace_period();
+        if is_early || self.has_competing_candidate() {
             return false;
         }
-        let follows = |server: &ServerId| self.answers(*server) && self.follows(*server);
-        let holders = self.ages().into_keys().filter(follows).count();
-        let is_all = || self.voters().all(|(server, _)| follows(&server));
-        holders * 2 > self.voters().count() || self.is_new() && self.unreadable().is_empty() && is_all()
+        let nominates_this_server =
+            |server: &ServerId| self.is_responsive(*server) && self.nominates_this_server(*server);
+        let holders = self.zookeeper_positions().into_keys().filter(nominates_this_server).count();
+        let is_all = || self.voters().all(|(server, _)| nominates_this_server(&server));
+        holders * 2 > self.voters().count()
+            || self.is_declared_new() && self.unreadable().is_empty() && is_all()
     }
 
     /// Whether a responsive voter still nominates itself for the bootstrap although it has discovered this server. Its
     /// bootstrap may be in progress, which is slow with a large data set.
-    fn is_rivalled(&self) -> bool {
-        self.unborn.iter().filter(|&(&server, _)| self.answers(server)).any(|(server, caller)| {
-            let itself = format!("{FIRST}{server}");
-            caller.says.split(',').any(|item| item == itself)
+    fn has_competing_candidate(&self) -> bool {
+        self.uninitialized.iter().filter(|&(&server, _)| self.is_responsive(server)).any(|(server, peer)| {
+            let itself = format!("{NOMINEE_PREFIX}{server}");
+            peer.says.split(',').any(|item| item == itself)
         })
     }
 
     /// Returns the discovered voter that should bootstrap: the voter with the newest ZooKeeper data, or else with the
     /// lowest id.
-    fn first(&self) -> Option<ServerId> {
-        let ages = self.ages();
-        if ages.is_empty() {
+    fn nominee(&self) -> Option<ServerId> {
+        let zookeeper_positions = self.zookeeper_positions();
+        if zookeeper_positions.is_empty() {
             let missing = self.missing();
             return self.voters().map(|(server, _)| server).find(|server| !missing.contains_key(server));
         }
         // Skip voters that have become unreachable: any majority is sufficient.
-        let here = ages.into_iter().filter(|&(server, _)| self.was_heard_within(server, AWAIT_OTHERS_MS));
-        here.max_by_key(|&(server, age)| (age, Reverse(server))).map(|(server, _)| server)
+        let here = zookeeper_positions
+            .into_iter()
+            .filter(|&(server, _)| self.was_seen_within(server, GRACE_PERIOD_MS));
+        here.max_by_key(|&(server, zookeeper_position)| (zookeeper_position, Reverse(server)))
+            .map(|(server, _)| server)
     }
 
     /// Whether a server is responsive. A silent server may have joined a cluster in the meantime.
-    fn answers(&self, server: ServerId) -> bool {
-        self.was_heard_within(server, SILENT_MS)
+    fn is_responsive(&self, server: ServerId) -> bool {
+        self.was_seen_within(server, UNRESPONSIVE_AFTER_MS)
     }
 
-    fn was_heard_within(&self, server: ServerId, within: Millis) -> bool {
-        server == self.server || self.heard_at.get(&server).is_some_and(|&at| self.now < at + within)
+    fn was_seen_within(&self, server: ServerId, within: Millis) -> bool {
+        server == self.server || self.last_seen.get(&server).is_some_and(|&at| self.now < at + within)
     }
 
     /// Whether a server nominates this server for the bootstrap. It may instead nominate a better candidate that this
     /// server cannot reach.
-    fn follows(&self, server: ServerId) -> bool {
+    fn nominates_this_server(&self, server: ServerId) -> bool {
         let me = self.server;
-        let mine = format!("{FIRST}{me}");
-        let agrees = |caller: &Caller| caller.says.split(',').any(|item| item == mine);
-        server == me || self.unborn.get(&server).is_some_and(agrees)
+        let mine = format!("{NOMINEE_PREFIX}{me}");
+        let agrees = |peer: &Caller| peer.says.split(',').any(|item| item == mine);
+        server == me || self.uninitialized.get(&server).is_some_and(agrees)
     }
 
     /// Whether a majority of the voters is responsive and nominates this server.
     fn has_majority(&self) -> bool {
-        let followers = self.voters().filter(|&(server, _)| self.answers(server) && self.follows(server));
+        let followers = self
+            .voters()
+            .filter(|&(server, _)| self.is_responsive(server) && self.nominates_this_server(server));
         followers.count() * 2 > self.voters().count()
     }
 
     /// Whether a discovered voter nominates another server, whose bootstrap may be in progress.
     fn is_contested(&self) -> bool {
-        let mine = format!("{FIRST}{}", self.server);
-        let is_other = |item: &str| item.starts_with(FIRST) && item != mine;
-        let mut here = self.voters().filter_map(|(server, _)| self.unborn.get(&server));
-        here.any(|caller| caller.says.split(',').any(is_other))
+        let mine = format!("{NOMINEE_PREFIX}{}", self.server);
+        let is_other = |item: &str| item.starts_with(NOMINEE_PREFIX) && item != mine;
+        let mut here = self.voters().filter_map(|(server, _)| self.uninitialized.get(&server));
+        here.any(|peer| peer.says.split(',').any(is_other))
     }
 
     /// Returns the current announcement to send to the other servers.
     pub fn introduction(&self) -> String {
-        let mut text = introduction(&self.servers, self.server, &self.past);
+        let mut text = introduction(&self.servers, self.server, &self.prior_data);
         // A server with evidence of an existing cluster nominates no server.
-        let agrees = self.born.is_empty() && self.lost().is_empty();
-        if let Some(first) = self.first().filter(|_| agrees) {
-            text += &format!(",{FIRST}{first}");
+        let agrees = self.initialized.is_empty() && self.lost().is_empty();
+        if let Some(first) = self.nominee().filter(|_| agrees) {
+            text += &format!(",{NOMINEE_PREFIX}{first}");
         }
-        if self.has_word {
-            text += &format!(",{NEW}");
+        if self.has_new_ensemble_file {
+            text += &format!(",{NEW_ENSEMBLE_ITEM}");
         }
         text
     }
 
     /// Returns a voter whose list of voters differs from this server's, and the first difference.
     fn disagreement(&self) -> Option<(ServerId, String)> {
-        let mut others = self.voters().filter_map(|(server, _)| Some((server, self.unborn.get(&server)?)));
-        others.find_map(|(server, caller)| Some((server, self.difference(caller)?)))
+        let mut others =
+            self.voters().filter_map(|(server, _)| Some((server, self.uninitialized.get(&server)?)));
+        others.find_map(|(server, peer)| Some((server, self.difference(peer)?)))
     }
 
     /// Returns the line under which other servers reach `server`. A server's own line is only its listen address, which
@@ -260,22 +270,24 @@ impl Nursery {
         if server != self.server && !spec.has_wildcard() {
             return spec.clone();
         }
-        let others = self.unborn.values().filter(|caller| caller.server != server);
-        let mut lines = others.filter_map(|caller| parse_voters(&caller.says).remove(&server));
+        let others = self.uninitialized.values().filter(|peer| peer.server != server);
+        let mut lines = others.filter_map(|peer| parse_voters(&peer.says).remove(&server));
         let theirs = lines.find(|line| !line.has_wildcard());
-        theirs.filter(|line| spec.has_wildcard() || !same(spec, line)).unwrap_or_else(|| spec.clone())
+        theirs
+            .filter(|line| spec.has_wildcard() || !is_same_server(spec, line))
+            .unwrap_or_else(|| spec.clone())
     }
 
     /// Returns both lines of the first voter that differs in another server's configuration. The addresses of the two
     /// servers themselves are not compared, because one line of each pair is a listen address.
-    fn difference(&self, caller: &Caller) -> Option<String> {
-        let theirs = parse_voters(&caller.says);
+    fn difference(&self, peer: &Caller) -> Option<String> {
+        let theirs = parse_voters(&peer.says);
         let mine: BTreeMap<ServerId, &ServerSpec> = self.voters().collect();
         let servers: BTreeSet<ServerId> = mine.keys().chain(theirs.keys()).copied().collect();
         servers.into_iter().find_map(|server| {
             let (mine, their) = (mine.get(&server).copied(), theirs.get(&server));
-            let is_own_line = server == self.server || server == caller.server;
-            if mine.zip(their).is_some_and(|(mine, their)| is_own_line || same(mine, their)) {
+            let is_own_line = server == self.server || server == peer.server;
+            if mine.zip(their).is_some_and(|(mine, their)| is_own_line || is_same_server(mine, their)) {
                 return None;
             }
             let line = |spec: Option<&ServerSpec>| {
@@ -287,8 +299,8 @@ impl Nursery {
 
     /// Explains in one line why this server is still waiting, and gives the remedy.
     pub fn reason(&self) -> String {
-        let this = &self.past;
-        if !self.born.is_empty() {
+        let this = &self.prior_data;
+        if !self.initialized.is_empty() {
             return self.reason_to_join();
         }
         let lost = self.lost();
@@ -298,7 +310,7 @@ impl Nursery {
                  resynchronizes as soon as the other servers have a quorum. If their data is lost too, \
                  stop all servers and run `ostler recover DATADIR --new-cluster` on the one with the \
                  newest data",
-                listed(lost)
+                server_list(lost)
             );
         }
         if let Some((server, difference)) = self.disagreement() {
@@ -307,39 +319,40 @@ impl Nursery {
                  server.N lines ({difference}): configure the same lines on all servers"
             );
         }
-        let (missing, ages, unreadable) = (self.missing(), self.ages(), self.unreadable());
-        if ages.is_empty() && !unreadable.is_empty() {
+        let (missing, zookeeper_positions, unreadable) =
+            (self.missing(), self.zookeeper_positions(), self.unreadable());
+        if zookeeper_positions.is_empty() && !unreadable.is_empty() {
             return format!(
                 "{this}. Refusing to bootstrap a new ensemble: the ZooKeeper data cannot be read on {}: \
                  see the log there for the cause. Run `ostler import-zookeeper --ignore-gaps` to import \
                  the readable part",
-                listed(unreadable)
+                server_list(unreadable)
             );
         }
-        if !ages.is_empty() && (ages.len() * 2 <= self.voters().count()) {
-            return self.reason_for_more_data(&missing, ages.into_keys().collect());
+        if !zookeeper_positions.is_empty() && (zookeeper_positions.len() * 2 <= self.voters().count()) {
+            return self.reason_for_more_data(&missing, zookeeper_positions.into_keys().collect());
         }
         if missing.is_empty() {
             return match this {
-                Past::New if ages.is_empty() => {
+                Past::New if zookeeper_positions.is_empty() => {
                     "this server is empty, like all the others: about to bootstrap a new ensemble".to_owned()
                 }
                 _ => format!("{this}: about to bootstrap the ensemble from the newest ZooKeeper data"),
             };
         }
-        if self.is_new() || !ages.is_empty() {
+        if self.is_declared_new() || !zookeeper_positions.is_empty() {
             let silent =
-                self.voters().filter(|&(server, _)| !self.answers(server)).collect::<BTreeMap<_, _>>();
+                self.voters().filter(|&(server, _)| !self.is_responsive(server)).collect::<BTreeMap<_, _>>();
             return format!(
                 "{this} and will bootstrap a new ensemble with a majority of its voters; missing: {}",
-                named(&silent)
+                with_addresses(&silent)
             );
         }
         format!(
             "{this} and waits for {}, because empty servers cannot distinguish a new ensemble from one \
              that has lost disks. To bootstrap a new ensemble with only a majority, create the file {WORD} \
              in dataDir on one of its servers",
-            named(&missing)
+            with_addresses(&missing)
         )
     }
 
@@ -349,21 +362,24 @@ impl Nursery {
         missing: &BTreeMap<ServerId, &ServerSpec>,
         holders: BTreeSet<ServerId>,
     ) -> String {
-        let this = &self.past;
-        let waits =
-            if missing.is_empty() { String::new() } else { format!(" and waits for {}", named(missing)) };
+        let this = &self.prior_data;
+        let waits = if missing.is_empty() {
+            String::new()
+        } else {
+            format!(" and waits for {}", with_addresses(missing))
+        };
         format!(
             "{this}{waits}: ZooKeeper data was found only on {}, and may lack acknowledged writes. Start a \
              majority of the voters with their ZooKeeper data. If the other servers are new, start them \
              all and create the file {WORD} in dataDir on one of them",
-            listed(holders)
+            server_list(holders)
         )
     }
 
     fn reason_to_join(&self) -> String {
-        let (this, me) = (&self.past, self.server);
-        let servers = self.born.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        match self.born.values().find_map(|(_, standing)| standing.clone()) {
+        let (this, me) = (&self.prior_data, self.server);
+        let servers = self.initialized.keys().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        match self.initialized.values().find_map(|(_, status)| status.clone()) {
             Some(Standing::Replaceable { node_id }) => format!(
                 "{this}, and the cluster (seen at {servers}) has server {me} registered with another disk \
                  ({node_id:016x}): the leader replaces the old node as soon as it is disconnected. If a \
@@ -385,7 +401,7 @@ impl Nursery {
 }
 
 /// Formats a list of servers with their addresses.
-fn named(servers: &BTreeMap<ServerId, &ServerSpec>) -> String {
+fn with_addresses(servers: &BTreeMap<ServerId, &ServerSpec>) -> String {
     let name = |(server, spec): (&ServerId, &&ServerSpec)| match spec.addresses.first() {
         Some(address) => format!("server {server} ({}:{})", address.host, address.quorum_port),
         None => format!("server {server}"),
@@ -393,12 +409,12 @@ fn named(servers: &BTreeMap<ServerId, &ServerSpec>) -> String {
     servers.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
-fn listed(servers: BTreeSet<ServerId>) -> String {
+fn server_list(servers: BTreeSet<ServerId>) -> String {
     servers.into_iter().map(|server| format!("server {server}")).collect::<Vec<_>>().join(", ")
 }
 
 /// Whether two lines describe the same server.
-fn same(a: &ServerSpec, b: &ServerSpec) -> bool {
+fn is_same_server(a: &ServerSpec, b: &ServerSpec) -> bool {
     a.role == b.role
         && a.addresses.len() == b.addresses.len()
         && a.addresses.iter().zip(&b.addresses).all(|(a, b)| {

@@ -1,4 +1,4 @@
-//! A file of committed log entries, as backups keep them: complete in itself, and never changed.
+//! Archive file of committed log entries, as stored in backups. It is self-contained and immutable.
 //!
 //! ```text
 //!  0  magic        "OSTLRARC"
@@ -24,38 +24,38 @@ const MAGIC: &[u8; 8] = b"OSTLRARC";
 const VERSION: u32 = 1;
 const HEADER: usize = 48;
 const HASH: usize = 8;
-/// Bytes of an entry before its data.
+/// Size of an entry's header.
 const ENTRY_HEADER: usize = 4 + 8 + 8 + 1;
-/// As for snapshots.
+/// The same level as for snapshots.
 const ZSTD_LEVEL: i32 = 1;
-/// The most that a file holds uncompressed: one entry of the largest size, and what was collected before it.
+/// Maximum uncompressed size of a file: one entry of the largest size, plus the entries collected before it.
 const MAX_RAW: u64 = 2 * MAX_ENTRY_BYTES as u64;
 
-/// Committed entries, in order and without a gap.
+/// A contiguous sequence of committed entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchivedLog {
-    /// The cluster, and the disk whose log they come from.
+    /// The cluster and node whose log the entries come from.
     pub identity: Identity,
     /// Never empty.
     pub entries: Vec<Entry>,
 }
 
-/// Why a file cannot be read.
+/// An archive file that cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArchivedLogError {
-    /// It has other bytes than were written.
+    /// The file is corrupt.
     #[error("it is damaged: {0}")]
     Damaged(&'static str),
-    /// It was written by a later release.
+    /// The file was written by a later release.
     #[error("it was written by a newer Ostler (archive version {0})")]
     Newer(u32),
 }
 
 impl ArchivedLog {
-    /// The bytes of the file.
+    /// Encodes the file.
     ///
     /// # Panics
-    /// If there is no entry, or if the entries are more than [`MAX_ENTRY_BYTES`] and one more of that size.
+    /// If there are no entries, or their total size exceeds twice [`MAX_ENTRY_BYTES`].
     pub fn encode(&self) -> Vec<u8> {
         let first = self.entries.first().expect("a file has entries");
         let raw_len: usize = self.entries.iter().map(|entry| ENTRY_HEADER + entry.data.len()).sum();
@@ -81,10 +81,10 @@ impl ArchivedLog {
         file
     }
 
-    /// Reads a whole file, and checks every byte.
+    /// Decodes a complete file and verifies its hash.
     ///
     /// # Errors
-    /// It is not what [`encode`](Self::encode) has written.
+    /// Fails if the file is corrupt or has a newer version.
     pub fn decode(file: &[u8]) -> Result<ArchivedLog, ArchivedLogError> {
         use ArchivedLogError::{Damaged, Newer};
         if file.len() < HEADER + HASH || &file[..8] != MAGIC {
@@ -112,7 +112,7 @@ impl ArchivedLog {
     }
 }
 
-/// `None` if they are not whole, or do not follow each other.
+/// Decodes the entries. Returns `None` if they are truncated or not contiguous.
 fn read_entries(mut raw: Bytes, first: u64) -> Option<Vec<Entry>> {
     let mut entries: Vec<Entry> = Vec::new();
     while !raw.is_empty() {

@@ -10,7 +10,7 @@ use crate::error::OpenError;
 use crate::log::{HardState, Scan, TornTail, has_segments, scan};
 use crate::snapshot::{Origin, SnapshotInfo, SnapshotReader, files};
 
-/// The content of a server's directories, and the problems with it.
+/// The contents of a server's directories, and any problems found.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Report {
     /// `<dataDir>/ostler`.
@@ -19,30 +19,30 @@ pub struct Report {
     pub log_dir: PathBuf,
     /// The identity of the data, if any file has one.
     pub identity: Option<Identity>,
-    /// The log; `None` if there is none or it cannot be read, for which see `problems`.
+    /// `None` if the log is missing or unreadable; `problems` then has the reason.
     pub log: Option<LogReport>,
     /// The snapshot files, newest first.
     pub snapshots: Vec<SnapshotReport>,
-    /// Why a server would refuse to start on this. Empty if it would start.
+    /// Problems that would prevent a server from starting.
     pub problems: Vec<String>,
-    /// What a person should know although a server would start.
+    /// Findings that do not prevent a server from starting.
     pub warnings: Vec<String>,
 }
 
-/// The content of the log.
+/// Summary of the log.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct LogReport {
     /// Its segments, oldest first.
     pub segments: Vec<SegmentReport>,
-    /// The first index it holds, or would hold if it were not empty.
+    /// First index of the log, or the next index if the log is empty.
     pub first_index: u64,
-    /// The last index it holds.
+    /// Last index of the log.
     pub last_index: u64,
     /// The term at `last_index`.
     pub last_term: u64,
     /// The newest hard state.
     pub hard_state: Option<HardState>,
-    /// An interrupted last write, which the next start will remove. Nothing acknowledged is in it.
+    /// An interrupted last write, which the next startup removes. It contains no acknowledged data.
     pub torn_tail: Option<TornTail>,
     /// True if the next segment is prepared.
     pub spare: bool,
@@ -51,7 +51,6 @@ pub struct LogReport {
 /// One segment of the log.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct SegmentReport {
-    /// Its file.
     pub file: PathBuf,
     /// The smallest index in it; `None` if it holds no entry.
     pub first_index: Option<u64>,
@@ -59,7 +58,7 @@ pub struct SegmentReport {
     pub last_index: Option<u64>,
     /// Bytes used.
     pub used_bytes: u64,
-    /// Bytes it was made with.
+    /// Preallocated size in bytes.
     pub segment_bytes: u64,
 }
 
@@ -67,22 +66,22 @@ pub struct SegmentReport {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct SnapshotReport {
     pub file: PathBuf,
-    /// The description of the snapshot, if the whole file is good.
+    /// The snapshot's metadata, if the whole file is valid.
     pub info: Option<SnapshotInfo>,
-    /// The problem with the file, if it is not.
+    /// The error, if the file is invalid.
     pub problem: Option<String>,
 }
 
 impl Report {
-    /// Whether a server would start on this.
+    /// Whether a server can start from this data.
     pub fn is_good(&self) -> bool {
         self.problems.is_empty()
     }
 }
 
-/// Reads everything below `data_dir` and `data_log_dir` that a server would read, and judges it as
-/// [`crate::DataDir::recover`] would. Changes nothing and needs no lock; beside a running server the answer may be
-/// out of date before it is complete, so then it carries a warning.
+/// Reads all files under `data_dir` and `data_log_dir` that a server would read, and validates them like
+/// [`crate::DataDir::recover`]. Changes nothing and takes no lock. If a server is running, the result may be stale and
+/// includes a warning.
 pub fn check(disk: &dyn Disk, data_dir: &Path, data_log_dir: &Path) -> Report {
     let (snapshot_dir, log_dir) = subdirectories(data_dir, data_log_dir);
     let mut report = Report {
@@ -203,7 +202,7 @@ impl Report {
         });
     }
 
-    /// Reads the log as a start from the `newest` snapshot would. `None` if it cannot be read, which is then a problem.
+    /// Scans the log as startup from the `newest` snapshot would. If that fails, records a problem and returns `None`.
     fn scan_log(
         &mut self,
         disk: &dyn Disk,

@@ -1,5 +1,5 @@
-//! The directories of one server. They are locked, they belong to one identity, and the log must continue the newest
-//! snapshot.
+//! A server's data directories: locking, identity checks, and recovery of the newest snapshot and the log that
+//! continues it.
 //!
 //! ```text
 //! <dataDir>/ostler/identity           whose data this is; proves that there was data once
@@ -20,29 +20,29 @@ use crate::log::{
 use crate::snapshot::{Origin, SnapshotError, SnapshotInfo, SnapshotStore, files};
 use crate::{ExpectIdentity, Identity};
 
-/// The directory below dataDir and dataLogDir that holds everything of Ostler.
+/// Subdirectory of dataDir and dataLogDir that holds all of Ostler's files.
 pub const SUBDIRECTORY: &str = "ostler";
 const LOCK: &str = "lock";
 const IDENTITY: &str = "identity";
 
-/// Why the directories could not be opened.
+/// An error from opening the directories.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// A file operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Another server uses them.
+    /// Another server holds the lock.
     #[error(
         "{} is in use by another server ({holder}). Remedy: stop that server, or give this one its own dataDir and \
          dataLogDir", dir.display()
     )]
     InUse {
-        /// Our directory below dataDir or dataLogDir.
+        /// Ostler's subdirectory of dataDir or dataLogDir.
         dir: PathBuf,
-        /// The holder of the lock, as its note says.
+        /// The lock holder, as recorded in the lock file.
         holder: String,
     },
-    /// There are data of Apache ZooKeeper, and none of Ostler.
+    /// The directories contain Apache ZooKeeper data and no Ostler data.
     #[error(
         "{} is data of Apache ZooKeeper, and starting empty beside it would look like losing it. Remedy: make a data \
          directory of it with `ostler import-zookeeper`, or point dataDir and dataLogDir to fresh directories",
@@ -54,20 +54,20 @@ pub enum DataDirError {
     },
 }
 
-/// Why a server's data could not be recovered. Every case but [`OpenError::Disk`] needs a person.
+/// An error from recovering a server's data. Every case except [`OpenError::Disk`] requires an operator.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The log cannot be opened, or does not fit the snapshot.
+    /// The log cannot be opened or does not match the snapshot.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// Snapshots are damaged, and the log alone does not reach back to an older one.
+    /// Snapshots are corrupt, and the log does not reach back to an older snapshot.
     #[error("no usable snapshot fits the log. {}. {log}", list(unusable))]
     NoUsableSnapshot {
-        /// The error of each damaged snapshot.
+        /// The error for each corrupt snapshot.
         unusable: Vec<SnapshotError>,
         log: OpenError,
     },
-    /// This disk made the snapshot from its own log, but the log no longer has those entries.
+    /// The snapshot was created from this server's own log, but the log no longer has those entries.
     #[error(
         "{} was made here at index {index} of term {term}, but the log in {} {what}: a part of the log has been \
          lost. {}", snapshot.display(), log_dir.display(), crate::error::REMEDY
@@ -81,13 +81,13 @@ pub enum RecoverError {
         /// "ends at index 5" or "has term 3 there".
         what: String,
     },
-    /// The file `identity` does not contain what Ostler wrote.
+    /// The file `identity` is corrupt.
     #[error(
         "{} cannot be understood. Remedy: if the log in dataLogDir is this server's, remove this one file, it is \
          made again from there; otherwise restore both directories from a backup", file.display()
     )]
     IdentityFile { file: PathBuf },
-    /// The log has no room to note that a received snapshot is installed.
+    /// Failed to record the installation of a received snapshot in the log, for example because the disk is full.
     #[error(transparent)]
     Append(#[from] AppendError),
 }
@@ -96,7 +96,7 @@ fn list(errors: &[SnapshotError]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join(". ")
 }
 
-/// The directories of one server, locked as long as this value lives.
+/// A server's data directories, locked for the lifetime of this value.
 pub struct DataDir {
     disk: Arc<dyn Disk>,
     snapshot_dir: PathBuf,
@@ -108,26 +108,28 @@ pub struct DataDir {
 pub struct RecoveredData {
     /// The log, open for appending.
     pub log: Log,
-    /// What the log held after the snapshot.
+    /// The contents of the log after the snapshot.
     pub recovered: Recovered,
     pub snapshots: SnapshotStore,
     /// The snapshot to load first; `None` means the log begins at index 1.
     pub snapshot: Option<SnapshotInfo>,
-    /// Newer snapshots that were damaged; the log reaches back far enough to do without them. Worth a warning.
+    /// Newer snapshots that are corrupt and were skipped because the log reaches back far enough. The caller should log
+    /// a warning.
     pub unusable: Vec<SnapshotError>,
     /// True if the installation of a received snapshot, interrupted by a crash, was completed.
     pub completed_install: bool,
 }
 
-/// What is left of damaged data. A server must not go on from it by itself: what followed may have been acknowledged.
+/// The readable part of corrupt data. A server must not use it automatically, because the lost part may have been
+/// acknowledged.
 #[derive(Debug)]
 pub struct Remains {
     pub identity: Identity,
-    /// The newest good snapshot, if there is one; without it the entries begin at index 1.
+    /// The newest valid snapshot. If there is none, the entries begin at index 1.
     pub snapshot: Option<SnapshotInfo>,
-    /// What follows it, up to the damage.
+    /// The entries after the snapshot, up to the corruption.
     pub entries: Vec<Entry>,
-    /// As far as the log says, up to the damage.
+    /// The last commit index recorded before the corruption.
     pub commit: u64,
 }
 
@@ -148,7 +150,7 @@ impl DataDir {
         DataDir::open_beside_zookeeper(disk, data_dir, data_log_dir)
     }
 
-    /// As [`open`](Self::open), for a caller who knows what becomes of ZooKeeper's data there.
+    /// Like [`open`](Self::open), but accepts ZooKeeper data in the directories.
     ///
     /// # Errors
     /// See [`DataDirError`].
@@ -185,27 +187,27 @@ impl DataDir {
     /// True if there is no data at all, as on a server's first start.
     ///
     /// # Errors
-    /// A directory cannot be listed.
+    /// Fails if a directory cannot be listed.
     pub fn is_fresh(&self) -> Result<bool, DiskError> {
         let log = has_segments(&*self.disk, &self.log_dir).on("list", &self.log_dir)?;
         let names = self.disk.list(&self.snapshot_dir).on("list", &self.snapshot_dir)?;
         Ok(!log && !names.iter().any(|n| n == IDENTITY) && files(&*self.disk, &self.snapshot_dir)?.is_empty())
     }
 
-    /// The identity of the data, if there are any.
+    /// Returns the identity of the data, if any.
     ///
     /// # Errors
-    /// The identity file cannot be read.
+    /// Fails if the identity file cannot be read.
     pub fn identity(&self) -> Result<Option<Identity>, RecoverError> {
         self.read_identity()
     }
 
-    /// Finds the newest good snapshot, opens the log, and makes sure that the log continues the snapshot without a gap.
-    /// In fresh directories it makes a new log, if `identity` allows.
+    /// Finds the newest valid snapshot, opens the log, and checks that the log continues the snapshot without a gap. In
+    /// empty directories, creates a new log if `identity` allows it.
     ///
-    /// A damaged snapshot is skipped if the log reaches back to an older one. If the log is gone altogether, for
-    /// instance because dataLogDir is not mounted, this fails: lost data are never replaced by an empty log. A damaged
-    /// identity file is written again if a snapshot, or the common directory, shows that the log is this server's.
+    /// A corrupt snapshot is skipped if the log reaches back to an older one. Recovery fails if the log is missing, for
+    /// instance because dataLogDir is not mounted: lost data is never replaced by an empty log. A corrupt identity file
+    /// is rewritten if a snapshot, or a shared directory, shows that the log belongs to this server.
     ///
     /// # Errors
     /// See [`RecoverError`].
@@ -256,8 +258,8 @@ impl DataDir {
             Err(log) => return Err(RecoverError::NoUsableSnapshot { unusable: newest.unusable, log }),
         };
         if marker.is_none() {
-            // Written after the log is made: a log without this file is complete, but this file without a log means
-            // that the log is lost.
+            // Written after the log is created. A log without this file is complete, whereas this file without a log
+            // means that the log is lost.
             self.write_identity(recovered.identity).map_err(OpenError::from)?;
         }
         let mut data = RecoveredData {
@@ -274,10 +276,11 @@ impl DataDir {
         Ok(data)
     }
 
-    /// Reads what a person may go on with who accepts the loss. Changes nothing; `None` if nothing is left.
+    /// Reads the data that can be salvaged if an operator accepts the loss of the rest. Changes nothing. Returns `None`
+    /// if nothing is salvageable.
     ///
     /// # Errors
-    /// The files cannot be read, belong to somebody else, or to a later release.
+    /// Fails if the files are unreadable, belong to another server, or were written by a later release.
     pub fn remains(&self) -> Result<Option<Remains>, RecoverError> {
         let marker = match self.read_identity() {
             Err(RecoverError::IdentityFile { .. }) => None,
@@ -299,7 +302,7 @@ impl DataDir {
         }))
     }
 
-    /// Makes sure that the log continues the snapshot.
+    /// Checks that the log continues the snapshot, and completes an interrupted snapshot installation.
     fn join(&self, data: &mut RecoveredData, snapshot: &SnapshotInfo) -> Result<(), RecoverError> {
         let meta = &snapshot.meta;
         let last = data.recovered.last_index;
@@ -319,7 +322,7 @@ impl DataDir {
         }
         // The received snapshot became durable, but the process died before the log could record that.
         let old = data.recovered.hard_state.unwrap_or_default();
-        // This server cannot have voted in a term that its log does not know.
+        // This server cannot have voted in a term that is not in its log.
         let hard_state = HardState {
             term: old.term.max(meta.term),
             vote: if old.term < meta.term { 0 } else { old.vote },
@@ -365,12 +368,12 @@ impl DataDir {
     }
 }
 
-/// The directories of snapshots and log below dataDir and dataLogDir.
+/// Returns the snapshot directory under dataDir and the log directory under dataLogDir.
 pub(crate) fn subdirectories(data_dir: &Path, data_log_dir: &Path) -> (PathBuf, PathBuf) {
     (data_dir.join(SUBDIRECTORY), data_log_dir.join(SUBDIRECTORY))
 }
 
-/// The holder of the lock on either directory, without taking it.
+/// Returns the holder of the lock on either directory, without taking the lock.
 pub(crate) fn in_use_by(
     disk: &dyn Disk,
     snapshot_dir: &Path,
@@ -416,7 +419,7 @@ fn parse_identity(bytes: &[u8]) -> Option<Identity> {
     (text == identity_text(identity)).then_some(identity)
 }
 
-/// A snapshot or log of Apache ZooKeeper below `dir`, if there is one.
+/// Returns an Apache ZooKeeper snapshot or log file under `dir`, if there is one.
 fn zookeeper_file(disk: &dyn Disk, dir: &Path) -> Result<Option<PathBuf>, DiskError> {
     let version_2 = dir.join("version-2");
     let names = match disk.list(&version_2) {

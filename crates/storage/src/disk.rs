@@ -1,14 +1,15 @@
-//! The few file operations that Ostler's durability rests on, as a trait, and the real disk behind it.
+//! The file operations that Ostler's durability depends on, as a trait, and its implementation for the real file
+//! system.
 //!
-//! Everything durable goes through [`Disk`], so that the simulator and the tests can put a disk underneath
-//! which tears, reorders and loses un-synced writes (`SimDisk`). What a caller may rely on is only this:
+//! All durable I/O goes through [`Disk`], so that the simulator and the tests can substitute a disk that tears,
+//! reorders and loses unsynced writes (`SimDisk`). Callers may rely only on these guarantees:
 //!
 //! * bytes are durable after [`DiskFile::sync_data`] returned `Ok`, not before;
 //! * a created, renamed or removed name is durable after [`Disk::sync_dir`] of its directory returned `Ok`;
 //! * a power cut leaves each 512-byte sector either as it was before or after a write, never a mixture.
 //!
-//! A failed sync says nothing about which bytes are durable, and a second sync would lie: the kernel may have
-//! marked the pages clean. Nothing in this crate retries one.
+//! After a failed sync it is unknown which bytes are durable, and a second sync may falsely succeed because the kernel
+//! may have marked the pages clean. This crate never retries a sync.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
@@ -17,7 +18,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How [`Disk::open`] opens a file.
+/// Access mode for [`Disk::open`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
     /// An existing file, for reading only.
@@ -28,28 +29,30 @@ pub enum OpenMode {
     CreateNew,
 }
 
-/// Where files live: the real file system ([`RealDisk`]) or a simulated one (`SimDisk`).
+/// A file system: either real ([`RealDisk`]) or simulated (`SimDisk`).
 ///
-/// Paths are plain names below directories that exist; no operation follows a pattern. Every method may block on
-/// the device.
+/// Paths are literal, without pattern expansion, and their parent directories must exist. Every method may block on the
+/// device.
 pub trait Disk: Send + Sync + 'static {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>>;
-    /// Renames a file within one directory, replacing the target, or a directory. Durable after [`Disk::sync_dir`].
+    /// Renames a file or directory within its parent directory. An existing target file is replaced. Durable after
+    /// [`Disk::sync_dir`].
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file. Durable after [`Disk::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory with everything in it, one after the other. Durable after [`Disk::sync_dir`] of its parent.
+    /// Removes a directory recursively, but not atomically. Durable after [`Disk::sync_dir`] of its parent.
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// The names of the files and directories in a directory, sorted. A directory that does not exist is [`io::ErrorKind::NotFound`].
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Makes the directory's names durable.
+    /// Makes the directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Bytes that files in the directory may still grow by.
+    /// Returns the free space available to files in the directory, in bytes.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// Creates a directory and its missing parents, durably. Only its owner and its group may use the directory, also if it existed.
+    /// Durably creates a directory and its missing parents. Restricts access to the owner and group, even if the
+    /// directory already existed.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Takes an exclusive lock on `path` (created if needed) and writes `note` into it for people to read. The
-    /// lock ends with the returned value or with the process, whichever is first.
+    /// Takes an exclusive lock on `path`, creating the file if needed, and writes the human-readable `note` to it. The
+    /// lock is released when the returned value is dropped or the process exits.
     fn lock(&self, path: &Path, note: &str) -> Result<Box<dyn DiskLock>, LockError>;
     /// The note of the current holder of the lock on `path`; `None` if there is no holder. Changes nothing.
     fn lock_holder(&self, path: &Path) -> io::Result<Option<String>>;
@@ -61,7 +64,7 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Writes all of `buf` at `offset`, extending the file if needed. After an error any part may be written.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
-    /// As [`write_all_at`](Self::write_all_at), for bytes that short writes will replace one after the other.
+    /// Like [`write_all_at`](Self::write_all_at), but preallocates bytes that small sequential writes will overwrite.
     fn prepare_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         self.write_all_at(buf, offset)
     }
@@ -73,20 +76,20 @@ pub trait DiskFile: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Cuts or extends (with zeros) the file to `len` bytes.
+    /// Truncates the file to `len` bytes, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 }
 
-/// A held lock; dropping it releases.
+/// A held lock, released on drop.
 pub trait DiskLock: Send + Sync {}
 
-/// Why [`Disk::lock`] failed.
+/// An error from [`Disk::lock`].
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// Another process (or another server in this one) holds it.
     #[error("held by {holder}")]
     Held {
-        /// What the holder wrote into the file, or "another process" if that cannot be read.
+        /// The holder's note in the lock file, or "another process" if it is unreadable.
         holder: String,
     },
     /// The lock file could not be opened or written.
@@ -122,16 +125,16 @@ impl RealDisk {
     }
 }
 
-/// A lock is tried this often, [`LOCK_RETRY`] apart, before it counts as held: a process that is just exiting, or an
-/// `ostler check` that examines the lock, holds it only for a moment.
+/// Number of attempts, [`LOCK_RETRY`] apart, before a lock counts as held. An exiting process or an `ostler check`
+/// holds the lock only briefly.
 const LOCK_TRIES: u32 = 10;
 const LOCK_RETRY: Duration = Duration::from_millis(50);
 
 /// Permission bits of users other than the owner and the group.
 const OTHERS: u32 = 0o007;
 
-/// Options for a file with clients' data, which other users must not read whatever the umask is. The umask decides about the
-/// group, because containers that run under arbitrary user ids share their volumes through it.
+/// Returns options for a file with client data, which other users must not read regardless of the umask. The umask
+/// controls group access, because containers that run under arbitrary user ids share volumes through the group.
 pub fn private_file() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.mode(0o666 & !OTHERS);
@@ -251,7 +254,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// The first line of a lock file, bounded: anybody may have written it.
+/// Reads the first line of a lock file. The length is limited because the content is untrusted.
 fn holder(file: &mut File) -> String {
     let mut text = Vec::new();
     let read = file.take(200).read_to_end(&mut text);
@@ -259,8 +262,9 @@ fn holder(file: &mut File) -> String {
     if read.is_err() || line.is_empty() { "another process".to_owned() } else { line }
 }
 
-/// Linux caches a file in pieces as large as the writes that made it, and each later write and sync goes through all blocks of its
-/// piece. With pieces of a megabyte that is a sixth of the processor time of a short durable write.
+/// Size of the writes that preallocate a file. Linux caches a file in folios as large as the writes that created it,
+/// and each later write and sync iterates over all blocks of its folio. With 1 MiB folios, that takes a sixth of the
+/// CPU time of a small durable write.
 pub const CACHED_PIECE: usize = 64 << 10;
 
 impl DiskFile for File {
@@ -335,7 +339,7 @@ mod tests {
         assert!(RealDisk.create_dir_all(&f).is_err());
     }
 
-    /// Gives one byte at a time, and a signal interrupts every other read.
+    /// Returns one byte per read, and fails every other read with `EINTR`.
     struct Halting(AtomicU64);
 
     impl DiskFile for Halting {

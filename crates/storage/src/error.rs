@@ -1,4 +1,4 @@
-//! Errors of durable data, with one type for each decision that a caller has to make.
+//! Storage errors, with one type for each decision that a caller has to make.
 
 use std::fmt;
 use std::io;
@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 
 use crate::{Identity, Obstacle, Shortage};
 
-/// The remedy at the end of every message about damaged files.
+/// The remedy appended to every message about corrupt files.
 pub const REMEDY: &str = "Nothing was changed. Remedy: if the disk is failing, copy the files elsewhere \
      first; then restore dataDir and dataLogDir together from one backup, or go on with what came before the damage: \
      `ostler recover DATADIR --new-cluster` says what would be lost. A server of an ensemble with a healthy majority needs \
      only a start, and takes everything from the others";
 
-/// A file that does not contain what Ostler wrote.
+/// Corruption found in a file.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Damage {
     pub file: PathBuf,
-    /// Where in the file, in bytes from its start.
+    /// Byte offset in the file.
     pub offset: u64,
-    /// What was found there, as a sentence without a full stop.
+    /// Description of the corruption, as a sentence without a full stop.
     pub found: String,
 }
 
@@ -36,7 +36,7 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// A failed file operation, with what was attempted and on which file.
+/// A failed file operation, with the operation and the path.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {op} {}: {source}", path.display())]
 pub struct DiskError {
@@ -44,7 +44,7 @@ pub struct DiskError {
     pub op: &'static str,
     /// The file or directory.
     pub path: PathBuf,
-    /// The operating system's answer.
+    /// The operating system's error.
     pub source: io::Error,
 }
 
@@ -57,7 +57,7 @@ impl DiskError {
         Obstacle::of(&self.source)
     }
 
-    /// Whether free space would help.
+    /// Whether freeing disk space would resolve the error.
     pub fn is_full(&self) -> bool {
         self.obstacle().is_space()
     }
@@ -78,20 +78,20 @@ impl<T> IoContext<T> for io::Result<T> {
     }
 }
 
-/// Why a log could not be opened. Except for [`OpenError::Disk`], every case means that going on could lose or
-/// repeat acknowledged data, so the server must not start.
+/// An error from opening a log. In every case except [`OpenError::Disk`], continuing could lose or repeat acknowledged
+/// data, so the server must not start.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// A file operation failed; the log itself may be fine.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// The file has other bytes than were written, and a torn last write does not explain them.
+    /// The file is corrupt in a way that a torn last write does not explain.
     #[error("{0}. {REMEDY}")]
     Damage(#[from] Damage),
-    /// A segment between others is missing.
+    /// A segment in the middle of the log is missing.
     #[error("log segment {} is missing, but later ones exist. {REMEDY}", missing.display())]
     MissingSegment {
-        /// The file that should be there.
+        /// Path of the missing segment.
         missing: PathBuf,
     },
     /// The log does not reach back far enough to continue from the newest usable snapshot.
@@ -115,12 +115,12 @@ pub enum OpenError {
     )]
     WrongIdentity {
         file: PathBuf,
-        /// What the file says.
+        /// The identity in the file.
         found: Identity,
-        /// What it should say.
+        /// The identity of this server.
         expected: Identity,
     },
-    /// There is no log where there must be one.
+    /// A log is required but was not found.
     #[error(
         "there is no log in {}, but there must be one. Remedy: check that dataLogDir is right and its disk is \
          mounted", dir.display()
@@ -136,9 +136,9 @@ pub enum OpenError {
     )]
     Newer {
         file: PathBuf,
-        /// Where in the file.
+        /// Byte offset in the file.
         offset: u64,
-        /// What this release does not know.
+        /// The unsupported version or record kind.
         what: String,
     },
     /// [`crate::LogOptions`] out of range.
@@ -149,20 +149,20 @@ pub enum OpenError {
     },
 }
 
-/// Why [`crate::Log::append`] did not append.
+/// An error from [`crate::Log::append`].
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// There is no room, for whatever reason. The log is unchanged. Try again when [`crate::Log::space`] says so.
+    /// The log cannot grow and is unchanged. Retry when [`crate::Log::space`] reports free space.
     #[error("the log cannot grow: {0}")]
     Full(Shortage),
-    /// A write or sync failed, so it is not known what is durable. The process must stop. Every later append fails the
-    /// same way.
+    /// A write or sync failed, so the durable state is unknown. The process must stop. Every later append returns the
+    /// same error.
     #[error("the log cannot go on: {cause}")]
     Fatal {
-        /// What failed.
+        /// Description of the failure.
         cause: String,
     },
-    /// A mistake of the caller: an entry does not follow the log's last one. Nothing was written.
+    /// Caller error: an entry does not follow the last entry of the log. Nothing was written.
     #[error("entry {got} cannot follow a log that reaches from {first} to {last}")]
     NotContiguous {
         /// The index given.
@@ -172,8 +172,7 @@ pub enum AppendError {
         /// The last index before this entry.
         last: u64,
     },
-    /// A mistake of the caller: an entry above [`crate::MAX_ENTRY_BYTES`], or one append above 1 GiB. Nothing was
-    /// written.
+    /// Caller error: an entry exceeds [`crate::MAX_ENTRY_BYTES`], or an append exceeds 1 GiB. Nothing was written.
     #[error("{bytes} bytes are too many for {what}")]
     TooLarge {
         /// "an entry" or "one append".

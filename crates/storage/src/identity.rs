@@ -4,37 +4,37 @@ use std::fmt;
 
 /// The cluster and the disk that a file belongs to. Every segment header and every snapshot has it.
 ///
-/// A node id is a disk's identity, not a server's name (that is `myid`): a random 64-bit number made once per
-/// disk. A server that lost its disk comes back under a new one, because the old id has promised things (votes,
-/// acknowledged entries) which the empty disk no longer remembers.
+/// A node id identifies a disk, whereas `myid` identifies a server. It is a random 64-bit number, generated once per
+/// disk. A server that has lost its disk rejoins with a new node id, because the empty disk has no record of the old
+/// node's votes and acknowledged entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 pub struct Identity {
-    /// The cluster's id, drawn when it was formed.
+    /// Cluster id, generated at bootstrap.
     pub cluster_id: u64,
-    /// This disk's id, drawn when it was first used.
+    /// Node id, generated when the disk was first used.
     pub node_id: u64,
 }
 
-/// The low bits of the id of a cluster that [restricts HTTP](Identity::restricts_http). Every member learns the cluster id when
-/// it joins, and every release preserves it, so the mark needs no format of its own. One unmarked id in 16 million matches by
-/// chance.
+/// Tag in the low bits of the id of a cluster that [restricts HTTP](Identity::restricts_http). Every member learns the
+/// cluster id when it joins, and every release preserves it, so the tag needs no format of its own. One untagged id in
+/// 16 million matches by chance.
 const MARK: u64 = 0x57_1e03;
 const MARK_BITS: u32 = 24;
 
 impl Identity {
-    /// The identity of the founder of a new cluster. `random` makes the cluster id unique.
+    /// Returns the identity of the server that bootstraps a new cluster. `random` makes the cluster id unique.
     pub fn founding(random: u64, node_id: u64) -> Identity {
         Identity { cluster_id: random << MARK_BITS | MARK, node_id }
     }
 
-    /// Whether the cluster by default refuses anonymous HTTP requests for znodes from other machines. Clusters that were founded
-    /// before release 0.3.0 do not.
+    /// Whether the cluster by default refuses anonymous HTTP requests for znodes from other machines. Clusters
+    /// bootstrapped before release 0.3.0 do not.
     pub fn restricts_http(self) -> bool {
         is_marked(self.cluster_id)
     }
 
-    /// Adapts a [founding](Self::founding) identity to a cluster that is restored or recovered from the data of cluster
-    /// `predecessor`, whose defaults it keeps.
+    /// Adapts a [new cluster's](Self::founding) identity for a cluster that is restored or recovered from the data of
+    /// cluster `predecessor`, so that it keeps the predecessor's defaults.
     pub fn succeeding(self, predecessor: u64) -> Identity {
         let differs = is_marked(self.cluster_id) && !is_marked(predecessor);
         Identity { cluster_id: self.cluster_id ^ u64::from(differs), ..self }
@@ -51,7 +51,7 @@ impl fmt::Display for Identity {
     }
 }
 
-/// What the caller knows about the identity of a directory.
+/// The identity that the caller expects a directory to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectIdentity {
     /// The directory must hold data already; its identity is taken from there.

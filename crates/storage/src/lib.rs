@@ -1,17 +1,17 @@
-//! Ostler's durable data: a segmented write-ahead log, snapshot files, and the directories they lie in. Storage knows
-//! log entries by term and index, and snapshots as streams of bytes; their content is up to the caller.
+//! Ostler's durable storage: a segmented write-ahead log, snapshot files, and their directories. Log entries are
+//! identified by term and index, and snapshots are byte streams. The content of both is opaque to this crate.
 //!
-//! * [`DataDir`] locks the directories. [`DataDir::recover`] finds everything durable: the newest good snapshot and the
-//!   log that continues it.
-//! * [`Log`] appends batches, with one write and at most one sync for all that are waiting.
+//! * [`DataDir`] locks the directories. [`DataDir::recover`] finds the newest valid snapshot and the log that continues
+//!   it.
+//! * [`Log`] appends batches, with one write and at most one sync for all pending batches.
 //! * [`LogReader`] reads committed entries while the log is written; [`ArchivedLog`] keeps them in a file.
 //! * [`SnapshotStore`] writes and reads snapshots.
 //! * [`check()`] examines everything without changing it.
 //! * [`Disk`] is the interface to files: [`RealDisk`], or [`SimDisk`], which loses power, fills up and fails.
 //!
-//! Whatever fails, acknowledged data are there at the next start, or the start is refused with file, offset and remedy.
-//! An interrupted last write is removed, and nothing else ever is. After a failed sync nothing more is written.
-//! `docs/reference/log-and-snapshot.md` describes every byte.
+//! After any failure, either the next startup recovers all acknowledged data, or it fails with the file, the offset and
+//! a remedy. Recovery removes only an interrupted last write. Nothing is written after a failed sync.
+//! `docs/reference/log-and-snapshot.md` specifies the file formats.
 //!
 //! ```
 //! use std::path::Path;

@@ -1,34 +1,34 @@
-//! The reason why a file cannot be created or written.
+//! Classification of write failures.
 
 use std::fmt;
 use std::io::{self, ErrorKind};
 
-/// An obstacle to writing, with its remedy. To a log that cannot grow many failures look alike, but only one of them is
-/// a full disk.
+/// The class of a write failure, with its remedy. Many failures prevent the log from growing, and a full disk is only
+/// one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The file system has no space (`ENOSPC`).
     Full,
-    /// The quota of this user or directory is used up (`EDQUOT`).
+    /// The disk quota of this user or directory is exceeded (`EDQUOT`).
     Quota,
-    /// This process has as many open files and connections as it may have (`EMFILE`).
+    /// This process has reached its limit of open files and connections (`EMFILE`).
     ProcessDescriptors,
-    /// The machine has as many open files as it may have (`ENFILE`).
+    /// The system-wide limit of open files is reached (`ENFILE`).
     SystemDescriptors,
     /// The file system is mounted read-only (`EROFS`).
     ReadOnly,
-    /// This user may not write there (`EACCES`, `EPERM`).
+    /// Permission denied (`EACCES`, `EPERM`).
     Forbidden,
-    /// Something else, usually the device itself (`EIO`).
+    /// Any other error, usually a device failure (`EIO`).
     Failing,
 }
 
-/// Numbers that `io::ErrorKind` has no names for. They are the same on every Unix.
+/// Error numbers that have no `io::ErrorKind`. They are the same on every Unix.
 const ENFILE: i32 = 23;
 const EMFILE: i32 = 24;
 
 impl Obstacle {
-    /// The obstacle behind an error of the operating system.
+    /// Classifies an operating system error.
     pub fn of(error: &io::Error) -> Obstacle {
         match (error.raw_os_error(), error.kind()) {
             (Some(EMFILE), _) => Obstacle::ProcessDescriptors,
@@ -46,7 +46,7 @@ impl Obstacle {
         matches!(self, Obstacle::Full | Obstacle::Quota)
     }
 
-    /// What to do about it.
+    /// Returns the remedy for the operator.
     pub fn remedy(self) -> &'static str {
         match self {
             Obstacle::Full => "free some space",
@@ -65,7 +65,7 @@ impl Obstacle {
         }
     }
 
-    /// The obstacle as a sentence without a full stop; `directory` is the setting that chooses the place.
+    /// Describes the failure as a sentence without a full stop. `directory` is the name of the directory's setting.
     pub fn at(self, directory: &'static str) -> impl fmt::Display {
         struct At(Obstacle, &'static str);
         impl fmt::Display for At {
@@ -86,11 +86,11 @@ impl Obstacle {
     }
 }
 
-/// Why a log cannot grow, or a snapshot cannot be made.
+/// The cause that prevents a log from growing or a snapshot from being written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortage {
     pub obstacle: Obstacle,
-    /// What failed: operation, file and the system's words.
+    /// The failed operation, the file and the operating system's message.
     pub cause: String,
 }
 

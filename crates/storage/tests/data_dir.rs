@@ -360,7 +360,7 @@ fn a_damaged_identity_file_is_written_again_if_log_and_snapshot_agree() {
     assert_eq!(data_dir.identity().unwrap(), Some(ME));
     drop(data_dir);
 
-    // Without a snapshot, the log in the other directory may be anybody's.
+    // Without a snapshot, the log in the other directory could belong to any server.
     let disk = SimDisk::new(1);
     append(&mut recover(&disk).unwrap(), 1..=1, 1);
     disk.damage(identity, |bytes| bytes[20] ^= 1);
@@ -472,7 +472,7 @@ fn check_says_what_is_there_and_changes_nothing() {
 #[test]
 fn check_reads_snapshots_to_their_end() {
     let disk = used();
-    // Each part has a good checksum. Only the hash at the end tells that they do not belong together.
+    // Each part has a valid checksum. Only the file hash detects that they do not belong together.
     let other = disk.contents(Path::new(&snap(20))).unwrap();
     disk.damage(Path::new(&snap(40)), |bytes| bytes[..76].copy_from_slice(&other[..76]));
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));

@@ -1,4 +1,4 @@
-//! Snapshots from other servers are taken over completely and durably, or not at all.
+//! Snapshots from other servers are installed atomically and durably.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -95,7 +95,7 @@ fn a_received_file_becomes_a_snapshot_of_the_receiver() {
         assert_eq!(store.newest().unwrap().usable, Some(taken.clone()));
         assert!(content(&store, &taken) == noise(len));
         assert_eq!(disk.list(Path::new(DIR)).unwrap(), ["0000000000000014.snap"]);
-        // It can be sent on.
+        // The received file can be forwarded.
         let again = store.open_file(&taken.ticket()).unwrap().expect("it is there");
         let mut bytes = vec![0; taken.file_bytes as usize];
         again.read_at(&mut bytes, 0).unwrap();

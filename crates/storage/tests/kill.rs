@@ -18,9 +18,9 @@ use ostler_storage::{
 
 const TEST: &str = "a_process_killed_at_any_operation_loses_nothing_acknowledged";
 const ROLE: &str = "OSTLER_STORAGE_KILL";
-/// Number of processes that die. Two lanes share them.
+/// Number of processes to kill, split between two lanes.
 const DEATHS: u64 = 1080;
-/// Most operations of a process before it ends by itself: enough to start, append, roll, snapshot and purge.
+/// Maximum operations before a process exits normally: enough to start, append, roll over, snapshot and purge.
 const LONGEST_LIFE: u64 = 90;
 
 #[test]
@@ -57,7 +57,7 @@ fn parent(lane: u64) {
     let mut died_at = BTreeMap::<String, u32>::new();
     for life in 1..=DEATHS / 2 {
         let number = life * 2 + lane;
-        // Each operation is interrupted at three moments before the next one has its turn.
+        // Each operation is interrupted at three points before the test moves on to the next.
         let (at, moment) = (number / 3 % LONGEST_LIFE, number % 3);
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", TEST, "--nocapture"])
@@ -169,7 +169,7 @@ fn recover(disk: Arc<dyn Disk>, dir: &Path) -> RecoveredData {
     let identity = Identity { cluster_id: 0xc1, node_id: 0x01 };
     let options = LogOptions { segment_bytes: 4096, reserve_bytes: 256 };
     let data = data_dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap();
-    // The process is alone; the lock dies with it.
+    // No other process uses the directory, and the lock is released on exit.
     std::mem::forget(data_dir);
     data
 }

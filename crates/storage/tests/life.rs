@@ -1,6 +1,6 @@
-//! A server's whole data directory, whose machine loses power, or whose process dies, at every single operation of its life: while it
-//! starts, writes, votes, begins segments, writes snapshots, purges, and takes over a snapshot of another server. It always starts again,
-//! with everything that was durable, and with a beginning of what was under way.
+//! Cuts the power or kills the process at every file operation of a data directory's lifecycle: startup, appends,
+//! votes, segment rollover, snapshots, purges, and installation of a received snapshot. Recovery must always succeed,
+//! with all durable data and a prefix of the writes in progress.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -17,17 +17,17 @@ const OPTIONS: LogOptions = LogOptions { segment_bytes: 4096, reserve_bytes: 512
 const STEPS: usize = 24;
 const LIVES: u64 = 10;
 
-/// What a server knows: the term of each entry from index 1, and its newest term with its vote.
+/// A server's state: the term of each entry from index 1, and its newest term and vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Data {
     terms: Vec<u64>,
     vote: (u64, u64),
 }
 
-/// What the directory may hold. The first is durable, the others are its future, as far as it was tried.
+/// The states that the directory may hold. The first is durable, and the others are attempted later states.
 struct Known {
     possible: Vec<Data>,
-    /// The newest snapshot that is surely there.
+    /// The newest snapshot that is known to be durable.
     snapshot: u64,
 }
 
@@ -36,7 +36,7 @@ struct Server {
     _lock: DataDir,
 }
 
-/// The process died, or its machine.
+/// The process was killed or the machine lost power.
 struct Died;
 
 struct Random(u64);
@@ -91,7 +91,7 @@ impl Server {
         Ok(Server { data, _lock: lock })
     }
 
-    /// What it has found: the last entry in its snapshot, the state there, and the rest.
+    /// Returns the recovered data: the snapshot's last index, the state at that index, and the rest.
     fn found(&self) -> (u64, u64, Data) {
         let mut known = [0; 8];
         let (mut index, mut state) = (0, digest(&[]));
@@ -161,7 +161,7 @@ impl Server {
         }
     }
 
-    /// Takes over a snapshot that is ahead of the log.
+    /// Installs a received snapshot that is ahead of the log.
     fn take_over(&mut self, known: &mut Known, random: &mut Random) -> Result<(), Died> {
         let mut new = known.possible[0].clone();
         let last = new.terms.len() as u64 + 1 + random.below(4);
@@ -172,7 +172,7 @@ impl Server {
         incoming.push(&bytes).map_err(|_| Died)?;
         known.possible.push(new.clone());
         incoming.adopt(ME, &info.ticket()).map_err(|_| Died)?;
-        // A start completes it.
+        // Recovery completes the installation.
         known.possible.drain(..1);
         known.snapshot = last;
         let (term, vote) = new.vote;
@@ -198,7 +198,7 @@ impl Known {
         Known { possible: vec![Data::default()], snapshot: 0 }
     }
 
-    /// A server that has started must have found one of what is possible. From now on that is durable.
+    /// Checks that the recovered state is one of the possible states, and makes it the durable state.
     fn settle(&mut self, server: &Server, when: &str) {
         let (index, state, rest) = server.found();
         let is_it = |data: &&Data| {
@@ -220,7 +220,7 @@ impl Known {
     }
 }
 
-/// A life, until the disk says that it is over.
+/// Runs a server until an injected fault stops it.
 fn live(disk: &SimDisk, known: &mut Known, random: &mut Random, steps: usize) -> Result<(), Died> {
     let mut server = Server::start(disk).map_err(|why| {
         assert!(disk.crashed(), "{why}");
@@ -242,11 +242,11 @@ fn everywhere(end: impl Fn(&SimDisk, u64)) {
             let when = format!("life {life}, which ended at operation {at}");
             let (disk, mut known, mut random) = begin();
             disk.fail_at(at, Fault::Crash);
-            // What a process could not remove does not end it.
+            // A file that could not be removed is not fatal.
             let _ = live(&disk, &mut known, &mut random, STEPS);
             assert!(disk.crashed(), "{when}");
             end(&disk, at);
-            // Some end again while they start.
+            // Some runs crash again during startup.
             disk.fail_at(at % 17, Fault::Crash);
             let mut server = Server::start(&disk);
             if server.is_err() && disk.crashed() {

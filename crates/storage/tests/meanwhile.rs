@@ -1,4 +1,4 @@
-//! Another thread or process changes files between the look at them and their use.
+//! Another thread or process changes files between the time of check and the time of use.
 
 use std::io;
 use std::path::Path;
@@ -58,7 +58,7 @@ fn two_threads_may_purge_the_same_snapshots() {
     assert_eq!(second.purge(1).unwrap(), Some(20));
 }
 
-/// A disk or a file that tells names and lengths as they were before.
+/// A disk or file that reports stale names and lengths.
 struct Late<T> {
     before: T,
     now: T,

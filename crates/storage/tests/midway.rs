@@ -1,4 +1,4 @@
-//! Something else happens in the middle of work on the disk: another thread acts, or an operation is refused.
+//! Interference during disk I/O: another thread runs, or an operation fails.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The real disk does what it is asked, and hides no error of the system.
+//! The real disk performs each operation and propagates every operating system error.
 
 use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
@@ -70,7 +70,7 @@ fn names_are_listed_in_order() {
     assert_eq!(RealDisk.list(dir.path()).unwrap().concat(), "abcdefgh");
 }
 
-/// The system does not tell of a sync, only that the directory was opened, for which there is no other reason.
+/// A sync is not observable, so this test checks that the directory was opened, which happens only for the sync.
 #[cfg(target_os = "linux")]
 #[test]
 fn the_parent_of_a_new_directory_is_opened_to_be_synced() {

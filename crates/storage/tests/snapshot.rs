@@ -143,7 +143,7 @@ fn blocks_that_changed_places_are_noticed() {
         bytes.copy_within(header + block..header + 2 * block, header);
         bytes[header + block..header + 2 * block].copy_from_slice(&first);
     });
-    // The two blocks hold the same bytes, so only their numbers tell.
+    // The two blocks hold the same bytes, so only their numbers distinguish them.
     assert!(store.newest().unwrap().usable.is_none());
 }
 

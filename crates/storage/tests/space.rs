@@ -1,4 +1,4 @@
-//! A disk that fills up and gets room again, and the thread that prepares segments.
+//! Tests of a disk that fills up and recovers, and of the thread that preallocates segments.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ fn space_runs_low_then_out_and_comes_back_without_a_restart() {
     let mut index = 0;
     let mut seen = vec![];
     loop {
-        // This fails as soon as a second segment is wanted. Appending goes on regardless.
+        // Preallocation fails as soon as a second segment is requested. Appends continue regardless.
         let prepared = log.prepare_spare();
         assert!(prepared.is_ok() || log.last_index() * 500 > OPTIONS.segment_bytes / 3, "{prepared:?}");
         if seen.last() != Some(&log.space()) {
@@ -72,7 +72,7 @@ fn space_runs_low_then_out_and_comes_back_without_a_restart() {
 fn purging_makes_room_for_the_next_segment() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk);
-    // Room for two segments and no more.
+    // Capacity for exactly two segments.
     disk.set_capacity(Some(130 << 10));
     for index in 1..=1000 {
         log.append(&[batch(index, 1000)]).unwrap();
@@ -258,7 +258,7 @@ fn the_reserve_is_used_in_steps_and_to_its_last_byte() {
 
 #[test]
 fn a_failed_write_is_fatal_unless_the_disk_is_full() {
-    // The second entry goes to the same segment or to the next, and the bytes of an earlier attempt may be in its way.
+    // The second entry goes to the same segment or the next, possibly over the bytes of an earlier failed attempt.
     for (bytes, was_full) in [(100, false), (100, true), (40_000, false), (40_000, true)] {
         for fault in [Fault::Enospc, Fault::Eio] {
             let disk = SimDisk::new(1);
@@ -421,7 +421,7 @@ fn an_entry_may_have_64_mib_and_an_append_1_gib() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk);
     log.append(&[batch(1, 1)]).unwrap();
-    // So that what is allowed ends at the full disk, before any of it is copied.
+    // With a full disk, an entry of a permitted size fails before any of it is copied.
     disk.set_capacity(Some(disk.used()));
     let zeros = bytes::Bytes::from(vec![0; 64 << 20]);
     let of = |count: u64, bytes: usize| {

@@ -1,4 +1,4 @@
-//! A start trusts only files that are durable, readable and its own.
+//! Startup trusts only files that are durable, readable and belong to this server.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Counts the bytes of the log after an index, without keeping a number for each entry.
+//! Estimates the size of the log after a given index, without storing a size for each entry.
 
 use std::collections::VecDeque;
 
@@ -24,7 +24,8 @@ impl Growth {
         }
     }
 
-    /// Never too low, and less than a step too high unless entries were replaced.
+    /// Returns the bytes appended after `index`. Never underestimates, and overestimates by less than a step unless
+    /// entries were replaced.
     pub(super) fn after(&self, index: u64) -> u64 {
         let covered = self.samples.partition_point(|&(sampled, _)| sampled <= index);
         self.total - covered.checked_sub(1).map_or(0, |last| self.samples[last].1)

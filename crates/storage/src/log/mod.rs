@@ -1,4 +1,4 @@
-//! The write-ahead log: everything that raft must remember, in segment files.
+//! The write-ahead log: Raft's durable state, stored in segment files.
 //!
 //! [`Log::append`] writes any number of batches with one `pwrite` and at most one `fdatasync`. The bytes are
 //! described in `docs/reference/log-and-snapshot.md`.
@@ -45,9 +45,9 @@ pub struct Log {
     last_index: u64,
     last_term: u64,
     hard_state: Option<HardState>,
-    /// Bytes of a failed append that must become zeros before anything else is written.
+    /// Leftover bytes of a failed append, which must be zeroed before the next write.
     garbage: Option<Garbage>,
-    /// Set by the first failure after which nobody knows what is durable.
+    /// Set by the first failure that leaves the durable state unknown.
     fatal: Option<String>,
     syncs: u64,
     buffer: Vec<u8>,
@@ -57,7 +57,7 @@ pub struct Log {
 struct Current {
     seq: u64,
     file: Arc<dyn DiskFile>,
-    /// The size it was made with. Only a single append larger than a whole segment goes beyond it.
+    /// Preallocated size. Only a single append that is larger than a whole segment exceeds it.
     limit: u64,
     end: u64,
     synced: u64,
@@ -66,26 +66,26 @@ struct Current {
 
 struct Garbage {
     range: Range<u64>,
-    /// The file it lies in, if that is not the current segment.
+    /// The spare segment that contains the range, if it is not in the current segment.
     spare: Option<Spare>,
-    /// Why the append failed.
+    /// Cause of the failed append.
     shortage: Shortage,
 }
 
-/// Buffers above this are given back after the append that needed them.
+/// The write buffer is shrunk to this size after each append.
 const KEEP_BUFFER: usize = 1 << 20;
 /// Offsets are 32-bit; see [`segment::MAX_SEGMENT_FILE`].
 const MAX_APPEND: u64 = 1 << 30;
 
 impl Log {
-    /// Opens the log in `dir`, which exists, or makes a new one if there is no segment in it.
+    /// Opens the log in the existing directory `dir`, or creates a new log if there are no segments.
     ///
-    /// `first_needed_index` is the first index that no snapshot covers (1 without a snapshot). The log must reach
-    /// back to it. Returns after everything that [`Recovered`] holds is durable: a process killed before its sync
-    /// leaves bytes which only the page cache holds.
+    /// `first_needed_index` is the first index that no snapshot covers (1 without a snapshot). The log must reach back
+    /// to it. All data in the returned [`Recovered`] is made durable first, because a process that was killed before
+    /// its sync leaves bytes that are only in the page cache.
     ///
     /// # Errors
-    /// See [`OpenError`]; nothing is changed before the log has been read and found good.
+    /// See [`OpenError`]. No file is changed until the whole log has been validated.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -116,7 +116,7 @@ impl Log {
         Ok((log, recovered))
     }
 
-    /// Makes the first segment of a new log.
+    /// Creates the first segment of a new log.
     fn create(
         disk: &dyn Disk,
         dir: &Path,
@@ -141,15 +141,15 @@ impl Log {
         scan(disk, dir, Some(identity), needed)?.ok_or_else(|| OpenError::NoLog { dir: dir.to_owned() })
     }
 
-    /// Makes the files match what [`scan`] found, durably, and opens the log for appending.
+    /// Durably applies the repairs that [`scan`] found necessary, and opens the log for appending.
     fn resume(disk: Arc<dyn Disk>, dir: &Path, options: LogOptions, scan: Scan) -> Result<Log, OpenError> {
         for path in &scan.leftovers {
             disk.remove(path).on("remove", path)?;
         }
         let last = scan.segments.last().expect("a scan has at least one segment");
         let file: Arc<dyn DiskFile> = disk.open(&last.path, OpenMode::Write).on("open", &last.path)?.into();
-        // What was written after the last known sync may be in the page cache only, and after a failed sync the
-        // cache may even be marked clean. Writing it again makes the sync below mean something.
+        // Data written after the last known sync may be only in the page cache, and after a failed sync its pages may
+        // even be marked clean. Rewriting it ensures that the sync below flushes it.
         let (from, bytes) = &scan.in_doubt;
         file.write_all_at(bytes, *from).on("write", &last.path)?;
         if let Some(cut) = &scan.cut {
@@ -205,13 +205,13 @@ impl Log {
     /// Writes the batches, in order, and syncs once if any of them asks for it. When this returns `Ok`, every
     /// batch up to the last one with `must_sync` is durable.
     ///
-    /// The records of one call go to one segment. If the current one has no room, the next one is begun, which costs
-    /// only a second sync if [`SpareMaker`] has prepared it. Keep the size of one call to a few MiB: a call that is
-    /// larger than a segment makes its segment larger.
+    /// All records of one call go to the same segment. If they do not fit, the log rolls over to the next segment,
+    /// which costs only one extra sync if [`SpareMaker`] has preallocated it. Limit each call to a few MiB: a call that
+    /// is larger than a segment extends that segment.
     ///
     /// # Errors
-    /// After [`AppendError::Full`] the log is unchanged, so try again later. (If the process dies before that, the next
-    /// start may find a part of the failed append, as after any interrupted append.) After [`AppendError::Fatal`] the
+    /// After [`AppendError::Full`] the log is unchanged and the call can be retried. (If the process crashes first,
+    /// recovery may find part of the failed append, as after any interrupted append.) After [`AppendError::Fatal`] the
     /// process must stop.
     pub fn append(&mut self, batches: &[Batch]) -> Result<(), AppendError> {
         if let Some(cause) = &self.fatal {
@@ -283,14 +283,14 @@ impl Log {
         if purged > 0 {
             self.disk.sync_dir(&self.dir).on("sync", &self.dir)?;
         }
-        // Not before the new name is durable: zeros under the old name would be damage.
+        // Recycle only after the rename is durable: a zeroed file under the old name would be reported as corrupt.
         if let Some(free) = freed {
             self.spares.recycle(free);
         }
         Ok(purged)
     }
 
-    /// Whether there is room; see [`Space`]. This is cheap.
+    /// Returns the log's free-space level; see [`Space`]. This call is cheap.
     pub fn space(&self) -> Space {
         if self.garbage.is_some() {
             return Space::Full;
@@ -308,7 +308,7 @@ impl Log {
         }
     }
 
-    /// Why [`Log::space`] is not [`Space::Ok`].
+    /// Returns the cause if [`Log::space`] is not [`Space::Ok`].
     pub fn shortage(&self) -> Option<Shortage> {
         match &self.garbage {
             Some(garbage) => Some(garbage.shortage.clone()),
@@ -317,12 +317,12 @@ impl Log {
         }
     }
 
-    /// Tries to get back to [`Space::Ok`]: clears the bytes of a failed append, and prepares the next segment if one is
-    /// wanted. Call it about once a second while there is no room. On a real disk, a thread in [`SpareMaker::run`]
-    /// prepares segments, and this returns at once.
+    /// Tries to return to [`Space::Ok`]: zeroes the bytes of a failed append, and preallocates the next segment if
+    /// needed. Call this about once a second while space is short. On a real disk, a thread in [`SpareMaker::run`]
+    /// preallocates segments, and this call returns immediately.
     ///
     /// # Errors
-    /// [`AppendError::Full`] if there is still no room.
+    /// [`AppendError::Full`] if the log still cannot grow.
     pub fn prepare_spare(&mut self) -> Result<(), AppendError> {
         self.heal()?;
         self.spares.prepare().map(drop).map_err(|e| AppendError::Full(e.shortage()))
@@ -337,7 +337,7 @@ impl Log {
         self.identity
     }
 
-    /// The first index the log still holds, or could hold.
+    /// Returns the first index of the log, or the next index if the log is empty.
     pub fn first_index(&self) -> u64 {
         self.first_index
     }
@@ -357,18 +357,18 @@ impl Log {
         self.syncs
     }
 
-    /// Number of the log's segments, the current one included and spares not.
+    /// Returns the number of segments, including the current segment and excluding spares.
     pub fn segments(&self) -> usize {
         self.closed.len() + 1
     }
 
-    /// Size of the log's segments, the current one included and spares not.
+    /// Returns the total size of the segments, including the current segment and excluding spares.
     pub fn file_bytes(&self) -> u64 {
         self.closed.iter().map(|&(.., bytes)| bytes).sum::<u64>() + self.current.end.max(self.current.limit)
     }
 
-    /// Bytes of the entries after a snapshot's index, up to a sixteenth of a segment too high. The snapshot must not be
-    /// older than the one that the log was opened with.
+    /// Returns the size of the entries after a snapshot's index, overestimated by at most a sixteenth of a segment. The
+    /// snapshot must not be older than the snapshot that the log was opened with.
     pub fn bytes_after(&self, index: u64) -> u64 {
         self.growth.after(index)
     }
@@ -376,7 +376,7 @@ impl Log {
     /// Free bytes on the log's disk.
     ///
     /// # Errors
-    /// The system does not report it.
+    /// Fails if the file system does not report free space.
     pub fn free_bytes(&self) -> Result<u64, DiskError> {
         self.disk.free_bytes(&self.dir).on("examine", &self.dir)
     }
@@ -449,8 +449,9 @@ impl Log {
         }
     }
 
-    /// Begins the next segment with these batches. Its header says where the current segment ends, so the current one
-    /// is synced first. The header itself is always synced, so that only the last segment can lack one.
+    /// Rolls over to the next segment and writes the batches there. The new header records where the current segment
+    /// ends, so the current segment is synced first. The header is always synced, so only the last segment can lack a
+    /// header.
     fn append_to_next(&mut self, batches: &[Batch]) -> Result<(), AppendError> {
         self.sync()?;
         let spare = self.spares.take(self.current.seq + 1).map_err(|e| AppendError::Full(e.shortage()))?;
@@ -518,11 +519,11 @@ impl Log {
         }
     }
 
-    /// Turns the bytes of a failed append into zeros again. Nothing may follow until that is durable: a shorter append
-    /// would leave whole records of the failed one behind it, and a crash would bring them to life.
+    /// Zeroes the bytes of a failed append. No write may follow until the zeros are durable: a shorter append would
+    /// leave complete records of the failed append after it, and crash recovery would treat them as valid.
     fn heal(&mut self) -> Result<(), AppendError> {
         let Some(mut garbage) = self.garbage.take() else { return Ok(()) };
-        // Before the append, the file did not reach beyond the size the segment was made with.
+        // Before the append, the file did not exceed its preallocated size.
         let (file, seq, limit) = match &garbage.spare {
             Some(spare) => (&spare.file, spare.seq, self.options.segment_bytes),
             None => (&self.current.file, self.current.seq, self.current.limit),

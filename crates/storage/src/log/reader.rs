@@ -1,7 +1,7 @@
 //! Reads committed entries from a log that another thread is writing.
 //!
-//! An entry that is not committed yet may be replaced by a later record of the same index. So an entry is given out only
-//! when the log, or the caller, says that it was committed when its record was already there.
+//! An uncommitted entry may be replaced by a later record with the same index. An entry is therefore returned only if
+//! the log or the caller reports a commit index that covers it, and that was reached after its record was written.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -14,41 +14,41 @@ use crate::Identity;
 use crate::disk::{Disk, DiskFile, OpenMode, read_full};
 use crate::error::{Damage, DiskError, IoContext};
 
-/// Bytes read at once.
+/// Size of each read.
 const READ_BYTES: usize = 1 << 20;
 
-/// Why there are no entries.
+/// An error from reading the log.
 #[derive(Debug, thiserror::Error)]
 pub enum LogReadError {
     /// A file operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// The log does not hold the entry any more, because snapshots cover it.
+    /// The entry has been purged from the log because a snapshot covers it.
     #[error("the log has no entry {needed} any more")]
     Gone {
-        /// The entry that comes next.
+        /// Index of the missing entry.
         needed: u64,
     },
-    /// The log cannot be read beyond this place. The next attempt begins anew.
+    /// The log is corrupt at this position. The next call searches for its position again.
     #[error(transparent)]
     Damage(#[from] Damage),
 }
 
-/// A place in the log from which entries are read on.
+/// A cursor that reads committed entries from the log.
 pub struct LogReader {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     identity: Identity,
-    /// The entry to be given out next.
+    /// Index of the next entry to return.
     next: u64,
     segment: Option<Segment>,
-    /// Read and not given out, from `next` on.
+    /// Entries read but not yet returned, starting at `next`.
     read: VecDeque<Entry>,
-    /// The log says that entries are committed up to here.
+    /// The commit index read from the log so far.
     committed: u64,
 }
 
-/// What an entry counts for when memory is bounded.
+/// Returns the size of an entry for the memory limit.
 fn size(entry: &Entry) -> usize {
     entry.data.len() + size_of::<Entry>()
 }
@@ -58,27 +58,27 @@ struct Segment {
     path: PathBuf,
     file: Box<dyn DiskFile>,
     stamp: Stamp,
-    /// Where the next record begins.
+    /// Offset of the next record.
     at: u64,
-    /// What was read of the file, and from where.
+    /// Buffered file contents, starting at offset `buffer_at`.
     buffer: Vec<u8>,
     buffer_at: u64,
 }
 
 impl LogReader {
-    /// For the log in `dir`, which need not exist yet, from the entry `next` on.
+    /// Creates a reader that starts at index `next` of the log in `dir`. The log need not exist yet.
     pub fn new(disk: Arc<dyn Disk>, dir: &Path, identity: Identity, next: u64) -> LogReader {
         let (dir, read) = (dir.to_owned(), VecDeque::new());
         LogReader { disk, dir, identity, next: next.max(1), segment: None, read, committed: 0 }
     }
 
-    /// The entry that comes next.
+    /// Returns the index of the next entry.
     pub fn next_index(&self) -> u64 {
         self.next
     }
 
-    /// The next entries, in order: about `max_bytes`, and one of any size at least; none if there are no committed ones.
-    /// Entries up to `committed` are known to be committed, and to be in the log.
+    /// Returns the next committed entries in order: about `max_bytes` of them, and at least one if any is available.
+    /// The caller guarantees that entries up to `committed` are committed and in the log.
     ///
     /// # Errors
     /// See [`LogReadError`]. A later call may succeed.
@@ -124,7 +124,7 @@ impl LogReader {
         Ok(entries)
     }
 
-    /// Puts an entry in the place of those that it replaces.
+    /// Buffers an entry, discarding the entries that it replaces.
     fn take(&mut self, entry: Entry) -> Result<(), LogReadError> {
         while self.read.back().is_some_and(|last| last.index >= entry.index) {
             self.read.pop_back();
@@ -139,13 +139,13 @@ impl LogReader {
         Ok(())
     }
 
-    /// The next record; `None` at the end of what is written.
+    /// Reads the next record. Returns `None` at the end of the log.
     fn record(&mut self) -> Result<Option<Payload>, LogReadError> {
         loop {
             let mut segment = match self.segment.take() {
                 Some(segment) => segment,
                 None => {
-                    // Entries that were replaced come again before those in their place.
+                    // Rereading returns replaced entries before their replacements.
                     self.committed = 0;
                     self.read.clear();
                     let Some(segment) = self.find()? else { return Ok(None) };
@@ -157,14 +157,14 @@ impl LogReader {
                 return Ok(Some(payload));
             }
             let Some((next, header)) = self.open(segment.seq + 1)? else {
-                // A purged segment has neither a successor nor a name. Its file may be in use again.
+                // A purged segment has no successor and its name no longer exists. Its file may have been recycled.
                 if self.open(segment.seq)?.is_none() {
                     continue;
                 }
                 self.segment = Some(segment);
                 return Ok(None);
             };
-            // The last records may have come since.
+            // More records may have been written in the meantime.
             if let Some(payload) = segment.record()? {
                 self.segment = Some(segment);
                 return Ok(Some(payload));
@@ -178,7 +178,7 @@ impl LogReader {
         }
     }
 
-    /// The segment in which the next entry is, or behind which it will be; `None` if there is no log yet.
+    /// Finds the segment that contains or precedes the next entry. Returns `None` if there is no log yet.
     fn find(&self) -> Result<Option<Segment>, LogReadError> {
         let names = self.disk.list(&self.dir).on("list", &self.dir)?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
@@ -198,7 +198,7 @@ impl LogReader {
         if numbers.is_empty() { Ok(None) } else { Err(LogReadError::Gone { needed: self.next }) }
     }
 
-    /// A segment that was begun; `None` if there is no such one, or only its zeros.
+    /// Opens a segment. Returns `None` if it does not exist or has no header yet.
     fn open(&self, seq: u64) -> Result<Option<(Segment, SegmentHeader)>, LogReadError> {
         let path = segment::path(&self.dir, seq, "wal");
         let file = match self.disk.open(&path, OpenMode::Read) {
@@ -219,7 +219,7 @@ impl LogReader {
 }
 
 impl Segment {
-    /// The next record of this segment; `None` if it is not there yet.
+    /// Reads the next record of this segment. Returns `None` if it has not been written yet.
     fn record(&mut self) -> Result<Option<Payload>, DiskError> {
         let mut is_fresh = false;
         loop {
@@ -232,7 +232,7 @@ impl Segment {
                 self.at += next as u64;
                 return Ok(Some(payload));
             }
-            // A part of it may have been written after it was read.
+            // The buffer may predate the completion of the record.
             if is_fresh && wanted.is_none_or(|size| size <= rest.len()) {
                 return Ok(None);
             }
@@ -240,7 +240,7 @@ impl Segment {
             self.buffer.resize(size, 0);
             self.buffer.shrink_to(READ_BYTES);
             let read = read_full(&*self.file, &mut self.buffer, self.at).on("read", &self.path)?;
-            // What lies beyond the end of the file counts as zeros.
+            // Bytes beyond the end of the file count as zeros.
             self.buffer[read..].fill(0);
             self.buffer_at = self.at;
             is_fresh = true;

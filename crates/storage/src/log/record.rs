@@ -15,12 +15,12 @@
 //!     zeros up to the next multiple of 32
 //! ```
 //!
-//! Integers are little-endian. Records start at multiples of 32, so a header lies within one sector: a power cut
-//! leaves all of it or none of it. Segments are zeros before they are written. Together these tell a torn write
-//! (some sector still zero) from damage (every sector written, but not with what we wrote), see [`Slot`].
+//! Integers are little-endian. Records start at multiples of 32, so a header lies within one sector and is written
+//! atomically. Segments are zero-filled before use. Together these properties distinguish a torn write (some sector is
+//! still zero) from corruption (all sectors were written, but the content is wrong); see [`Slot`].
 //!
-//! The checksums are seeded with the identity, which clients do not know. So nobody can store a znode whose bytes pass
-//! for a record of this log.
+//! The checksums are seeded with the identity, which clients do not know. A client therefore cannot store a znode whose
+//! bytes would parse as a record of this log.
 
 use bytes::Bytes;
 
@@ -32,12 +32,12 @@ use crate::bytes_at::{u32_at, u64_at};
 pub(crate) const HEADER: usize = 32;
 /// Records begin at multiples of this.
 pub(crate) const ALIGN: usize = 32;
-/// The unit that a power cut keeps or loses as a whole.
+/// Unit of atomic writes on power failure.
 pub(crate) const SECTOR: usize = 512;
 const END_MARK: u8 = 0xa5;
 const VERSION: u8 = 1;
 
-/// The largest [`Entry::data`], in bytes. A record claiming more is damage, never an allocation.
+/// Maximum size of [`Entry::data`], in bytes. A record that claims more is rejected as corrupt before any allocation.
 pub const MAX_ENTRY_BYTES: usize = 64 << 20;
 /// Bytes of an entry's term, index and kind.
 const ENTRY_PREFIX: usize = 17;
@@ -88,7 +88,7 @@ fn size(payload: usize) -> usize {
     (HEADER + payload + 1).next_multiple_of(ALIGN)
 }
 
-/// Appends records to a buffer that will be written at one place of one segment.
+/// Encodes records into a buffer that will be written at one offset of one segment.
 pub(crate) struct Encoder<'a> {
     /// The buffer; its first byte goes to `offset` in the file.
     pub(crate) buffer: &'a mut Vec<u8>,
@@ -125,7 +125,7 @@ impl Encoder<'_> {
     fn record(&mut self, kind: u8, payload: impl FnOnce(&mut Vec<u8>)) {
         let start = self.buffer.len();
         debug_assert_eq!((self.offset as usize + start) % ALIGN, 0, "records are aligned");
-        // Not zeros, so that the header's sector is not counted below.
+        // A non-zero filler, so that the header's sector is not counted as a zero sector below.
         self.buffer.resize(start + HEADER, END_MARK);
         payload(self.buffer);
         self.buffer.push(END_MARK);
@@ -150,8 +150,7 @@ impl Encoder<'_> {
     }
 }
 
-/// Cuts `bytes` at the sector boundaries of their file, where they begin at `offset`, and counts the pieces that are
-/// all zero.
+/// Splits `bytes`, which start at file offset `offset`, at sector boundaries, and counts the pieces that are all zero.
 fn zero_sectors(bytes: &[u8], offset: usize) -> u32 {
     let first = (SECTOR - offset % SECTOR).min(bytes.len());
     let (head, rest) = bytes.split_at(first);
@@ -162,17 +161,17 @@ fn zero_sectors(bytes: &[u8], offset: usize) -> u32 {
 /// The result of reading one record position of a segment.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Slot {
-    /// A whole record; the next position is `next`.
+    /// A complete record. `next` is the offset of the following record.
     Record { payload: Payload, synced_to: u32, next: usize },
     /// Zeros where a header would be: nothing was written here, or the write of this sector was lost.
     Empty,
-    /// The header is whole, but parts of the payload were never written: sectors are zero that should not be.
+    /// The header is complete, but some sectors of the payload were never written and are still zero.
     TornPayload,
-    /// A header cut off in the middle by the death of the process, with nothing but zeros behind.
+    /// A header that was partially written when the process died, followed only by zeros.
     TornHeader,
-    /// Every part was written, but with other bytes: damage.
+    /// Corruption: every sector was written, but the content is wrong.
     Damaged(&'static str),
-    /// A whole record of a kind or version that this release does not know.
+    /// A complete record of a kind or version that this release does not support.
     Unknown { kind: u8, version: u8 },
 }
 
@@ -205,7 +204,7 @@ impl Header {
     }
 }
 
-/// Bytes of the record that begins with these; `None` if they do not begin with a whole header of this segment.
+/// Returns the size of the record at the start of `bytes`, or `None` if there is no valid header of this segment.
 pub(crate) fn size_of(bytes: &[u8], stamp: Stamp) -> Option<usize> {
     let payload = Header::parse(bytes, stamp)?.payload_len as usize;
     (payload <= MAX_PAYLOAD).then(|| size(payload))
@@ -219,7 +218,7 @@ pub(crate) fn read(segment: &[u8], at: usize, stamp: Stamp) -> Slot {
         return Slot::Empty;
     }
     let Some(header) = Header::parse(head, stamp) else {
-        // A complete record has its end mark behind the header.
+        // A complete record would have its end mark after the header.
         return if rest[head.len()..].iter().all(|b| *b == 0) {
             Slot::TornHeader
         } else {
@@ -255,8 +254,9 @@ pub(crate) fn read(segment: &[u8], at: usize, stamp: Stamp) -> Slot {
     }
 }
 
-/// Finds the first whole header after `at` that was written when the data at `at` were durable already. It proves that
-/// a fault at `at` is damage and not a torn write. Only headers are read, because they are written whole or not at all.
+/// Finds the first valid header after `at` that was written when the data at `at` was already durable. Such a header
+/// proves that an invalid record at `at` is corrupt rather than torn. Only headers are read, because they are written
+/// atomically.
 pub(crate) fn proof_that_durable(segment: &[u8], at: usize, stamp: Stamp) -> Option<usize> {
     headers_after(segment, at, stamp)
         .find(|(_, header)| header.synced_to as usize > at)

@@ -1,10 +1,10 @@
-//! Reads a log back: which files belong to it, what they contain, and whether a fault at its end is a torn write or
-//! damage. This changes nothing. [`super::Log::open`] acts on the result, and `ostler check` prints it.
+//! Scans a log: finds its files, reads their contents, and classifies an invalid tail as a torn write or as corruption.
+//! The scan is read-only. [`super::Log::open`] acts on the result, and `ostler check` prints it.
 //!
-//! Only a write after the last sync can be incomplete. Every record says up to where its segment was durable when it
-//! was written, and every segment header says where the previous segment ended. So a bad record is *damage* if anything
-//! later proves that it was once durable, or if all its sectors were written, but with other bytes. It is a *torn
-//! tail*, to be cut, if nothing proves that and some of its sectors are still the zeros that segments are made of.
+//! Only a write after the last sync can be incomplete. Every record stores the offset up to which its segment was
+//! durable at the time, and every segment header stores where the previous segment ended. An invalid record is
+//! therefore *corrupt* if later data proves that it was once durable, or if all its sectors were written. It is a *torn
+//! tail*, and is truncated, if there is no such proof and some of its sectors still hold the preallocated zeros.
 
 use std::path::{Path, PathBuf};
 
@@ -32,13 +32,13 @@ pub(crate) struct ScannedSegment {
     pub(crate) min_index: u64,
 }
 
-/// The next segment, prepared but not begun.
+/// The next segment, preallocated but not yet in use.
 #[derive(Debug)]
 pub(crate) struct ScannedSpare {
     pub(crate) seq: u64,
     pub(crate) path: PathBuf,
     pub(crate) len: u64,
-    /// Bytes from its start to the last one that is not zero. They are left from a lost first write.
+    /// Length up to the last non-zero byte. Such bytes remain from a torn first write.
     pub(crate) dirty: u64,
 }
 
@@ -48,9 +48,9 @@ pub(crate) struct Scan {
     /// Oldest first, never empty; the last one is being written.
     pub(crate) segments: Vec<ScannedSegment>,
     pub(crate) spare: Option<ScannedSpare>,
-    /// Files of interrupted operations and segments before a gap that nothing needs.
+    /// Files to remove: leftovers of interrupted operations, and unneeded segments before a gap.
     pub(crate) leftovers: Vec<PathBuf>,
-    /// The bytes of the last segment from its last known sync to its end, and where they begin.
+    /// Offset and contents of the part of the last segment after its last known sync.
     pub(crate) in_doubt: (u64, Vec<u8>),
     pub(crate) cut: Option<TornTail>,
     pub(crate) hard_state: Option<HardState>,
@@ -60,15 +60,15 @@ pub(crate) struct Scan {
     pub(crate) base: u64,
     pub(crate) last_index: u64,
     pub(crate) last_term: u64,
-    /// The term at the index before the first needed one, if the log knows it.
+    /// The term at the index before the first needed index, if the log records it.
     pub(crate) term_before: Option<u64>,
 }
 
-/// The beginning of a damaged log.
+/// The valid prefix of a corrupt log.
 pub(crate) struct Beginning {
     pub(crate) identity: Option<Identity>,
     pub(crate) hard_state: Option<HardState>,
-    /// From the first needed index on, without gaps, up to the damage.
+    /// Contiguous entries from the first needed index up to the corruption.
     pub(crate) entries: Vec<Entry>,
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn scan(
     }
 }
 
-/// As [`scan`], up to the first damage instead of none of it.
+/// Like [`scan`], but returns the data before the first corruption instead of failing.
 pub(crate) fn scan_beginning(
     disk: &dyn Disk,
     dir: &Path,
@@ -95,7 +95,7 @@ pub(crate) fn scan_beginning(
     needed: u64,
 ) -> Result<Beginning, OpenError> {
     let mut scanner = Scanner::new(dir, expected, needed);
-    // Whatever else is wrong, what has been read stays.
+    // For all other errors, keep the data read so far.
     if let Err(error @ (OpenError::Disk(_) | OpenError::WrongIdentity { .. } | OpenError::Newer { .. })) =
         read_all(&mut scanner, disk)
     {
@@ -108,7 +108,7 @@ pub(crate) fn scan_beginning(
 
 type Rest = (Option<ScannedSpare>, Vec<PathBuf>);
 
-/// Everything but the last judgement.
+/// Reads all segments. The final consistency checks are in [`Scanner::finish`].
 fn read_all(scanner: &mut Scanner<'_>, disk: &dyn Disk) -> Result<Option<Rest>, OpenError> {
     let dir = scanner.dir;
     let names = disk.list(dir).on("list", dir)?;
@@ -195,7 +195,7 @@ fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, OpenError> {
     while read < bytes.len() {
         let wanted = part.len().min(bytes.len() - read);
         let count = read_full(&*file, &mut part[..wanted], read as u64).on("read", path)?;
-        // The system gives memory only to pages that are written to, and most of a new segment is zeros.
+        // The OS allocates memory only for pages that are written to, and most of a new segment is zeros.
         if !is_zero(&part[..count]) {
             bytes[read..read + count].copy_from_slice(&part[..count]);
         }
@@ -208,7 +208,7 @@ fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, OpenError> {
     Ok(bytes)
 }
 
-/// Whether all bytes are 0: the first one is, and each is like the one before it.
+/// Whether all bytes are 0, tested as: the first byte is 0 and every byte equals its predecessor.
 fn is_zero(bytes: &[u8]) -> bool {
     bytes.split_first().is_none_or(|(first, rest)| *first == 0 && *rest == bytes[..rest.len()])
 }
@@ -219,7 +219,7 @@ struct Scanner<'a> {
     needed: u64,
     identity: Option<Identity>,
     segments: Vec<ScannedSegment>,
-    /// The segment that is missing before the oldest one, if there are still older ones.
+    /// The missing segment, if a gap separates the oldest scanned segment from still older segments.
     missing: Option<PathBuf>,
     in_doubt: (u64, Vec<u8>),
     cut: Option<TornTail>,
@@ -297,7 +297,7 @@ impl<'a> Scanner<'a> {
         self.term_before = (self.base + 1 == self.needed).then_some(header.previous_term);
     }
 
-    /// Reads a segment that `next` says is complete.
+    /// Reads a closed segment, whose end is recorded in the header `next` of its successor.
     fn closed_segment(
         &mut self,
         mut segment: ScannedSegment,
@@ -340,8 +340,8 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// Reads the segment that was being written. `spare_begun`: a first write to the segment after this one was
-    /// begun, before which this one was synced.
+    /// Reads the segment that was being written. `spare_begun` is set if a write to the next segment had started, which
+    /// implies that this segment was synced.
     fn last_segment(
         &mut self,
         mut segment: ScannedSegment,

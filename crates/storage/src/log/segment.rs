@@ -1,4 +1,4 @@
-//! The header and the name of a segment file, and how the file is made.
+//! Segment files: header format, naming and creation.
 //!
 //! ```text
 //!   0  magic           "OSTLRWAL"
@@ -30,20 +30,20 @@ use crate::bytes_at::{u32_at, u64_at};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{DiskError, IoContext};
 
-/// Bytes before the first record. Less than a sector, so the header is written whole or not at all.
+/// Size of the header, which precedes the first record. It is less than a sector, so the header is written atomically.
 pub(crate) const SEGMENT_HEADER: usize = 128;
-/// Records hold positions in a segment as 32-bit numbers, so no segment is longer, whatever its file claims.
+/// Maximum size of a segment file. Records store offsets as 32-bit numbers.
 pub(crate) const MAX_SEGMENT_FILE: u64 = 2 << 30;
-/// Segments are made with a multiple of this many bytes, and appear under their name only when they have them.
+/// Segment sizes are multiples of this. A segment gets its final name only once it has its full size.
 pub(crate) const SEGMENT_STEP: u64 = 4096;
 const MAGIC: &[u8; 8] = b"OSTLRWAL";
 const VERSION: u32 = 1;
 const CRC_AT: usize = SEGMENT_HEADER - 8;
 const END_MARK: [u8; 4] = [0, 0, 0, 0xa5];
 
-/// A file that is being made; removed when found at start.
+/// Extension of a segment under construction. Such files are removed at startup.
 pub(crate) const TMP: &str = "wal.tmp";
-/// A purged segment that waits for its next use; removed when found at start.
+/// Extension of a purged segment that is kept for recycling. Such files are removed at startup.
 pub(crate) const FREE: &str = "wal.free";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(crate) struct SegmentHeader {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum HeaderSlot {
     Whole(SegmentHeader),
-    /// Zeros, or cut off in the middle with nothing but zeros behind: never completely written.
+    /// The header was never completely written: it is all zeros, or partial and followed only by zeros.
     Absent,
     Newer(u32),
     Damaged(&'static str),
@@ -144,11 +144,11 @@ pub(crate) fn is_leftover(name: &str) -> bool {
     name.ends_with(TMP) || name.ends_with(FREE)
 }
 
-/// Zeros are written and synced in steps of this many bytes. So a spare in the making never floods the disk, and the
-/// next log sync need not wait long.
+/// Zeros are written and synced in steps of this many bytes, so that preallocation does not saturate the disk and delay
+/// the next log sync.
 const ZERO_STEP: usize = 1 << 20;
 
-/// Makes `range` of the file durable zeros.
+/// Fills `range` of the file with zeros and syncs it.
 pub(crate) fn zero_fill(file: &dyn DiskFile, range: std::ops::Range<u64>) -> io::Result<()> {
     let mut at = range.start;
     while at < range.end {
@@ -172,22 +172,22 @@ pub(crate) fn write_zeros(file: &dyn DiskFile, range: std::ops::Range<u64>) -> i
     Ok(())
 }
 
-/// The steps in which `range`, which begins at a record or at 0, becomes zeros. The first is one short write within one sector,
-/// and has the first header. It must be durable before the second begins: after a crash a reader then finds no record,
-/// rather than one with a hole.
+/// Splits `range`, which starts at a record or at 0, into two steps for zeroing. The first step is a short write within
+/// one sector that covers the first header. It must be durable before the second starts, so that after a crash a reader
+/// finds no record rather than a record with a hole.
 pub(crate) fn clearing(range: std::ops::Range<u64>) -> [std::ops::Range<u64>; 2] {
     let sector_end = (range.start + 1).next_multiple_of(SECTOR as u64);
     let head = range.end.min(range.start + SEGMENT_HEADER as u64).min(sector_end);
     [range.start..head, head..range.end]
 }
 
-/// Turns `range`, which begins at a record or at 0, into durable zeros.
+/// Durably zeroes `range`, which starts at a record or at 0.
 pub(crate) fn clear(file: &dyn DiskFile, range: std::ops::Range<u64>) -> io::Result<()> {
     clearing(range).into_iter().try_for_each(|step| zero_fill(file, step))
 }
 
-/// Makes a segment file of `bytes` durable zeros, from a purged one if there is one. The file gets its final name only
-/// when the zeros are durable. After a failure nothing is left behind, as far as the disk permits.
+/// Creates a zero-filled segment file of size `bytes`, recycling a purged file if one is given. The file gets its final
+/// name only once the zeros are durable. On failure the file is removed, if possible.
 pub(crate) fn make(
     disk: &dyn Disk,
     dir: &Path,

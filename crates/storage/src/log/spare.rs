@@ -1,8 +1,8 @@
-//! Prepares the next segment before it is needed.
+//! Preallocates the next segment before it is needed.
 //!
-//! Zeroing 64 MiB takes a disk a good part of a second, so it is done while the current segment still has room.
-//! [`SpareMaker::prepare`] is one step without threads, for a simulator or a test;
-//! [`SpareMaker::run`] is the loop a background thread runs on a real disk.
+//! Zeroing 64 MiB takes a large fraction of a second, so it is done before the current segment is full.
+//! [`SpareMaker::prepare`] performs one step synchronously, for the simulator and tests. [`SpareMaker::run`] is the
+//! loop of the background thread on a real disk.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,10 +14,10 @@ use crate::Shortage;
 use crate::disk::{Disk, DiskFile};
 use crate::error::DiskError;
 
-/// How long [`SpareMaker::run`] waits after a failure before it tries again.
+/// Delay before [`SpareMaker::run`] retries after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Prepares spare segments for one log. The handle can go to another thread.
+/// Preallocates spare segments for one log. The handle can be sent to another thread.
 #[derive(Clone)]
 pub struct SpareMaker {
     shared: Arc<Shared>,
@@ -43,7 +43,7 @@ struct State {
     closed: bool,
 }
 
-/// A segment of durable zeros under its final name.
+/// A durably zero-filled segment with its final name.
 pub(crate) struct Spare {
     pub(crate) seq: u64,
     pub(crate) file: Arc<dyn DiskFile>,
@@ -56,14 +56,14 @@ impl SpareMaker {
         SpareMaker { shared: Arc::new(shared) }
     }
 
-    /// Makes a segment only if `may_leave` accepts the number of free bytes that would remain. Otherwise the disk counts
-    /// as full. Only the first call has an effect.
+    /// Sets a check on the free bytes that would remain after creating a segment. If `may_leave` rejects them, the disk
+    /// counts as full. Only the first call has an effect.
     pub fn leave_free(&self, may_leave: impl Fn(u64) -> bool + Send + Sync + 'static) {
         self.shared.may_leave.get_or_init(|| Box::new(may_leave));
     }
 
-    /// Prepares the spare if one is wanted, and returns whether it did. This blocks on the disk, but never on the log's
-    /// appends. A failure, such as a full disk, leaves the log unchanged; call again later.
+    /// Preallocates the spare if one is requested, and returns whether it did. Blocks on disk I/O, but never on the
+    /// log's appends. A failure, such as a full disk, leaves the log unchanged; retry later.
     pub fn prepare(&self) -> Result<bool, DiskError> {
         let (seq, recycle) = {
             let mut state = self.state();
@@ -103,7 +103,7 @@ impl SpareMaker {
                 }
             };
             if let Some(refusal) = refusal {
-                // The snapshot needs this space too. A file that stays is removed at the next start.
+                // The snapshot needs this space too. If the removal fails, the next startup removes the file.
                 let _ = recycle.map(|free| disk.remove(&free));
                 let error = io::Error::new(io::ErrorKind::StorageFull, refusal);
                 return Err(DiskError::new("create", &segment::path(dir, seq, "wal"), error));
@@ -112,9 +112,9 @@ impl SpareMaker {
         segment::make(&**disk, dir, seq, *segment_bytes, recycle, None)
     }
 
-    /// Prepares spares as they are wanted, until the log is closed. After a failure it tries again once a second. It
-    /// needs a thread of its own. `on_change` is called with the first failure, with each failure that has a new
-    /// reason, and with `None` when it works again.
+    /// Preallocates spares on request until the log is closed, retrying once a second after a failure. Needs its own
+    /// thread. `on_change` is called with the first failure, with each failure that has a new cause, and with `None` on
+    /// recovery.
     pub fn run(&self, mut on_change: impl FnMut(Option<&DiskError>)) {
         let mut told: Option<String> = None;
         loop {
@@ -139,7 +139,7 @@ impl SpareMaker {
                     on_change(Some(&e));
                 }
                 let state = self.state();
-                // Meanwhile the log may have made this segment itself, and want the next one.
+                // In the meantime the log may have created this segment itself and requested the next.
                 let failed = state.wanted;
                 let waited =
                     self.shared.changed.wait_timeout_while(state, RETRY, |s| !s.closed && s.wanted == failed);
@@ -148,7 +148,7 @@ impl SpareMaker {
         }
     }
 
-    /// Asks for segment `seq` to be prepared.
+    /// Requests the preallocation of segment `seq`.
     pub(crate) fn want(&self, seq: u64) {
         let mut state = self.state();
         if state.ready.is_none() && state.wanted.is_none() {
@@ -157,7 +157,7 @@ impl SpareMaker {
         }
     }
 
-    /// Takes segment `seq`. If no thread has prepared it, it is made now. If one is just making it, this waits.
+    /// Takes segment `seq`. Waits for a preallocation in progress, or creates the segment now if there is none.
     pub(crate) fn take(&self, seq: u64) -> Result<Spare, DiskError> {
         self.want(seq);
         loop {
@@ -174,7 +174,7 @@ impl SpareMaker {
         }
     }
 
-    /// Gives back an unused spare, or hands over one found at start.
+    /// Stores a spare that was not used, or that was found at startup.
     pub(crate) fn put(&self, spare: Spare) {
         let mut state = self.state();
         state.wanted = None;
@@ -191,7 +191,7 @@ impl SpareMaker {
         self.state().free.push(free);
     }
 
-    /// Why there is no spare, if the last attempt to make one failed.
+    /// Returns the cause if there is no spare because the last preallocation failed.
     pub(crate) fn missing_because(&self) -> Option<Shortage> {
         let state = self.state();
         if state.ready.is_some() { None } else { state.last_failure.clone() }
@@ -202,7 +202,7 @@ impl SpareMaker {
         self.shared.changed.notify_all();
     }
 
-    /// The state is plain data, consistent between any two statements, so a panic elsewhere does not spoil it.
+    /// Ignores poisoning: the state is plain data that is consistent between any two statements.
     fn state(&self) -> MutexGuard<'_, State> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! The types of a log's content.
+//! Types for the contents and options of a log.
 
 use std::path::PathBuf;
 
@@ -8,12 +8,12 @@ use super::segment::SEGMENT_STEP;
 use crate::Identity;
 use crate::error::OpenError;
 
-/// One raft entry. Storage looks at term and index only.
+/// A Raft log entry. Storage interprets only the term and the index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     /// The raft term it was proposed in.
     pub term: u64,
-    /// Its place in the log, from 1.
+    /// Position in the log, starting at 1.
     pub index: u64,
     /// The kind of `data`. Storage does not interpret it.
     pub kind: u8,
@@ -21,19 +21,19 @@ pub struct Entry {
     pub data: Bytes,
 }
 
-/// Raft's hard state: promises that must survive a crash.
+/// Raft's hard state, which must survive a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct HardState {
     /// The newest term this server has seen.
     pub term: u64,
-    /// The node it voted for in that term, 0 for nobody.
+    /// The node that this server voted for in that term, or 0.
     pub vote: u64,
     /// The last index known to be committed; never beyond the last entry.
     pub commit: u64,
 }
 
-/// The log continues after a snapshot that another server sent. Entries up to `index` are in the snapshot, and all
-/// entries of the old log are void.
+/// Records that the log continues after a snapshot received from another server. The snapshot covers the entries up to
+/// `index`, and all entries of the old log are discarded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStart {
     /// The snapshot's index; the next entry is `index + 1`.
@@ -42,8 +42,8 @@ pub struct LogStart {
     pub term: u64,
 }
 
-/// Everything that one raft `Ready` must make durable, in the order of writing. If a crash leaves only a part of a
-/// batch, that part never has a hard state without the entries it refers to.
+/// The writes of one Raft `Ready`, in write order. A batch that is torn by a crash never has a hard state without the
+/// entries that it refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     /// Set when a received snapshot has been installed.
@@ -59,11 +59,11 @@ pub struct Batch {
 /// Sizes of the log's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Bytes of a new segment; zoo.cfg `preAllocSize`. A multiple of 4096 from 4 KiB to 1 GiB, 64 MiB by default.
-    /// Existing segments keep the size they were made with.
+    /// Size of a new segment in bytes (`preAllocSize` in zoo.cfg): a multiple of 4096 from 4 KiB to 1 GiB, 64 MiB by
+    /// default. Existing segments keep their size.
     pub segment_bytes: u64,
-    /// How much of the current segment is kept for deletes and sessions when no further segment can be made, in
-    /// bytes; see [`Space`]. A sixteenth of `segment_bytes` by default.
+    /// Bytes of the current segment that are reserved for deletes and session operations when no further segment can be
+    /// created; see [`Space`]. A sixteenth of `segment_bytes` by default.
     pub reserve_bytes: u64,
 }
 
@@ -89,21 +89,21 @@ impl Default for LogOptions {
     }
 }
 
-/// Whether the log has room.
+/// Free-space level of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Space {
-    /// Room for anything.
+    /// All writes are accepted.
     Ok,
-    /// No further segment can be made, and only the reserve is left of the current one. Refuse clients' writes, except
-    /// deletes, so that clients can make room. Accept new sessions that want to do that.
+    /// No further segment can be created, and only the reserve of the current segment is left. Reject client writes,
+    /// but accept deletes and new sessions so that clients can free space.
     Scarce,
-    /// Half of the reserve is left. It is for existing sessions: their reconnects and their ends.
+    /// Half of the reserve is left. It is kept for reconnecting and closing existing sessions.
     Low,
-    /// Almost nothing is left. Refuse everything.
+    /// Almost no space is left. Reject all writes.
     Full,
 }
 
-/// A write that a crash interrupted, found and removed at start. Nothing in it was acknowledged.
+/// A write that was interrupted by a crash and is removed at startup. It contains no acknowledged data.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct TornTail {
     pub file: PathBuf,
@@ -117,7 +117,7 @@ pub struct TornTail {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     pub identity: Identity,
-    /// True if the directory was empty and a new log was made.
+    /// True if the directory was empty and a new log was created.
     pub created: bool,
     /// The newest hard state; `None` if none was ever written.
     pub hard_state: Option<HardState>,
@@ -127,7 +127,7 @@ pub struct Recovered {
     pub first_index: u64,
     /// The last index in the log. Less than the first needed index minus 1 if a received snapshot is ahead of it.
     pub last_index: u64,
-    /// The term at the index before the first needed one, if the log knows it. It must be the snapshot's.
+    /// The term at the index before the first needed index, if the log records it. It must match the snapshot's term.
     pub term_before: Option<u64>,
     /// The torn write that was removed, if there was one.
     pub cut: Option<TornTail>,

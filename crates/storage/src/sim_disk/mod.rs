@@ -1,12 +1,12 @@
-//! A disk in memory that behaves as badly as disks may, from a seed.
+//! A seeded in-memory disk that simulates the worst behaviour of real disks.
 //!
-//! Un-synced data are kept apart from durable data. [`SimDisk::power_cut`] decides from a seed, for each sector and
-//! each name, which changes reached the medium. [`SimDisk::kill`] is only the death of the process: everything is still
-//! there, but no more durable than before. Errors and crashes can be planned for any operation.
+//! Unsynced data is kept separate from durable data. [`SimDisk::power_cut`] decides from a seed, for each sector and
+//! each directory entry, which changes reached the medium. [`SimDisk::kill`] simulates a process crash: no data is
+//! lost, but none becomes durable. Errors and crashes can be injected at any operation.
 //!
-//! Three things are simpler than on a real disk: directories are durable once created, as are the names in one that gets
-//! another name, and reads always return the newest bytes, as through a page cache. There is no clock and no random source
-//! here, so the same seed and the same calls give the same disk.
+//! There are three simplifications: directories are durable once created, the entries of a renamed directory are
+//! durable, and reads always return the newest bytes, as through a page cache. No clock or external randomness is used,
+//! so the same seed and the same calls give the same result.
 
 mod node;
 
@@ -19,11 +19,11 @@ use node::Node;
 
 use crate::disk::{Disk, DiskFile, DiskLock, LockError, OpenMode};
 
-/// Something that goes wrong at one operation; see [`SimDisk::fail_at`].
+/// A fault injected at one operation; see [`SimDisk::fail_at`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The device fails. A write may have been done in part. After a failed sync some of the data is durable,
-    /// and the rest never will be although it can still be read: the page cache believes it is clean.
+    /// The device fails. A write may be partial. After a failed sync some of the data is durable. The rest stays
+    /// readable but never becomes durable, because its pages are marked clean.
     Eio,
     /// The disk is full: creating and writing fail, the latter perhaps in part, even over bytes that exist (as on
     /// a copy-on-write file system). Other operations are not affected.
@@ -33,7 +33,7 @@ pub enum Fault {
     Crash,
 }
 
-/// A simulated disk. Clones are the same disk.
+/// A simulated disk. Clones share the same state.
 #[derive(Clone)]
 pub struct SimDisk {
     inner: Arc<Mutex<Inner>>,
@@ -44,12 +44,12 @@ struct Inner {
     next_node: u64,
     names: BTreeMap<PathBuf, u64>,
     durable_names: BTreeMap<PathBuf, u64>,
-    /// Changes of names since the last sync of their directory, oldest first.
+    /// Changes to directory entries since the last sync of their directory, oldest first.
     pending_names: Vec<NameChange>,
     dirs: BTreeSet<PathBuf>,
     durable_dirs: BTreeSet<PathBuf>,
     locks: BTreeMap<PathBuf, String>,
-    /// Number of the process's current life. Handles of an earlier life are dead.
+    /// Incremented at each process restart. Handles from an earlier incarnation are invalid.
     life: u64,
     crashed: bool,
     ops: u64,
@@ -67,12 +67,12 @@ struct Planned {
     from_then_on: bool,
 }
 
-/// A change of names, which happens as a whole or not at all.
+/// An atomic change to directory entries.
 #[derive(Clone, Default)]
 struct NameChange {
     dir: PathBuf,
     binds: Vec<(PathBuf, Option<u64>)>,
-    /// Directories that are there afterwards, or not.
+    /// Directories that the change creates (`true`) or removes (`false`).
     dirs: Vec<(PathBuf, bool)>,
 }
 
@@ -85,7 +85,7 @@ enum Op {
     Name,
 }
 
-/// How an operation goes.
+/// The outcome chosen for an operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Go {
     Normally,
@@ -94,7 +94,7 @@ enum Go {
 }
 
 impl SimDisk {
-    /// An empty disk. `seed` decides what partly failed operations leave.
+    /// Creates an empty disk. `seed` determines the effects of partially failed operations.
     pub fn new(seed: u64) -> SimDisk {
         let inner = Inner {
             nodes: BTreeMap::new(),
@@ -117,23 +117,24 @@ impl SimDisk {
         SimDisk { inner: Arc::new(Mutex::new(inner)) }
     }
 
-    /// Changing operations so far: creating, writing, resizing, syncing, renaming, removing, syncing a directory.
+    /// Returns the number of mutating operations so far: create, write, resize, sync, rename, remove and directory
+    /// sync.
     pub fn ops(&self) -> u64 {
         self.state().ops
     }
 
-    /// Reads so far.
+    /// Returns the number of reads so far.
     pub fn reads(&self) -> u64 {
         self.state().reads
     }
 
-    /// Makes the `n`-th changing operation from now fail (0 is the next one), and only that one.
+    /// Makes only the `n`-th mutating operation from now fail (0 is the next).
     pub fn fail_at(&self, n: u64, fault: Fault) {
         let mut state = self.state();
         state.fail = Some(Planned { at: state.ops + n, fault, from_then_on: false });
     }
 
-    /// Makes the `n`-th changing operation from now and all after it fail.
+    /// Makes the `n`-th mutating operation from now and all later ones fail.
     pub fn fail_from(&self, n: u64, fault: Fault) {
         let mut state = self.state();
         state.fail = Some(Planned { at: state.ops + n, fault, from_then_on: true });
@@ -152,7 +153,7 @@ impl SimDisk {
         state.fail_read_at = None;
     }
 
-    /// Limits the sum of all file lengths. Whatever would exceed it fails with `ENOSPC`.
+    /// Limits the sum of all file lengths. Operations that would exceed it fail with `ENOSPC`.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;
     }
@@ -172,13 +173,13 @@ impl SimDisk {
         self.state().crashed
     }
 
-    /// The process dies: handles and locks are gone, and files keep their newest bytes, synced or not.
+    /// Simulates a process crash: handles and locks become invalid, and files keep their newest bytes, synced or not.
     pub fn kill(&self) {
         self.state().next_life();
     }
 
-    /// The machine loses power. `seed` decides which un-synced changes are kept. Each sector is as after one of the
-    /// writes to it, and each change of a name has happened or not.
+    /// Simulates a power failure. `seed` decides which unsynced changes survive. Each sector reverts to its state after
+    /// one of its writes, and each change to a directory entry is either kept or lost.
     pub fn power_cut(&self, seed: u64) {
         let mut state = self.state();
         let state = &mut *state;
@@ -222,14 +223,14 @@ impl SimDisk {
         state.names.get(path).map(|id| state.nodes[id].current().to_vec())
     }
 
-    /// Changes a file durably without its writer: damage, not a crash. The file must exist.
+    /// Corrupts an existing file durably, bypassing its writer.
     pub fn damage(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
         let mut state = self.state();
         let id = *state.names.get(path).unwrap_or_else(|| panic!("{} does not exist", path.display()));
         state.nodes.get_mut(&id).expect("names lead to nodes").damage(change);
     }
 
-    /// Removes a file durably without its writer.
+    /// Removes a file durably, bypassing its writer.
     pub fn lose(&self, path: &Path) {
         let mut state = self.state();
         state.names.remove(path);
@@ -280,7 +281,7 @@ impl Inner {
         if self.crashed || life != self.life { Err(dead()) } else { Ok(()) }
     }
 
-    /// Counts a changing operation and decides how it goes.
+    /// Counts a mutating operation and chooses its outcome.
     fn begin(&mut self, op: Op) -> io::Result<Go> {
         self.alive(self.life)?;
         let now = self.ops;
@@ -297,7 +298,7 @@ impl Inner {
         Ok(Go::Failing(planned.fault))
     }
 
-    /// Decides whether an operation happens, if it happens as a whole. It may happen although it fails.
+    /// Decides whether an atomic operation takes effect. It may take effect and still fail.
     fn whole(&mut self, go: Go) -> (bool, io::Result<()>) {
         match go {
             Go::Normally => (true, Ok(())),
@@ -315,14 +316,14 @@ impl Inner {
         self.pending_names.push(change);
     }
 
-    /// Changes of names in these directories are durable now.
+    /// Makes the pending changes in the selected directories durable.
     fn sync_names(&mut self, is_synced: impl Fn(&Path) -> bool) {
         for change in self.pending_names.extract_if(.., |change| is_synced(&change.dir)) {
             change.apply(&mut self.durable_names, &mut self.durable_dirs);
         }
     }
 
-    /// What another name for a file or a directory changes.
+    /// Returns the changes that renaming a file or directory causes.
     fn renamed(&self, from: &Path, to: &Path) -> io::Result<NameChange> {
         let mut change = NameChange { dir: parent(to).to_owned(), ..NameChange::default() };
         if let Some(&id) = self.names.get(from) {
@@ -429,7 +430,7 @@ impl Disk for SimDisk {
         let go = state.begin(Op::Name)?;
         let (happens, result) = state.whole(go);
         if happens {
-            // A directory takes its names with it.
+            // The entries of a renamed directory become durable.
             state.sync_names(|dir| dir.starts_with(from));
             state.change(change);
         }
@@ -502,7 +503,8 @@ impl Disk for SimDisk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.alive(state.life)?;
-        // As a real disk does. A directory of this name may just have been renamed, and that must not take the new one's files with it.
+        // Sync the parents, as `RealDisk` does. A directory of this name may just have been renamed, and replaying that
+        // rename must not affect the new directory's files.
         let missing: Vec<&Path> = dir.ancestors().filter(|dir| !state.dirs.contains(*dir)).collect();
         state.sync_names(|synced| missing.iter().any(|dir| dir.parent() == Some(synced)));
         state.dirs.extend(dir.ancestors().map(Path::to_owned));
@@ -631,7 +633,7 @@ impl Inner {
     }
 }
 
-/// Writes up to this many bytes are not cut in the middle by the death of the process.
+/// Writes of up to this many bytes are atomic if the process crashes.
 const SHORT_WRITE: usize = 128;
 
 /// SplitMix64 (Steele, Lea, Flood 2014): small, and good enough to choose faults.
@@ -646,7 +648,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// How much of a failed write was done. A short write lies in one page, so it is done completely or not at all.
+    /// Chooses the number of bytes that a failed write completes. A short write lies within one page, so it is atomic.
     fn partial(&mut self, len: usize) -> usize {
         if len <= SHORT_WRITE { self.below(2) as usize * len } else { self.below(len as u64 + 1) as usize }
     }

@@ -1,4 +1,4 @@
-//! One file of a [`super::SimDisk`]: what is durable, what a reader sees, and the writes in between.
+//! One file of a [`super::SimDisk`]: its durable contents, its visible contents, and the pending writes between them.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub(super) struct Node {
     /// Writes since the last sync, oldest first.
     pending: Vec<Write>,
     durable_len: usize,
-    /// Only after a sync has failed. Otherwise the medium has `current` without the pending writes.
+    /// Durable contents, set only after a failed sync. Otherwise they are `current` without the pending writes.
     medium: Option<Vec<u8>>,
 }
 
@@ -21,7 +21,7 @@ pub(super) struct Node {
 struct Write {
     offset: usize,
     bytes: Vec<u8>,
-    /// What was there, as far as the file went.
+    /// The overwritten bytes, up to the previous end of the file.
     before: Vec<u8>,
 }
 
@@ -75,7 +75,7 @@ impl Node {
         medium
     }
 
-    /// Some sectors reach the medium. The others are forgotten, but readers still see them.
+    /// Simulates a failed sync: some sectors become durable, and the others stay readable but are never written.
     pub(super) fn fail_sync(&mut self, random: &mut Random) {
         let survivors = self.survivors(random);
         self.pending.clear();
@@ -95,8 +95,8 @@ impl Node {
         self.sync();
     }
 
-    /// The content of the medium if the pending writes reach it in part. The page cache writes a sector as it is at
-    /// some moment, so the sector shows all writes up to that moment and none after.
+    /// Returns the contents of the medium after a partial writeback of the pending writes. The page cache writes each
+    /// sector as of some moment, so a sector reflects a prefix of the writes to it.
     fn survivors(&self, random: &mut Random) -> Vec<u8> {
         let style = random.below(4);
         let new_len = if random.below(2) == 0 { self.durable_len } else { self.current.len() };

@@ -1,4 +1,4 @@
-//! The bytes of a snapshot file; see `docs/reference/log-and-snapshot.md`.
+//! The snapshot file format; see `docs/reference/log-and-snapshot.md`.
 //!
 //! ```text
 //! header   0  magic "OSTLRSNP"
@@ -37,27 +37,28 @@ pub(crate) const BLOCK_BYTES: usize = 1 << 20;
 pub(crate) const HEADER_FIXED: usize = 72;
 pub(crate) const BLOCK_HEADER: usize = 16;
 pub(crate) const FOOTER: usize = 64;
-/// More members than any ensemble has; a header claiming more is damage, never an allocation.
+/// Maximum size of the membership, far above any real ensemble. A header that claims more is rejected as corrupt before
+/// any allocation.
 pub(crate) const MAX_CONF_STATE: usize = 1 << 20;
 const MAGIC: &[u8; 8] = b"OSTLRSNP";
 const VERSION: u32 = 1;
 const BLOCK_MAGIC: &[u8; 4] = b"OBLK";
 const FOOTER_MAGIC: &[u8; 8] = b"OSTLREND";
 
-/// The origin of a snapshot's state. It decides what it means when the log ends before the snapshot.
+/// The origin of a snapshot's state. It determines whether a log that ends before the snapshot indicates data loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Origin {
-    /// Made from entries of this disk's own log, which therefore reaches at least to the snapshot.
+    /// Created from this server's own log, which must therefore reach at least the snapshot's index.
     Local,
-    /// Made from a snapshot that another server sent; the log may still end before it or disagree with it.
+    /// Received from another server. The log may still end before it or conflict with it.
     Received,
 }
 
-/// The state that a snapshot contains, and where it comes from.
+/// Metadata in a snapshot's header: the log position of the state, and its origin.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct SnapshotMeta {
-    /// The disk it is written on.
+    /// Identity of the disk that holds the file.
     pub identity: Identity,
     /// The last log entry it contains.
     pub index: u64,
@@ -65,14 +66,14 @@ pub struct SnapshotMeta {
     pub term: u64,
     /// The last zxid it contains.
     pub zxid: i64,
-    /// Raft's membership at `index`, in the owner's encoding; at most 1 MiB.
+    /// Raft's membership at `index`, in the caller's encoding; at most 1 MiB.
     pub conf_state: Vec<u8>,
-    /// When it was begun, in milliseconds since 1970.
+    /// Start time of the snapshot, in milliseconds since 1970.
     pub created_ms: u64,
     pub origin: Origin,
 }
 
-/// The end of a snapshot.
+/// The footer of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Footer {
     pub(crate) records: u64,
@@ -82,7 +83,7 @@ pub(crate) struct Footer {
     pub(crate) file_hash: u64,
 }
 
-/// The start of a block.
+/// The header of a compressed block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BlockHeader {
     pub(crate) raw_len: usize,
@@ -90,7 +91,7 @@ pub(crate) struct BlockHeader {
     crc: u32,
 }
 
-/// Why bytes are not valid.
+/// An error from decoding part of a snapshot file.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Bad {
     Damaged(&'static str),
@@ -136,7 +137,7 @@ pub(crate) fn header_len(fixed: &[u8; HEADER_FIXED]) -> Result<usize, Bad> {
     Ok(len)
 }
 
-/// Decodes a header of the length that [`header_len`] gave.
+/// Decodes a header of the length returned by [`header_len`].
 pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotMeta, Bad> {
     let (content, crc) = bytes.split_at(bytes.len() - 4);
     if crc != crc32c::crc32c(content).to_le_bytes() {

@@ -1,4 +1,4 @@
-//! Receives snapshot files from other servers, and gives them files.
+//! Transfer of snapshot files to and from other servers.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -19,14 +19,14 @@ pub struct SnapshotTicket {
     pub index: u64,
     /// That entry's term.
     pub term: u64,
-    /// Bytes of the file.
+    /// File size in bytes.
     pub file_bytes: u64,
     /// The state's digest.
     pub digest: u128,
 }
 
 impl SnapshotInfo {
-    /// The ticket with which another server can ask for this file.
+    /// Returns the ticket with which another server can request this file.
     pub fn ticket(&self) -> SnapshotTicket {
         SnapshotTicket {
             index: self.meta.index,
@@ -37,7 +37,7 @@ impl SnapshotInfo {
     }
 }
 
-/// The bytes of a finished snapshot file, for another server. They can be read even if the file is purged meanwhile.
+/// A finished snapshot file, opened for sending to another server. It stays readable even if it is purged.
 pub struct SnapshotFile {
     pub(super) file: Box<dyn DiskFile>,
     pub(super) info: SnapshotInfo,
@@ -51,14 +51,14 @@ impl SnapshotFile {
     /// Reads at `offset` until `buf` is full or the file ends; returns how many bytes were read.
     ///
     /// # Errors
-    /// The disk cannot be read.
+    /// Fails on an I/O error.
     pub fn read_at(&self, buf: &mut [u8], offset: u64) -> Result<usize, DiskError> {
         read_full(&*self.file, buf, offset).on("read", &self.info.path)
     }
 }
 
-/// A snapshot file that is being received. If it is dropped without [`IncomingSnapshot::adopt`], or after an error,
-/// nothing is left behind.
+/// A snapshot file that is being received. The file is removed after an error, or if this value is dropped without
+/// [`IncomingSnapshot::adopt`].
 pub struct IncomingSnapshot {
     disk: Arc<dyn Disk>,
     file: Box<dyn DiskFile>,
@@ -84,7 +84,7 @@ impl IncomingSnapshot {
     /// Appends the next bytes of the file. They are checked by [`IncomingSnapshot::adopt`].
     ///
     /// # Errors
-    /// A full or failing disk. Only the received snapshot is lost.
+    /// Fails if the disk is full or faulty. Only the received snapshot is lost.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
         self.file.write_all_at(bytes, self.written).on("write", &self.temporary)?;
         self.written += bytes.len() as u64;
@@ -100,12 +100,12 @@ impl IncomingSnapshot {
         self.written
     }
 
-    /// Reads the whole file and makes it a durable snapshot of this disk, with the origin [`Origin::Received`]. It must
-    /// be the snapshot that `ticket` names, belong to this cluster and be good from the first byte to the last. It
-    /// replaces a snapshot with the same index.
+    /// Verifies the whole file and makes it a durable snapshot of this disk, with the origin [`Origin::Received`]. The
+    /// file must match `ticket` and belong to this cluster. It replaces any snapshot with the same index.
     ///
     /// # Errors
-    /// A full or failing disk, damage, or another snapshot than expected. The file is then removed.
+    /// Fails if the disk is full or faulty, or if the file is corrupt or not the expected snapshot. The file is then
+    /// removed.
     pub fn adopt(
         mut self,
         identity: Identity,

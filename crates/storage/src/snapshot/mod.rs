@@ -18,13 +18,13 @@ use crate::Obstacle;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{Damage, DiskError, IoContext};
 
-/// Why a snapshot cannot be used or written.
+/// An error from reading or writing a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// A file operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// The file has other bytes than were written.
+    /// The file is corrupt.
     #[error(transparent)]
     Damage(#[from] Damage),
     /// The file was written by a later release.
@@ -33,7 +33,7 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    /// The obstacle, if reading or writing the file has failed.
+    /// Returns the class of the failure, if it is an I/O error.
     pub fn obstacle(&self) -> Option<Obstacle> {
         match self {
             SnapshotError::Disk(error) => Some(error.obstacle()),
@@ -41,7 +41,7 @@ impl SnapshotError {
         }
     }
 
-    /// Whether free space would help.
+    /// Whether freeing disk space would resolve the error.
     pub fn is_full(&self) -> bool {
         self.obstacle().is_some_and(Obstacle::is_space)
     }
@@ -57,9 +57,9 @@ pub struct SnapshotInfo {
     /// Digest of the state, as computed by the writer.
     #[serde(serialize_with = "hexadecimal")]
     pub digest: u128,
-    /// Bytes of the records before compression.
+    /// Size of the records before compression, in bytes.
     pub raw_bytes: u64,
-    /// Bytes of the file.
+    /// File size in bytes.
     pub file_bytes: u64,
 }
 
@@ -67,12 +67,12 @@ fn hexadecimal<S: serde::Serializer>(digest: &u128, serializer: S) -> Result<S::
     serializer.collect_str(&format_args!("{digest:032x}"))
 }
 
-/// The newest snapshot that can be used, and newer ones that cannot.
+/// The newest usable snapshot, and the errors of any newer snapshots.
 #[derive(Debug)]
 pub struct Newest {
-    /// The newest snapshot that was read completely and found good; `None` if there is none.
+    /// The newest snapshot that passed full verification, if any.
     pub usable: Option<SnapshotInfo>,
-    /// Newer files, newest first, with the problem of each.
+    /// The error for each newer file, newest first.
     pub unusable: Vec<SnapshotError>,
 }
 
@@ -81,8 +81,8 @@ pub struct Newest {
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// Number of files that were begun for received snapshots. It makes their names unique, so that an abandoned file
-    /// is not in the way of the next one.
+    /// Counter that makes the temporary names of received snapshots unique, so that an abandoned file does not block
+    /// the next.
     received: Arc<AtomicU64>,
 }
 
@@ -94,7 +94,7 @@ impl SnapshotStore {
     /// durable.
     ///
     /// # Errors
-    /// The directory cannot be read or written.
+    /// Fails if the directory cannot be read or written.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<SnapshotStore, DiskError> {
         for name in disk.list(dir).on("list", dir)? {
             if name.ends_with(TMP) {
@@ -106,10 +106,10 @@ impl SnapshotStore {
         Ok(SnapshotStore { disk, dir: dir.to_owned(), received: Arc::default() })
     }
 
-    /// Begins a snapshot. It replaces one with the same index when it is finished.
+    /// Starts writing a snapshot. When finished, it replaces any snapshot with the same index.
     ///
     /// # Errors
-    /// The file cannot be made or written; a snapshot at this index is being written already.
+    /// Fails if the file cannot be created or written, or a snapshot at this index is already being written.
     ///
     /// # Panics
     /// If `conf_state` is longer than 1 MiB.
@@ -120,10 +120,10 @@ impl SnapshotStore {
         SnapshotWriter::begin(Arc::clone(&self.disk), self.dir.clone(), temporary, target, meta)
     }
 
-    /// Begins to receive the file of a snapshot at `index` from another server.
+    /// Starts receiving the snapshot at `index` from another server.
     ///
     /// # Errors
-    /// The file cannot be made.
+    /// Fails if the file cannot be created.
     pub fn receive(&self, index: u64) -> Result<IncomingSnapshot, DiskError> {
         let number = self.received.fetch_add(1, Ordering::Relaxed);
         let temporary = self.dir.join(format!("{index:016x}.received-{number}{TMP}"));
@@ -134,7 +134,7 @@ impl SnapshotStore {
     /// Opens the file of the snapshot that `ticket` names, to send it unchanged; `None` if there is no such snapshot.
     ///
     /// # Errors
-    /// It cannot be read, or header or footer are damaged.
+    /// Fails if the file is unreadable, or its header or footer is corrupt.
     pub fn open_file(&self, ticket: &SnapshotTicket) -> Result<Option<SnapshotFile>, SnapshotError> {
         let file = self.open_file_at(ticket.index)?;
         Ok(file.filter(|file| file.info().ticket() == *ticket))
@@ -143,7 +143,7 @@ impl SnapshotStore {
     /// Opens the file of the snapshot at `index`, to send it unchanged; `None` if there is none.
     ///
     /// # Errors
-    /// It cannot be read, or header or footer are damaged.
+    /// Fails if the file is unreadable, or its header or footer is corrupt.
     pub fn open_file_at(&self, index: u64) -> Result<Option<SnapshotFile>, SnapshotError> {
         let path = self.dir.join(format!("{index:016x}{EXTENSION}"));
         let reader = match SnapshotReader::open(&*self.disk, &path) {
@@ -159,16 +159,16 @@ impl SnapshotStore {
     /// The snapshot files, newest first. Only their headers and footers are read.
     ///
     /// # Errors
-    /// The directory cannot be listed. The error of a single file is in its place in the list.
+    /// Fails if the directory cannot be listed. Errors of individual files are returned in the list.
     pub fn list(&self) -> Result<Vec<Result<SnapshotInfo, SnapshotError>>, DiskError> {
         let paths = files(&*self.disk, &self.dir)?;
         Ok(paths.iter().map(|path| SnapshotReader::open(&*self.disk, path).map(|r| r.info())).collect())
     }
 
-    /// Finds the newest snapshot that is good from the first byte to the last.
+    /// Finds the newest snapshot that passes full verification.
     ///
     /// # Errors
-    /// The directory cannot be listed.
+    /// Fails if the directory cannot be listed.
     pub fn newest(&self) -> Result<Newest, DiskError> {
         let mut unusable = Vec::new();
         for path in files(&*self.disk, &self.dir)? {
@@ -183,16 +183,16 @@ impl SnapshotStore {
     /// Opens one of the snapshots for reading.
     ///
     /// # Errors
-    /// It is gone or damaged.
+    /// Fails if the file is missing or corrupt.
     pub fn read(&self, info: &SnapshotInfo) -> Result<SnapshotReader, SnapshotError> {
         SnapshotReader::open(&*self.disk, &info.path)
     }
 
-    /// Opens the newest good snapshot; `None` if there is none. Damaged newer ones are skipped. That is right only if
-    /// the log reaches back to the returned one, so a server uses [`crate::DataDir::recover`], which checks that.
+    /// Opens the newest valid snapshot, if any, skipping corrupt newer files. Skipping is safe only if the log reaches
+    /// back to the returned snapshot, so a server uses [`crate::DataDir::recover`], which checks this.
     ///
     /// # Errors
-    /// The directory or the file cannot be read.
+    /// Fails if the directory or the file cannot be read.
     pub fn open_newest_valid(&self) -> Result<Option<SnapshotReader>, SnapshotError> {
         match self.newest()?.usable {
             Some(info) => self.read(&info).map(Some),
@@ -200,12 +200,12 @@ impl SnapshotStore {
         }
     }
 
-    /// The index up to which the log may be purged. Each of the newest `keep` (at least two) snapshots then remains
-    /// good for a start, if the newer ones turn out to be damaged. `None` if the whole log must stay, because there are
-    /// fewer than two snapshots.
+    /// Returns the index up to which the log may be purged, such that each of the newest `keep` (at least two)
+    /// snapshots remains usable for recovery if the newer ones are corrupt. Returns `None` if there are fewer than two
+    /// snapshots, in which case the whole log must be kept.
     ///
     /// # Errors
-    /// The directory cannot be read.
+    /// Fails if the directory cannot be read.
     pub fn log_may_go_up_to(&self, keep: usize) -> Result<Option<u64>, DiskError> {
         let paths = files(&*self.disk, &self.dir)?;
         let readable = paths.iter().filter_map(|path| SnapshotReader::open(&*self.disk, path).ok());
@@ -213,22 +213,22 @@ impl SnapshotStore {
         Ok(indexes.last().copied().filter(|_| indexes.len() >= 2))
     }
 
-    /// Removes all but the newest `keep` (at least one) snapshots, and damaged files older than those; returns the
-    /// index of the oldest one kept. For the log see [`log_may_go_up_to`](Self::log_may_go_up_to).
+    /// Removes all but the newest `keep` (at least one) snapshots, and any corrupt files older than those. Returns the
+    /// index of the oldest snapshot kept. For the log, see [`log_may_go_up_to`](Self::log_may_go_up_to).
     ///
     /// # Errors
-    /// The directory cannot be read or written.
+    /// Fails if the directory cannot be read or written.
     pub fn purge(&self, keep: usize) -> Result<Option<u64>, DiskError> {
         let (kept, older) = self.split(keep)?;
         self.remove(&older)?;
         Ok(kept.last().copied())
     }
 
-    /// Removes the oldest snapshots, one after the other, until the disk has `bytes` free; never one of the newest
-    /// `keep` (at least one). Returns what it removed, oldest first.
+    /// Removes the oldest snapshots until the disk has `bytes` free, but keeps the newest `keep` (at least one).
+    /// Returns the removed files, oldest first.
     ///
     /// # Errors
-    /// The directory cannot be read or written.
+    /// Fails if the directory cannot be read or written.
     pub fn make_room(&self, bytes: u64, keep: usize) -> Result<Vec<PathBuf>, DiskError> {
         let mut removed = Vec::new();
         if self.free_bytes()? >= bytes {
@@ -248,7 +248,7 @@ impl SnapshotStore {
     /// Free bytes on the disk.
     ///
     /// # Errors
-    /// The system does not report it.
+    /// Fails if the file system does not report free space.
     pub fn free_bytes(&self) -> Result<u64, DiskError> {
         self.disk.free_bytes(&self.dir).on("examine", &self.dir)
     }
@@ -256,7 +256,7 @@ impl SnapshotStore {
     /// Total size of the finished snapshots, and of those that are being written or received.
     ///
     /// # Errors
-    /// The directory cannot be listed.
+    /// Fails if the directory cannot be listed.
     pub fn used_bytes(&self) -> Result<[u64; 2], DiskError> {
         let names = self.disk.list(&self.dir).on("list", &self.dir)?;
         // A file may be removed or renamed meanwhile.

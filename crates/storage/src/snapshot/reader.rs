@@ -11,8 +11,9 @@ use super::{SnapshotError, SnapshotInfo};
 use crate::disk::{Disk, DiskFile, OpenMode, read_full};
 use crate::error::{Damage, IoContext};
 
-/// Streams a snapshot's records in bounded memory (two blocks). [`Read`] fails with [`io::ErrorKind::InvalidData`], and
-/// a [`SnapshotError`] inside, where the file is damaged. It reports the end only when the whole file has been checked.
+/// Streams a snapshot's records in bounded memory (two blocks). If the file is corrupt, [`Read`] fails with
+/// [`io::ErrorKind::InvalidData`], wrapping a [`SnapshotError`]. End of file is reported only after the whole file has
+/// been verified.
 pub struct SnapshotReader {
     file: Box<dyn DiskFile>,
     path: PathBuf,
@@ -21,13 +22,13 @@ pub struct SnapshotReader {
     file_len: u64,
     offset: u64,
     hash: Xxh3,
-    /// The hash of the same blocks behind another header.
+    /// Hash of the same blocks with a replacement header.
     other_hash: Option<Xxh3>,
     blocks: u64,
     raw_bytes: u64,
     stored: Vec<u8>,
     decompressor: Decompressor<'static>,
-    /// The block being read, and how much of it was.
+    /// The current block, and the number of its bytes already consumed.
     block: Vec<u8>,
     consumed: usize,
     ended: bool,
@@ -37,7 +38,7 @@ impl SnapshotReader {
     /// Opens a file and reads its header and footer.
     ///
     /// # Errors
-    /// The file cannot be read, or is not a snapshot of a version known here.
+    /// Fails if the file is unreadable or is not a snapshot of a supported version.
     pub fn open(disk: &dyn Disk, path: &Path) -> Result<SnapshotReader, SnapshotError> {
         let file = disk.open(path, OpenMode::Read).on("open", path)?;
         let file_len = file.len().on("examine", path)?;
@@ -94,7 +95,7 @@ impl SnapshotReader {
     /// The next part of the stream; empty at its end.
     ///
     /// # Errors
-    /// The disk cannot be read, or a byte is not what was written.
+    /// Fails on an I/O error or on corruption.
     pub fn next_block(&mut self) -> Result<&[u8], SnapshotError> {
         if self.consumed < self.block.len() {
             let from = std::mem::replace(&mut self.consumed, self.block.len());
@@ -123,7 +124,7 @@ impl SnapshotReader {
         Ok(self.info())
     }
 
-    /// The open file, to read it unchanged.
+    /// Returns the open file, for raw reads.
     pub(super) fn into_file(self) -> Box<dyn DiskFile> {
         self.file
     }
@@ -135,8 +136,8 @@ impl SnapshotReader {
         self.other_hash = Some(hash);
     }
 
-    /// The footer that the file would have behind the header given to [`SnapshotReader::hash_with_header`]. The whole
-    /// file must have been read.
+    /// Returns the footer that matches the header given to [`SnapshotReader::hash_with_header`]. The whole file must
+    /// have been read.
     pub(super) fn footer_with_header(self) -> Footer {
         assert!(self.ended, "the hash covers the whole file");
         let mut hash = self.other_hash.expect("it was asked for before");

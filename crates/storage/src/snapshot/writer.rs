@@ -1,4 +1,4 @@
-//! Writes a snapshot: compressed blocks in a temporary file, which gets its name only when it is complete.
+//! Writes a snapshot as compressed blocks to a temporary file, which is renamed once it is complete.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::error::{Damage, DiskError, IoContext};
 
 /// zstd's fastest ordinary level, because a snapshot is written often and read once.
 const ZSTD_LEVEL: i32 = 1;
-/// The file is synced after this many bytes. Otherwise the last sync would hand the disk gigabytes at once, and the
-/// log's next sync would have to wait.
+/// The file is synced after this many bytes. Otherwise the final sync would flush gigabytes at once and delay the next
+/// log sync.
 pub(super) const SYNC_EVERY: u64 = 8 << 20;
 
-/// A snapshot that is being written. If it is dropped without [`SnapshotWriter::finish`], or after an error, nothing is
-/// left behind.
+/// A snapshot that is being written. The file is removed after an error, or if this value is dropped without
+/// [`SnapshotWriter::finish`].
 pub struct SnapshotWriter {
     disk: Arc<dyn Disk>,
     file: Box<dyn DiskFile>,
@@ -69,7 +69,7 @@ impl SnapshotWriter {
     /// Appends to the stream. Record boundaries are up to the caller.
     ///
     /// # Errors
-    /// A full or failing disk. Only the snapshot is lost.
+    /// Fails if the disk is full or faulty. Only the snapshot is lost.
     pub fn push(&mut self, mut bytes: &[u8]) -> Result<(), DiskError> {
         while !bytes.is_empty() {
             let (now, later) = bytes.split_at(bytes.len().min(BLOCK_BYTES - self.raw.len()));
@@ -87,11 +87,11 @@ impl SnapshotWriter {
         self.written
     }
 
-    /// Completes the file with the caller's record count and digest, and makes it durable. Then the whole file is read
-    /// again to check it, and only after that it gets its name.
+    /// Completes the file with the caller's record count and digest, and syncs it. The file is then read back and
+    /// verified before it gets its final name.
     ///
     /// # Errors
-    /// A full or failing disk, or a file that does not read back as it was written.
+    /// Fails if the disk is full or faulty, or if verification fails.
     pub fn finish(mut self, records: u64, digest: u128) -> Result<SnapshotInfo, SnapshotError> {
         self.flush_block()?;
         let mut footer =

@@ -43,7 +43,7 @@ fn entries_and_hard_state_survive_reopening_across_segments() {
     assert_eq!((recovered.hard_state, recovered.cut, recovered.created), (Some(state(500)), None, false));
     assert_eq!((log.last_index(), log.last_term()), (500, 1));
 
-    // A snapshot at 300 lets the segments before it go.
+    // A snapshot at 300 allows the earlier segments to be purged.
     let before = log.segments();
     assert!(log.purge(300).unwrap() >= 3);
     assert!(log.segments() < before && log.first_index() > 200);

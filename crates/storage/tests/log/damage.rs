@@ -1,4 +1,4 @@
-//! Damage to the log's files, as opposed to crashes, is found or harmless.
+//! Corruption of the log's files, as opposed to a crash, is either detected or harmless.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ fn batch(entries: std::ops::RangeInclusive<u64>, data: &[u8]) -> Batch {
     }
 }
 
-/// A synced log of three segments: two full ones, and one that was begun.
+/// Returns a synced log with two full segments and one partial segment.
 fn three_segments() -> Driver {
     let mut driver = Driver::new(1, TINY);
     assert_eq!(driver.open(), Step::Done);
@@ -45,7 +45,7 @@ fn refused(driver: &Driver) -> String {
     }
 }
 
-/// Changes a segment's header, and gives it the checksum that fits.
+/// Changes a segment's header and recomputes its checksum.
 fn forge_header(driver: &Driver, number: u64, change: impl FnOnce(&mut [u8])) {
     driver.disk.damage(&segment(number), |bytes| {
         change(bytes);
@@ -54,7 +54,7 @@ fn forge_header(driver: &Driver, number: u64, change: impl FnOnce(&mut [u8])) {
     });
 }
 
-/// Gives the header of a record the checksum that fits.
+/// Recomputes the checksum of a record's header.
 fn seal_record(header: &mut [u8]) {
     let crc =
         crc32c::crc32c(&[&ME.cluster_id.to_le_bytes(), &ME.node_id.to_le_bytes(), &header[..28]].concat());

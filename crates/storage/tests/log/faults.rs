@@ -1,7 +1,7 @@
 //! The log when power is cut, the process dies, the disk fills up or fails, at every single operation.
 //!
-//! Every test checks the same rule (in [`support::Model::settle`]): the log comes back with every record that was
-//! acknowledged as durable, and at most a prefix of the later ones.
+//! Every test checks the same rule (in [`support::Model::settle`]): the log recovers every record that was acknowledged
+//! as durable, and at most a prefix of the later records.
 
 use crate::support::{Driver, Step};
 use ostler_storage::{Batch, Entry, Fault, LogOptions, OpenError, Space};
@@ -64,12 +64,11 @@ fn a_power_cut_at_every_operation_loses_nothing_acknowledged() {
 
 #[test]
 fn a_kill_at_every_operation_followed_by_a_power_cut_loses_nothing_acknowledged() {
-    // Long enough to use files whose names only the dead process knew to be un-synced.
+    // Long enough to use files whose directory entries the killed process had not synced.
     crash_everywhere(1000..1060, 12, |driver, seed| {
         driver.disk.kill();
         assert_eq!(driver.open(), Step::Done);
-        // Everything that recovery reported counts as durable, because the server may have answered for a vote or an
-        // entry already.
+        // All recovered data counts as durable, because the server may already have acknowledged a vote or an entry.
         driver.disk.power_cut(seed);
         assert_eq!(driver.open(), Step::Done);
     });

@@ -1,4 +1,4 @@
-//! What a log knows after a restart, and how it goes on.
+//! The state of a log after a restart, and appends that follow it.
 
 use std::path::Path;
 

@@ -89,7 +89,7 @@ pub(crate) struct Model {
     pub(crate) now: Content,
     /// Contents that a crash may leave, oldest first. The first is the last one known to be durable.
     possible: Vec<Content>,
-    /// Contents that a crash may bring back from appends that found no room, until the next append succeeds.
+    /// Contents that a crash may restore from appends that failed on a full disk, until the next append succeeds.
     stale: Vec<Content>,
     /// The index after the newest snapshot.
     pub(crate) needed: u64,
@@ -237,7 +237,7 @@ impl Driver {
     /// One random step of work. `Dead` after a failure that a process must not survive.
     pub(crate) fn step(&mut self) -> Step {
         if self.model.now.last + 1 < self.model.needed {
-            // An installation found no room.
+            // An installation failed on a full disk.
             return self.install();
         }
         match self.random.below(12) {
@@ -303,7 +303,7 @@ impl Driver {
 
     fn snapshot_and_purge(&mut self) -> Step {
         let commit = self.model.now.hard_state.map_or(0, |s| s.commit);
-        // A snapshot is of entries that are durable here.
+        // A snapshot covers only locally durable entries.
         if self.log().sync().is_err() {
             return Step::Dead;
         }

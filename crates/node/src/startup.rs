@@ -497,7 +497,7 @@ mod tests {
         server.flip_bit(&disk);
         let first = server.unborn();
         assert!(
-            matches!(&first.past, Past::Lost(why) if why.contains("is damaged at offset")),
+            matches!(&first.past, Past::Lost(why) if why.contains("is corrupt at offset")),
             "{:?}",
             first.past
         );

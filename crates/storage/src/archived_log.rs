@@ -44,7 +44,7 @@ pub struct ArchivedLog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ArchivedLogError {
     /// The file is corrupt.
-    #[error("it is damaged: {0}")]
+    #[error("it is corrupt: {0}")]
     Damaged(&'static str),
     /// The file was written by a later release.
     #[error("it was written by a newer Ostler (archive version {0})")]
@@ -59,7 +59,7 @@ impl ArchivedLog {
     pub fn encode(&self) -> Vec<u8> {
         let first = self.entries.first().expect("a file has entries");
         let raw_len: usize = self.entries.iter().map(|entry| ENTRY_HEADER + entry.data.len()).sum();
-        assert!(raw_len as u64 <= MAX_RAW, "the caller collects less than this");
+        assert!(raw_len as u64 <= MAX_RAW, "the caller limits the size of a file");
         let mut raw = Vec::with_capacity(raw_len);
         for entry in &self.entries {
             raw.extend_from_slice(&(entry.data.len() as u32).to_le_bytes());
@@ -68,7 +68,7 @@ impl ArchivedLog {
             raw.push(entry.kind);
             raw.extend_from_slice(&entry.data);
         }
-        let stored = zstd::bulk::compress(&raw, ZSTD_LEVEL).expect("memory is the only thing that it needs");
+        let stored = zstd::bulk::compress(&raw, ZSTD_LEVEL).expect("in-memory compression does not fail");
         let mut file = Vec::with_capacity(HEADER + stored.len() + HASH);
         file.extend_from_slice(MAGIC);
         file.extend_from_slice(&VERSION.to_le_bytes());
@@ -88,7 +88,7 @@ impl ArchivedLog {
     pub fn decode(file: &[u8]) -> Result<ArchivedLog, ArchivedLogError> {
         use ArchivedLogError::{Damaged, Newer};
         if file.len() < HEADER + HASH || &file[..8] != MAGIC {
-            return Err(Damaged("it is not an archive of a log, or only its beginning"));
+            return Err(Damaged("it is not a log archive, or is truncated"));
         }
         let (content, hash) = file.split_at(file.len() - HASH);
         let version = u32_at(file, 8);
@@ -100,14 +100,14 @@ impl ArchivedLog {
         }
         let raw_len = u64_at(file, 40);
         if raw_len > MAX_RAW {
-            return Err(Damaged("it claims more bytes than any file has"));
+            return Err(Damaged("its declared size exceeds the maximum"));
         }
         let raw = zstd::bulk::decompress(&content[HEADER..], raw_len as usize);
         let raw = raw.ok().filter(|raw| raw.len() as u64 == raw_len);
         let entries = raw.and_then(|raw| read_entries(raw.into(), u64_at(file, 32)));
         let entries = entries.filter(|entries| entries.len() == u32_at(file, 12) as usize);
         let identity = Identity { cluster_id: u64_at(file, 16), node_id: u64_at(file, 24) };
-        let entries = entries.ok_or(Damaged("its entries make no sense"))?;
+        let entries = entries.ok_or(Damaged("its entries are invalid"))?;
         Ok(ArchivedLog { identity, entries })
     }
 }
@@ -175,7 +175,7 @@ mod tests {
             let mut log = archived(10, &[5, 5]);
             (log.entries[1].index, log.entries[1].term) = (index, term);
             let found = ArchivedLog::decode(&log.encode());
-            assert_eq!(found, Err(ArchivedLogError::Damaged("its entries make no sense")));
+            assert_eq!(found, Err(ArchivedLogError::Damaged("its entries are invalid")));
         }
     }
 
@@ -207,10 +207,7 @@ mod tests {
             let stored = zstd::bulk::compress(&raw[..len], ZSTD_LEVEL).unwrap();
             let mut file = [&whole[..40], &(len as u64).to_le_bytes(), &stored].concat();
             file.extend_from_slice(&xxh3_64(&file).to_le_bytes());
-            assert_eq!(
-                ArchivedLog::decode(&file),
-                Err(ArchivedLogError::Damaged("its entries make no sense"))
-            );
+            assert_eq!(ArchivedLog::decode(&file), Err(ArchivedLogError::Damaged("its entries are invalid")));
         }
     }
 
@@ -219,7 +216,7 @@ mod tests {
         let file = archived(1, &[1]).encode();
         for len in 0..file.len() {
             let message = ArchivedLog::decode(&file[..len]).unwrap_err().to_string();
-            assert_eq!(message.contains("only its beginning"), len < 56, "{len} bytes: {message}");
+            assert_eq!(message.contains("truncated"), len < 56, "{len} bytes: {message}");
         }
     }
 
@@ -227,7 +224,7 @@ mod tests {
     fn a_file_that_claims_more_than_128_mib_is_not_unpacked() {
         let most: u64 = 128 << 20;
         for (claim, found) in
-            [(most, "its entries make no sense"), (most + 1, "it claims more bytes than any file has")]
+            [(most, "its entries are invalid"), (most + 1, "its declared size exceeds the maximum")]
         {
             let mut file = archived(1, &[1]).encode();
             file.truncate(file.len() - HASH);

@@ -105,7 +105,7 @@ impl Report {
         match in_use_by(disk, &self.snapshot_dir, &self.log_dir) {
             Ok(None) => {}
             Ok(Some(holder)) => self.warnings.push(format!(
-                "a server ({holder}) is running on this; it may have changed while it was being read"
+                "a server ({holder}) is running on this data, which may have changed during the check"
             )),
             Err(e) => self.warnings.push(e.to_string()),
         }
@@ -122,9 +122,9 @@ impl Report {
             Ok(Some(None)) => {
                 let has_log = has_segments(disk, &self.log_dir).unwrap_or(false);
                 let has_snapshot = self.snapshots.iter().any(|snapshot| snapshot.info.is_some());
-                let text = format!("{} cannot be understood", path.display());
+                let text = format!("{} is corrupt", path.display());
                 if has_log && (has_snapshot || self.snapshot_dir == self.log_dir) {
-                    self.warnings.push(format!("{text}; the next start writes it again"));
+                    self.warnings.push(format!("{text}; the next start rewrites it"));
                 } else {
                     self.problems.push(text);
                 }
@@ -165,7 +165,7 @@ impl Report {
                 .snapshots
                 .get(newest_good)
                 .map_or("the log alone".to_owned(), |s| s.file.display().to_string());
-            self.warnings.push(format!("the newest snapshot is not usable; a start needs {from}"));
+            self.warnings.push(format!("the newest snapshot is not usable; recovery will use {from}"));
         }
     }
 
@@ -175,8 +175,8 @@ impl Report {
         self.identity = Some(scan.identity);
         if let Some(cut) = &scan.cut {
             self.warnings.push(format!(
-                "the last write to {} was interrupted at offset {}; the next start removes it, nothing acknowledged \
-                 is in it",
+                "the last write to {} was interrupted at offset {}; it contains no acknowledged data, and \
+                 the next start removes it",
                 cut.file.display(),
                 cut.offset
             ));
@@ -214,11 +214,11 @@ impl Report {
         let problem = match has_segments(disk, &self.log_dir) {
             Ok(true) => match scan(disk, &self.log_dir, expected, needed) {
                 Ok(Some(scan)) => return Some(scan),
-                Ok(None) => format!("the log in {} is gone", self.log_dir.display()),
+                Ok(None) => format!("the log in {} is missing", self.log_dir.display()),
                 Err(e) => e.to_string(),
             },
             Ok(false) if expected.is_none() && self.snapshots.is_empty() => {
-                format!("there is no data of Ostler in {}", self.log_dir.display())
+                format!("no Ostler data found in {}", self.log_dir.display())
             }
             Ok(false) => OpenError::NoLog { dir: self.log_dir.clone() }.to_string(),
             Err(e) => format!("cannot list {}: {e}", self.log_dir.display()),
@@ -246,7 +246,7 @@ impl Report {
         let text = format!("the log {what} {} (index {})", snapshot.path.display(), snapshot.meta.index);
         match snapshot.meta.origin {
             Origin::Local => {
-                self.problems.push(format!("{text}, which was made from it: entries are lost"));
+                self.problems.push(format!("{text}, which was created from it: entries are lost"));
             }
             Origin::Received => self.warnings.push(format!(
                 "{text}, which another server sent; the next start completes its installation"
@@ -290,7 +290,7 @@ impl fmt::Display for Report {
                     info.file_bytes,
                     info.digest
                 )?,
-                None => writeln!(f, "  {name}  damaged")?,
+                None => writeln!(f, "  {name}  corrupt")?,
             }
         }
         for warning in &self.warnings {
@@ -299,7 +299,7 @@ impl fmt::Display for Report {
         for problem in &self.problems {
             writeln!(f, "problem: {problem}")?;
         }
-        let verdict = if self.is_good() { "good: a server can start on this" } else { "NOT GOOD" };
+        let verdict = if self.is_good() { "good: a server can start on this data" } else { "NOT GOOD" };
         writeln!(f, "{verdict}")
     }
 }

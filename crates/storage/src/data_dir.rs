@@ -44,8 +44,8 @@ pub enum DataDirError {
     },
     /// The directories contain Apache ZooKeeper data and no Ostler data.
     #[error(
-        "{} is data of Apache ZooKeeper, and starting empty beside it would look like losing it. Remedy: make a data \
-         directory of it with `ostler import-zookeeper`, or point dataDir and dataLogDir to fresh directories",
+        "{} is Apache ZooKeeper data; refusing to start with an empty tree next to it. Remedy: convert it \
+         with `ostler import-zookeeper`, or point dataDir and dataLogDir to empty directories",
         file.display()
     )]
     ZooKeeperData {
@@ -61,7 +61,7 @@ pub enum RecoverError {
     #[error(transparent)]
     Log(#[from] OpenError),
     /// Snapshots are corrupt, and the log does not reach back to an older snapshot.
-    #[error("no usable snapshot fits the log. {}. {log}", list(unusable))]
+    #[error("no usable snapshot matches the log. {}. {log}", list(unusable))]
     NoUsableSnapshot {
         /// The error for each corrupt snapshot.
         unusable: Vec<SnapshotError>,
@@ -69,8 +69,8 @@ pub enum RecoverError {
     },
     /// The snapshot was created from this server's own log, but the log no longer has those entries.
     #[error(
-        "{} was made here at index {index} of term {term}, but the log in {} {what}: a part of the log has been \
-         lost. {}", snapshot.display(), log_dir.display(), crate::error::REMEDY
+        "{} was created on this server at index {index} of term {term}, but the log in {} {what}: part of \
+         the log was lost. {}", snapshot.display(), log_dir.display(), crate::error::REMEDY
     )]
     LogLostEntries {
         snapshot: PathBuf,
@@ -83,8 +83,8 @@ pub enum RecoverError {
     },
     /// The file `identity` is corrupt.
     #[error(
-        "{} cannot be understood. Remedy: if the log in dataLogDir is this server's, remove this one file, it is \
-         made again from there; otherwise restore both directories from a backup", file.display()
+        "{} is corrupt. Remedy: if the log in dataLogDir belongs to this server, remove this file, which \
+         is then recreated from the log; otherwise restore both directories from a backup", file.display()
     )]
     IdentityFile { file: PathBuf },
     /// Failed to record the installation of a received snapshot in the log, for example because the disk is full.

@@ -8,9 +8,9 @@ use crate::{Identity, Obstacle, Shortage};
 
 /// The remedy appended to every message about corrupt files.
 pub const REMEDY: &str = "Nothing was changed. Remedy: if the disk is failing, copy the files elsewhere \
-     first; then restore dataDir and dataLogDir together from one backup, or go on with what came before the damage: \
-     `ostler recover DATADIR --new-cluster` says what would be lost. A server of an ensemble with a healthy majority needs \
-     only a start, and takes everything from the others";
+     first; then restore dataDir and dataLogDir together from one backup, or continue with the data before \
+     the corruption: `ostler recover DATADIR --new-cluster` shows what would be lost. In an ensemble with \
+     a healthy majority, just restart the server: it resynchronizes from the others";
 
 /// Corruption found in a file.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -30,7 +30,7 @@ impl Damage {
 
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is damaged at offset {}: {}", self.file.display(), self.offset, self.found)
+        write!(f, "{} is corrupt at offset {}: {}", self.file.display(), self.offset, self.found)
     }
 }
 
@@ -122,8 +122,8 @@ pub enum OpenError {
     },
     /// A log is required but was not found.
     #[error(
-        "there is no log in {}, but there must be one. Remedy: check that dataLogDir is right and its disk is \
-         mounted", dir.display()
+        "required log not found in {}. Remedy: check that dataLogDir is correct and its disk is mounted",
+        dir.display()
     )]
     NoLog {
         /// The log's directory.
@@ -157,7 +157,7 @@ pub enum AppendError {
     Full(Shortage),
     /// A write or sync failed, so the durable state is unknown. The process must stop. Every later append returns the
     /// same error.
-    #[error("the log cannot go on: {cause}")]
+    #[error("fatal log error: {cause}")]
     Fatal {
         /// Description of the failure.
         cause: String,
@@ -173,7 +173,7 @@ pub enum AppendError {
         last: u64,
     },
     /// Caller error: an entry exceeds [`crate::MAX_ENTRY_BYTES`], or an append exceeds 1 GiB. Nothing was written.
-    #[error("{bytes} bytes are too many for {what}")]
+    #[error("{bytes} bytes exceed the size limit for {what}")]
     TooLarge {
         /// "an entry" or "one append".
         what: &'static str,

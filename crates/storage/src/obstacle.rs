@@ -55,13 +55,14 @@ impl Obstacle {
                 "raise the limit on open files (ulimit -n, LimitNOFILE= of a systemd unit)"
             }
             Obstacle::SystemDescriptors => {
-                "raise fs.file-max, or end the programs that have so many files open"
+                "raise fs.file-max, or stop the programs that hold many open files"
             }
             Obstacle::ReadOnly => {
-                "mount it for writing; if it turned read-only by itself, its disk had an error that the kernel's log names"
+                "remount it read-write; if it became read-only by itself, check the kernel log for disk \
+                 errors"
             }
-            Obstacle::Forbidden => "let the user that runs ostler write there",
-            Obstacle::Failing => "look for errors of the disk in the kernel's log",
+            Obstacle::Forbidden => "grant write permission to the user that runs ostler",
+            Obstacle::Failing => "check the kernel log for disk errors",
         }
     }
 
@@ -73,11 +74,11 @@ impl Obstacle {
                 let At(obstacle, directory) = self;
                 match obstacle {
                     Obstacle::Full => write!(f, "the disk of {directory} is full"),
-                    Obstacle::Quota => write!(f, "the disk quota for {directory} is used up"),
+                    Obstacle::Quota => write!(f, "the disk quota for {directory} is exceeded"),
                     Obstacle::ProcessDescriptors => f.write_str("this process has too many open files"),
                     Obstacle::SystemDescriptors => f.write_str("this machine has too many open files"),
                     Obstacle::ReadOnly => write!(f, "the file system of {directory} is read-only"),
-                    Obstacle::Forbidden => write!(f, "{directory} may not be written"),
+                    Obstacle::Forbidden => write!(f, "permission denied for {directory}"),
                     Obstacle::Failing => write!(f, "{directory} cannot be written"),
                 }
             }
@@ -131,7 +132,7 @@ mod tests {
             (Obstacle::SystemDescriptors, "fs.file-max"),
             (Obstacle::ReadOnly, "mount"),
             (Obstacle::Forbidden, "user"),
-            (Obstacle::Failing, "kernel's log"),
+            (Obstacle::Failing, "kernel log"),
         ] {
             assert!(obstacle.remedy().contains(word), "{obstacle:?}: {}", obstacle.remedy());
         }

@@ -145,7 +145,7 @@ fn zookeepers_own_data_is_refused_unless_ours_is_there() {
         let disk = SimDisk::new(1);
         let file = put(&disk);
         let message = open(&disk).err().unwrap().to_string();
-        assert!(message.starts_with(&format!("{} is data of Apache ZooKeeper", file.display())), "{message}");
+        assert!(message.starts_with(&format!("{} is Apache ZooKeeper data", file.display())), "{message}");
         let disk = used();
         put(&disk);
         recover(&disk).unwrap();
@@ -162,12 +162,12 @@ fn a_log_that_is_gone_is_never_replaced_by_an_empty_one() {
     for name in disk.list(Path::new("/logs/ostler")).unwrap() {
         disk.lose(&Path::new("/logs/ostler").join(name));
     }
-    assert!(refused(&disk).starts_with("there is no log in /logs/ostler, but there must be one"));
+    assert!(refused(&disk).starts_with("required log not found in /logs/ostler."));
     // Before the first snapshot only the identity file shows that there was a log.
     let disk = SimDisk::new(1);
     append(&mut recover(&disk).unwrap(), 1..=1, 1);
     disk.lose(Path::new("/logs/ostler/0000000000000001.wal"));
-    assert!(refused(&disk).starts_with("there is no log in /logs/ostler"));
+    assert!(refused(&disk).starts_with("required log not found in /logs/ostler"));
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));
     assert_eq!((report.problems, report.identity), (vec![refused(&disk)], Some(ME)));
 }
@@ -193,7 +193,7 @@ fn a_damaged_snapshot_is_passed_over_only_if_the_log_reaches_back() {
     drop(data);
     disk.damage(Path::new(&snap(20)), |bytes| bytes[90] ^= 1);
     let message = refused(&disk);
-    for part in ["0000000000000028.snap is damaged", "0000000000000014.snap is damaged", "index 1 is needed"]
+    for part in ["0000000000000028.snap is corrupt", "0000000000000014.snap is corrupt", "index 1 is needed"]
     {
         assert!(message.contains(part), "{message}");
     }
@@ -299,7 +299,10 @@ fn a_log_that_ends_before_a_snapshot_made_from_it_is_refused() {
     snapshot(&data, 8, 1, Origin::Local);
     drop(data);
     let message = refused(&disk);
-    assert!(message.contains("made here at index 8") && message.contains("ends at index 5"), "{message}");
+    assert!(
+        message.contains("created on this server at index 8") && message.contains("ends at index 5"),
+        "{message}"
+    );
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));
     assert!(report.problems[0].contains("entries are lost"), "{report}");
 }
@@ -353,7 +356,7 @@ fn a_damaged_identity_file_is_written_again_if_log_and_snapshot_agree() {
     let disk = used();
     disk.damage(identity, |bytes| bytes[20] ^= 1);
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));
-    assert!(report.is_good() && report.warnings[0].contains("writes it again"), "{report}");
+    assert!(report.is_good() && report.warnings[0].contains("rewrites it"), "{report}");
     assert_eq!(report.identity, Some(ME));
     assert_eq!(recover(&disk).unwrap().recovered.identity, ME);
     let data_dir = open(&disk).unwrap();
@@ -364,7 +367,7 @@ fn a_damaged_identity_file_is_written_again_if_log_and_snapshot_agree() {
     let disk = SimDisk::new(1);
     append(&mut recover(&disk).unwrap(), 1..=1, 1);
     disk.damage(identity, |bytes| bytes[20] ^= 1);
-    assert!(refused(&disk).starts_with("/data/ostler/identity cannot be understood"));
+    assert!(refused(&disk).starts_with("/data/ostler/identity is corrupt"));
     assert!(!check(&disk, Path::new(DATA), Path::new(LOGS)).is_good());
 }
 
@@ -452,7 +455,7 @@ fn check_says_what_is_there_and_changes_nothing() {
         "0000000000000028.snap  index 40 term 1 zxid 0x28  1 records",
         "digest 00000000000000000000000000000028",
         "was interrupted at offset",
-        "good: a server can start on this",
+        "good: a server can start on this data",
     ] {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
     }
@@ -464,9 +467,9 @@ fn check_says_what_is_there_and_changes_nothing() {
     disk.damage(Path::new(&snap(40)), |bytes| bytes[90] ^= 1);
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));
     assert!(!report.is_good() && report.log.is_none());
-    assert!(report.to_string().contains("0000000000000009.wal is damaged at offset 128"), "{report}");
+    assert!(report.to_string().contains("0000000000000009.wal is corrupt at offset 128"), "{report}");
     assert!(report.to_string().contains("the newest snapshot is not usable"), "{report}");
-    assert!(refused(&disk).contains("0000000000000009.wal is damaged at offset 128"));
+    assert!(refused(&disk).contains("0000000000000009.wal is corrupt at offset 128"));
 }
 
 #[test]
@@ -484,7 +487,7 @@ fn check_of_nothing_is_not_good_and_of_an_empty_log_it_is() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data/ostler")).unwrap();
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));
-    assert_eq!(report.problems, ["there is no data of Ostler in /logs/ostler"]);
+    assert_eq!(report.problems, ["no Ostler data found in /logs/ostler"]);
     recover(&disk).unwrap();
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));
     assert!(report.is_good(), "{report}");

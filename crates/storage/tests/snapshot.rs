@@ -127,7 +127,7 @@ fn damage_in_the_middle_of_a_stream_is_an_error_with_file_and_offset() {
     assert_eq!(bytes.len(), 1 << 20, "whole blocks before the damage are delivered");
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
     let message = error.to_string();
-    assert!(message.contains("0000000000000005.snap is damaged at offset 10"), "{message}");
+    assert!(message.contains("0000000000000005.snap is corrupt at offset 10"), "{message}");
 }
 
 #[test]
@@ -300,7 +300,7 @@ fn a_file_that_reads_back_as_another_snapshot_gets_no_name() {
         let writer = store.create(&meta(6)).unwrap();
         disk.rename(&other.path, &Path::new(DIR).join("0000000000000006.snap.tmp")).unwrap();
         let error = writer.finish(records, digest).unwrap_err();
-        assert!(error.to_string().ends_with("it reads back as another snapshot"), "{error}");
+        assert!(error.to_string().ends_with("the footer changed after it was written"), "{error}");
         assert!(store.list().unwrap().is_empty());
     }
 }

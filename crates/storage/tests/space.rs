@@ -438,7 +438,7 @@ fn an_entry_may_have_64_mib_and_an_append_1_gib() {
         ..gib
     };
     let message = log.append(&[more]).unwrap_err().to_string();
-    assert_eq!(message, format!("{} bytes are too many for one append", (1 << 30) + 2 * 64));
+    assert_eq!(message, format!("{} bytes exceed the size limit for one append", (1 << 30) + 2 * 64));
 }
 
 #[test]

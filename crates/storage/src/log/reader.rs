@@ -24,7 +24,7 @@ pub enum LogReadError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The entry has been purged from the log because a snapshot covers it.
-    #[error("the log has no entry {needed} any more")]
+    #[error("entry {needed} is no longer in the log")]
     Gone {
         /// Index of the missing entry.
         needed: u64,
@@ -170,7 +170,7 @@ impl LogReader {
                 return Ok(Some(payload));
             }
             if header.previous_end != segment.at {
-                let found = format!("the next segment says that this one ends at {}", header.previous_end);
+                let found = format!("the next segment expects this one to end at {}", header.previous_end);
                 return Err(Damage::new(&segment.path, segment.at, found).into());
             }
             self.committed = self.committed.max(header.hard_state.map_or(0, |state| state.commit));
@@ -210,7 +210,7 @@ impl LogReader {
         let header = match SegmentHeader::read(&head) {
             HeaderSlot::Whole(header) if header.seq == seq && header.identity == self.identity => header,
             HeaderSlot::Absent => return Ok(None),
-            _ => return Err(Damage::new(&path, 0, "this is not the header of this log's segment").into()),
+            _ => return Err(Damage::new(&path, 0, "the segment's header is invalid or foreign").into()),
         };
         let stamp = Stamp::new(self.identity, seq);
         let at = SEGMENT_HEADER as u64;

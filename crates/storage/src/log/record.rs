@@ -227,7 +227,7 @@ pub(crate) fn read(segment: &[u8], at: usize, stamp: Stamp) -> Slot {
     };
     let len = header.payload_len as usize;
     if len > MAX_PAYLOAD {
-        return Slot::Damaged("the record claims more bytes than any record has");
+        return Slot::Damaged("the record's length exceeds the maximum");
     }
     let end = HEADER + len;
     let present = &rest[..rest.len().min(end + 1)];

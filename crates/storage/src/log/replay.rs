@@ -139,21 +139,20 @@ fn read_all(scanner: &mut Scanner<'_>, disk: &dyn Disk) -> Result<Option<Rest>, 
             None if seq == newest && pending.is_some() => {
                 if (bytes.len() as u64) < SEGMENT_STEP {
                     let found =
-                        format!("the segment has only {} bytes, none was ever made so short", bytes.len());
+                        format!("the segment has only {} bytes, less than the minimum size", bytes.len());
                     return Err(Damage::new(&path, bytes.len() as u64, found).into());
                 }
                 let dirty = written(&bytes) as u64;
                 if let Some(at) = record::proof_that_durable(&bytes, 0, scanner.stamp(seq)) {
-                    let found =
-                        format!("the segment's header is gone, but the record at {at} proves it was there");
+                    let found = format!(
+                        "the segment's header is missing, but the record at {at} proves it was there"
+                    );
                     return Err(Damage::new(&path, 0, found).into());
                 }
                 spare = Some(ScannedSpare { seq, path, len: bytes.len() as u64, dirty });
             }
             None => {
-                return Err(
-                    Damage::new(&path, 0, "the segment has no header, yet it must have had one").into()
-                );
+                return Err(Damage::new(&path, 0, "the segment has no header and is not a spare").into());
             }
         }
     }
@@ -185,9 +184,12 @@ fn read_file(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, OpenError> {
     let file = disk.open(path, OpenMode::Read).on("open", path)?;
     let len = file.len().on("examine", path)?;
     if len > MAX_SEGMENT_FILE {
-        return Err(
-            Damage::new(path, MAX_SEGMENT_FILE, format!("the file has {len} bytes, no segment has")).into()
-        );
+        return Err(Damage::new(
+            path,
+            MAX_SEGMENT_FILE,
+            format!("the file has {len} bytes, too many for a segment"),
+        )
+        .into());
     }
     let mut bytes = vec![0; len as usize];
     let mut part = vec![0; READ_STEP.min(bytes.len())];
@@ -274,12 +276,12 @@ impl<'a> Scanner<'a> {
         }
         self.identity = Some(header.identity);
         if header.seq != seq {
-            let found = format!("this is segment {:016x} under another's name", header.seq);
+            let found = format!("the file name does not match segment number {:016x}", header.seq);
             return Err(Damage::new(path, 16, found).into());
         }
         if header.first_index == 0 || header.segment_bytes > bytes.len() as u64 {
             let found = format!(
-                "the segment was made with {} bytes but the file has {}",
+                "the segment was created with {} bytes but the file has {}",
                 header.segment_bytes,
                 bytes.len()
             );
@@ -479,7 +481,7 @@ impl ScannedSegment {
 fn bad_record(file: &Path, at: usize, slot: &Slot, proof: &str) -> OpenError {
     let found = match slot {
         Slot::Record { .. } => "a record reaches beyond the end of the segment",
-        Slot::Empty => "there are zeros where a record must be",
+        Slot::Empty => "found zeros instead of a record",
         Slot::TornPayload | Slot::TornHeader => "a part of the record is missing",
         Slot::Damaged(found) => found,
         Slot::Unknown { kind, version } => {

@@ -132,7 +132,7 @@ pub(crate) fn header_len(fixed: &[u8; HEADER_FIXED]) -> Result<usize, Bad> {
     }
     let (len, conf) = (u32_at(fixed, 12) as usize, u32_at(fixed, 68) as usize);
     if conf > MAX_CONF_STATE || len != HEADER_FIXED + conf + 4 {
-        return Err(Bad::Damaged("the header's length makes no sense"));
+        return Err(Bad::Damaged("the header's length is invalid"));
     }
     Ok(len)
 }
@@ -181,7 +181,7 @@ pub(crate) fn decode_block_header(bytes: &[u8; BLOCK_HEADER]) -> Result<Option<B
     let sizes_ok = (1..=BLOCK_BYTES).contains(&header.raw_len)
         && (1..=zstd::zstd_safe::compress_bound(BLOCK_BYTES)).contains(&header.stored_len);
     if &bytes[..4] != BLOCK_MAGIC || !sizes_ok {
-        return Err(Bad::Damaged("there is neither a block nor the footer"));
+        return Err(Bad::Damaged("expected a block or the footer"));
     }
     Ok(Some(header))
 }

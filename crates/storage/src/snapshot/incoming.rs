@@ -118,7 +118,10 @@ impl IncomingSnapshot {
             return Err(not_it(format!("it is {:?} where {ticket:?} was expected", info.ticket())));
         }
         if info.meta.identity.cluster_id != identity.cluster_id {
-            return Err(not_it(format!("it is of {}, and this server of {identity}", info.meta.identity)));
+            return Err(not_it(format!(
+                "it belongs to {}, but this server is {identity}",
+                info.meta.identity
+            )));
         }
         let mut meta = info.meta;
         meta.identity = identity;

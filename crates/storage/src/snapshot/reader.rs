@@ -140,7 +140,7 @@ impl SnapshotReader {
     /// have been read.
     pub(super) fn footer_with_header(self) -> Footer {
         assert!(self.ended, "the hash covers the whole file");
-        let mut hash = self.other_hash.expect("it was asked for before");
+        let mut hash = self.other_hash.expect("hash_with_header was called");
         hash.update(&self.footer.encode_hashed());
         Footer { file_hash: hash.digest(), ..self.footer }
     }
@@ -186,9 +186,9 @@ impl SnapshotReader {
         let footer = self.footer;
         self.hash.update(&footer.encode_hashed());
         let found = if self.offset + FOOTER as u64 != self.file_len {
-            "there is something between the last block and the footer"
+            "unexpected data between the last block and the footer"
         } else if (footer.blocks, footer.raw_bytes) != (self.blocks, self.raw_bytes) {
-            "the blocks are not as many as the footer says"
+            "the blocks do not match the counts in the footer"
         } else if footer.file_hash != self.hash.digest() {
             "the file does not match its hash"
         } else {

@@ -104,9 +104,12 @@ impl SnapshotWriter {
         while !reader.next_block()?.is_empty() {}
         let mut info = reader.info();
         if info.digest != digest || info.records != records {
-            return Err(
-                Damage::new(&self.temporary, self.written, "it reads back as another snapshot").into()
-            );
+            return Err(Damage::new(
+                &self.temporary,
+                self.written,
+                "the footer changed after it was written",
+            )
+            .into());
         }
         self.disk.rename(&self.temporary, &self.target).on("rename", &self.temporary)?;
         self.finished = true;

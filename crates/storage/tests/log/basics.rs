@@ -97,5 +97,5 @@ fn a_file_that_is_longer_than_any_segment_is_not_read() {
     let file = std::fs::File::create(dir.path().join("0000000000000001.wal")).unwrap();
     file.set_len((2 << 30) + 1).unwrap();
     let message = open(dir.path(), 1).err().unwrap().to_string();
-    assert!(message.contains("the file has 2147483649 bytes, no segment has"), "{message}");
+    assert!(message.contains("the file has 2147483649 bytes, too many for a segment"), "{message}");
 }

@@ -117,7 +117,7 @@ fn a_message_names_file_offset_finding_and_remedy() {
     let driver = copy(&three_segments());
     driver.disk.damage(&segment(1), |bytes| bytes[128 + 500] ^= 1);
     let message = refused(&driver);
-    let expected = "/data/ostler/0000000000000001.wal is damaged at offset 128: the record does not match its \
+    let expected = "/data/ostler/0000000000000001.wal is corrupt at offset 128: the record does not match its \
                     checksum, and /data/ostler/0000000000000002.wal proves that it was durable. Nothing was changed. \
                     Remedy: ";
     assert!(message.starts_with(expected), "{message}");
@@ -133,14 +133,14 @@ fn zeros_over_durable_records_are_damage_if_later_data_prove_it() {
     assert_eq!(grown.append(&[batch(8..=8, b"x")]), Step::Done);
     grown.log = None;
     grown.disk.damage(&segment(3), |bytes| bytes[128..1024].fill(0));
-    assert!(refused(&grown).contains("zeros where a record must be, and the record at"));
+    assert!(refused(&grown).contains("zeros instead of a record, and the record at"));
     // The end of an earlier segment.
     last.disk.damage(&segment(2), |bytes| bytes[2048..].fill(0));
     assert!(refused(&last).contains("proves that it was durable"));
     assert!(matches!(read_all(&last), Err(LogReadError::Damage(_))));
     // The header of the last segment.
     grown.disk.damage(&segment(3), |bytes| bytes[..512].fill(0));
-    assert!(refused(&grown).contains("the segment's header is gone"));
+    assert!(refused(&grown).contains("the segment's header is missing"));
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn lost_and_misplaced_segments_are_refused() {
     }
     let driver = copy(&original);
     driver.disk.rename(&segment(3), &segment(2)).unwrap();
-    assert!(refused(&driver).contains("under another's name"));
+    assert!(refused(&driver).contains("file name does not match"));
     let driver = copy(&original);
     driver.disk.rename(&segment(2), &segment(4)).unwrap();
     refused(&driver);
@@ -243,7 +243,7 @@ fn a_record_that_claims_a_huge_length_allocates_nothing() {
         if len == most {
             assert!(driver.try_open().unwrap().1.cut.is_some(), "it is the beginning of a write");
         } else {
-            assert!(refused(&driver).contains("claims more bytes than any record has"));
+            assert!(refused(&driver).contains("length exceeds the maximum"));
         }
     }
 }
@@ -285,7 +285,7 @@ fn a_segment_that_does_not_continue_the_one_before_is_refused() {
         let driver = three_segments();
         forge_header(&driver, 3, |bytes| bytes[byte] += 1);
         let message = refused(&driver);
-        assert!(message.contains("3.wal is damaged at offset 40: the segment continues a log"), "{message}");
+        assert!(message.contains("3.wal is corrupt at offset 40: the segment continues a log"), "{message}");
     }
 }
 
@@ -304,7 +304,7 @@ fn only_the_newest_segment_may_be_all_zeros() {
     for number in [1, 2] {
         let driver = three_segments();
         driver.disk.damage(&segment(number), |bytes| bytes.fill(0));
-        let expected = format!("{number}.wal is damaged at offset 0: the segment has no header");
+        let expected = format!("{number}.wal is corrupt at offset 0: the segment has no header");
         assert!(refused(&driver).contains(&expected), "{}", refused(&driver));
     }
 }

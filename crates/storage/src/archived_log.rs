@@ -156,7 +156,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn entries_come_back_and_any_changed_byte_is_noticed(
+        fn entries_round_trip_and_any_changed_byte_is_detected(
             first in 1u64..1 << 40, sizes in proptest::collection::vec(0usize..2000, 1..9), at in any::<usize>(),
         ) {
             let log = archived(first, &sizes);
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_a_later_release_is_called_that() {
+    fn file_of_a_later_release_is_reported_as_newer() {
         let mut file = archived(1, &[1]).encode();
         file[8] = 2;
         assert_eq!(ArchivedLog::decode(&file), Err(ArchivedLogError::Newer(2)));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_room_for_header_and_hash_is_called_a_beginning() {
+    fn file_shorter_than_header_and_hash_is_reported_as_truncated() {
         let file = archived(1, &[1]).encode();
         for len in 0..file.len() {
             let message = ArchivedLog::decode(&file[..len]).unwrap_err().to_string();

@@ -93,15 +93,15 @@ pub fn check(disk: &dyn Disk, data_dir: &Path, data_log_dir: &Path) -> Report {
         problems: Vec::new(),
         warnings: Vec::new(),
     };
-    report.look_at_lock(disk);
-    report.look_at_snapshots(disk);
-    let marker = report.look_at_identity(disk);
-    report.look_at_log(disk, marker);
+    report.check_lock(disk);
+    report.check_snapshots(disk);
+    let marker = report.check_identity(disk);
+    report.check_log(disk, marker);
     report
 }
 
 impl Report {
-    fn look_at_lock(&mut self, disk: &dyn Disk) {
+    fn check_lock(&mut self, disk: &dyn Disk) {
         match in_use_by(disk, &self.snapshot_dir, &self.log_dir) {
             Ok(None) => {}
             Ok(Some(holder)) => self.warnings.push(format!(
@@ -111,7 +111,7 @@ impl Report {
         }
     }
 
-    fn look_at_identity(&mut self, disk: &dyn Disk) -> Option<Identity> {
+    fn check_identity(&mut self, disk: &dyn Disk) -> Option<Identity> {
         let path = identity_path(&self.snapshot_dir);
         match read_identity(disk, &path) {
             Ok(None) => None,
@@ -137,7 +137,7 @@ impl Report {
         }
     }
 
-    fn look_at_snapshots(&mut self, disk: &dyn Disk) {
+    fn check_snapshots(&mut self, disk: &dyn Disk) {
         let found = match files(disk, &self.snapshot_dir) {
             Ok(found) => found,
             Err(e) => return self.problems.push(e.to_string()),
@@ -169,7 +169,7 @@ impl Report {
         }
     }
 
-    fn look_at_log(&mut self, disk: &dyn Disk, marker: Option<Identity>) {
+    fn check_log(&mut self, disk: &dyn Disk, marker: Option<Identity>) {
         let newest = self.snapshots.iter().find_map(|s| s.info.clone());
         let Some(scan) = self.scan_log(disk, marker, newest.as_ref()) else { return };
         self.identity = Some(scan.identity);

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use crate::disk::{Disk, DiskLock, LockError, OpenMode, read_full};
 use crate::error::{AppendError, DiskError, IoContext, OpenError};
 use crate::log::{
-    Batch, Entry, HardState, Log, LogOptions, LogStart, Recovered, has_segments, scan_beginning,
+    Batch, Entry, HardState, Log, LogOptions, LogStart, Recovered, has_segments, scan_valid_prefix,
 };
 use crate::snapshot::{Origin, SnapshotError, SnapshotInfo, SnapshotStore, files};
 use crate::{ExpectIdentity, Identity};
@@ -271,7 +271,7 @@ impl DataDir {
             completed_install: false,
         };
         if let Some(snapshot) = data.snapshot.clone() {
-            self.join(&mut data, &snapshot)?;
+            self.reconcile(&mut data, &snapshot)?;
         }
         Ok(data)
     }
@@ -291,10 +291,10 @@ impl DataDir {
         let snapshot = snapshots.newest().map_err(OpenError::from)?.usable;
         let expected = marker.or(snapshot.as_ref().map(|snapshot| snapshot.meta.identity));
         let covered = snapshot.as_ref().map_or(0, |snapshot| snapshot.meta.index);
-        let log = scan_beginning(&*self.disk, &self.log_dir, expected, covered + 1)?;
+        let log = scan_valid_prefix(&*self.disk, &self.log_dir, expected, covered + 1)?;
         let identity = expected.or(log.identity);
-        let is_something = snapshot.is_some() || !log.entries.is_empty();
-        Ok(identity.filter(|_| is_something).map(|identity| Remains {
+        let has_data = snapshot.is_some() || !log.entries.is_empty();
+        Ok(identity.filter(|_| has_data).map(|identity| Remains {
             identity,
             snapshot,
             entries: log.entries,
@@ -303,7 +303,7 @@ impl DataDir {
     }
 
     /// Checks that the log continues the snapshot, and completes an interrupted snapshot installation.
-    fn join(&self, data: &mut RecoveredData, snapshot: &SnapshotInfo) -> Result<(), RecoverError> {
+    fn reconcile(&self, data: &mut RecoveredData, snapshot: &SnapshotInfo) -> Result<(), RecoverError> {
         let meta = &snapshot.meta;
         let last = data.recovered.last_index;
         let what = match data.recovered.term_before {

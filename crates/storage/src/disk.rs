@@ -340,9 +340,9 @@ mod tests {
     }
 
     /// Returns one byte per read, and fails every other read with `EINTR`.
-    struct Halting(AtomicU64);
+    struct InterruptedFile(AtomicU64);
 
-    impl DiskFile for Halting {
+    impl DiskFile for InterruptedFile {
         fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
             if self.0.fetch_add(1, Ordering::Relaxed).is_multiple_of(2) {
                 return Err(io::ErrorKind::Interrupted.into());
@@ -370,7 +370,7 @@ mod tests {
     #[test]
     fn short_and_interrupted_reads_are_continued() {
         let mut buf = [0; 3];
-        assert_eq!(read_full(&Halting(AtomicU64::new(0)), &mut buf, 5).unwrap(), 3);
+        assert_eq!(read_full(&InterruptedFile(AtomicU64::new(0)), &mut buf, 5).unwrap(), 3);
         assert_eq!(buf, [5, 6, 7]);
     }
 }

@@ -18,31 +18,31 @@ pub struct Identity {
 /// Tag in the low bits of the id of a cluster that [restricts HTTP](Identity::restricts_http). Every member learns the
 /// cluster id when it joins, and every release preserves it, so the tag needs no format of its own. One untagged id in
 /// 16 million matches by chance.
-const MARK: u64 = 0x57_1e03;
-const MARK_BITS: u32 = 24;
+const HTTP_RESTRICTION_TAG: u64 = 0x57_1e03;
+const TAG_BITS: u32 = 24;
 
 impl Identity {
     /// Returns the identity of the server that bootstraps a new cluster. `random` makes the cluster id unique.
     pub fn founding(random: u64, node_id: u64) -> Identity {
-        Identity { cluster_id: random << MARK_BITS | MARK, node_id }
+        Identity { cluster_id: random << TAG_BITS | HTTP_RESTRICTION_TAG, node_id }
     }
 
     /// Whether the cluster by default refuses anonymous HTTP requests for znodes from other machines. Clusters
     /// bootstrapped before release 0.3.0 do not.
     pub fn restricts_http(self) -> bool {
-        is_marked(self.cluster_id)
+        has_tag(self.cluster_id)
     }
 
     /// Adapts a [new cluster's](Self::founding) identity for a cluster that is restored or recovered from the data of
     /// cluster `predecessor`, so that it keeps the predecessor's defaults.
     pub fn succeeding(self, predecessor: u64) -> Identity {
-        let differs = is_marked(self.cluster_id) && !is_marked(predecessor);
+        let differs = has_tag(self.cluster_id) && !has_tag(predecessor);
         Identity { cluster_id: self.cluster_id ^ u64::from(differs), ..self }
     }
 }
 
-fn is_marked(cluster_id: u64) -> bool {
-    cluster_id % (1 << MARK_BITS) == MARK
+fn has_tag(cluster_id: u64) -> bool {
+    cluster_id % (1 << TAG_BITS) == HTTP_RESTRICTION_TAG
 }
 
 impl fmt::Display for Identity {

@@ -46,10 +46,10 @@ mod disk;
 mod error;
 mod identity;
 mod log;
-mod obstacle;
 #[cfg(any(test, feature = "simulation"))]
 mod sim_disk;
 mod snapshot;
+mod write_failure;
 
 pub use archived_log::{ArchivedLog, ArchivedLogError};
 pub use check::{LogReport, Report, SegmentReport, SnapshotReport, check};
@@ -61,10 +61,10 @@ pub use log::{
     Batch, Entry, HardState, Log, LogOptions, LogReadError, LogReader, LogStart, MAX_ENTRY_BYTES, Recovered,
     Space, SpareMaker, TornTail,
 };
-pub use obstacle::{Obstacle, Shortage};
 #[cfg(any(test, feature = "simulation"))]
 pub use sim_disk::{Fault, SimDisk};
 pub use snapshot::{
     IncomingSnapshot, Newest, Origin, SnapshotError, SnapshotFile, SnapshotInfo, SnapshotMeta,
     SnapshotReader, SnapshotStore, SnapshotTicket, SnapshotWriter,
 };
+pub use write_failure::{Obstacle, Shortage};

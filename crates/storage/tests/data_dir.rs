@@ -183,7 +183,7 @@ fn snapshots_that_are_gone_are_noticed_if_the_log_needs_them() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_passed_over_only_if_the_log_reaches_back() {
+fn corrupt_snapshot_is_skipped_only_if_the_log_reaches_back() {
     let disk = used();
     disk.damage(Path::new(&snap(40)), |bytes| bytes[90] ^= 1);
     let data = recover(&disk).unwrap();
@@ -200,7 +200,7 @@ fn a_damaged_snapshot_is_passed_over_only_if_the_log_reaches_back() {
 }
 
 #[test]
-fn snapshots_are_blamed_only_if_one_is_damaged_and_the_disk_answers() {
+fn snapshots_are_blamed_only_for_corruption_and_not_for_io_errors() {
     let disk = used();
     for index in [20, 40] {
         disk.lose(Path::new(&snap(index)));
@@ -261,7 +261,7 @@ fn a_log_that_cannot_be_listed_is_not_taken_for_none() {
 }
 
 #[test]
-fn zookeepers_directory_is_looked_into_unless_it_is_missing() {
+fn zookeeper_directory_is_inspected_unless_it_is_missing() {
     let disk = SimDisk::new(1);
     let version_2 = Path::new(DATA).join("version-2");
     disk.create_dir_all(&version_2).unwrap();
@@ -351,7 +351,7 @@ fn the_installation_of_a_received_snapshot_is_completed() {
 }
 
 #[test]
-fn a_damaged_identity_file_is_written_again_if_log_and_snapshot_agree() {
+fn corrupt_identity_file_is_rewritten_if_log_and_snapshot_agree() {
     let identity = Path::new("/data/ostler/identity");
     let disk = used();
     disk.damage(identity, |bytes| bytes[20] ^= 1);
@@ -372,7 +372,7 @@ fn a_damaged_identity_file_is_written_again_if_log_and_snapshot_agree() {
 }
 
 #[test]
-fn what_came_before_the_damage_can_be_read_on_purpose() {
+fn data_before_the_corruption_can_be_salvaged() {
     let disk = used();
     let segments =
         || disk.list(Path::new("/logs/ostler")).unwrap().into_iter().filter(|name| name.ends_with(".wal"));
@@ -396,7 +396,7 @@ fn what_came_before_the_damage_can_be_read_on_purpose() {
 }
 
 #[test]
-fn entries_behind_a_gap_are_not_among_the_remains() {
+fn entries_after_a_gap_are_not_salvaged() {
     // The log begins at 19.
     for (index, entries) in [(17, 0), (18, 42)] {
         let disk = used();
@@ -430,7 +430,7 @@ fn a_crash_at_every_operation_of_the_first_start_is_survived() {
 }
 
 #[test]
-fn check_says_what_is_there_and_changes_nothing() {
+fn check_reports_the_contents_and_changes_nothing() {
     let disk = used();
     // A torn tail, as a power cut would leave it.
     disk.damage(Path::new("/logs/ostler/000000000000000a.wal"), |bytes| bytes[4000..4080].fill(9));
@@ -483,7 +483,7 @@ fn check_reads_snapshots_to_their_end() {
 }
 
 #[test]
-fn check_of_nothing_is_not_good_and_of_an_empty_log_it_is() {
+fn check_fails_without_data_and_passes_with_an_empty_log() {
     let disk = SimDisk::new(1);
     disk.create_dir_all(Path::new("/data/ostler")).unwrap();
     let report = check(&disk, Path::new(DATA), Path::new(LOGS));

@@ -30,7 +30,7 @@ fn a_process_killed_at_any_operation_loses_nothing_acknowledged() {
         let mut number = || role.next().and_then(|n| n.parse().ok()).expect("the parent gives three numbers");
         let (life, at, moment) = (number(), number(), number());
         let dir = PathBuf::from(role.next().expect("and a path"));
-        live(&dir, life, Doom { at, moment });
+        live(&dir, life, CrashPoint { at, moment });
     }
     std::thread::scope(|scope| {
         for lane in 0..2 {
@@ -204,7 +204,7 @@ fn say(kind: &str, numbers: &[u64]) {
 }
 
 /// Works until the process dies.
-fn live(dir: &Path, life: u64, doom: Doom) -> ! {
+fn live(dir: &Path, life: u64, doom: CrashPoint) -> ! {
     let disk = Arc::new(AbortAt { doom: Arc::new((doom, AtomicU64::new(0))) });
     let mut data = recover(disk, dir);
     let report = summary(&data);
@@ -253,30 +253,30 @@ fn live(dir: &Path, life: u64, doom: Doom) -> ! {
 
 /// The operation at which to die, and the moment: 0 before it, 1 in the middle (of a write), 2 after it.
 #[derive(Clone, Copy)]
-struct Doom {
+struct CrashPoint {
     at: u64,
     moment: u64,
 }
 
 /// The real disk, until the process dies.
 struct AbortAt {
-    doom: Arc<(Doom, AtomicU64)>,
+    doom: Arc<(CrashPoint, AtomicU64)>,
 }
 
 struct AbortFile {
     file: Box<dyn DiskFile>,
     kind: String,
-    doom: Arc<(Doom, AtomicU64)>,
+    doom: Arc<(CrashPoint, AtomicU64)>,
 }
 
 /// Counts an operation. If it is the chosen one, the process dies before or after it.
 fn guarded<T>(
-    doom: &(Doom, AtomicU64),
+    doom: &(CrashPoint, AtomicU64),
     what: &str,
     middle: impl FnOnce(),
     operation: impl FnOnce() -> T,
 ) -> T {
-    let (Doom { at, moment }, count) = doom;
+    let (CrashPoint { at, moment }, count) = doom;
     let due = count.fetch_add(1, Ordering::SeqCst) == *at;
     if !due {
         return operation();

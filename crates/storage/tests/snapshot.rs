@@ -117,7 +117,7 @@ fn every_flipped_bit_and_every_cut_is_noticed() {
 }
 
 #[test]
-fn damage_in_the_middle_of_a_stream_is_an_error_with_file_and_offset() {
+fn corruption_in_a_stream_is_reported_with_file_and_offset() {
     let disk = disk();
     let store = store(&disk);
     let info = write(&store, 5, &[noise(3 << 20)]).unwrap();
@@ -272,7 +272,7 @@ fn the_widest_digest_and_the_longest_membership_read_back() {
 }
 
 #[test]
-fn a_block_with_wrong_lengths_is_damage_even_with_a_good_checksum() {
+fn block_with_wrong_lengths_is_corrupt_even_with_a_valid_checksum() {
     // The block's header is at 79, with the lengths before and after compression at 83 and 87.
     for (byte, expected) in [
         (83, "offset 95: the block cannot be decompressed"),
@@ -306,7 +306,7 @@ fn a_file_that_reads_back_as_another_snapshot_gets_no_name() {
 }
 
 #[test]
-fn only_a_full_disk_is_helped_by_space() {
+fn only_a_full_disk_is_reported_as_full() {
     for (fault, is_full) in [(Fault::Enospc, true), (Fault::Eio, false)] {
         let disk = disk();
         let store = store(&disk);
@@ -318,7 +318,7 @@ fn only_a_full_disk_is_helped_by_space() {
 }
 
 #[test]
-fn the_oldest_snapshots_make_as_much_room_as_is_needed() {
+fn oldest_snapshots_are_purged_until_enough_space_is_free() {
     let disk = disk();
     let store = store(&disk);
     let all = [10, 20, 30, 40, 50, 60].map(|index| write(&store, index, &[]).unwrap());

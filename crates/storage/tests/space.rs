@@ -69,7 +69,7 @@ fn space_runs_low_then_out_and_comes_back_without_a_restart() {
 }
 
 #[test]
-fn purging_makes_room_for_the_next_segment() {
+fn purging_frees_space_for_the_next_segment() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk);
     // Capacity for exactly two segments.
@@ -304,7 +304,7 @@ fn an_error_of_the_device_is_fatal_at_every_operation_of_an_append() {
 }
 
 #[test]
-fn power_that_fails_while_a_failed_append_is_cleared_leaves_no_damage() {
+fn power_cut_while_clearing_a_failed_append_causes_no_corruption() {
     for (seed, at) in (0..60).flat_map(|seed| (0..4).map(move |at| (seed, at))) {
         let disk = SimDisk::new(seed);
         let mut log = open_with(&disk, LogOptions::with_segment_bytes(16 << 10));
@@ -321,7 +321,7 @@ fn power_that_fails_while_a_failed_append_is_cleared_leaves_no_damage() {
 }
 
 #[test]
-fn a_segment_that_could_not_be_made_takes_no_room() {
+fn failed_preallocation_uses_no_space() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk);
     log.append(&[batch(1, 40_000)]).unwrap();
@@ -334,7 +334,7 @@ fn a_segment_that_could_not_be_made_takes_no_room() {
 }
 
 #[test]
-fn a_failed_append_gives_back_what_it_took_beyond_its_segment() {
+fn failed_append_frees_the_space_beyond_its_segment() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk);
     disk.set_capacity(Some(70 << 10));
@@ -345,7 +345,7 @@ fn a_failed_append_gives_back_what_it_took_beyond_its_segment() {
 }
 
 #[test]
-fn a_failed_append_gives_back_what_it_took_beyond_the_next_segment() {
+fn failed_append_frees_the_space_beyond_the_next_segment() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk);
     log.append(&[batch(1, 40_000)]).unwrap();

@@ -58,7 +58,7 @@ fn a_snapshot_of_another_disk_is_refused() {
 }
 
 #[test]
-fn check_tells_of_every_read_that_fails() {
+fn check_reports_every_failed_read() {
     let disk = with_snapshot_of(ME);
     let before = disk.reads();
     assert!(check(&disk).is_good());
@@ -70,7 +70,7 @@ fn check_tells_of_every_read_that_fails() {
 }
 
 #[test]
-fn a_log_that_cannot_be_read_is_not_taken_for_one_of_which_nothing_remains() {
+fn unreadable_log_is_not_treated_as_unsalvageable() {
     let disk = SimDisk::new(1);
     start(&disk).unwrap();
     let data_dir = open(&disk);

@@ -19,8 +19,8 @@ use std::sync::Arc;
 use growth::Growth;
 pub use reader::{LogReadError, LogReader};
 pub use record::MAX_ENTRY_BYTES;
-use record::{Encoder, Stamp};
-pub(crate) use replay::{Scan, has_segments, scan, scan_beginning};
+use record::{ChecksumSeed, Encoder};
+pub(crate) use replay::{Scan, has_segments, scan, scan_valid_prefix};
 use segment::{SEGMENT_HEADER, SegmentHeader};
 use spare::Spare;
 pub use spare::SpareMaker;
@@ -46,7 +46,7 @@ pub struct Log {
     last_term: u64,
     hard_state: Option<HardState>,
     /// Leftover bytes of a failed append, which must be zeroed before the next write.
-    garbage: Option<Garbage>,
+    failed_append: Option<FailedAppend>,
     /// Set by the first failure that leaves the durable state unknown.
     fatal: Option<String>,
     syncs: u64,
@@ -64,7 +64,7 @@ struct Current {
     max_index: u64,
 }
 
-struct Garbage {
+struct FailedAppend {
     range: Range<u64>,
     /// The spare segment that contains the range, if it is not in the current segment.
     spare: Option<Spare>,
@@ -193,12 +193,12 @@ impl Log {
             last_index: scan.last_index,
             last_term: scan.last_term,
             hard_state: scan.hard_state,
-            garbage: None,
+            failed_append: None,
             fatal: None,
             syncs: 0,
             buffer: Vec::new(),
         };
-        log.want_spare();
+        log.request_spare();
         Ok(log)
     }
 
@@ -222,7 +222,7 @@ impl Log {
         if size == 0 {
             return if must_sync { self.sync() } else { Ok(()) };
         }
-        self.heal()?;
+        self.clear_failed_append()?;
         let has_records = self.current.end > SEGMENT_HEADER as u64;
         if has_records && self.current.end + size > self.current.limit {
             self.append_to_next(batches)?;
@@ -233,7 +233,7 @@ impl Log {
             }
         }
         self.note_appended(batches);
-        self.want_spare();
+        self.request_spare();
         Ok(())
     }
 
@@ -292,12 +292,12 @@ impl Log {
 
     /// Returns the log's free-space level; see [`Space`]. This call is cheap.
     pub fn space(&self) -> Space {
-        if self.garbage.is_some() {
+        if self.failed_append.is_some() {
             return Space::Full;
         }
         let left = self.current.limit.saturating_sub(self.current.end);
         let reserve = self.options.reserve_bytes;
-        if left > reserve || self.spares.missing_because().is_none() {
+        if left > reserve || self.spares.allocation_failure().is_none() {
             Space::Ok
         } else if left > reserve / 2 {
             Space::Scarce
@@ -310,10 +310,10 @@ impl Log {
 
     /// Returns the cause if [`Log::space`] is not [`Space::Ok`].
     pub fn shortage(&self) -> Option<Shortage> {
-        match &self.garbage {
-            Some(garbage) => Some(garbage.shortage.clone()),
+        match &self.failed_append {
+            Some(failed_append) => Some(failed_append.shortage.clone()),
             None if self.space() == Space::Ok => None,
-            None => self.spares.missing_because(),
+            None => self.spares.allocation_failure(),
         }
     }
 
@@ -324,7 +324,7 @@ impl Log {
     /// # Errors
     /// [`AppendError::Full`] if the log still cannot grow.
     pub fn prepare_spare(&mut self) -> Result<(), AppendError> {
-        self.heal()?;
+        self.clear_failed_append()?;
         self.spares.prepare().map(drop).map_err(|e| AppendError::Full(e.shortage()))
     }
 
@@ -414,7 +414,7 @@ impl Log {
         let mut encoder = Encoder {
             buffer: &mut self.buffer,
             offset,
-            stamp: Stamp::new(self.identity, seq),
+            stamp: ChecksumSeed::new(self.identity, seq),
             synced_to: u32::try_from(synced_to).expect("segments are shorter than 4 GiB"),
         };
         for batch in batches {
@@ -442,7 +442,7 @@ impl Log {
             }
             Err(e) if Obstacle::of(&e).is_space() => {
                 let shortage = self.describe("write", seq, e).shortage();
-                self.garbage = Some(Garbage { range, spare: None, shortage: shortage.clone() });
+                self.failed_append = Some(FailedAppend { range, spare: None, shortage: shortage.clone() });
                 Err(AppendError::Full(shortage))
             }
             Err(e) => Err(self.fail("write", seq, e)),
@@ -472,8 +472,8 @@ impl Log {
             Ok(()) => {}
             Err(e) if Obstacle::of(&e).is_space() => {
                 let shortage = self.describe("write", spare.seq, e).shortage();
-                self.garbage =
-                    Some(Garbage { range: 0..end, spare: Some(spare), shortage: shortage.clone() });
+                self.failed_append =
+                    Some(FailedAppend { range: 0..end, spare: Some(spare), shortage: shortage.clone() });
                 return Err(AppendError::Full(shortage));
             }
             Err(e) => return Err(self.fail("write", spare.seq, e)),
@@ -513,7 +513,7 @@ impl Log {
         self.growth.append(entry.index, record::entry_size(entry.data.len()) as u64);
     }
 
-    fn want_spare(&self) {
+    fn request_spare(&self) {
         if self.current.end > self.current.limit / 2 {
             self.spares.want(self.current.seq + 1);
         }
@@ -521,14 +521,14 @@ impl Log {
 
     /// Zeroes the bytes of a failed append. No write may follow until the zeros are durable: a shorter append would
     /// leave complete records of the failed append after it, and crash recovery would treat them as valid.
-    fn heal(&mut self) -> Result<(), AppendError> {
-        let Some(mut garbage) = self.garbage.take() else { return Ok(()) };
+    fn clear_failed_append(&mut self) -> Result<(), AppendError> {
+        let Some(mut failed_append) = self.failed_append.take() else { return Ok(()) };
         // Before the append, the file did not exceed its preallocated size.
-        let (file, seq, limit) = match &garbage.spare {
+        let (file, seq, limit) = match &failed_append.spare {
             Some(spare) => (&spare.file, spare.seq, self.options.segment_bytes),
             None => (&self.current.file, self.current.seq, self.current.limit),
         };
-        let Range { start, end } = garbage.range;
+        let Range { start, end } = failed_append.range;
         let mut cleared = if end > limit { file.set_len(start.max(limit)) } else { Ok(()) };
         for step in segment::clearing(start..end.min(limit)) {
             cleared = cleared.and_then(|()| segment::write_zeros(&**file, step));
@@ -541,14 +541,14 @@ impl Log {
         match cleared {
             Ok(()) => {}
             Err(e) if Obstacle::of(&e).is_space() => {
-                garbage.shortage = self.describe("write", seq, e).shortage();
-                let shortage = garbage.shortage.clone();
-                self.garbage = Some(garbage);
+                failed_append.shortage = self.describe("write", seq, e).shortage();
+                let shortage = failed_append.shortage.clone();
+                self.failed_append = Some(failed_append);
                 return Err(AppendError::Full(shortage));
             }
             Err(e) => return Err(self.fail("write", seq, e)),
         }
-        if let Some(spare) = garbage.spare {
+        if let Some(spare) = failed_append.spare {
             self.spares.put(spare);
         }
         Ok(())

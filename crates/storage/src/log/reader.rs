@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::Entry;
-use super::record::{self, HEADER, Payload, Slot, Stamp};
+use super::record::{self, ChecksumSeed, HEADER, Payload, Slot};
 use super::segment::{self, HeaderSlot, SEGMENT_HEADER, SegmentHeader};
 use crate::Identity;
 use crate::disk::{Disk, DiskFile, OpenMode, read_full};
@@ -57,7 +57,7 @@ struct Segment {
     seq: u64,
     path: PathBuf,
     file: Box<dyn DiskFile>,
-    stamp: Stamp,
+    stamp: ChecksumSeed,
     /// Offset of the next record.
     at: u64,
     /// Buffered file contents, starting at offset `buffer_at`.
@@ -212,7 +212,7 @@ impl LogReader {
             HeaderSlot::Absent => return Ok(None),
             _ => return Err(Damage::new(&path, 0, "the segment's header is invalid or foreign").into()),
         };
-        let stamp = Stamp::new(self.identity, seq);
+        let stamp = ChecksumSeed::new(self.identity, seq);
         let at = SEGMENT_HEADER as u64;
         Ok(Some((Segment { seq, path, file, stamp, at, buffer: Vec::new(), buffer_at: at }, header)))
     }

@@ -57,15 +57,15 @@ pub(crate) enum Payload {
 
 /// The log and the segment that a record's checksums are bound to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct ChecksumSeed {
     seed: u32,
     pub(crate) segment_seq: u64,
 }
 
-impl Stamp {
-    pub(crate) fn new(identity: Identity, segment_seq: u64) -> Stamp {
+impl ChecksumSeed {
+    pub(crate) fn new(identity: Identity, segment_seq: u64) -> ChecksumSeed {
         let seed = crc32c::crc32c(&identity.cluster_id.to_le_bytes());
-        Stamp { seed: crc32c::crc32c_append(seed, &identity.node_id.to_le_bytes()), segment_seq }
+        ChecksumSeed { seed: crc32c::crc32c_append(seed, &identity.node_id.to_le_bytes()), segment_seq }
     }
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Encoder<'a> {
     /// The buffer; its first byte goes to `offset` in the file.
     pub(crate) buffer: &'a mut Vec<u8>,
     pub(crate) offset: u64,
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: ChecksumSeed,
     pub(crate) synced_to: u32,
 }
 
@@ -185,7 +185,7 @@ struct Header {
 }
 
 impl Header {
-    fn parse(bytes: &[u8], stamp: Stamp) -> Option<Header> {
+    fn parse(bytes: &[u8], stamp: ChecksumSeed) -> Option<Header> {
         let bytes = bytes.get(..HEADER)?;
         if u64_at(bytes, 8) != stamp.segment_seq {
             return None;
@@ -205,13 +205,13 @@ impl Header {
 }
 
 /// Returns the size of the record at the start of `bytes`, or `None` if there is no valid header of this segment.
-pub(crate) fn size_of(bytes: &[u8], stamp: Stamp) -> Option<usize> {
+pub(crate) fn size_of(bytes: &[u8], stamp: ChecksumSeed) -> Option<usize> {
     let payload = Header::parse(bytes, stamp)?.payload_len as usize;
     (payload <= MAX_PAYLOAD).then(|| size(payload))
 }
 
 /// Reads the record at position `at` of a segment. Bytes beyond the end of `segment` count as zeros.
-pub(crate) fn read(segment: &[u8], at: usize, stamp: Stamp) -> Slot {
+pub(crate) fn read(segment: &[u8], at: usize, stamp: ChecksumSeed) -> Slot {
     let rest = segment.get(at..).unwrap_or_default();
     let head = &rest[..HEADER.min(rest.len())];
     if head.iter().all(|b| *b == 0) {
@@ -257,13 +257,13 @@ pub(crate) fn read(segment: &[u8], at: usize, stamp: Stamp) -> Slot {
 /// Finds the first valid header after `at` that was written when the data at `at` was already durable. Such a header
 /// proves that an invalid record at `at` is corrupt rather than torn. Only headers are read, because they are written
 /// atomically.
-pub(crate) fn proof_that_durable(segment: &[u8], at: usize, stamp: Stamp) -> Option<usize> {
+pub(crate) fn proof_that_durable(segment: &[u8], at: usize, stamp: ChecksumSeed) -> Option<usize> {
     headers_after(segment, at, stamp)
         .find(|(_, header)| header.synced_to as usize > at)
         .map(|(offset, _)| offset)
 }
 
-fn headers_after(segment: &[u8], at: usize, stamp: Stamp) -> impl Iterator<Item = (usize, Header)> {
+fn headers_after(segment: &[u8], at: usize, stamp: ChecksumSeed) -> impl Iterator<Item = (usize, Header)> {
     (at + ALIGN..segment.len())
         .step_by(ALIGN)
         .filter_map(move |offset| Header::parse(&segment[offset..], stamp).map(|header| (offset, header)))
@@ -299,8 +299,8 @@ mod tests {
 
     use super::*;
 
-    fn stamp() -> Stamp {
-        Stamp::new(Identity { cluster_id: 7, node_id: 9 }, 3)
+    fn stamp() -> ChecksumSeed {
+        ChecksumSeed::new(Identity { cluster_id: 7, node_id: 9 }, 3)
     }
 
     fn encode(offset: usize, synced_to: u32, entries: &[Entry]) -> Vec<u8> {
@@ -332,7 +332,7 @@ mod tests {
         }
 
         #[test]
-        fn any_lost_sectors_are_a_torn_write_and_any_flipped_bit_is_damage(
+        fn lost_sectors_are_a_torn_write_and_a_flipped_bit_is_corruption(
             fill in any::<u8>(), len in 0usize..4000, at in 0usize..40, lost in any::<u16>(), flip in any::<usize>(),
         ) {
             let at = at * ALIGN;
@@ -377,14 +377,14 @@ mod tests {
     #[test]
     fn records_of_another_segment_or_disk_do_not_count() {
         let segment = encode(0, 0, &[entry(1, vec![1; 10])]);
-        let other_segment = Stamp { segment_seq: 4, ..stamp() };
-        let other_disk = Stamp::new(Identity { cluster_id: 7, node_id: 8 }, 3);
+        let other_segment = ChecksumSeed { segment_seq: 4, ..stamp() };
+        let other_disk = ChecksumSeed::new(Identity { cluster_id: 7, node_id: 8 }, 3);
         assert!(matches!(read(&segment, 0, other_segment), Slot::Damaged(_)));
         assert!(matches!(read(&segment, 0, other_disk), Slot::Damaged(_)));
     }
 
     #[test]
-    fn a_later_record_proves_what_was_durable() {
+    fn later_record_proves_earlier_data_durable() {
         let mut segment = encode(0, 0, &[entry(1, vec![1; 600])]);
         let second = segment.len();
         segment =
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_in_an_entry_do_not_make_damage_look_like_a_torn_write() {
+    fn zeros_in_an_entry_do_not_disguise_corruption_as_a_torn_write() {
         for at in (0..SECTOR).step_by(ALIGN) {
             let mut segment = encode(at, 0, &[entry(1, vec![0; 900])]);
             segment[at + HEADER] ^= 1;

@@ -8,7 +8,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::record::{self, Payload, Slot, Stamp};
+use super::record::{self, ChecksumSeed, Payload, Slot};
 use super::segment::{self, HeaderSlot, MAX_SEGMENT_FILE, SEGMENT_HEADER, SEGMENT_STEP, SegmentHeader};
 use super::{Entry, HardState, TornTail};
 use crate::Identity;
@@ -65,7 +65,7 @@ pub(crate) struct Scan {
 }
 
 /// The valid prefix of a corrupt log.
-pub(crate) struct Beginning {
+pub(crate) struct ValidPrefix {
     pub(crate) identity: Option<Identity>,
     pub(crate) hard_state: Option<HardState>,
     /// Contiguous entries from the first needed index up to the corruption.
@@ -88,12 +88,12 @@ pub(crate) fn scan(
 }
 
 /// Like [`scan`], but returns the data before the first corruption instead of failing.
-pub(crate) fn scan_beginning(
+pub(crate) fn scan_valid_prefix(
     disk: &dyn Disk,
     dir: &Path,
     expected: Option<Identity>,
     needed: u64,
-) -> Result<Beginning, OpenError> {
+) -> Result<ValidPrefix, OpenError> {
     let mut scanner = Scanner::new(dir, expected, needed);
     // For all other errors, keep the data read so far.
     if let Err(error @ (OpenError::Disk(_) | OpenError::WrongIdentity { .. } | OpenError::Newer { .. })) =
@@ -103,13 +103,13 @@ pub(crate) fn scan_beginning(
     }
     let is_continued = scanner.base < needed;
     let Scanner { identity, hard_state, entries, .. } = scanner;
-    Ok(Beginning { identity, hard_state, entries: if is_continued { entries } else { Vec::new() } })
+    Ok(ValidPrefix { identity, hard_state, entries: if is_continued { entries } else { Vec::new() } })
 }
 
-type Rest = (Option<ScannedSpare>, Vec<PathBuf>);
+type SpareAndLeftovers = (Option<ScannedSpare>, Vec<PathBuf>);
 
 /// Reads all segments. The final consistency checks are in [`Scanner::finish`].
-fn read_all(scanner: &mut Scanner<'_>, disk: &dyn Disk) -> Result<Option<Rest>, OpenError> {
+fn read_all(scanner: &mut Scanner<'_>, disk: &dyn Disk) -> Result<Option<SpareAndLeftovers>, OpenError> {
     let dir = scanner.dir;
     let names = disk.list(dir).on("list", dir)?;
     let mut leftovers: Vec<PathBuf> =
@@ -256,8 +256,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn stamp(&self, seq: u64) -> Stamp {
-        Stamp::new(self.identity.expect("the first header was read"), seq)
+    fn stamp(&self, seq: u64) -> ChecksumSeed {
+        ChecksumSeed::new(self.identity.expect("the first header was read"), seq)
     }
 
     fn header(&mut self, seq: u64, path: &Path, bytes: &[u8]) -> Result<Option<SegmentHeader>, OpenError> {

@@ -116,11 +116,11 @@ impl SpareMaker {
     /// thread. `on_change` is called with the first failure, with each failure that has a new cause, and with `None` on
     /// recovery.
     pub fn run(&self, mut on_change: impl FnMut(Option<&DiskError>)) {
-        let mut told: Option<String> = None;
+        let mut reported: Option<String> = None;
         loop {
             {
                 let mut state = self.state();
-                if state.last_failure.is_none() && told.take().is_some() {
+                if state.last_failure.is_none() && reported.take().is_some() {
                     drop(state);
                     on_change(None);
                     state = self.state();
@@ -134,8 +134,8 @@ impl SpareMaker {
             }
             if let Err(e) = self.prepare() {
                 let reason = Some(e.to_string());
-                if told != reason {
-                    told = reason;
+                if reported != reason {
+                    reported = reason;
                     on_change(Some(&e));
                 }
                 let state = self.state();
@@ -192,7 +192,7 @@ impl SpareMaker {
     }
 
     /// Returns the cause if there is no spare because the last preallocation failed.
-    pub(crate) fn missing_because(&self) -> Option<Shortage> {
+    pub(crate) fn allocation_failure(&self) -> Option<Shortage> {
         let state = self.state();
         if state.ready.is_some() { None } else { state.last_failure.clone() }
     }

@@ -50,7 +50,7 @@ struct Inner {
     durable_dirs: BTreeSet<PathBuf>,
     locks: BTreeMap<PathBuf, String>,
     /// Incremented at each process restart. Handles from an earlier incarnation are invalid.
-    life: u64,
+    incarnation: u64,
     crashed: bool,
     ops: u64,
     reads: u64,
@@ -87,8 +87,8 @@ enum Op {
 
 /// The outcome chosen for an operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Go {
-    Normally,
+enum Outcome {
+    Succeeds,
     /// Do nothing, a part or all of it, and then fail.
     Failing(Fault),
 }
@@ -105,7 +105,7 @@ impl SimDisk {
             dirs: BTreeSet::new(),
             durable_dirs: BTreeSet::new(),
             locks: BTreeMap::new(),
-            life: 0,
+            incarnation: 0,
             crashed: false,
             ops: 0,
             reads: 0,
@@ -175,7 +175,7 @@ impl SimDisk {
 
     /// Simulates a process crash: handles and locks become invalid, and files keep their newest bytes, synced or not.
     pub fn kill(&self) {
-        self.state().next_life();
+        self.state().restart();
     }
 
     /// Simulates a power failure. `seed` decides which unsynced changes survive. Each sector reverts to its state after
@@ -207,7 +207,7 @@ impl SimDisk {
         state.dirs = state.durable_dirs.clone();
         let named: BTreeSet<u64> = state.names.values().copied().collect();
         state.nodes.retain(|id, _| named.contains(id));
-        state.next_life();
+        state.restart();
     }
 
     /// Whether a power cut could change the bytes of one of these files.
@@ -259,14 +259,14 @@ impl SimDisk {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn file(&self, node: u64, life: u64) -> Box<dyn DiskFile> {
-        Box::new(SimFile { disk: self.clone(), node, life })
+    fn file(&self, node: u64, incarnation: u64) -> Box<dyn DiskFile> {
+        Box::new(SimFile { disk: self.clone(), node, incarnation })
     }
 }
 
 impl Inner {
-    fn next_life(&mut self) {
-        self.life += 1;
+    fn restart(&mut self) {
+        self.incarnation += 1;
         self.crashed = false;
         self.locks.clear();
         self.fail = None;
@@ -277,33 +277,33 @@ impl Inner {
         self.names.values().map(|id| self.nodes[id].current().len() as u64).sum()
     }
 
-    fn alive(&self, life: u64) -> io::Result<()> {
-        if self.crashed || life != self.life { Err(dead()) } else { Ok(()) }
+    fn alive(&self, incarnation: u64) -> io::Result<()> {
+        if self.crashed || incarnation != self.incarnation { Err(dead()) } else { Ok(()) }
     }
 
     /// Counts a mutating operation and chooses its outcome.
-    fn begin(&mut self, op: Op) -> io::Result<Go> {
-        self.alive(self.life)?;
+    fn begin(&mut self, op: Op) -> io::Result<Outcome> {
+        self.alive(self.incarnation)?;
         let now = self.ops;
         self.ops += 1;
-        let Some(planned) = self.fail else { return Ok(Go::Normally) };
+        let Some(planned) = self.fail else { return Ok(Outcome::Succeeds) };
         let due = now == planned.at || planned.from_then_on && now > planned.at;
         let applies = planned.fault != Fault::Enospc || matches!(op, Op::Create | Op::Write);
         if !due || !applies {
-            return Ok(Go::Normally);
+            return Ok(Outcome::Succeeds);
         }
         if planned.fault == Fault::Crash {
             self.crashed = true;
         }
-        Ok(Go::Failing(planned.fault))
+        Ok(Outcome::Failing(planned.fault))
     }
 
     /// Decides whether an atomic operation takes effect. It may take effect and still fail.
-    fn whole(&mut self, go: Go) -> (bool, io::Result<()>) {
+    fn whole(&mut self, go: Outcome) -> (bool, io::Result<()>) {
         match go {
-            Go::Normally => (true, Ok(())),
-            Go::Failing(Fault::Crash) => (self.random.below(2) == 0, Err(dead())),
-            Go::Failing(fault) => (false, Err(fault.error())),
+            Outcome::Succeeds => (true, Ok(())),
+            Outcome::Failing(Fault::Crash) => (self.random.below(2) == 0, Err(dead())),
+            Outcome::Failing(fault) => (false, Err(fault.error())),
         }
     }
 
@@ -350,14 +350,14 @@ impl Inner {
         Ok(change)
     }
 
-    fn read_allowed(&mut self, life: u64) -> io::Result<()> {
-        self.alive(life)?;
+    fn read_allowed(&mut self, incarnation: u64) -> io::Result<()> {
+        self.alive(incarnation)?;
         let now = self.reads;
         self.reads += 1;
         if self.fail_read_at == Some(now) { Err(Fault::Eio.error()) } else { Ok(()) }
     }
 
-    fn room(&self, wanted: u64) -> u64 {
+    fn available(&self, wanted: u64) -> u64 {
         self.capacity.map_or(wanted, |capacity| wanted.min(capacity.saturating_sub(self.used())))
     }
 }
@@ -401,11 +401,11 @@ fn parent(path: &Path) -> &Path {
 impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let mut state = self.state();
-        state.alive(state.life)?;
-        let life = state.life;
+        state.alive(state.incarnation)?;
+        let incarnation = state.incarnation;
         if mode != OpenMode::CreateNew {
             let id = *state.names.get(path).ok_or(io::ErrorKind::NotFound)?;
-            return Ok(self.file(id, life));
+            return Ok(self.file(id, incarnation));
         }
         if state.names.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
@@ -421,7 +421,7 @@ impl Disk for SimDisk {
             state.nodes.insert(id, Node::default());
             state.change_names(parent(path), vec![(path.to_owned(), Some(id))]);
         }
-        result.map(|()| self.file(id, life))
+        result.map(|()| self.file(id, incarnation))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -470,8 +470,8 @@ impl Disk for SimDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut state = self.state();
-        let life = state.life;
-        state.read_allowed(life)?;
+        let incarnation = state.incarnation;
+        state.read_allowed(incarnation)?;
         if !state.dirs.contains(dir) {
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -496,13 +496,13 @@ impl Disk for SimDisk {
 
     fn free_bytes(&self, _dir: &Path) -> io::Result<u64> {
         let state = self.state();
-        state.alive(state.life)?;
-        Ok(state.room(u64::MAX))
+        state.alive(state.incarnation)?;
+        Ok(state.available(u64::MAX))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.alive(state.life)?;
+        state.alive(state.incarnation)?;
         // Sync the parents, as `RealDisk` does. A directory of this name may just have been renamed, and replaying that
         // rename must not affect the new directory's files.
         let missing: Vec<&Path> = dir.ancestors().filter(|dir| !state.dirs.contains(*dir)).collect();
@@ -514,12 +514,12 @@ impl Disk for SimDisk {
 
     fn lock(&self, path: &Path, note: &str) -> Result<Box<dyn DiskLock>, LockError> {
         let mut state = self.state();
-        state.alive(state.life)?;
+        state.alive(state.incarnation)?;
         if let Some(holder) = state.locks.get(path) {
             return Err(LockError::Held { holder: holder.trim().to_owned() });
         }
         state.locks.insert(path.to_owned(), note.to_owned());
-        Ok(Box::new(SimLock { disk: self.clone(), path: path.to_owned(), life: state.life }))
+        Ok(Box::new(SimLock { disk: self.clone(), path: path.to_owned(), incarnation: state.incarnation }))
     }
 
     fn lock_holder(&self, path: &Path) -> io::Result<Option<String>> {
@@ -530,7 +530,7 @@ impl Disk for SimDisk {
 struct SimLock {
     disk: SimDisk,
     path: PathBuf,
-    life: u64,
+    incarnation: u64,
 }
 
 impl DiskLock for SimLock {}
@@ -538,7 +538,7 @@ impl DiskLock for SimLock {}
 impl Drop for SimLock {
     fn drop(&mut self) {
         let mut state = self.disk.state();
-        if state.life == self.life {
+        if state.incarnation == self.incarnation {
             state.locks.remove(&self.path);
         }
     }
@@ -547,13 +547,13 @@ impl Drop for SimLock {
 struct SimFile {
     disk: SimDisk,
     node: u64,
-    life: u64,
+    incarnation: u64,
 }
 
 impl DiskFile for SimFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut state = self.disk.state();
-        state.read_allowed(self.life)?;
+        state.read_allowed(self.incarnation)?;
         let bytes = state.node(self.node)?.current();
         let rest = usize::try_from(offset).ok().and_then(|at| bytes.get(at..)).unwrap_or_default();
         let n = rest.len().min(buf.len());
@@ -563,18 +563,18 @@ impl DiskFile for SimFile {
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.disk.state();
-        state.alive(self.life)?;
+        state.alive(self.incarnation)?;
         let go = state.begin(Op::Write)?;
         let (mut done, mut result) = match go {
-            Go::Normally => (buf.len(), Ok(())),
-            Go::Failing(fault) => (state.random.partial(buf.len()), Err(fault.error())),
+            Outcome::Succeeds => (buf.len(), Ok(())),
+            Outcome::Failing(fault) => (state.random.partial(buf.len()), Err(fault.error())),
         };
         let end = offset + done as u64;
         let len = state.node(self.node)?.current().len() as u64;
         let grows = end.saturating_sub(len);
-        let room = state.room(grows);
-        if room < grows {
-            done = (end - (grows - room)).saturating_sub(offset) as usize;
+        let available = state.available(grows);
+        if available < grows {
+            done = (end - (grows - available)).saturating_sub(offset) as usize;
             result = Err(Fault::Enospc.error());
         }
         state.node(self.node)?.write(offset as usize, &buf[..done]);
@@ -583,22 +583,22 @@ impl DiskFile for SimFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.disk.state();
-        state.alive(self.life)?;
+        state.alive(self.incarnation)?;
         let go = state.begin(Op::Sync)?;
         let mut random = Random(state.random.next());
         let node = state.node(self.node)?;
         match go {
-            Go::Normally => {
+            Outcome::Succeeds => {
                 node.sync();
                 Ok(())
             }
-            Go::Failing(Fault::Crash) => {
+            Outcome::Failing(Fault::Crash) => {
                 if random.below(2) == 0 {
                     node.sync();
                 }
                 Err(dead())
             }
-            Go::Failing(fault) => {
+            Outcome::Failing(fault) => {
                 node.fail_sync(&mut random);
                 Err(fault.error())
             }
@@ -607,16 +607,16 @@ impl DiskFile for SimFile {
 
     fn len(&self) -> io::Result<u64> {
         let mut state = self.disk.state();
-        state.alive(self.life)?;
+        state.alive(self.incarnation)?;
         Ok(state.node(self.node)?.current().len() as u64)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.disk.state();
-        state.alive(self.life)?;
+        state.alive(self.incarnation)?;
         let go = state.begin(Op::Write)?;
         let grows = len.saturating_sub(state.node(self.node)?.current().len() as u64);
-        if state.room(grows) < grows {
+        if state.available(grows) < grows {
             return Err(Fault::Enospc.error());
         }
         let (happens, result) = state.whole(go);

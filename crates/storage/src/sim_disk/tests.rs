@@ -73,7 +73,7 @@ fn a_kill_loses_nothing_but_makes_nothing_durable() {
 }
 
 #[test]
-fn after_a_failed_sync_readers_see_what_the_medium_does_not_hold() {
+fn failed_sync_leaves_readable_data_that_is_not_durable() {
     let lies = (0..20).filter(|seed| {
         let disk = SimDisk::new(*seed);
         disk.create_dir_all(Path::new("/d")).unwrap();
@@ -114,7 +114,7 @@ fn faults_come_at_the_operation_they_were_planned_for() {
 }
 
 #[test]
-fn a_directory_gets_another_name_with_everything_in_it_or_keeps_its_own() {
+fn directory_rename_is_atomic() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..100 {
         let (disk, dir) = disk();

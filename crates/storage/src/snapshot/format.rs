@@ -93,7 +93,7 @@ pub(crate) struct BlockHeader {
 
 /// An error from decoding part of a snapshot file.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Bad {
+pub(crate) enum FormatError {
     Damaged(&'static str),
     Newer(u32),
 }
@@ -122,26 +122,26 @@ pub(crate) fn encode_header(meta: &SnapshotMeta) -> Vec<u8> {
 }
 
 /// The length of the header, from its first [`HEADER_FIXED`] bytes.
-pub(crate) fn header_len(fixed: &[u8; HEADER_FIXED]) -> Result<usize, Bad> {
+pub(crate) fn header_len(fixed: &[u8; HEADER_FIXED]) -> Result<usize, FormatError> {
     if &fixed[..8] != MAGIC {
-        return Err(Bad::Damaged("this is not an Ostler snapshot"));
+        return Err(FormatError::Damaged("this is not an Ostler snapshot"));
     }
     let version = u32_at(fixed, 8);
     if version != VERSION {
-        return Err(Bad::Newer(version));
+        return Err(FormatError::Newer(version));
     }
     let (len, conf) = (u32_at(fixed, 12) as usize, u32_at(fixed, 68) as usize);
     if conf > MAX_CONF_STATE || len != HEADER_FIXED + conf + 4 {
-        return Err(Bad::Damaged("the header's length is invalid"));
+        return Err(FormatError::Damaged("the header's length is invalid"));
     }
     Ok(len)
 }
 
 /// Decodes a header of the length returned by [`header_len`].
-pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotMeta, Bad> {
+pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotMeta, FormatError> {
     let (content, crc) = bytes.split_at(bytes.len() - 4);
     if crc != crc32c::crc32c(content).to_le_bytes() {
-        return Err(Bad::Damaged("the header does not match its checksum"));
+        return Err(FormatError::Damaged("the header does not match its checksum"));
     }
     Ok(SnapshotMeta {
         identity: Identity { cluster_id: u64_at(content, 16), node_id: u64_at(content, 24) },
@@ -152,7 +152,7 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Result<SnapshotMeta, Bad> {
         origin: match u32_at(content, 64) {
             1 => Origin::Local,
             2 => Origin::Received,
-            _ => return Err(Bad::Damaged("the header names an unknown origin")),
+            _ => return Err(FormatError::Damaged("the header names an unknown origin")),
         },
         conf_state: content[HEADER_FIXED..].to_vec(),
     })
@@ -169,7 +169,7 @@ pub(crate) fn encode_block_header(number: u64, raw_len: usize, stored: &[u8]) ->
 }
 
 /// Decodes a block's header; `None` if this is where the footer begins.
-pub(crate) fn decode_block_header(bytes: &[u8; BLOCK_HEADER]) -> Result<Option<BlockHeader>, Bad> {
+pub(crate) fn decode_block_header(bytes: &[u8; BLOCK_HEADER]) -> Result<Option<BlockHeader>, FormatError> {
     if bytes[..8] == FOOTER_MAGIC[..] {
         return Ok(None);
     }
@@ -181,7 +181,7 @@ pub(crate) fn decode_block_header(bytes: &[u8; BLOCK_HEADER]) -> Result<Option<B
     let sizes_ok = (1..=BLOCK_BYTES).contains(&header.raw_len)
         && (1..=zstd::zstd_safe::compress_bound(BLOCK_BYTES)).contains(&header.stored_len);
     if &bytes[..4] != BLOCK_MAGIC || !sizes_ok {
-        return Err(Bad::Damaged("expected a block or the footer"));
+        return Err(FormatError::Damaged("expected a block or the footer"));
     }
     Ok(Some(header))
 }
@@ -219,12 +219,12 @@ impl Footer {
         out
     }
 
-    pub(crate) fn decode(bytes: &[u8; FOOTER]) -> Result<Footer, Bad> {
+    pub(crate) fn decode(bytes: &[u8; FOOTER]) -> Result<Footer, FormatError> {
         if bytes[..8] != FOOTER_MAGIC[..] {
-            return Err(Bad::Damaged("the file does not end with a snapshot's footer"));
+            return Err(FormatError::Damaged("the file does not end with a snapshot's footer"));
         }
         if u32_at(bytes, 60) != crc32c::crc32c(&bytes[..60]) {
-            return Err(Bad::Damaged("the footer does not match its checksum"));
+            return Err(FormatError::Damaged("the footer does not match its checksum"));
         }
         Ok(Footer {
             records: u64_at(bytes, 8),

@@ -113,12 +113,12 @@ impl IncomingSnapshot {
     ) -> Result<SnapshotInfo, SnapshotError> {
         let mut reader = SnapshotReader::open(&*self.disk, &self.temporary)?;
         let info = reader.info();
-        let not_it = |found: String| SnapshotError::from(Damage::new(&self.temporary, 0, found));
+        let mismatch = |found: String| SnapshotError::from(Damage::new(&self.temporary, 0, found));
         if info.ticket() != *ticket {
-            return Err(not_it(format!("it is {:?} where {ticket:?} was expected", info.ticket())));
+            return Err(mismatch(format!("it is {:?} where {ticket:?} was expected", info.ticket())));
         }
         if info.meta.identity.cluster_id != identity.cluster_id {
-            return Err(not_it(format!(
+            return Err(mismatch(format!(
                 "it belongs to {}, but this server is {identity}",
                 info.meta.identity
             )));

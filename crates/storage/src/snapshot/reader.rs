@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 use zstd::bulk::Decompressor;
 
-use super::format::{self, BLOCK_HEADER, Bad, FOOTER, Footer, HEADER_FIXED, SnapshotMeta};
+use super::format::{self, BLOCK_HEADER, FOOTER, Footer, FormatError, HEADER_FIXED, SnapshotMeta};
 use super::{SnapshotError, SnapshotInfo};
 use crate::disk::{Disk, DiskFile, OpenMode, read_full};
 use crate::error::{Damage, IoContext};
@@ -43,8 +43,8 @@ impl SnapshotReader {
         let file = disk.open(path, OpenMode::Read).on("open", path)?;
         let file_len = file.len().on("examine", path)?;
         let bad = |offset, bad| match bad {
-            Bad::Damaged(found) => SnapshotError::from(Damage::new(path, offset, found)),
-            Bad::Newer(version) => SnapshotError::Newer { file: path.to_owned(), version },
+            FormatError::Damaged(found) => SnapshotError::from(Damage::new(path, offset, found)),
+            FormatError::Newer(version) => SnapshotError::Newer { file: path.to_owned(), version },
         };
         let mut fixed = [0; HEADER_FIXED];
         read_full(&*file, &mut fixed, 0).on("read", path)?;
@@ -156,8 +156,8 @@ impl SnapshotReader {
         let mut header = [0; BLOCK_HEADER];
         read_full(&*self.file, &mut header, at).on("read", &self.path)?;
         let Some(block) = format::decode_block_header(&header).map_err(|b| match b {
-            Bad::Damaged(found) => damaged(found),
-            Bad::Newer(version) => SnapshotError::Newer { file: self.path.clone(), version },
+            FormatError::Damaged(found) => damaged(found),
+            FormatError::Newer(version) => SnapshotError::Newer { file: self.path.clone(), version },
         })?
         else {
             return self.end().map(|()| None);

@@ -183,7 +183,7 @@ fn a_read_error_at_start_is_reported_and_the_next_start_succeeds() {
 }
 
 #[test]
-fn what_a_start_finds_after_a_failed_sync_is_durable() {
+fn data_recovered_after_a_failed_sync_is_durable() {
     for seed in 0..8 {
         let mut driver = Driver::new(seed, TINY);
         assert_eq!(driver.open(), Step::Done);
@@ -197,7 +197,7 @@ fn what_a_start_finds_after_a_failed_sync_is_durable() {
 }
 
 #[test]
-fn a_segment_is_durable_before_the_next_one_says_where_it_ends() {
+fn segment_is_durable_before_its_successor_records_its_end() {
     let mut driver = Driver::new(1, TINY);
     assert_eq!(driver.open(), Step::Done);
     for index in [1, 2] {

@@ -1,7 +1,7 @@
 //! The log, through its public methods.
 
 mod basics;
-mod damage;
+mod corruption;
 mod faults;
 mod properties;
 mod reader;

@@ -90,7 +90,7 @@ fn entries_that_were_replaced_are_not_given_out_after_a_failed_read_either() {
 }
 
 #[test]
-fn what_snapshots_have_replaced_is_called_gone() {
+fn purged_entries_are_reported_as_gone() {
     let (disk, mut log) = new_log();
     let mut behind = reader(&disk, 1);
     append(&mut log, 1, 1..=1, Some(1));
@@ -168,7 +168,7 @@ fn a_record_that_is_being_written_is_read_when_it_is_whole() {
 }
 
 #[test]
-fn a_segment_of_another_disk_or_under_another_name_is_damage() {
+fn foreign_or_misnamed_segment_is_corruption() {
     let (disk, _log) = new_log();
     let dir = Path::new(DIR);
     let is_damage = |mut reader: LogReader| matches!(reader.read(0, 1 << 20), Err(LogReadError::Damage(_)));

@@ -124,7 +124,7 @@ fn a_message_names_file_offset_finding_and_remedy() {
 }
 
 #[test]
-fn zeros_over_durable_records_are_damage_if_later_data_prove_it() {
+fn zeroed_records_are_corruption_if_later_data_proves_them_durable() {
     // The middle of the last segment, followed by a record that was written after it had been synced.
     let driver = three_segments();
     let last = copy(&driver);
@@ -144,7 +144,7 @@ fn zeros_over_durable_records_are_damage_if_later_data_prove_it() {
 }
 
 #[test]
-fn a_hole_in_a_segment_is_damage_if_the_next_one_was_begun() {
+fn hole_in_a_segment_is_corruption_if_the_next_segment_was_started() {
     let driver = three_segments();
     // As if the first write to the third segment had been torn: it has no header that could prove anything.
     driver.disk.damage(&segment(3), |bytes| bytes[..512].fill(0));
@@ -187,7 +187,7 @@ fn segments_that_only_an_old_snapshot_needed_may_be_missing() {
 }
 
 #[test]
-fn a_start_removes_what_an_interrupted_purge_or_preparation_has_left() {
+fn startup_removes_leftovers_of_an_interrupted_purge_or_preallocation() {
     let mut driver = three_segments();
     driver.disk.rename(&segment(2), &segment(2).with_extension("wal.free")).unwrap();
     driver.disk.open(&segment(4).with_extension("wal.tmp"), OpenMode::CreateNew).unwrap();
@@ -218,7 +218,7 @@ fn a_newer_format_is_refused_as_such() {
 }
 
 #[test]
-fn a_file_of_another_kind_is_called_that() {
+fn file_of_another_kind_is_reported_as_such() {
     let driver = three_segments();
     driver.disk.damage(&segment(3), |bytes| bytes.fill(b'x'));
     assert!(refused(&driver).contains("this is not an Ostler log segment"));

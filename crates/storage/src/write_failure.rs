@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn each_obstacle_has_its_own_remedy() {
+    fn each_failure_kind_has_its_own_remedy() {
         for (obstacle, word) in [
             (Obstacle::Full, "space"),
             (Obstacle::Quota, "quota"),

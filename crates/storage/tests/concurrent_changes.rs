@@ -26,7 +26,7 @@ fn a_segment_may_grow_or_shrink_while_it_is_checked() {
     log.append(&[Batch { entries: vec![entry], ..Batch::default() }]).unwrap();
     for (before, now) in [(&short, &long), (&long, &short)] {
         let report =
-            check(&Late { before: before.fork(), now: now.fork() }, Path::new(DATA), Path::new(DATA));
+            check(&Stale { before: before.fork(), now: now.fork() }, Path::new(DATA), Path::new(DATA));
         assert!(report.is_good(), "{report}");
         assert_eq!(report.log.unwrap().last_index, 0);
     }
@@ -38,7 +38,7 @@ fn a_segment_that_is_cut_short_while_it_is_checked_is_not_filled_up_with_zeros()
     server(&now);
     let before = now.fork();
     now.damage(Path::new("/data/ostler/0000000000000001.wal"), |bytes| bytes.truncate(4096));
-    let report = check(&Late { before, now }, Path::new(DATA), Path::new(DATA));
+    let report = check(&Stale { before, now }, Path::new(DATA), Path::new(DATA));
     assert!(report.problems.concat().contains("but the file has 4096"), "{report}");
 }
 
@@ -52,21 +52,21 @@ fn two_threads_may_purge_the_same_snapshots() {
             SnapshotMeta { identity: ME, index, term: 1, zxid: 0, conf_state: vec![], created_ms: 0, origin };
         first.create(&meta).unwrap().finish(0, 0).unwrap();
     }
-    let late = Late { before: now.fork(), now };
+    let late = Stale { before: now.fork(), now };
     let second = SnapshotStore::open(Arc::new(late), Path::new("/data/ostler")).unwrap();
     assert_eq!(first.purge(1).unwrap(), Some(20));
     assert_eq!(second.purge(1).unwrap(), Some(20));
 }
 
 /// A disk or file that reports stale names and lengths.
-struct Late<T> {
+struct Stale<T> {
     before: T,
     now: T,
 }
 
-impl Disk for Late<SimDisk> {
+impl Disk for Stale<SimDisk> {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(Late { before: self.before.open(path, mode)?, now: self.now.open(path, mode)? }))
+        Ok(Box::new(Stale { before: self.before.open(path, mode)?, now: self.now.open(path, mode)? }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -106,7 +106,7 @@ impl Disk for Late<SimDisk> {
     }
 }
 
-impl DiskFile for Late<Box<dyn DiskFile>> {
+impl DiskFile for Stale<Box<dyn DiskFile>> {
     fn len(&self) -> io::Result<u64> {
         self.before.len()
     }

@@ -75,8 +75,8 @@ impl LostData {
         (is_void, why): (bool, &str),
         random_id: &mut dyn FnMut() -> u64,
     ) -> Result<LostData, DiskError> {
-        let earlier_failure = LostData::find(disk, data_dir, random_id)?;
-        let node = earlier_failure.map_or_else(random_id, |earlier_failure| earlier_failure.node);
+        let existing = LostData::find(disk, data_dir, random_id)?;
+        let node = existing.map_or_else(random_id, |existing| existing.node);
         LostData { node, is_void, why: why.replace('\n', " ") }.write(disk, data_dir)
     }
 

@@ -388,9 +388,9 @@ mod tests {
     fn restore_reports_progress_and_rejects_an_index_mismatch() {
         let data = bootstrapped(&SimDisk::new(1), &[]);
         let mut info = data.snapshot.unwrap();
-        let mut notifications = 0;
-        restore(data.snapshots.read(&info).unwrap(), &info, 7, &mut |bytes| notifications = bytes).unwrap();
-        assert_eq!(notifications, info.raw_bytes);
+        let mut progress = 0;
+        restore(data.snapshots.read(&info).unwrap(), &info, 7, &mut |bytes| progress = bytes).unwrap();
+        assert_eq!(progress, info.raw_bytes);
         let reader = data.snapshots.read(&info).unwrap();
         info.meta.index += 1;
         assert!(matches!(restore(reader, &info, 7, &mut |_| {}), Err(DataError::Inconsistent(_))));

@@ -33,7 +33,8 @@ impl Rejoin {
     pub fn removed(&self) -> Option<String> {
         let earlier_failure = self.earlier_failure.as_ref()?;
         Some(format!(
-            "the ensemble has replaced this node, because its data was unusable at an earlier start: {earlier_failure}"
+            "the ensemble has replaced this node, because its data was unusable at an earlier start: \
+             {earlier_failure}"
         ))
     }
 

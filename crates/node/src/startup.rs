@@ -467,17 +467,17 @@ mod tests {
                     Start::Data(data) => {
                         assert_eq!(data.identity, Identity { cluster_id: 9, node_id: node }, "{what}");
                         assert_eq!(data.log_tail.snapshot.0, u64::from(bootstraps), "{what}");
-                        outcomes.insert("born");
+                        outcomes.insert("initialized");
                     }
                     Start::Unborn(unborn) => {
-                        assert!(has_crashed, "{what}: it was born");
+                        assert!(has_crashed, "{what}: already initialized");
                         assert_eq!(unborn.node, node, "{what}");
                         assert_eq!(matches!(unborn.past, Past::Lost(_)), has_lost, "{what}");
                         let data = next.begin_life(unborn, bootstraps).unwrap();
                         assert_eq!(data.identity.node_id, node, "{what}");
                         drop(data);
                         next.data();
-                        outcomes.insert("unborn");
+                        outcomes.insert("uninitialized");
                     }
                 }
                 assert!(!LostData::is_marked(&disk, &next.paths.data_dir), "{what}");
@@ -486,7 +486,7 @@ mod tests {
                 }
             }
         }
-        assert_eq!(outcomes, BTreeSet::from(["born", "unborn"]));
+        assert_eq!(outcomes, BTreeSet::from(["initialized", "uninitialized"]));
     }
 
     #[test]
@@ -577,10 +577,7 @@ mod tests {
         let data = server.data();
         assert_eq!((data.identity, data.log_tail.entries.len()), (identity, 2));
         let unborn = disk.contents(&data.data_dir.snapshot_dir().join(UNINITIALIZED_FILE));
-        assert_eq!(
-            unborn, None,
-            "once damaged, the log would pass for what a birth has left, and be removed"
-        );
+        assert_eq!(unborn, None, "if corrupted, the log would be removed as a bootstrap leftover");
     }
 
     #[test]
@@ -636,10 +633,10 @@ mod tests {
         for read in 0.. {
             let disk = whole.fork();
             let mut server = server(&disk, "/data", 200);
-            let earlier_failure = disk.reads();
+            let before = disk.reads();
             disk.fail_read_at(read);
             drop(server.paths.clone().start(&mut server));
-            if disk.reads() <= earlier_failure + read {
+            if disk.reads() <= before + read {
                 break;
             }
             assert_eq!(server.data().log_tail.entries.len(), 2, "read {read}");
@@ -667,8 +664,8 @@ mod tests {
         disk.create_dir_all(Path::new("/data/version-2")).unwrap();
         files::write(&disk, Path::new("/data/version-2/log.1"), "x").unwrap();
         let paths = server.paths.clone();
-        let disk_error = paths.start(&mut server);
-        assert!(matches!(disk_error, Err(DataError::DataDir(DataDirError::ZooKeeperData { .. }))));
+        let result = paths.start(&mut server);
+        assert!(matches!(result, Err(DataError::DataDir(DataDirError::ZooKeeperData { .. }))));
         assert!(!LostData::is_marked(&disk, &paths.data_dir));
 
         let node = paths.mark(&mut server, true, "it is old").unwrap().node;

@@ -1,7 +1,7 @@
 //! Propagation of the commit index to other nodes.
 //!
 //! By default the library sends every node an empty append after each commit, and every node responds. For an isolated
-//! write, that costs an extra message on each link and an extra thread wake-up, and the response tells the leader
+//! write, that costs an extra message on each link and an extra thread wake-up, and the response gives the leader
 //! nothing beyond the responses to entries. This broadcast is therefore disabled (`skip_bcast_commit`). Instead the
 //! leader sends one commit notice per round, flagged as needing no response. All other appends get a response as usual,
 //! including the retry that follows each heartbeat to a lagging node, which recovers from lost responses.

@@ -2,8 +2,8 @@
 //! continues it.
 //!
 //! ```text
-//! <dataDir>/ostler/identity           whose data this is; proves that there was data once
-//! <dataDir>/ostler/lock               held while a server runs; its pid, for people
+//! <dataDir>/ostler/identity           cluster id and node id; proves that data has existed
+//! <dataDir>/ostler/lock               held while a server runs; contains its pid
 //! <dataDir>/ostler/<index>.snap       snapshots
 //! <dataLogDir>/ostler/lock            if dataLogDir is another directory
 //! <dataLogDir>/ostler/<number>.wal    the log

@@ -124,7 +124,7 @@ fn parent(lane: u64) {
         "remove snap",
     ];
     for operation in everywhere {
-        assert!(died_at.contains_key(operation), "nobody died at {operation}: {died_at:?}");
+        assert!(died_at.contains_key(operation), "no process died at {operation}: {died_at:?}");
     }
     if std::env::var_os("OSTLER_STORAGE_KILL_REPORT").is_some() {
         eprintln!("lane {lane}: {reports} recoveries, {snapshots} snapshots, died at {died_at:?}");

@@ -162,7 +162,7 @@ impl Nursery {
     /// Returns the epoch and zxid of the ZooKeeper data of each discovered voter.
     fn zookeeper_positions(&self) -> BTreeMap<ServerId, Age> {
         let zookeeper_position = |server| match self.prior_data {
-            Past::ZooKeeper(zookeeper_position) if server == self.server => Some(zookeeper_position),
+            Past::ZooKeeper(position) if server == self.server => Some(position),
             _ => prior_data::zookeeper_position(&self.uninitialized.get(&server)?.says),
         };
         self.voters().filter_map(|(server, _)| Some((server, zookeeper_position(server)?))).collect()
@@ -205,8 +205,7 @@ impl Nursery {
         let here = zookeeper_positions
             .into_iter()
             .filter(|&(server, _)| self.was_seen_within(server, GRACE_PERIOD_MS));
-        here.max_by_key(|&(server, zookeeper_position)| (zookeeper_position, Reverse(server)))
-            .map(|(server, _)| server)
+        here.max_by_key(|&(server, position)| (position, Reverse(server))).map(|(server, _)| server)
     }
 
     /// Whether a server is responsive. A silent server may have joined a cluster in the meantime.

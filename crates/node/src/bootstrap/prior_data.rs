@@ -70,8 +70,8 @@ impl fmt::Display for Past {
         match self {
             Past::New => write!(f, "this server is empty"),
             Past::Lost(why) => write!(f, "this server cannot use its data ({why})"),
-            Past::ZooKeeper(zookeeper_position) => {
-                write!(f, "this server has ZooKeeper data up to zxid {}", zookeeper_position.zxid)
+            Past::ZooKeeper(position) => {
+                write!(f, "this server has ZooKeeper data up to zxid {}", position.zxid)
             }
             Past::Unreadable(why) => write!(f, "this server cannot read its ZooKeeper data ({why})"),
         }

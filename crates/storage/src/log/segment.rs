@@ -11,7 +11,7 @@
 //!  48  previous_term   u64   term of that last index (0 if the log is empty)
 //!  56  previous_end    u64   bytes used of the segment before this one; 0 in the first segment of a log
 //!  64  term, vote, commit  3 x u64  the newest hard state when this segment began
-//!  88  segment_bytes   u64   bytes the file was made with; it is never shorter
+//!  88  segment_bytes   u64   preallocated size; the file is never shorter
 //!  96  zeros
 //! 120  header_crc      u32   CRC-32C of bytes 0..120, no seed: the identity must be readable to be compared
 //! 124  zeros

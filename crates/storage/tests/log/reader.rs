@@ -54,7 +54,7 @@ fn a_reader_follows_the_log_through_its_segments_in_bounded_pieces() {
     }
     assert!(log.segments() > 10);
     read.extend(reader.read(0, 1 << 20).unwrap());
-    assert_eq!(read.last().unwrap().index, 99, "nobody has said that the last one is committed");
+    assert_eq!(read.last().unwrap().index, 99, "the last entry is not known to be committed");
     assert_eq!(told(&read), (1..=99).map(|index| (index, 1)).collect::<Vec<_>>());
 
     let mut late = self::reader(&disk, 40);

@@ -16,47 +16,47 @@ use super::storm::StormArgs;
 use super::target::Target;
 use super::throughput::ThroughputArgs;
 
-/// Measure how fast a server is, at what cost, and what its clients notice when something goes wrong
+/// Measure a server's throughput, latency and resource usage, and how failures affect its clients
 #[derive(Args, Clone, Debug)]
 pub struct BenchArgs {
-    /// What to measure.
+    /// The benchmark to run.
     #[command(subcommand)]
     pub command: BenchCommand,
 }
 
-/// What `ostler bench` measures.
+/// Subcommands of `ostler bench`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BenchCommand {
-    /// Keep requests under way, or send them at a fixed rate, and report rate, latency and cost
+    /// Measure throughput, latency and CPU cost with pipelined requests or at a fixed rate
     Throughput(ThroughputArgs),
-    /// Open many sessions, keep them alive, close them, and report rate, memory and CPU time
+    /// Open, hold and close many sessions, and report rate, memory and CPU time
     Sessions(SessionsArgs),
-    /// Let thousands of sessions die, leave or return at one instant, and report what the others notice
+    /// Expire, close or reconnect thousands of sessions at once, and measure the impact on other clients
     Storm(StormArgs),
-    /// Change one znode that thousands of sessions watch, and report how soon each of them hears
+    /// Measure watch delivery latency for one znode that thousands of sessions watch
     Watch(WatchArgs),
-    /// Kill, pause or restart servers of an ensemble under load and report what its clients notice
+    /// Kill, pause or restart ensemble members under load, and measure the impact on clients
     Failover(FailoverArgs),
-    /// Restart a server that has many znodes, and report how long it takes to serve
+    /// Measure the restart time of a server with many znodes
     Restart(RestartArgs),
-    /// Make znodes, sessions and watches, and report how many bytes of memory each takes
+    /// Measure the memory used per znode, session and watch
     Memory(MemoryArgs),
-    /// Measure the throughput of two servers in turn and print medians and ratios
+    /// Compare the throughput of two servers in alternating runs
     Compare(CompareArgs),
 }
 
-/// Arguments of every measurement.
+/// Arguments shared by all benchmarks.
 #[derive(Args, Clone, Debug)]
 pub struct TargetArgs {
-    /// Server to measure; anything that speaks ZooKeeper's client protocol. Of several, separated by commas, each
-    /// session takes the next
+    /// ZooKeeper-compatible servers to measure, comma-separated; sessions are assigned round-robin
     #[arg(long, value_name = "HOST:PORT,...", default_value = "127.0.0.1:2181")]
     pub server: String,
-    /// Process id of the server on this machine, for its CPU time and memory; of several servers the sums. By default
-    /// found by the ports, if all are on loopback
+    /// Process ids of local servers, for CPU time and memory (summed) [default: detected by port if all servers are on
+    /// loopback]
     #[arg(long, visible_alias = "server-pid", value_name = "PID,...", value_delimiter = ',')]
     pub pid: Vec<u32>,
-    /// Znode below which everything happens; made and removed. One that an earlier run has not made is left alone
+    /// Root znode for the benchmark, created and deleted by it. An existing znode that no benchmark created is never
+    /// modified
     #[arg(long, value_name = "PATH", default_value = "/ostler-bench", value_parser = root)]
     pub root: String,
     /// Print JSON instead of text
@@ -71,7 +71,7 @@ impl TargetArgs {
         Target { servers: self.server.clone(), access: self.access.get() }
     }
 
-    /// The servers' processes, as named or found; none if they are on another machine.
+    /// Returns the given or detected server pids. Empty if the servers are remote.
     pub(super) fn pids(&self) -> Vec<u32> {
         if self.pid.is_empty() { listening(&self.server) } else { self.pid.clone() }
     }
@@ -82,11 +82,11 @@ pub(super) fn seconds(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }
 
-/// Removing the root must never remove anything but the benchmark's own.
+/// Validates `--root`. Deleting the root must never delete system znodes.
 pub(super) fn root(path: &str) -> Result<String, String> {
     match ostler_types::ZnodePath::parse(path) {
         Ok(parsed) if parsed.is_root() || path == "/zookeeper" || path.starts_with("/zookeeper/") => {
-            Err("this znode is not for benchmarks: it would be removed".into())
+            Err("cannot use this znode: the benchmark deletes its root".into())
         }
         Ok(_) => Ok(path.into()),
         Err(error) => Err(error.to_string()),

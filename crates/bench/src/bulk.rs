@@ -1,4 +1,4 @@
-//! Many requests of one kind, as fast as the server takes them: how znodes are made and removed.
+//! Pipelined bulk requests, used to create and delete the benchmark's znodes.
 
 use std::time::{Duration, Instant};
 
@@ -12,22 +12,22 @@ use ostler_cli::Progress;
 
 /// Sessions that share the work.
 const SESSIONS: usize = 4;
-/// Most requests of a session under way, and most bytes of them.
+/// Maximum number and total size of requests in flight per session.
 const WINDOW: u64 = 256;
 const WINDOW_BYTES: usize = 4 << 20;
-/// Requests from which on it takes long enough for somebody to wonder.
+/// Minimum number of requests for which a summary line is printed.
 const WORTH_TELLING: u64 = 20_000;
-/// Session timeout, in milliseconds. Long: a server may be busy with what was asked of it.
+/// Session timeout in milliseconds. Generous, because the load may saturate the server.
 const TIMEOUT_MS: i32 = 60_000;
 
-/// What is done.
+/// Parameters of a bulk operation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Job<'a> {
-    /// Any of them, separated by commas.
+    /// Servers to send the requests to.
     pub(super) target: &'a Target,
-    /// For progress, such as "znodes made".
+    /// Progress label, such as "znodes created".
     pub(super) what: &'a str,
-    /// An error that is as good as success.
+    /// Error code that counts as success.
     pub(super) tolerated: ErrorCode,
 }
 

@@ -1,4 +1,4 @@
-//! Two servers on the same machine, measured in turn so that both meet the same weather.
+//! Compares two servers on one machine. Runs alternate, so that both see the same background load.
 
 use std::io::{self, Write};
 use std::str::FromStr;
@@ -14,33 +14,34 @@ use super::throughput::report::Measurement;
 use super::throughput::{self, LoadArgs, ThroughputArgs};
 use super::{Outcome, Result, report};
 
-/// Two servers, in turn.
+/// Arguments of `ostler bench compare`.
 #[derive(Args, Clone, Debug)]
 pub struct CompareArgs {
     /// First server, or the servers of the first ensemble
     #[arg(long, value_name = "HOST:PORT,...")]
     pub a: String,
-    /// Process id of the first server, or of all of the ensemble; by default found as for `throughput`
+    /// Process ids of the first server or ensemble [default: detected as for `throughput`]
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
     pub a_pid: Vec<u32>,
-    /// Second server, or ensemble: ratios are the first one's figure over this one's
+    /// Second server or ensemble; ratios are a/b
     #[arg(long, value_name = "HOST:PORT,...")]
     pub b: String,
-    /// Process id of the second server, or of all of the ensemble
+    /// Process ids of the second server or ensemble
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
     pub b_pid: Vec<u32>,
-    /// How often to measure each cell on each server; figures are medians
+    /// Number of runs per cell and server; results are medians
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
     /// Sessions x outstanding requests
     #[arg(long, value_name = "SxO,...", value_delimiter = ',', default_value = "1x1,16x16,128x64")]
     pub cells: Vec<Cell>,
-    /// Operations, as for `throughput`; may be given several times
+    /// Operation mix, as for `throughput`; repeatable
     #[arg(long, default_values = ["get", "set", "90/10"])]
     pub mix: Vec<Mix>,
     #[command(flatten)]
     pub load: LoadArgs,
-    /// Znode below which everything happens; made and removed. One that an earlier run has not made is left alone
+    /// Root znode for the benchmark, created and deleted by it. An existing znode that no benchmark created is never
+    /// modified
     #[arg(long, value_name = "PATH", default_value = "/ostler-bench", value_parser = root)]
     pub root: String,
     /// Print JSON instead of text
@@ -50,12 +51,12 @@ pub struct CompareArgs {
     pub access: AccessArgs,
 }
 
-/// How much load.
+/// One load level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Cell {
-    /// Sessions.
+    /// Number of sessions.
     pub sessions: u32,
-    /// Requests under way per session.
+    /// Requests in flight per session.
     pub outstanding: u32,
 }
 
@@ -89,14 +90,14 @@ pub(super) fn run(args: &CompareArgs) -> Result<Outcome> {
         for &cell in &args.cells {
             let (mut a, mut b) = (Vec::new(), Vec::new());
             for round in 0..args.rounds {
-                // The two servers take turns at going first, so that neither always finds the disk as the other left it.
+                // Alternate which server runs first, so that neither always inherits the other's disk state.
                 let order = if round % 2 == 0 { [true, false] } else { [false, true] };
                 for is_a in order {
                     let measurement = throughput::measure(&throughput_args(args, is_a, mix, cell))?;
                     let name = if is_a { "a" } else { "b" };
                     let rate = measurement.operations_per_second;
                     let flag =
-                        if measurement.verdict.valid { "" } else { ", NOT VALID: the generator's limit" };
+                        if measurement.verdict.valid { "" } else { ", NOT VALID: generator bottleneck" };
                     eprintln!("{mix} {cell} round {}: {name} {rate:.0} operations/s{flag}", round + 1);
                     if is_a { &mut a } else { &mut b }.push(measurement);
                 }
@@ -113,7 +114,7 @@ pub(super) fn run(args: &CompareArgs) -> Result<Outcome> {
     let comparison =
         Comparison { a: args.a.clone(), b: args.b.clone(), rounds: args.rounds, rows, measurements };
     report::print(&comparison, args.json)?;
-    let mut outcome = Outcome::new(failed, "requests were answered with an error");
+    let mut outcome = Outcome::new(failed, "requests failed");
     outcome.invalid = (invalid > 0).then(|| format!("the generator was the bottleneck in {invalid} cells"));
     Ok(outcome)
 }
@@ -155,7 +156,7 @@ struct Row {
     figures: Vec<Figure>,
 }
 
-/// One quantity on both servers.
+/// One metric on both servers.
 #[derive(Debug, PartialEq, Serialize)]
 struct Figure {
     name: &'static str,
@@ -181,7 +182,7 @@ const QUANTITIES: [Quantity; 4] = [
     ("CPU us/operation", |measurement| Some(measurement.server_process.as_ref()?.cpu_us_per_operation)),
 ];
 
-/// The quantities that both servers have.
+/// Returns the metrics that are available for both servers.
 fn figures(a: &[Measurement], b: &[Measurement]) -> Vec<Figure> {
     let values = |measurements: &[Measurement], quantity: fn(&Measurement) -> Option<f64>| {
         measurements.iter().map(quantity).collect::<Option<Vec<f64>>>().and_then(Summary::of)
@@ -238,7 +239,7 @@ impl Report for Comparison {
         if self.rows.iter().any(|row| row.a_invalid || row.b_invalid) {
             writeln!(
                 out,
-                "* the load generator was the bottleneck in at least one round: not the server's figure"
+                "* the load generator was the bottleneck in at least one round: the server may be faster"
             )?;
         }
         Ok(())

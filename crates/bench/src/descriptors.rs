@@ -1,16 +1,16 @@
-//! File descriptors: each session takes one.
+//! Checks the file descriptor limit. Each session needs one descriptor.
 
 use rustix::process::{Resource, getrlimit};
 
 use super::{BenchError, Result};
 
-/// For everything that is no session.
+/// Descriptors reserved for other uses.
 const SPARE: u64 = 64;
 
-/// Sees that there are enough for these sessions. The program has raised its limit as far as it may when it began.
+/// Checks that the limit allows this many sessions. The program already raised it to the hard limit at startup.
 ///
 /// # Errors
-/// They need more.
+/// The limit is too low.
 pub(super) fn allow(sessions: usize) -> Result<()> {
     let needed = sessions as u64 + SPARE;
     match getrlimit(Resource::Nofile).current {

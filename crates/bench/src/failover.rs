@@ -1,8 +1,8 @@
-//! `ostler bench failover`: what clients of an ensemble notice while its servers are killed, paused and restarted.
+//! `ostler bench failover`: measures the client impact of killing, pausing and restarting ensemble members.
 //!
-//! Works on any ensemble that speaks ZooKeeper's protocol. Clients write at a steady pace, as many on every server, and
-//! each remembers what was acknowledged. Then something happens to a server, and when all serve again, everything is
-//! read back from each of them: what was acknowledged must be there, once and in order, and all must have the same.
+//! Works with any ZooKeeper-compatible ensemble. The same number of clients on each server write at a steady rate and
+//! record their acknowledged writes. After each fault, once all servers have recovered, the data is read back from
+//! every server: each acknowledged write must be present exactly once and in order, and all servers must agree.
 
 mod args;
 mod judge;
@@ -27,20 +27,20 @@ use outcome::{Event, Failover, Observed};
 use servers::Servers;
 use writer::{Plan, Writer};
 
-/// How long servers may take to serve again, after everything that was done to them has been undone.
+/// Timeout for the servers to recover after a fault ends.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
-/// The clients write undisturbed for this long before and after.
+/// Fault-free time before and after each fault.
 const CALM: Duration = Duration::from_millis(500);
-/// Clients that connect at a time. Apache ZooKeeper's listen backlog is 50.
+/// Maximum number of concurrent handshakes. Apache ZooKeeper's listen backlog is 50.
 const HANDSHAKES: usize = 32;
 
-/// Runs the rounds and prints what happened.
+/// Runs all rounds and prints the results.
 pub(super) fn run(args: &FailoverArgs) -> Result<Outcome> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let local = LocalSet::new();
     let report = runtime.map_err(BenchError::Poll)?.block_on(local.run_until(measure(args)))?;
     report::print(&report, args.json)?;
-    Ok(Outcome::new(report.total.broken_promises(), "promises were broken"))
+    Ok(Outcome::new(report.total.broken_promises(), "guarantees were violated"))
 }
 
 async fn measure(args: &FailoverArgs) -> Result<Failover> {
@@ -79,7 +79,7 @@ struct Run<'a> {
     args: &'a FailoverArgs,
     servers: Servers,
     judge: Judge,
-    /// Taken while they write.
+    /// Empty while the writers run as tasks.
     writers: Vec<Writer>,
     random: Random,
     events: Vec<Event>,
@@ -101,7 +101,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Something happens to one server, or to all.
+    /// Injects one fault into `victim`, or into all servers if `None`, and checks the result.
     async fn event(&mut self, round: u32, victim: Option<usize>) -> Result<Event> {
         let leader = self.servers.leader(RECOVERY_LIMIT).await?;
         let number = self.events.len();
@@ -126,7 +126,7 @@ impl Run<'_> {
         for writer in running {
             self.writers.push(writer.await.expect("a writer neither panics nor is cancelled"));
         }
-        // What happened is told even if the servers did not come back.
+        // Report the observations even if the servers did not recover.
         let observed = Observed::of(&self.writers, victim, began);
         let verdict = match recovered {
             Ok(()) => self.judge.verdict(number, &self.writers).await?,
@@ -146,7 +146,7 @@ impl Run<'_> {
         })
     }
 
-    /// Every client is on the server it belongs on, some of them at a time.
+    /// Connects every client to its home server, with limited concurrency.
     async fn all_go_home(&mut self) -> Result<()> {
         let places = Rc::new(Semaphore::new(HANDSHAKES));
         let on_their_way = self.writers.drain(..).map(|mut writer| {

@@ -12,7 +12,7 @@ use ostler_types::{ErrorCode, SessionId, Stat, Zxid};
 use ostler_wire::frame::{LENGTH_BYTES, Scan, scan};
 use ostler_wire::{ConnectRequest, ConnectResponse, Limits, OpCode, ReplyWriter, Request, RequestHeader};
 
-/// What goes wrong.
+/// Fault that the fake server injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Nothing,
@@ -22,7 +22,7 @@ pub(super) enum Fault {
     CloseOnSet,
     /// A connection that sends a heartbeat is closed.
     CloseOnPing,
-    /// Every getData takes so long, one after the other on a connection.
+    /// Every getData is delayed by this long, sequentially per connection.
     AnswerSlowly(Duration),
 }
 
@@ -55,32 +55,32 @@ impl FakeServer {
         server
     }
 
-    /// All paths there are.
+    /// Returns all paths.
     pub(super) fn znodes(&self) -> Vec<String> {
         self.shared.znodes.lock().unwrap().keys().cloned().collect()
     }
 
-    /// Puts a znode there.
+    /// Inserts a znode.
     pub(super) fn insert(&self, path: &str, data: &[u8]) {
         self.shared.znodes.lock().unwrap().insert(path.into(), data.into());
     }
 
-    /// The data of a znode that is there.
+    /// Returns the data of an existing znode.
     pub(super) fn data(&self, path: &str) -> Vec<u8> {
         self.shared.znodes.lock().unwrap()[path].clone()
     }
 
-    /// The paths that somebody watches; forgotten with that.
+    /// Returns and clears the set of watched paths.
     pub(super) fn take_watched(&self) -> BTreeSet<String> {
         std::mem::take(&mut *self.shared.watched.lock().unwrap())
     }
 
-    /// How many heartbeats have been answered.
+    /// Returns the number of heartbeats received.
     pub(super) fn pings(&self) -> usize {
         self.shared.pings.load(Ordering::SeqCst)
     }
 
-    /// How many sessions have been granted and not closed by their clients.
+    /// Returns the number of open sessions.
     pub(super) fn sessions_open(&self) -> usize {
         self.shared.sessions_open.load(Ordering::SeqCst)
     }
@@ -107,14 +107,14 @@ fn serve(mut stream: TcpStream, fault: Fault, shared: &Shared) {
                 }
                 .encode(&mut out);
             } else if !answer(payload, fault, shared, &mut out) {
-                // What was answered before still goes out; the client may be gone.
+                // Flush earlier replies. The client may have disconnected.
                 let _ = stream.write_all(&out);
                 return;
             }
             used += LENGTH_BYTES + payload.len();
         }
         input.drain(..used);
-        // A client that goes away ends this, one way or the other.
+        // A disconnect fails either this write or the next read.
         if stream.write_all(&out).is_err() {
             return;
         }
@@ -126,12 +126,12 @@ fn serve(mut stream: TcpStream, fault: Fault, shared: &Shared) {
     }
 }
 
-/// Answers one request; false ends the connection.
+/// Handles one request. Returns `false` to close the connection.
 fn answer(payload: &[u8], fault: Fault, shared: &Shared, out: &mut Vec<u8>) -> bool {
     let (header, body_bytes) = RequestHeader::decode(payload).unwrap();
     let op = OpCode::from_code(header.op).unwrap();
     if let (OpCode::GetData, Fault::AnswerSlowly(time)) = (op, fault) {
-        // Not for the look at the root before and after.
+        // Do not delay reads of the root during setup and cleanup.
         if body_bytes.windows(2).any(|part| part == b"/n") {
             thread::sleep(time);
         }
@@ -148,7 +148,7 @@ fn answer(payload: &[u8], fault: Fault, shared: &Shared, out: &mut Vec<u8>) -> b
         Request::Create(_) => error = Some(ErrorCode::NodeExists),
         Request::Delete { path, .. } if znodes.remove(&*path).is_some() => {}
         Request::SetData { path, data, .. } if path.matches('/').count() == 1 => {
-            // The root's, which says what is below it.
+            // The root's data describes the znodes below it.
             znodes.insert(path.to_string(), data.unwrap_or_default().to_vec());
             body = Box::new(|reply| reply.stat(&Stat::default()));
         }

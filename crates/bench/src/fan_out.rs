@@ -1,4 +1,4 @@
-//! One znode that everybody watches.
+//! `ostler bench watch`: watch fan-out from a single znode.
 
 use std::io::{self, Write};
 use std::time::Instant;
@@ -18,41 +18,41 @@ use super::verdict::{Generator, Verdict, judge};
 use super::{BenchError, Outcome, Result, paths, report, sessions, znodes};
 use ostler_cli::Progress;
 
-/// Change one znode that thousands of sessions watch, and report how soon each of them hears
+/// Measure watch delivery latency for one znode that thousands of sessions watch
 #[derive(Args, Clone, Debug)]
 pub struct WatchArgs {
-    /// Sessions that watch; each needs a file descriptor
+    /// Number of watching sessions; each needs a file descriptor
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub sessions: u32,
-    /// How often the znode is changed; the next time when everybody has heard and watches again
+    /// Number of changes; each waits until all sessions have received the previous event and set the watch again
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
-    /// Bytes of the znode's data, which everybody reads again
+    /// Size of the znode's data, which every session reads after each event
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..1_000_000))]
     pub value_bytes: u32,
-    /// Session timeout to ask for, in milliseconds
+    /// Session timeout to request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(i32).range(1..))]
     pub session_timeout_ms: i32,
     #[command(flatten)]
     pub target: TargetArgs,
 }
 
-/// How soon everybody heard of a change.
+/// Results of the watch benchmark.
 #[derive(Clone, Debug, Serialize)]
 struct FanOutMeasurement {
     server: String,
-    /// That watch.
+    /// Number of watching sessions.
     sessions: u32,
     rounds: u32,
     value_bytes: u32,
     events: u64,
-    /// With everybody reading again in between.
+    /// Includes the read that follows each event.
     events_per_second: f64,
     /// From sending the change to reading each event.
     delivery_us: Latency,
-    /// Share of the events, and the time in microseconds until they were there.
+    /// Pairs of quantile and delivery latency in microseconds.
     distribution: Vec<(f64, f64)>,
-    /// With the read that follows it.
+    /// Includes the read that follows the event.
     server_cpu_us_per_event: Option<f64>,
     resident_kib: Option<u64>,
     generator: Generator,
@@ -70,7 +70,7 @@ fn measure(args: &WatchArgs) -> Result<FanOutMeasurement> {
     let pids = args.target.pids();
     let watchers = args.sessions as usize;
     let mut fleet = Fleet::new(&args.target.target(), args.session_timeout_ms)?;
-    // The last one writes.
+    // The extra session is the writer.
     sessions::open(&mut fleet, args.sessions + 1)?;
     let mut audience = Audience::new(args);
     let acl = open_acl();
@@ -123,12 +123,12 @@ fn measure(args: &WatchArgs) -> Result<FanOutMeasurement> {
     })
 }
 
-/// Everybody who watches, and the one who writes.
+/// State of the watching sessions and the writer.
 struct Audience {
     path: String,
     read: Vec<u8>,
     change: Vec<u8>,
-    /// Events, and answers to what they made their receivers ask, that are to come in this round.
+    /// Number of events and replies still expected in this round.
     awaited: usize,
     changed: Instant,
     /// From the change to each event, in nanoseconds.

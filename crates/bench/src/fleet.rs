@@ -19,23 +19,22 @@ use super::stream::Stream;
 use super::target::Target;
 use super::{BenchError, Result, descriptors};
 
-/// Handshakes under way at a time: below the listen backlog of any server (Apache ZooKeeper's is 50).
+/// Maximum number of concurrent handshakes; below any server's listen backlog (Apache ZooKeeper's is 50).
 const HANDSHAKES: usize = 32;
 /// Bytes read at once. Whole frames are used in place; only a partial one is kept with its socket, so that an
 /// idle session costs no buffer.
 const SCRATCH: usize = 256 << 10;
-/// How long to wait for the last replies.
+/// Timeout for outstanding replies.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Sessions that connect from one address to a server on this machine: looking for a free port takes long when many
-/// are taken.
+/// Sessions per loopback source address. Finding a free port gets slow when many are in use.
 const SESSIONS_PER_SOURCE: usize = 2000;
 
-/// What to do with the frames of open sessions.
+/// Callbacks for the frames and state changes of sessions.
 pub(super) trait Handler {
-    /// Replies of session `index` are about to be handed over.
+    /// Called before a batch of replies for session `index`.
     fn on_batch(&mut self, index: usize);
-    /// One reply; what is appended to `out` is sent after the batch.
+    /// Handles one reply. Bytes appended to `out` are sent after the batch.
     fn on_reply(&mut self, index: usize, payload: &[u8], out: &mut Vec<u8>) -> Result<()>;
     /// Session `index` is open, for the first time or again.
     fn on_open(&mut self, _index: usize) {}
@@ -55,13 +54,13 @@ pub(super) struct Fleet {
     events: Events,
     sockets: Vec<Socket>,
     scratch: Vec<u8>,
-    /// Each session takes the next.
+    /// Server addresses, assigned to sessions round-robin.
     addresses: Vec<SocketAddr>,
-    /// Their names, for certificates.
+    /// Host names of the servers, for certificate verification.
     hosts: Vec<String>,
     tls: Option<Tls>,
     session_timeout_ms: i32,
-    /// As granted, once a session has been.
+    /// Negotiated session timeout; 0 until the first session opens.
     granted_ms: u32,
     opened: usize,
     /// Open sessions in the order of their next heartbeat.
@@ -84,13 +83,13 @@ struct Socket {
     phase: Phase,
     session: SessionId,
     password: [u8; PASSWORD_BYTES],
-    /// Which of the addresses it is connected to.
+    /// Index of its server in `addresses`.
     server: usize,
     last_sent: Instant,
-    /// The beginning of a frame.
+    /// An incomplete frame.
     partial: Vec<u8>,
     out: Vec<u8>,
-    /// How much of `out` is sent.
+    /// Bytes of `out` already sent.
     sent: usize,
 }
 
@@ -129,7 +128,7 @@ impl Fleet {
         })
     }
 
-    /// Handshakes under way at a time from now on.
+    /// Sets the maximum number of concurrent handshakes.
     pub(super) fn handshakes(&mut self, handshakes: usize) {
         self.handshakes = handshakes;
     }
@@ -139,7 +138,7 @@ impl Fleet {
         self.open_showing(count, |_| ())
     }
 
-    /// As [`open`](Self::open); `show` is told how many are open.
+    /// Like [`open`](Self::open), and calls `show` with the number of open sessions.
     pub(super) fn open_showing(&mut self, count: usize, mut show: impl FnMut(usize)) -> Result<()> {
         descriptors::allow(count)?;
         while self.opened < count {
@@ -206,14 +205,14 @@ impl Fleet {
         for socket in &mut self.sockets[sessions] {
             self.opened -= usize::from(socket.phase == Phase::Open);
             socket.phase = Phase::Closed;
-            // If the other end was faster it is as good.
+            // Fails harmlessly if the peer has already closed.
             let _ = socket.stream.socket().shutdown(std::net::Shutdown::Both);
         }
         let sockets = &self.sockets;
         self.pings.retain(|&(_, index)| sockets[index].phase == Phase::Open);
     }
 
-    /// Connects the sessions that were cut, all at once, to the server they had or `further` ones on.
+    /// Reconnects disconnected sessions all at once, each to the server `further` positions after its previous one.
     pub(super) fn return_to(&mut self, sessions: std::ops::Range<usize>, further: usize) -> Result<()> {
         for index in sessions {
             let server = (self.sockets[index].server + further) % self.addresses.len();
@@ -227,7 +226,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Ends these sessions; [`Handler::on_closed`] is not told.
+    /// Closes these sessions without calling [`Handler::on_closed`].
     pub(super) fn end(&mut self, sessions: std::ops::Range<usize>) -> Result<()> {
         let mut close = Vec::new();
         Request::CloseSession.encode(Xid(i32::MAX), &mut close);
@@ -243,17 +242,17 @@ impl Fleet {
         Ok(())
     }
 
-    /// How many of these sessions have a connection.
+    /// Returns the number of these sessions that have a connection.
     pub(super) fn connected(&self, sessions: std::ops::Range<usize>) -> usize {
         self.sockets[sessions].iter().filter(|socket| socket.phase != Phase::Closed).count()
     }
 
-    /// When a session sent something last.
+    /// Returns the time of a session's last send.
     pub(super) fn last_sent(&self, index: usize) -> Instant {
         self.sockets[index].last_sent
     }
 
-    /// The session timeout, as granted.
+    /// Returns the negotiated session timeout.
     pub(super) fn granted(&self) -> Duration {
         Duration::from_millis(self.granted_ms.into())
     }
@@ -265,7 +264,7 @@ impl Fleet {
         socket.flush(index)
     }
 
-    /// As [`turn`](Self::turn), but ends when it is `due`, not up to a millisecond later.
+    /// Like [`turn`](Self::turn), but returns at `due` with sub-millisecond precision.
     pub(super) fn turn_until(&mut self, due: Instant, handler: &mut impl Handler) -> Result<()> {
         let timeout = due.saturating_duration_since(Instant::now());
         if !timeout.is_zero() {
@@ -281,7 +280,7 @@ impl Fleet {
         self.turn(Duration::ZERO, handler)
     }
 
-    /// Waits up to `timeout` for something to happen and deals with all of it.
+    /// Waits up to `timeout` for socket events and handles them.
     pub(super) fn turn(&mut self, timeout: Duration, handler: &mut impl Handler) -> Result<()> {
         match self.poll.poll(&mut self.events, Some(timeout)) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
@@ -309,12 +308,12 @@ impl Fleet {
         Ok(())
     }
 
-    /// One turn in which only heartbeats are sent.
+    /// Runs one poll iteration, sending only heartbeats.
     pub(super) fn keep_alive(&mut self) -> Result<()> {
         self.keep_alive_with(&mut OnlyPings)
     }
 
-    /// One turn in which nothing but heartbeats and what `handler` wants is sent.
+    /// Sends due heartbeats and runs one poll iteration with `handler`.
     pub(super) fn keep_alive_with(&mut self, handler: &mut impl Handler) -> Result<()> {
         self.send_heartbeats()?;
         let until_next =
@@ -340,7 +339,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Ends every session and waits until the server has closed the connections.
+    /// Closes every session and waits for the server to close the connections.
     pub(super) fn close(mut self) -> Result<()> {
         let open = (0..self.sockets.len()).filter(|&index| self.sockets[index].phase != Phase::Closed);
         for index in open.collect::<Vec<_>>() {
@@ -359,7 +358,7 @@ impl Fleet {
     }
 }
 
-/// For sessions without requests.
+/// Handler for sessions that send only heartbeats.
 struct OnlyPings;
 
 impl Handler for OnlyPings {
@@ -374,8 +373,8 @@ impl Handler for OnlyPings {
 }
 
 impl Socket {
-    /// Reads all there is, up to the end of the stream if it `ends`. Returns the granted session timeout if that
-    /// completed the handshake.
+    /// Drains the socket, up to EOF if `ends` is set. Returns the negotiated session timeout if the handshake
+    /// completed.
     fn read(
         &mut self,
         index: usize,
@@ -419,8 +418,8 @@ impl Socket {
             if used < kept + read {
                 self.partial.extend_from_slice(&scratch[used..kept + read]);
             }
-            // A short read has emptied the socket; what comes later wakes the poll again. Not so an end of the
-            // stream that the poll has already told of.
+            // A short read means that the socket is drained, and new data triggers another event. An EOF that was
+            // already reported does not, so keep reading in that case.
             if !full && !ends && self.stream.is_empty_after_short_read() {
                 return Ok(granted);
             }
@@ -467,7 +466,7 @@ impl Socket {
         }
     }
 
-    /// Asks for its session, or for a new one.
+    /// Queues a connect request that resumes the session or opens a new one.
     fn ask(&mut self, timeout_ms: i32) {
         ConnectRequest {
             protocol_version: 0,
@@ -480,20 +479,20 @@ impl Socket {
         .encode(&mut self.out);
     }
 
-    /// Sends as much as the socket takes; the poll says when it takes more.
+    /// Writes until the socket would block. The rest is sent on the next writable event.
     fn flush(&mut self, index: usize) -> Result<()> {
         self.last_sent = Instant::now();
         while self.sent < self.out.len() {
             match self.stream.write(&self.out[self.sent..]) {
                 Ok(written) => self.sent += written,
-                // NotConnected: it is not established yet.
+                // `NotConnected`: the connection is still being established.
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::NotConnected) =>
                 {
                     return Ok(());
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // The poll tells of the end, once everything before it has been read.
+                // The read path reports the close after it has consumed the remaining data.
                 Err(error)
                     if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
                 {
@@ -504,7 +503,7 @@ impl Socket {
         }
         self.out.clear();
         self.sent = 0;
-        // What is left is sent when the poll says that there is room; it tells of the end too.
+        // Unsent TLS bytes are retried on the next writable event. The read path reports a close.
         let _ = self.stream.flush();
         Ok(())
     }

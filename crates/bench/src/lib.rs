@@ -1,5 +1,5 @@
-//! `ostler bench`: how fast a server is, at what cost, and what its clients notice when something goes wrong. Works on
-//! anything that speaks ZooKeeper's client protocol. How to use it: `benches/README.md`.
+//! `ostler bench`: measures throughput, latency, resource usage and the client impact of failures on any
+//! ZooKeeper-compatible server. See `benches/README.md`.
 
 mod args;
 mod bulk;
@@ -38,12 +38,12 @@ pub use storm::{StormArgs, StormEvent};
 pub use throughput::args::{CreateIn, LoadArgs, ThroughputArgs};
 pub use throughput::mix::Mix;
 
-/// Why a measurement could not be made.
+/// Error that aborts a benchmark.
 #[derive(Debug, thiserror::Error)]
 enum BenchError {
     #[error(
-        "these sessions do not log in by SASL, as the client configuration asks for: use one without a JAAS file, and servers that \
-         serve clients without a login"
+        "this benchmark does not support SASL: use a client configuration without a JAAS file, and servers \
+         that allow unauthenticated clients"
     )]
     Login,
     #[error("cannot connect to {address}: {source}")]
@@ -52,15 +52,15 @@ enum BenchError {
     Socket { index: usize, source: std::io::Error },
     #[error("the server closed connection {index}")]
     ClosedByServer { index: usize },
-    #[error("connection {index} received what is no reply to its request")]
+    #[error("connection {index} received an unexpected reply")]
     Protocol { index: usize },
-    #[error("the server did not grant session {index}")]
+    #[error("the server refused session {index}")]
     NoSession { index: usize },
-    #[error("connection {index} was answered with error {code}")]
+    #[error("connection {index} received error {code}")]
     Refused { index: usize, code: i32 },
     #[error(
-        "these sessions need {needed} file descriptors and this process may have {allowed}: ask for at most {sessions}, \
-         run several processes at once with a part of them each (and a --root of its own), or raise `ulimit -Hn`"
+        "these sessions need {needed} file descriptors but the limit is {allowed}: use at most {sessions} sessions, \
+         split them across several processes (each with its own --root), or raise `ulimit -Hn`"
     )]
     Descriptors { needed: u64, allowed: u64, sessions: u64 },
     #[error("--victims must be fewer than --sessions")]
@@ -68,21 +68,21 @@ enum BenchError {
     #[error("--event move needs a second server in --server to move to; see --event reconnect")]
     NowhereToMove,
     #[error(
-        "each probe would say something every {pause_ms} ms, and its session may time out: raise --probe-rate or \
+        "each probe would send only every {pause_ms} ms, so its session may expire: raise --probe-rate or \
          --session-timeout-ms, or lower --probes"
     )]
     ProbesTooSlow { pause_ms: u64 },
     #[error("there are too few znodes for that many watches: raise --znodes, or see --watch")]
     TooFewZnodes,
-    #[error("{unanswered} requests had no reply {waited_s} s after the last one was sent")]
+    #[error("timeout: {unanswered} requests had no reply {waited_s} s after the last one was sent")]
     Unanswered { unanswered: usize, waited_s: u64 },
-    #[error("{under_way} requests wait for their replies: the server is far from taking that --rate")]
+    #[error("{under_way} requests are outstanding: the server cannot sustain this --rate")]
     FarBehind { under_way: usize },
     #[error("cannot prepare or remove the znodes: {0}")]
     Connection(#[from] ostler_client::connection::ConnectError),
     #[error("cannot prepare or remove the znodes: {0}")]
     Request(#[from] ostler_client::connection::Error),
-    #[error("{root} exists and was not made by a benchmark: remove it or choose another --root")]
+    #[error("{root} exists and was not created by a benchmark: remove it or choose another --root")]
     ForeignRoot { root: String },
     #[error("cannot read the counters of process {pid}: {source}")]
     Process { pid: u32, source: std::io::Error },
@@ -90,34 +90,34 @@ enum BenchError {
     Output(std::io::Error),
     #[error("cannot read {}: {source}", file.display())]
     File { file: PathBuf, source: std::io::Error },
-    #[error("{} does not begin with what `ostler dev --json` prints", file.display())]
+    #[error("{} is not the output of `ostler dev --json`", file.display())]
     NotDev { file: PathBuf },
-    #[error("which process is the server at {address}? It is not found on this machine; see --pid")]
+    #[error("process of the server at {address} not found on this machine: use --pid")]
     NoProcess { address: String },
     #[error("cannot send a signal to process {pid}, the server at {address}: {source}")]
     Signal { pid: i32, address: String, source: std::io::Error },
-    #[error("not one leader and all others serving after {waited_s} s: {states}")]
+    #[error("timed out after {waited_s} s waiting for one leader and all servers to serve: {states}")]
     NotServing { waited_s: u64, states: String },
-    #[error("no client can connect to {address}: {errors}")]
+    #[error("cannot connect to {address}: {errors}")]
     NoClient { address: String, errors: String },
     #[error("`{command}` failed: {why}")]
     Command { command: String, why: String },
-    #[error("after its restart the server does not have the znodes it had: {what}")]
+    #[error("data lost after the restart: {what}")]
     Lost { what: String },
-    #[error("cannot wait for sockets: {0}")]
+    #[error("cannot poll sockets: {0}")]
     Poll(std::io::Error),
 }
 
 type Result<T, E = BenchError> = std::result::Result<T, E>;
 
-/// What a measurement that was made is worth.
+/// Outcome of a completed benchmark, which determines the exit status.
 #[derive(Debug, Default)]
 struct Outcome {
-    /// How often something happened that must not.
+    /// Number of failures or violations.
     broken: u64,
-    /// What that is.
+    /// Description printed after that number.
     what: &'static str,
-    /// Why the figures are not the server's.
+    /// Set to the reason if the load generator was the bottleneck.
     invalid: Option<String>,
 }
 
@@ -134,18 +134,17 @@ impl Outcome {
     }
 }
 
-/// Has the kernel wake this thread when it asked for it, not up to 50 us later.
+/// Minimizes this thread's timer slack, which defaults to 50 us.
 fn exact_timers() {
-    // If that cannot be had the lateness is measured and told.
+    // On failure, the extra delay is measured and reported as lateness.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
 }
 
-/// Measures what `args` ask for, and prints the result to stdout and progress to stderr.
+/// Runs the benchmark. Prints results to stdout and progress to stderr.
 ///
-/// Exit status 0: measured; 1: could not be measured; 3: measured, but requests were answered with errors, or what a
-/// server had promised to keep was lost; 4: measured, but the load generator was the bottleneck. (2 is clap's, for wrong
-/// arguments.)
+/// Exit status 0: success; 1: the benchmark could not run; 2: invalid arguments (from clap); 3: requests failed or a
+/// guarantee was violated; 4: the load generator was the bottleneck.
 pub fn run(args: &BenchArgs) -> ExitCode {
     let outcome = match &args.command {
         BenchCommand::Throughput(throughput) => throughput::run(throughput),

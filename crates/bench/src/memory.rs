@@ -1,4 +1,5 @@
-//! `ostler bench memory`: how much a znode, a session and a watch take, by how the server's resident memory grows.
+//! `ostler bench memory`: derives the memory per znode, session and watch from the growth of the server's resident
+//! memory.
 
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
@@ -18,61 +19,61 @@ use super::znodes::Shape;
 use super::{BenchError, Outcome, Result, paths, report, znodes};
 use ostler_cli::Progress;
 
-/// Watches that are asked for before the first answer is waited for.
+/// Number of watch requests sent before waiting for replies.
 const BATCH: u32 = 10_000;
 /// Bytes of a znode's own name, which every server must keep.
 const NAME_BYTES: f64 = 8.0;
 
-/// Make znodes, sessions and watches, and report how many bytes of memory each takes
+/// Measure the memory used per znode, session and watch
 #[derive(Args, Clone, Debug)]
 pub struct MemoryArgs {
     #[command(flatten)]
     pub target: TargetArgs,
-    /// Znodes
+    /// Number of znodes
     #[arg(long, value_name = "N", default_value_t = 100_000,
           value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub znodes: u32,
-    /// How many of them have the same parent
+    /// Number of znodes per parent
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub siblings: u32,
-    /// Bytes of data of each
+    /// Data size per znode
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..1_000_000))]
     pub value_bytes: u32,
     /// Sessions; each needs a file descriptor
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub sessions: u32,
-    /// Watches of all sessions together
+    /// Total number of watches
     #[arg(long, value_name = "N", default_value_t = 100_000,
           value_parser = clap::value_parser!(u32).range(..=1_000_000_000))]
     pub watches: u32,
-    /// On which znodes
+    /// Distribution of the watches over znodes
     #[arg(long, value_name = "WHICH", default_value = "distinct")]
     pub watch: WatchOn,
-    /// Shell command to run before memory is read, such as one that has a JVM collect its garbage. If it prints a number,
-    /// that many bytes are taken instead of the resident memory
+    /// Shell command to run before each memory reading, for example to trigger a JVM garbage collection. If it prints a
+    /// number, that many bytes are used instead of the resident memory
     #[arg(long, value_name = "COMMAND")]
     pub collect: Option<String>,
-    /// How long to wait before that
+    /// Time to wait before each memory reading
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     pub settle: Duration,
-    /// Session timeout to ask for, in milliseconds
+    /// Session timeout to request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(i32).range(1..))]
     pub session_timeout_ms: i32,
 }
 
-/// What is watched.
+/// Distribution of watches over znodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum WatchOn {
-    /// Each watch has a znode of its own
+    /// Each watch is on a different znode
     Distinct,
     /// All sessions watch the same znodes
     Shared,
-    /// Each watch waits for a znode of its own that does not exist
+    /// Each watch is on a different nonexistent znode
     Missing,
 }
 
-/// How memory grew, and came back.
+/// Resident memory after each phase of the benchmark.
 #[derive(Clone, Debug, Serialize)]
 struct MemoryMeasurement {
     server: String,
@@ -91,11 +92,11 @@ struct MemoryMeasurement {
     resident_kib_sessions_closed: u64,
     /// After the znodes were deleted as well.
     resident_kib_after: u64,
-    /// Of each process.
+    /// Per server process.
     bytes_per_znode: f64,
-    /// Without its own name and data.
+    /// Overhead beyond the znode's name and data.
     bytes_per_znode_beyond: f64,
-    /// Of the process that has it.
+    /// On the server that owns the session.
     bytes_per_session: f64,
     bytes_per_watch: Option<f64>,
 }
@@ -184,7 +185,7 @@ fn live(fleet: &mut Fleet, settle: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Resident memory of all servers in KiB, after `--collect`, or what that says.
+/// Returns the total resident memory of the servers in KiB, or the value printed by `--collect`.
 fn resident(args: &MemoryArgs, pids: &[u32]) -> Result<u64> {
     if let Some(command) = &args.collect {
         let failed = |why: String| BenchError::Command { command: command.clone(), why };
@@ -201,7 +202,7 @@ fn resident(args: &MemoryArgs, pids: &[u32]) -> Result<u64> {
     Ok(usage_of(pids)?.map_or(0, |usage| usage.resident_kib))
 }
 
-/// Has the sessions watch, one after the other.
+/// Sets the watches, one session at a time.
 fn watch(fleet: &mut Fleet, args: &MemoryArgs, shape: &Shape) -> Result<()> {
     let mut progress = Progress::new();
     for session in 0..args.sessions {
@@ -234,7 +235,7 @@ fn watch(fleet: &mut Fleet, args: &MemoryArgs, shape: &Shape) -> Result<()> {
     Ok(())
 }
 
-/// What watch `number` of all watches, whose session has those from `first` on.
+/// Returns the path for watch `number`. `first` is the number of its session's first watch.
 fn path(args: &MemoryArgs, shape: &Shape, number: u32, first: u32) -> String {
     match args.watch {
         WatchOn::Distinct => shape.path(&args.target.root, number),
@@ -243,7 +244,7 @@ fn path(args: &MemoryArgs, shape: &Shape, number: u32, first: u32) -> String {
     }
 }
 
-/// Counts the answers to requests; heartbeats may come in between.
+/// Counts outstanding replies, ignoring heartbeats.
 struct Answers {
     missing: u32,
 }
@@ -269,27 +270,27 @@ impl Report for MemoryMeasurement {
         let mib = |kib: u64| kib as f64 / 1024.0;
         let (znode, beyond) = (self.bytes_per_znode, self.bytes_per_znode_beyond);
         let session = self.bytes_per_session;
-        writeln!(out, "  at first    {:>10.1} MiB", mib(self.resident_kib_before))?;
+        writeln!(out, "  baseline    {:>10.1} MiB", mib(self.resident_kib_before))?;
         writeln!(
             out,
-            "  znodes      {:>10.1} MiB  {znode:.0} bytes for each of {znodes}, {beyond:.0} beyond its name and \
+            "  znodes      {:>10.1} MiB  {znode:.0} bytes each ({znodes} znodes), {beyond:.0} beyond the name and \
              {value_bytes} bytes of data",
             mib(self.resident_kib_znodes)
         )?;
         writeln!(
             out,
-            "  sessions    {:>10.1} MiB  {session:.0} bytes for each of {sessions}",
+            "  sessions    {:>10.1} MiB  {session:.0} bytes each ({sessions} sessions)",
             mib(self.resident_kib_sessions)
         )?;
         if let Some(watch) = self.bytes_per_watch {
             let kind = match self.watch {
-                WatchOn::Distinct => "on a znode of its own",
+                WatchOn::Distinct => "on distinct znodes",
                 WatchOn::Shared => "on znodes that all sessions watch",
-                WatchOn::Missing => "on a missing znode of its own, path included",
+                WatchOn::Missing => "on distinct nonexistent znodes, path included",
             };
             writeln!(
                 out,
-                "  watches     {:>10.1} MiB  {watch:.0} bytes for each of {watches}, {kind}",
+                "  watches     {:>10.1} MiB  {watch:.0} bytes each ({watches} watches), {kind}",
                 mib(self.resident_kib_watches)
             )?;
         }

@@ -1,4 +1,4 @@
-//! What the znodes of a benchmark are called.
+//! Paths of the benchmark's znodes.
 //!
 //! ```text
 //! ROOT/d0000003/n0003017             the znodes that requests choose from, so many below each parent
@@ -8,7 +8,7 @@
 //! ROOT/n0000000, ROOT/v0000007       watched by everybody; a storm's victim's ephemeral
 //! ```
 
-/// Digits of a znode's number and of its parent's, of a session's, and of the number of what it creates.
+/// Digits in a znode or parent number, a session number, and the number of a created znode.
 pub(super) const ZNODE_DIGITS: usize = 7;
 pub(super) const SESSION_DIGITS: usize = 5;
 pub(super) const CREATED_DIGITS: usize = 9;
@@ -23,17 +23,17 @@ pub(super) fn znode(root: &str, parent: u32, number: u32) -> String {
     format!("{root}/d{parent:0ZNODE_DIGITS$}/n{number:0ZNODE_DIGITS$}")
 }
 
-/// What a session creates among the znodes of a parent.
+/// A znode that a session creates under a shared parent.
 pub(super) fn created_among(root: &str, parent: u32, session: u32, number: u32) -> String {
     format!("{root}/d{parent:0ZNODE_DIGITS$}/x{session:0SESSION_DIGITS$}-{number:0CREATED_DIGITS$}")
 }
 
-/// The parent of what a session creates.
+/// A session's private parent znode.
 pub(super) fn session(root: &str, session: u32) -> String {
     format!("{root}/s{session:0SESSION_DIGITS$}")
 }
 
-/// What a session creates below its own parent.
+/// A znode that a session creates under its private parent.
 pub(super) fn created(root: &str, session: u32, number: u32) -> String {
     format!("{root}/s{session:0SESSION_DIGITS$}/c{number:0CREATED_DIGITS$}")
 }
@@ -43,12 +43,12 @@ pub(super) fn listed(root: &str) -> String {
     format!("{root}/p")
 }
 
-/// One of its children.
+/// A child of the listed znode.
 pub(super) fn child(root: &str, number: u32) -> String {
     format!("{root}/p/c{number:0ZNODE_DIGITS$}")
 }
 
-/// The znode that everybody watches.
+/// The znode that all sessions watch.
 pub(super) fn watched(root: &str) -> String {
     format!("{root}/n{:0ZNODE_DIGITS$}", 0)
 }
@@ -63,7 +63,7 @@ pub(super) fn victim(root: &str, victim: u32) -> String {
     format!("{root}/v{victim:0ZNODE_DIGITS$}")
 }
 
-/// Whose ephemeral znode this is.
+/// Returns the number of the victim that owns this ephemeral znode.
 pub(super) fn victim_number(root: &str, path: &str) -> Option<u32> {
     path.strip_prefix(root)?.strip_prefix("/v")?.parse().ok()
 }

@@ -14,7 +14,7 @@ use super::{BenchError, Result};
 /// Ticks per second in `/proc/PID/stat`: Linux's `USER_HZ`, fixed at 100 for every architecture of today.
 const TICK_US: u64 = 10_000;
 
-/// What a process has used so far.
+/// Cumulative CPU time and current memory of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Usage {
     /// User and system time of all threads, in microseconds, to the nearest 10,000.
@@ -33,7 +33,7 @@ pub(super) fn usage(pid: u32) -> Result<Usage> {
     read().map_err(|source| BenchError::Process { pid, source })
 }
 
-/// The counters of these processes together, if there is one to look at.
+/// Returns the summed counters of these processes, or `None` if `pids` is empty.
 pub(super) fn usage_of(pids: &[u32]) -> Result<Option<Usage>> {
     let mut sum: Option<Usage> = None;
     for &pid in pids {
@@ -57,8 +57,7 @@ fn parse(stat: &str, status: &str) -> Option<Usage> {
     })
 }
 
-/// The processes that listen at these addresses, separated by commas, if all of them are on this machine and may be
-/// looked at; otherwise none.
+/// Returns the pids listening on these comma-separated addresses. Empty unless all are local and inspectable.
 pub(super) fn listening(servers: &str) -> Vec<u32> {
     let found: Option<BTreeSet<u32>> = servers.split(',').map(listener).collect();
     found.into_iter().flatten().collect()
@@ -76,7 +75,8 @@ fn listener(server: &str) -> Option<u32> {
             .filter_map(|entry| fs::read_link(entry.path()).ok())
             .any(|to| to.as_os_str() == link.as_str())
     };
-    // A test's server is in this process, whose CPU time could not be told apart, and for a moment in each that it starts.
+    // In tests the server runs in this process, so its CPU time cannot be separated. Child processes also inherit its
+    // socket briefly.
     if holds_it(&std::process::id()) {
         return None;
     }
@@ -104,7 +104,7 @@ fn listens(line: &str, address: SocketAddr) -> Option<u64> {
     (is_listening && port == address.port() && (ip == address.ip() || ip.is_unspecified())).then_some(inode)
 }
 
-/// Time the machine's processors had work, in microseconds, and how many there are.
+/// Returns the machine's total busy CPU time in microseconds and its number of cores.
 pub(super) fn machine_busy() -> Option<(u64, u32)> {
     parse_machine(&fs::read_to_string("/proc/stat").ok()?)
 }
@@ -119,7 +119,7 @@ fn parse_machine(stat: &str) -> Option<(u64, u32)> {
     Some((busy * TICK_US, cores))
 }
 
-/// What servers and machine have used, at one moment.
+/// A sample of the servers' and the machine's resource usage.
 pub(super) struct Moment {
     at: Instant,
     pub(super) servers: Option<Usage>,
@@ -127,12 +127,13 @@ pub(super) struct Moment {
 }
 
 impl Moment {
-    /// Now; `pids` are the servers'.
+    /// Takes a sample. `pids` are the server processes.
     pub(super) fn now(pids: &[u32]) -> Result<Moment> {
         Ok(Moment { at: Instant::now(), servers: usage_of(pids)?, machine: machine_busy() })
     }
 
-    /// What the machine did until `later`; nothing about other processes if the servers are not known.
+    /// Returns the machine's CPU usage between this sample and `later`. `other_cores` is `None` if the server pids are
+    /// unknown.
     pub(super) fn machine_until(&self, later: &Moment, generator: &Generator) -> Option<Machine> {
         let ((from, _), (to, cores)) = self.machine.zip(later.machine)?;
         let seconds = self.seconds_until(later);
@@ -157,12 +158,12 @@ impl Moment {
     }
 }
 
-/// What the calling thread has used, at one moment.
+/// A sample of the calling thread's CPU usage.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ThreadMoment {
     at: Instant,
     cpu: Duration,
-    /// Ready to run, without a processor.
+    /// Time spent waiting on the run queue.
     waited: Option<Duration>,
 }
 
@@ -179,7 +180,7 @@ impl ThreadMoment {
         }
     }
 
-    /// What it did since then, as the only thread of the generator.
+    /// Returns the thread's usage since this sample, as a single-threaded generator.
     pub(super) fn until_now(&self) -> Generator {
         let now = ThreadMoment::now();
         let share = |time: Duration| time.as_secs_f64() / (now.at - self.at).as_secs_f64().max(1e-9);
@@ -195,7 +196,7 @@ impl ThreadMoment {
 }
 
 impl Generator {
-    /// With another thread.
+    /// Merges in the usage of another thread.
     pub(super) fn and(self, other: &Generator) -> Generator {
         Generator {
             busiest_thread: self.busiest_thread.max(other.busiest_thread),

@@ -1,4 +1,4 @@
-//! Numbers and bytes that are the same in every run.
+//! Deterministic pseudo-random numbers and data.
 
 /// Xorshift64: fast, and good enough to spread requests over znodes.
 #[derive(Debug)]

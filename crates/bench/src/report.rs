@@ -1,4 +1,4 @@
-//! What measurements have in common: latencies, and how a result is printed.
+//! Latency histograms and result printing, shared by all benchmarks.
 
 use std::io::{self, Write};
 
@@ -19,9 +19,9 @@ pub(super) struct Latency {
     pub(super) max: f64,
 }
 
-/// For latencies in nanoseconds.
+/// Creates a histogram for latencies in nanoseconds.
 pub(super) fn new_histogram() -> Histogram<u64> {
-    // A microsecond to twice the patience with replies and more, to three digits.
+    // From 1 us to well above twice the reply timeout, with three significant digits.
     Histogram::new_with_bounds(1_000, 240_000_000_000, 3).expect("the bounds are valid")
 }
 
@@ -38,7 +38,7 @@ pub(super) fn latency(histogram: &Histogram<u64>) -> Latency {
     }
 }
 
-/// Shares, and the latency in microseconds that no request of each share exceeded; the denser the nearer to all of them.
+/// Returns pairs of quantile and latency in microseconds, denser towards the tail.
 pub(super) fn distribution(histogram: &Histogram<u64>) -> Vec<(f64, f64)> {
     histogram.iter_quantiles(5).map(|at| (at.quantile(), at.value_iterated_to() as f64 / 1e3)).collect()
 }
@@ -58,7 +58,7 @@ impl Latency {
     }
 }
 
-/// Something with a text form for people.
+/// A result that can be printed as text or JSON.
 pub(super) trait Report: Serialize {
     fn write_text(&self, out: &mut dyn Write) -> io::Result<()>;
 }

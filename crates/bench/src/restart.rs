@@ -1,4 +1,4 @@
-//! `ostler bench restart`: how long a server that has many znodes takes until it serves again.
+//! `ostler bench restart`: measures the time until a server with many znodes serves again after a restart.
 
 mod process;
 
@@ -18,49 +18,48 @@ use super::znodes::Shape;
 use super::{BenchError, Outcome, Result, report, znodes};
 use process::{Guard, Process};
 
-/// Pause between two attempts to be served.
+/// Interval between connection attempts.
 const PAUSE: Duration = Duration::from_millis(5);
-/// How long one attempt may take.
+/// Timeout for one attempt.
 const ATTEMPT: Duration = Duration::from_secs(1);
 
-/// Restart a server that has many znodes, and report how long it takes to serve
+/// Measure the restart time of a server with many znodes
 #[derive(Args, Clone, Debug)]
 pub struct RestartArgs {
     #[command(flatten)]
     pub target: TargetArgs,
-    /// Shell command that runs the server, in the foreground. It is started here, ended and started again in each round,
-    /// and ended at the end. Without it, restart the server yourself when asked to: then the time without service is
-    /// measured
+    /// Shell command that runs the server in the foreground. The benchmark starts it, restarts it in each round, and
+    /// stops it at the end. Without it, restart the server yourself when prompted; the downtime is then measured
     #[arg(long, value_name = "COMMAND")]
     pub command: Option<String>,
-    /// Append what COMMAND prints to this file
+    /// Append the output of COMMAND to this file
     #[arg(long, value_name = "FILE", requires = "command")]
     pub log: Option<PathBuf>,
-    /// End the server with SIGKILL rather than SIGTERM
+    /// Stop the server with SIGKILL instead of SIGTERM
     #[arg(long, requires = "command")]
     pub kill: bool,
-    /// Znodes it has
+    /// Number of znodes
     #[arg(long, value_name = "N", default_value_t = 100_000,
           value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub znodes: u32,
-    /// How many of them have the same parent
+    /// Number of znodes per parent
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub siblings: u32,
-    /// Bytes of data of each
+    /// Data size per znode
     #[arg(long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(..1_000_000))]
     pub value_bytes: u32,
-    /// How often
+    /// Number of restarts
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
-    /// How long the server may take to end, and to serve
+    /// Timeout for the server to stop, and to start serving
     #[arg(long, value_name = "SECONDS", default_value = "600", value_parser = seconds)]
     pub limit: Duration,
-    /// Leave the znodes, for the next run to use again if it needs the same ones
+    /// Keep the znodes, for reuse by a later run with the same parameters
     #[arg(long)]
     pub keep: bool,
 }
 
-/// How long restarts took.
+/// Results of the restart benchmark.
 #[derive(Clone, Debug, Serialize)]
 struct RestartMeasurement {
     server: String,
@@ -74,11 +73,11 @@ struct RestartMeasurement {
 /// One restart.
 #[derive(Clone, Debug, Serialize)]
 struct Round {
-    /// From the signal to the end of the process, where it was started here.
+    /// Time from the signal to process exit. Only with `--command`.
     stop_seconds: Option<f64>,
     /// From the start of the process, or from the end of service, until a session has read the last znode.
     serve_seconds: f64,
-    /// CPU time it has used until then.
+    /// CPU time of the new process up to that point.
     cpu_seconds: Option<f64>,
     resident_kib: Option<u64>,
 }
@@ -124,7 +123,7 @@ fn measure(args: &RestartArgs) -> Result<RestartMeasurement> {
         };
         serves(args, process.as_mut(), Some(&last))?;
         let serve_seconds = since.elapsed().as_secs_f64();
-        // It is another process than before.
+        // The pid has changed.
         let pids = if process.is_some() { listening(server) } else { args.target.pids() };
         let usage = usage_of(&pids).ok().flatten();
         eprintln!("round {round} of {}: served after {serve_seconds:.3} s", args.rounds);
@@ -157,7 +156,7 @@ fn measure(args: &RestartArgs) -> Result<RestartMeasurement> {
 fn serves(args: &RestartArgs, mut process: Option<&mut Process>, path: Option<&str>) -> Result<()> {
     let target = args.target.target();
     let started = Instant::now();
-    // The length of what was read, or why it was not; an error is to be tried again.
+    // The inner result is the data length or the server's error. An outer error is retried.
     let attempt = async || -> Result<Result<usize, ErrorCode>, String> {
         let options = ConnectOptions { connect_timeout: ATTEMPT, ..ConnectOptions::default() };
         let client = target.connect(&options).await.map_err(|error| error.to_string())?;
@@ -169,7 +168,7 @@ fn serves(args: &RestartArgs, mut process: Option<&mut Process>, path: Option<&s
                 Err(error) => return Err(error.to_string()),
             },
         };
-        // The server serves; the end of this session does not matter.
+        // The server is serving, so a failure to close does not matter.
         let _ = client.close().await;
         Ok(read)
     };
@@ -183,7 +182,7 @@ fn serves(args: &RestartArgs, mut process: Option<&mut Process>, path: Option<&s
                     return Err(BenchError::Lost { what });
                 }
                 Ok(Err(code)) => {
-                    let what = format!("{} is answered with {code:?}", path.unwrap_or_default());
+                    let what = format!("{} returned {code:?}", path.unwrap_or_default());
                     return Err(BenchError::Lost { what });
                 }
                 Err(why) => why,
@@ -199,7 +198,7 @@ fn serves(args: &RestartArgs, mut process: Option<&mut Process>, path: Option<&s
     })
 }
 
-/// Reads until the server does not answer any more; when that was.
+/// Reads until the server stops responding. Returns the time of the last successful read.
 fn goes_away(args: &RestartArgs, path: &str) -> Result<Instant> {
     let mut end = Instant::now();
     let begun = Instant::now();
@@ -212,7 +211,7 @@ fn goes_away(args: &RestartArgs, path: &str) -> Result<Instant> {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        // An answer to a client that is gone is no error here.
+        // Return an error so that `with_client` skips closing the dead connection. It is ignored below.
         Err(BenchError::ClosedByServer { index: 0 })
     })
     .or_else(|error| match error {
@@ -226,9 +225,9 @@ impl Report for RestartMeasurement {
     fn write_text(&self, out: &mut dyn Write) -> io::Result<()> {
         let RestartMeasurement { server, znodes, value_bytes, .. } = self;
         let how = match (&self.command, self.killed) {
-            (None, _) => "restarted by hand",
-            (Some(_), false) => "ended with SIGTERM",
-            (Some(_), true) => "ended with SIGKILL",
+            (None, _) => "restarted manually",
+            (Some(_), false) => "stopped with SIGTERM",
+            (Some(_), true) => "stopped with SIGKILL",
         };
         writeln!(out, "{server}: {znodes} znodes of {value_bytes} bytes, {how}")?;
         for (number, round) in self.rounds.iter().enumerate() {
@@ -237,7 +236,7 @@ impl Report for RestartMeasurement {
                 write!(out, ", {cpu:.2} s of CPU time, memory {} MiB", kib / 1024)?;
             }
             match round.stop_seconds {
-                Some(stop) => writeln!(out, "; ended in {stop:.3} s")?,
+                Some(stop) => writeln!(out, "; stopped in {stop:.3} s")?,
                 None => writeln!(out)?,
             }
         }

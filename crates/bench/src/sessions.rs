@@ -1,4 +1,4 @@
-//! `ostler bench sessions`: sessions that are opened and then do nothing but live.
+//! `ostler bench sessions`: measures the cost of idle sessions.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use super::verdict::{Generator, Machine, Verdict, judge};
 use super::{BenchError, Outcome, Result, report};
 use ostler_cli::Progress;
 
-/// Open many sessions, keep them alive with heartbeats, close them, and report rate, memory and CPU time
+/// Open, hold and close many sessions, and report rate, memory and CPU time
 #[derive(Args, Clone, Debug)]
 pub struct SessionsArgs {
     #[command(flatten)]
@@ -23,32 +23,32 @@ pub struct SessionsArgs {
     /// Sessions; each needs a file descriptor
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub sessions: u32,
-    /// Handshakes under way at a time. Apache ZooKeeper's listen backlog is 50
+    /// Maximum number of concurrent handshakes. Apache ZooKeeper's listen backlog is 50
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..))]
     pub handshakes: u32,
-    /// How long all of them are kept alive
+    /// Time to hold the sessions open
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     pub seconds: Duration,
-    /// Session timeout to ask for, in milliseconds; a heartbeat is sent every third of it
+    /// Session timeout to request, in milliseconds; the heartbeat interval is a third of it
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(i32).range(1..))]
     pub session_timeout_ms: i32,
 }
 
-/// What sessions cost the server.
+/// Results of the sessions benchmark.
 #[derive(Clone, Debug, Serialize)]
 struct SessionsMeasurement {
     server: String,
     sessions: u32,
-    /// As granted.
+    /// Negotiated timeout.
     session_timeout_ms: u64,
     /// From the first connection to the last granted session.
     opening_seconds: f64,
     opened_per_second: f64,
-    /// Of the opening.
+    /// Validity of the opening rate.
     verdict: Verdict,
     generator: Generator,
     machine: Option<Machine>,
-    /// How long all were kept alive.
+    /// Duration of the idle phase.
     seconds: f64,
     heartbeats: u64,
     /// Sessions whose connection the server closed meanwhile.
@@ -57,7 +57,7 @@ struct SessionsMeasurement {
     server_process: Option<SessionsServerProcess>,
 }
 
-/// The part of it that needs the server's process.
+/// Results that require the server's pid.
 #[derive(Clone, Debug, Serialize)]
 struct SessionsServerProcess {
     resident_kib_before: u64,
@@ -136,7 +136,7 @@ fn measure(args: &SessionsArgs) -> Result<SessionsMeasurement> {
     })
 }
 
-/// Opens sessions and says how far it is.
+/// Opens sessions and prints progress.
 pub(super) fn open(fleet: &mut Fleet, sessions: u32) -> Result<()> {
     let mut progress = Progress::new();
     fleet.open_showing(sessions as usize, |open| {
@@ -146,12 +146,12 @@ pub(super) fn open(fleet: &mut Fleet, sessions: u32) -> Result<()> {
     Ok(())
 }
 
-/// Bytes from one figure in KiB to another.
+/// Returns the growth in bytes between two readings in KiB.
 pub(super) fn grown(from_kib: u64, to_kib: u64) -> f64 {
     (to_kib as f64 - from_kib as f64) * 1024.0
 }
 
-/// Losses among sessions that only send heartbeats.
+/// Counts heartbeats and lost sessions during the idle phase.
 #[derive(Default)]
 struct Living {
     heartbeats: u64,

@@ -1,8 +1,9 @@
-//! Thousands of sessions that die, leave or come back at one instant, and what the others notice of it.
+//! `ostler bench storm`: expires, closes or reconnects thousands of sessions at once and measures the impact on other
+//! sessions.
 //!
-//! The sessions of a run are one [`Fleet`]: first the *victims*, each the owner of an ephemeral znode, then the
-//! *innocent*, which watch those znodes. A few more innocent sessions, the *probes*, have a thread of their own, so that
-//! what they measure is not the generator's work on the others.
+//! One [`Fleet`] holds the *victims*, each the owner of an ephemeral znode, followed by the *bystanders*, which watch
+//! those znodes. A few more sessions, the *probes*, measure latency on a separate thread, so that the generator's other
+//! work does not distort their results.
 
 mod probes;
 mod report;
@@ -27,53 +28,54 @@ use probes::{Probes, Stage};
 use report::StormMeasurement;
 use timeline::timeline;
 
-/// How long the probes go on when everything has happened.
+/// Time that the probes keep measuring after the storm.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
-/// Let thousands of sessions die, leave or return at one instant, and report what the others notice
+/// Expire, close or reconnect thousands of sessions at once, and measure the impact on other clients
 #[derive(Args, Clone, Debug)]
 pub struct StormArgs {
-    /// What happens
+    /// Event that hits the victim sessions
     #[arg(long, value_name = "EVENT", default_value = "drop")]
     pub event: StormEvent,
-    /// Sessions, victims included and probes not; each needs a file descriptor
+    /// Number of sessions, including victims but not probes; each needs a file descriptor
     #[arg(long, value_name = "N", default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(2..))]
     pub sessions: u32,
-    /// Sessions that it happens to, fewer than --sessions. Each owns an ephemeral znode that one of the others watches
+    /// Number of sessions hit by the event, fewer than --sessions. Each owns an ephemeral znode that another session
+    /// watches
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub victims: u32,
-    /// Sessions that measure, beside --sessions
+    /// Number of additional sessions that measure latency
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     pub probes: u32,
     /// Requests per second of all probes together, half of them reads and half heartbeats
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..100_000))]
     pub probe_rate: u32,
-    /// How long to measure before it happens
+    /// Duration of the baseline measurement before the event
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub calm: Duration,
-    /// Session timeout to ask for, in milliseconds
+    /// Session timeout to request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = clap::value_parser!(i32).range(1..))]
     pub session_timeout_ms: i32,
     #[command(flatten)]
     pub target: TargetArgs,
 }
 
-/// What happens to the victims, all at one instant.
+/// The event that hits all victims at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum StormEvent {
-    /// Their connections break and they never come back: their sessions expire
+    /// Victims disconnect without closing, so their sessions expire
     Drop,
-    /// They close their sessions
+    /// Victims close their sessions
     Close,
-    /// Their connections break and they come back at once, to the same server
+    /// Victims disconnect and immediately reconnect to the same server
     Reconnect,
-    /// Their connections break and they come back at once, each to the next server of the list
+    /// Victims disconnect and immediately reconnect to the next server in the list
     Move,
 }
 
-/// Measures and prints the result. What must not happen: that one of the innocent loses its connection, that a victim is
-/// refused or is not back, that an ephemeral goes too early or not at all.
+/// Runs the benchmark and prints the result. It counts as a failure if a bystander is disconnected, a victim cannot
+/// reconnect, or an ephemeral znode is deleted too early or never.
 pub(super) fn run(args: &StormArgs) -> Result<Outcome> {
     if args.victims >= args.sessions {
         return Err(BenchError::NobodyInnocent);
@@ -81,7 +83,7 @@ pub(super) fn run(args: &StormArgs) -> Result<Outcome> {
     if args.event == StormEvent::Move && !args.target.server.contains(',') {
         return Err(BenchError::NowhereToMove);
     }
-    // Each probe must be heard three times within its session's timeout, as every client is.
+    // Like any client, each probe must send three times per session timeout.
     let pause_ms = u64::from(args.probes) * 1000 / u64::from(args.probe_rate);
     if pause_ms * 3 > args.session_timeout_ms.unsigned_abs().into() {
         return Err(BenchError::ProbesTooSlow { pause_ms });
@@ -108,7 +110,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     let opened = Moment::now(&pids)?;
     let since = ThreadMoment::now();
     probes.stage(Stage::Storm);
-    eprintln!("now");
+    eprintln!("starting the storm");
     let happened = Instant::now();
     let limit = match args.event {
         StormEvent::Drop => fleet.granted() * 2 + PATIENCE,
@@ -122,7 +124,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     let is_over = crowd.live(&mut fleet, limit, over)?;
     let lasted = happened.elapsed();
     if !is_over {
-        eprintln!("not over after {:.0} s", lasted.as_secs_f64());
+        eprintln!("storm not finished after {:.0} s", lasted.as_secs_f64());
     }
     let after = Moment::now(&pids)?;
     let crowd_cpu = since.until_now();
@@ -135,7 +137,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     let rate = f64::from(args.probe_rate);
     let schedule = Schedule {
         rate,
-        // All that are still connected are answered, or the latency says so.
+        // Connected probes get every reply; delays show up as latency.
         answered_per_second: rate,
         late_p50_us: late(0.5),
         late_p99_us: late(0.99),
@@ -153,7 +155,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
         innocents_lost: crowd.lost + probes.lost,
         refused: crowd.refused,
         not_over: if ephemerals_gone { crowd.ephemerals - crowd.gone } else { crowd.returning } as u64,
-        // Nothing of a session that comes back may go.
+        // A session that reconnects must not lose its ephemeral znode.
         gone_early: if ephemerals_gone { crowd.early } else { crowd.gone as u64 },
         lateness_ms: (!crowd.lateness.is_empty()).then(|| latency(&crowd.lateness).in_milliseconds()),
         watch_events: crowd.events,
@@ -173,7 +175,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     })
 }
 
-/// Has it happen to the victims.
+/// Applies the event to the victims.
 fn strike(args: &StormArgs, fleet: &mut Fleet, crowd: &mut Crowd) -> Result<()> {
     let victims = args.victims as usize;
     match args.event {
@@ -196,21 +198,21 @@ struct Crowd {
     root: String,
     victims: usize,
     granted_ms: u32,
-    /// Answers to requests that are under way.
+    /// Number of outstanding replies.
     awaited: usize,
     ephemerals: usize,
     gone: usize,
-    /// When each victim's session may expire, if it is to.
+    /// Earliest allowed expiry of each victim's session. Only for `drop`.
     deadlines: Vec<Instant>,
     is_gone: Vec<bool>,
-    /// How long after their deadlines the ephemerals went, in nanoseconds.
+    /// Delay from the deadline to the deletion of each ephemeral znode, in nanoseconds.
     lateness: Histogram<u64>,
-    /// How many went before.
+    /// Number of ephemeral znodes deleted before their deadline.
     early: u64,
     events: u64,
-    /// When an ephemeral was gone or a victim back.
+    /// Times at which an ephemeral znode was deleted or a victim reconnected.
     done: Vec<Instant>,
-    /// Victims on their way back.
+    /// Number of victims still reconnecting.
     returning: usize,
     refused: u64,
     lost: u64,
@@ -237,7 +239,7 @@ impl Crowd {
         }
     }
 
-    /// Makes the ephemerals and the watches.
+    /// Creates the ephemeral znodes and sets the watches.
     fn prepare(&mut self, fleet: &mut Fleet, args: &StormArgs) -> Result<()> {
         self.granted_ms = u32::try_from(fleet.granted().as_millis()).unwrap_or(u32::MAX);
         let acl = open_acl();
@@ -254,7 +256,7 @@ impl Crowd {
             self.awaited += 1;
         }
         self.settle(fleet)?;
-        // Or a watch is for a znode that is to come.
+        // Sync first, or a lagging server would set the watch before the znode exists there.
         znodes::catch_up(&args.target.target(), &args.target.root)?;
         self.ephemerals = self.victims;
         let innocents = args.sessions as usize - self.victims;
@@ -275,7 +277,7 @@ impl Crowd {
         Ok(())
     }
 
-    /// Keeps the sessions alive for so long, or until it is enough; returns whether it was.
+    /// Keeps the sessions alive until `is_enough` holds or `time` elapses. Returns whether `is_enough` held.
     fn live(
         &mut self,
         fleet: &mut Fleet,

@@ -31,7 +31,7 @@ impl Stream {
         matches!(self, Stream::Plain(_))
     }
 
-    /// Whether encrypted bytes wait until the socket takes them.
+    /// Whether encrypted bytes are waiting for the socket to become writable.
     pub(super) fn has_unsent(&self) -> bool {
         matches!(self, Stream::Encrypted(stream) if stream.conn.wants_write())
     }
@@ -41,7 +41,7 @@ impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Stream::Plain(socket) => socket.read(buffer),
-            // A connection that is cut without a farewell ends like any other.
+            // Treat a close without TLS close_notify as a normal EOF.
             Stream::Encrypted(stream) => match stream.read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
                 read => read,

@@ -3,7 +3,7 @@
 use ostler_cli::access::Access;
 use ostler_client::connection::{Client, ConnectError, ConnectOptions};
 
-/// Servers, and how they are reached.
+/// Server addresses and connection settings.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
     /// HOST:PORT, separated by commas.
@@ -12,14 +12,14 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Each server by itself.
+    /// Returns one target per server.
     pub(super) fn each(&self) -> impl Iterator<Item = Target> {
         self.servers
             .split(',')
             .map(|server| Target { servers: server.to_owned(), access: self.access.clone() })
     }
 
-    /// A session on the first one.
+    /// Opens a session on the first server.
     pub(super) async fn connect(&self, options: &ConnectOptions) -> Result<Client, ConnectError> {
         let first = self.servers.split(',').next().unwrap_or_default();
         Ok(self.access.connect(first, options).await?.0)

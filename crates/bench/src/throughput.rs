@@ -1,10 +1,9 @@
-//! `ostler bench throughput`: a load of requests, and what it shows about the server.
+//! `ostler bench throughput`: generates request load and measures rate, latency and CPU cost.
 //!
-//! In a closed loop each session keeps a fixed number of requests under way and sends the next one when a reply comes; in
-//! an open loop requests go out at a fixed rate and latency counts from when each was to be sent, so that a server that
-//! stands still is charged with all that would have arrived meanwhile. The generator shares the machine with the server,
-//! so its own cost per operation matters: frames are encoded beforehand, with one read and one write per batch of
-//! replies.
+//! In a closed loop, each session keeps a fixed number of requests in flight and sends the next when a reply arrives.
+//! In an open loop, requests are sent at a fixed rate and latency is measured from the scheduled send time, which
+//! avoids coordinated omission when the server stalls. The generator shares the machine with the server, so its own
+//! cost matters: frames are pre-encoded, and each batch of replies takes one read and one write.
 
 pub(super) mod args;
 pub(super) mod mix;
@@ -28,7 +27,7 @@ use ostler_cli::Progress;
 use report::{Measurement, OperationFigures, ServerProcess};
 use worker::{Counts, Notice, Shared, Stage, Worker};
 
-/// Between two lines of progress.
+/// Interval between progress updates.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Measures once and prints the result.
@@ -62,7 +61,7 @@ fn run_load(args: &ThroughputArgs, created: &mut Vec<String>) -> Result<Measurem
     let (notify, notices) = mpsc::channel();
     let workers: Vec<_> = (0..threads)
         .map(|thread| {
-            // Sessions as even as can be; each thread's numbers are consecutive.
+            // Distribute the sessions evenly, in consecutive ranges.
             let share = |n: u32| u64::from(args.sessions) * u64::from(n) / u64::from(threads);
             let sessions = share(thread) as u32..share(thread + 1) as u32;
             let (args, shared, notify) = (args.clone(), shared.clone(), notify.clone());
@@ -116,7 +115,7 @@ fn run_load(args: &ThroughputArgs, created: &mut Vec<String>) -> Result<Measurem
 
 fn measurement(args: &ThroughputArgs, total: &Counts, before: &Moment, after: &Moment) -> Measurement {
     let operations = total.operations();
-    // As many as the rate says, whatever came in while the CPU time was read.
+    // Derive the count from the rate, so that it covers the same window as the CPU samples.
     let in_window = total.operations_per_second * before.seconds_until(after);
     let per_operation = |us: f64| us / in_window.max(1.0);
     let server_process =
@@ -252,7 +251,7 @@ mod tests {
             closed.verdict
         );
         assert!(closed.latency_us.p50 >= 10_000.0);
-        // A queue that grows: latency counts from when a request was to be sent.
+        // The queue grows, because latency is measured from the scheduled send time.
         let open = measure(&args(&server, "--rate 2000")).unwrap();
         assert_eq!(open.verdict.limit, Limit::Server, "{:?}", open.verdict);
         assert!(open.latency_us.max >= 100_000.0, "{:?}", open.latency_us);
@@ -270,7 +269,7 @@ mod tests {
             server.insert("/ostler-bench/d0000000/n0000003", b"still the same");
             measure(&args(&server, &line)).unwrap();
             assert_eq!(server.data("/ostler-bench/d0000000/n0000003"), b"still the same");
-            // Another number of znodes needs others.
+            // A different number of znodes cannot reuse them.
             measure(&args(&server, "--znodes 19")).unwrap();
             assert!(server.znodes().is_empty(), "{:?}", server.znodes());
         }

@@ -1,75 +1,76 @@
-//! Finds what limited a measurement. A figure is the server's only if the generator waited for the server.
+//! Determines the bottleneck of a run. A result is valid only if the load generator was not the limit.
 
 use serde::Serialize;
 
-/// Share of a core from which on a thread has no time left.
+/// CPU share at which a thread counts as saturated.
 const BUSY: f64 = 0.9;
-/// Share of the machine that server and generator must have had between them, for one to have kept it from the other.
+/// Share of the machine's cores that server and generator must use together for the machine to count as the limit.
 const MOST: f64 = 0.8;
-/// Lateness of the generator that never matters, in microseconds.
+/// Send delay that is always tolerated, in microseconds.
 const UNAVOIDABLE_US: f64 = 50.0;
-/// Share of the planned requests per second that counts as all of them.
+/// Fraction of the target rate that counts as keeping up.
 const ALL: f64 = 0.99;
 
-/// What the load generator did while it measured.
+/// CPU usage of the load generator during the measurement.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct Generator {
-    /// CPU time over time of the thread that had most to do.
+    /// CPU utilization of the busiest thread.
     pub(super) busiest_thread: f64,
-    /// The same with the time it waited for a processor, where the system tells.
+    /// The same plus its run queue wait, if the system reports that.
     pub(super) busiest_thread_wanted: Option<f64>,
-    /// Of all threads, in cores.
+    /// CPU usage of all threads, in cores.
     pub(super) cpu_cores: f64,
     pub(super) threads: u32,
 }
 
-/// What an open loop adds.
+/// Target rate and send delays of an open loop.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Schedule {
-    /// Requests per second that were to be sent.
+    /// Target requests per second.
     pub(super) rate: f64,
-    /// That were answered.
+    /// Replies per second.
     pub(super) answered_per_second: f64,
-    /// Later than planned a request was sent, in microseconds.
+    /// Send delay behind schedule, in microseconds.
     pub(super) late_p50_us: f64,
     pub(super) late_p99_us: f64,
 }
 
-/// What the machine did, as far as it is the server's too.
+/// CPU usage of the machine.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct Machine {
     pub(super) cores: f64,
     /// Neither idle nor waiting for a disk, in cores.
     pub(super) busy_cores: f64,
-    /// Of that, neither server nor generator.
+    /// The part used by neither the server nor the generator.
     pub(super) other_cores: Option<f64>,
 }
 
-/// What limited a measurement.
+/// The bottleneck of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Limit {
     /// The generator waited for the server.
     Server,
-    /// Nothing: the server kept up with the rate asked for.
+    /// No bottleneck: the server kept up with the target rate.
     Rate,
-    /// Server and generator took all of the machine's processors between them, the server most of it.
+    /// Server and generator together saturated the CPUs, with the server using the larger share.
     Machine,
-    /// The server could have done more: the figures are not its own.
+    /// The generator was the bottleneck, so the results understate the server.
     Generator,
 }
 
-/// Whether a run says something about the server.
+/// Validity of a run as a measurement of the server.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Verdict {
     /// False if the generator was the bottleneck.
     pub(super) valid: bool,
     pub(super) limit: Limit,
-    /// Why, for people.
+    /// Human-readable explanation.
     pub(super) reason: String,
 }
 
-/// Judges a run. `server_cores` and `machine` are of a server on this machine; latencies are in microseconds.
+/// Determines the bottleneck. `server_cores` and `machine` are known for local servers only. Latencies are in
+/// microseconds.
 pub(super) fn judge(
     generator: &Generator,
     server_cores: Option<f64>,
@@ -93,7 +94,7 @@ pub(super) fn judge(
         ] {
             if late > UNAVOIDABLE_US && late > latency / 2.0 {
                 let reason = format!(
-                    "the generator was late with its requests: {late:.0} us of the {which} of {latency:.0} us"
+                    "the generator sent requests late: {late:.0} us of the {which} of {latency:.0} us"
                 );
                 return verdict(Limit::Generator, reason);
             }
@@ -145,7 +146,7 @@ mod tests {
         assert_eq!(closed(generator(0.95, 0.97), Some(0.4), 1.4), Limit::Generator);
         assert_eq!(closed(generator(0.95, 0.97), Some(1.0), 2.0), Limit::Generator);
         assert_eq!(closed(generator(0.95, 0.97), None, 0.0), Limit::Generator);
-        // The generator has work and no processor. The server, the generator itself or another process has used it.
+        // The generator is starved of CPU by the server, by itself, or by another process.
         assert_eq!(closed(generator(0.4, 0.95), Some(1.5), 2.0), Limit::Machine);
         assert_eq!(closed(generator(0.1, 0.95), Some(0.4), 2.0), Limit::Generator);
         assert_eq!(closed(generator(0.6, 0.95), Some(0.4), 2.0), Limit::Generator);

@@ -1,4 +1,4 @@
-//! The znodes a load works on: made before it, removed after it.
+//! Creates and deletes the znodes that a benchmark works on.
 
 use ostler_client::connection::{Client, ConnectOptions, Error};
 use ostler_types::{CreateMode, ErrorCode, open_acl};
@@ -10,20 +10,20 @@ use super::random::value;
 use super::target::Target;
 use super::{BenchError, Result, paths};
 
-/// Data of the root begins with this; any other root is not ours to remove. If the znodes below it are complete, and nothing
-/// else is there, their [`Shape`] follows.
+/// Prefix of the root's data. A root without it is never deleted. The [`Shape`] follows if the znodes below the root
+/// match it exactly.
 pub(super) const MARK: &[u8] = b"made and removed by ostler bench";
 /// Paths that are collected before they are deleted.
 const BATCH: usize = 1_000_000;
 
-/// Which znodes there are to choose from.
+/// Layout of the benchmark's znodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Shape {
     pub(super) znodes: u32,
-    /// How many have the same parent.
+    /// Number of znodes per parent.
     pub(super) siblings: u32,
     pub(super) value_bytes: Vec<u32>,
-    /// Of the znode whose children are listed; 0 if there is none.
+    /// Number of children of the listed znode; 0 if there is no such znode.
     pub(super) children: u32,
 }
 
@@ -38,14 +38,14 @@ impl Shape {
     }
 }
 
-/// Makes the znodes, after removing what an earlier run may have left, or finds them as a run with `--keep` has left them;
-/// and parents for what so many sessions create.
+/// Creates the znodes, or reuses those of a `--keep` run with the same shape. Other leftovers are deleted first. Also
+/// creates a parent znode for each of `sessions`.
 pub(super) fn prepare(target: &Target, root: &str, shape: &Shape, sessions: u32) -> Result<()> {
     let mut is_there = false;
     with_client(target, async |client| {
         is_there = look(client, root).await?.is_some_and(|kept| kept.as_ref() == Some(shape));
         if is_there {
-            // From now on there may be more than the shape says.
+            // Clear the stored shape: the run may add znodes.
             client.set_data(root, MARK, -1).await?;
         }
         Ok(())
@@ -54,32 +54,32 @@ pub(super) fn prepare(target: &Target, root: &str, shape: &Shape, sessions: u32)
         remove(target, root)?;
         with_client(target, async |client| make_root(client, root).await)?;
         let job = |what| Job { target, what, tolerated: ErrorCode::NodeExists };
-        bulk::create(job("parents made"), shape.parents().into(), b"", |number| {
+        bulk::create(job("parents created"), shape.parents().into(), b"", |number| {
             paths::parent(root, number as u32)
         })?;
-        // Sizes take turns, so that as many have each.
+        // Assign the sizes round-robin.
         let values: Vec<_> = shape.value_bytes.iter().map(|&bytes| value(bytes)).collect();
         for (turn, value) in values.iter().enumerate() {
             let (turns, turn) = (values.len() as u64, turn as u64);
             let count = (u64::from(shape.znodes) + turns - 1 - turn) / turns;
-            bulk::create(job("znodes made"), count, value, |number| {
+            bulk::create(job("znodes created"), count, value, |number| {
                 shape.path(root, (number * turns + turn) as u32)
             })?;
         }
         if shape.children > 0 {
-            bulk::create(job("parents made"), 1, b"", |_| paths::listed(root))?;
-            bulk::create(job("children made"), shape.children.into(), b"", |number| {
+            bulk::create(job("parents created"), 1, b"", |_| paths::listed(root))?;
+            bulk::create(job("children created"), shape.children.into(), b"", |number| {
                 paths::child(root, number as u32)
             })?;
         }
     }
-    let job = Job { target, what: "parents made", tolerated: ErrorCode::NodeExists };
+    let job = Job { target, what: "parents created", tolerated: ErrorCode::NodeExists };
     bulk::create(job, sessions.into(), b"", |session| paths::session(root, session as u32))?;
     catch_up(target, root)
 }
 
-/// Leaves the znodes and nothing else, for [`prepare`] to find again. `created` are more that there may be, known by their
-/// paths.
+/// Deletes the znodes that the run added, including `created`, and stores the shape so that [`prepare`] can reuse the
+/// rest.
 pub(super) fn keep(target: &Target, root: &str, shape: &Shape, created: &[String]) -> Result<()> {
     let job = Job { target, what: "znodes removed", tolerated: ErrorCode::NoNode };
     bulk::delete(job, created.len() as u64, |number| created[number as usize].clone())?;
@@ -91,8 +91,7 @@ pub(super) fn keep(target: &Target, root: &str, shape: &Shape, created: &[String
     })
 }
 
-/// Measures while the root is there, after removing what an earlier run may have left below it; and removes it, also if
-/// the measurement failed.
+/// Runs `measure` with a fresh root, and deletes the root afterwards even on failure.
 pub(super) fn in_root<T>(target: &TargetArgs, measure: impl FnOnce() -> Result<T>) -> Result<T> {
     let (root, target) = (&target.root, &target.target());
     remove(target, root)?;
@@ -110,10 +109,10 @@ async fn make_root(client: &Client, root: &str) -> Result<()> {
     Ok(())
 }
 
-/// Removes everything a load has made or left, and its root.
+/// Deletes the root and all its descendants.
 ///
 /// # Errors
-/// The root is there and no benchmark has made it.
+/// The root exists but was not created by a benchmark.
 pub(super) fn remove(target: &Target, root: &str) -> Result<()> {
     let mut is_there = false;
     with_client(target, async |client| {
@@ -159,7 +158,7 @@ fn remove_below(target: &Target, root: &str, wanted: impl Fn(&str) -> bool) -> R
     delete(&wanted.iter().map(|name| format!("{root}/{name}")).collect::<Vec<_>>())
 }
 
-/// Lets each of the servers catch up with the others: one may lag behind that which made something.
+/// Syncs every server, since a follower may lag behind earlier writes.
 pub(super) fn catch_up(target: &Target, root: &str) -> Result<()> {
     target.each().try_for_each(|server| {
         with_client(&server, async |client| {
@@ -172,19 +171,19 @@ pub(super) fn catch_up(target: &Target, root: &str) -> Result<()> {
 pub(super) fn with_client(target: &Target, work: impl AsyncFnOnce(&Client) -> Result<()>) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(BenchError::Poll)?.block_on(async {
-        // Any of them will do.
+        // Any server works.
         let client = target.connect(&ConnectOptions::default()).await?;
         work(&client).await?;
         Ok(client.close().await?)
     })
 }
 
-/// Whether the root is there. One that no benchmark has made is an error.
+/// Whether the root exists. Fails if it was not created by a benchmark.
 pub(super) async fn is_ours(client: &Client, root: &str) -> Result<bool> {
     Ok(look(client, root).await?.is_some())
 }
 
-/// What is said about the znodes below the root, if it is there.
+/// Reads the root. Returns `None` if it does not exist, otherwise its stored shape, if any.
 async fn look(client: &Client, root: &str) -> Result<Option<Option<Shape>>> {
     match client.get_data(root, false).await {
         Ok((data, _)) => match data.as_deref().and_then(|data| data.strip_prefix(MARK)) {

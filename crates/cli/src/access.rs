@@ -1,4 +1,4 @@
-//! How commands reach servers: with TLS and a login, if the configuration file of ZooKeeper's clients says so.
+//! Connection settings shared by all commands: TLS and SASL, read from a ZooKeeper client configuration file.
 
 mod any;
 mod client_configuration;
@@ -26,9 +26,9 @@ use tokio::time::timeout;
 /// The option of every command that connects to servers.
 #[derive(Args, Clone, Debug, Default)]
 pub struct AccessArgs {
-    /// How to reach servers with TLS or logins: a file as ZooKeeper's clients read it, with zookeeper.client.secure,
-    /// zookeeper.ssl.trustStore.location and so on. `ostler tls create` makes one
-    // An empty name is none, for a command that must do without the one in the environment.
+    /// ZooKeeper client configuration file for TLS and SASL (zookeeper.client.secure, zookeeper.ssl.trustStore.location
+    /// and so on). `ostler tls create` generates one
+    // An empty value overrides the environment variable and selects no file.
     #[arg(
         long,
         value_name = "FILE",
@@ -43,16 +43,16 @@ pub struct AccessArgs {
 }
 
 impl AccessArgs {
-    /// The way that was asked for.
+    /// Returns the configured connection settings, or the default.
     pub fn get(&self) -> Access {
         self.client_configuration.clone().unwrap_or_default()
     }
 }
 
-/// Why a configuration file cannot be used.
+/// Error from loading a client configuration file.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
-    /// It is not there, or not text.
+    /// The file is unreadable or not UTF-8.
     #[error("cannot read {}: {source}", path.display())]
     File {
         /// The configuration file.
@@ -60,35 +60,35 @@ pub enum AccessError {
         /// The system's error.
         source: io::Error,
     },
-    /// It has a wrong line.
+    /// The file has an invalid line.
     #[error("{}, line {line}: {text}", path.display())]
     Content {
         /// The configuration file.
         path: PathBuf,
-        /// Counted from 1.
+        /// Line number, starting at 1.
         line: usize,
-        /// What is wrong.
+        /// Description of the problem.
         text: String,
     },
-    /// A key store or a trust store that it names cannot be used.
+    /// A key store or trust store referenced by the file is unusable.
     #[error("{}: {source}", path.display())]
     Tls {
         /// The configuration file.
         path: PathBuf,
-        /// Names the store.
+        /// The underlying error, which includes the store's path.
         source: TlsError,
     },
-    /// The JAAS file that it names cannot be used.
+    /// The JAAS file referenced by the file is unusable.
     #[error("{}: {source}", path.display())]
     Login {
         /// The configuration file.
         path: PathBuf,
-        /// Names the JAAS file.
+        /// The underlying error, which includes the JAAS file's path.
         source: JaasFileError,
     },
 }
 
-/// The way to servers. Clones share it.
+/// Transport and credentials for connecting to servers. Clones share the transport.
 #[derive(Clone)]
 pub struct Access {
     transport: Arc<dyn Transport>,
@@ -97,7 +97,7 @@ pub struct Access {
 }
 
 impl Default for Access {
-    /// In plain text, as nobody.
+    /// Plain TCP without authentication.
     fn default() -> Self {
         Access { transport: Arc::new(Tcp), tls: None, logs_in: false }
     }
@@ -125,22 +125,22 @@ impl Access {
         })
     }
 
-    /// How connections are encrypted, if they are: for load generators, which have sockets of their own.
+    /// Returns the TLS settings, if any. Used by load generators, which open their own sockets.
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
 
-    /// Whether connections log in by SASL.
+    /// Whether connections authenticate with SASL.
     pub fn logs_in(&self) -> bool {
         self.logs_in
     }
 
-    /// The options of a client that reaches servers so.
+    /// Returns client options that use this transport.
     pub fn options(&self) -> Options {
         Options::new().transport(self.transport.clone())
     }
 
-    /// A single connection to the server at `address`, HOST:PORT, with a session.
+    /// Opens a single connection with a session to the server at `address` (HOST:PORT).
     ///
     /// # Errors
     /// [`ConnectError`]
@@ -155,10 +155,10 @@ impl Access {
         Client::over(stream, options).await
     }
 
-    /// The answer of the server at `address` to a four-letter word, up to `max_bytes`.
+    /// Sends a four-letter word to the server at `address` and returns up to `max_bytes` of the response.
     ///
     /// # Errors
-    /// The server cannot be reached.
+    /// The server is unreachable.
     pub async fn ask(&self, address: &str, word: &[u8; 4], max_bytes: usize) -> io::Result<Vec<u8>> {
         connection::ask(&*self.dial(address).await?, word, max_bytes).await
     }
@@ -166,7 +166,7 @@ impl Access {
     async fn dial(&self, address: &str) -> io::Result<Box<dyn Stream>> {
         let server = address.parse::<ServerAddress>();
         let server = server.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        // The caller names the server.
+        // Strip the address from the error: the caller reports it.
         self.transport.connect(&server).await.map_err(|error| match error {
             AttemptError::Servers(error)
             | AttemptError::Lookup { error, .. }
@@ -175,17 +175,17 @@ impl Access {
         })
     }
 
-    /// Whether servers are reached at their secure ports, which `/zookeeper/config` does not tell.
+    /// Whether TLS is in use. Secure client ports are not listed in `/zookeeper/config`.
     pub(crate) fn is_encrypted(&self) -> bool {
         self.tls.is_some()
     }
 }
 
-/// What a client can do about this refusal, to go behind its text.
+/// Returns a hint to append to the message for this error code, or an empty string.
 pub(crate) fn remedy(code: Option<ErrorCode>) -> &'static str {
     match code {
         Some(ErrorCode::SessionClosedRequireSaslAuth) => {
-            "; --client-configuration names a file with a login or a certificate"
+            "; use --client-configuration to supply a SASL login or a client certificate"
         }
         _ => "",
     }

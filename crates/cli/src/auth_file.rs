@@ -1,4 +1,4 @@
-//! `--auth-file`: whom a command acts as, out of the sight of shell histories and lists of processes.
+//! `--auth-file`: reads credentials from a file, which keeps them out of shell history and process lists.
 
 use std::fmt;
 use std::io;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::text_file;
 
-/// Why there is no identity.
+/// Error from reading an auth file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AuthFileError {
     #[error("cannot read {}: {source}", path.display())]
@@ -15,7 +15,7 @@ pub(crate) enum AuthFileError {
     NoIdentity(PathBuf),
 }
 
-/// USER:PASSWORD of the digest scheme, the first line of `file` if there is one to be read.
+/// Returns the digest credentials (USER:PASSWORD) from the first line of `file`, if a file is given.
 pub(crate) fn identity(file: Option<&Path>) -> Result<Option<String>, AuthFileError> {
     let Some(path) = file else { return Ok(None) };
     let text = text_file::read(path)
@@ -26,7 +26,7 @@ pub(crate) fn identity(file: Option<&Path>) -> Result<Option<String>, AuthFileEr
     }
 }
 
-/// Why somebody is not the super user. A server takes any password, and says no only afterwards.
+/// Reason for a failed super user check. Servers accept any password in `addAuth` and only deny the later request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum NotSuper {
     NoIdentity,
@@ -34,7 +34,7 @@ pub(crate) enum NotSuper {
 }
 
 impl NotSuper {
-    /// Of somebody who has this identity, or none.
+    /// Selects the reason by whether any credentials were supplied.
     pub(crate) fn with<T>(identities: impl IntoIterator<Item = T>) -> NotSuper {
         match identities.into_iter().next() {
             Some(_) => NotSuper::OtherIdentity,
@@ -46,14 +46,14 @@ impl NotSuper {
 impl fmt::Display for NotSuper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            NotSuper::NoIdentity => "give the super user's USER:PASSWORD with --auth-file. ",
+            NotSuper::NoIdentity => "use --auth-file with the super user's USER:PASSWORD. ",
             NotSuper::OtherIdentity => {
-                "the USER:PASSWORD given is not the super user's: the name or the password is wrong. "
+                "the credentials are not the super user's (wrong user name or password). "
             }
         })?;
         f.write_str(
-            "A server without a configuration file that serves its own machine only keeps it in super.txt in its data \
-             directory; the configuration of others names the super user with DigestAuthenticationProvider.superDigest \
+            "A loopback-only server started without a configuration file stores the credentials in super.txt in \
+             its data directory; other servers define the super user with DigestAuthenticationProvider.superDigest \
              (docs/manual/operations.md)",
         )
     }

@@ -1,8 +1,8 @@
-//! `ostler dev`: a whole ensemble on this machine, for trying things out and for tests.
+//! `ostler dev`: runs a local ensemble for experiments and tests.
 //!
-//! Each server is a process of its own, this program started again with a configuration file. This process only looks
-//! after them: it waits until they serve, shows their output, restarts servers that end, and stops all of them. A
-//! server stops by itself when the pipe on its standard input ends, so none outlives this program.
+//! Each server is a child process that runs this binary with its own configuration file. The parent supervises them: it
+//! waits until they are ready, forwards their output, restarts servers that exit, and stops them on shutdown. A server
+//! exits when the pipe on its standard input closes, so none outlives the parent.
 
 mod args;
 mod output;
@@ -23,31 +23,31 @@ use crate::tls::CertificateError;
 use plan::Plan;
 use supervisor::{SignalEvents, Supervisor};
 
-/// Why there is no ensemble.
+/// Error from starting or running the ensemble.
 #[derive(Debug, thiserror::Error)]
 enum DevError {
     #[error("cannot use {}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
-    #[error("{}: not a plan that `ostler dev` has written: {source}", path.display())]
+    #[error("{}: corrupt, or not written by `ostler dev`: {source}", path.display())]
     Plan { path: PathBuf, source: serde_json::Error },
-    #[error("the name of the directory cannot stand in a configuration file: {}", dir.display())]
+    #[error("directory name is not valid in a configuration file: {}", dir.display())]
     Name { dir: PathBuf },
     #[error(
-        "{} holds an ensemble of {servers} servers and {observers} observers; use another directory for another one",
+        "{} already contains an ensemble of {servers} servers and {observers} observers; use another directory",
         dir.display()
     )]
     OtherSize { dir: PathBuf, servers: u8, observers: u8 },
     #[error(
-        "{} holds an ensemble already, with ports and settings of its own: change the zoo.cfg of its servers, or use \
+        "{} already contains an ensemble with its own ports and settings: edit the servers' zoo.cfg, or use \
          another directory",
         dir.display()
     )]
     OtherSettings { dir: PathBuf },
-    #[error("there are not {wanted} free ports on 127.0.0.1 from {first} to {last}")]
+    #[error("cannot find {wanted} free ports on 127.0.0.1 between {first} and {last}")]
     NoPorts { wanted: usize, first: u16, last: u16 },
-    #[error("port {port} on 127.0.0.1 is not free: {source}")]
+    #[error("cannot listen on 127.0.0.1:{port}: {source}")]
     PortTaken { port: u16, source: io::Error },
-    #[error("ports from {base} on would go beyond 65535")]
+    #[error("the port range starting at {base} exceeds 65535")]
     PortsEnd { base: u16 },
     #[error(transparent)]
     Certificate(#[from] CertificateError),
@@ -55,19 +55,19 @@ enum DevError {
     Access(#[from] AccessError),
     #[error("cannot start a server: {0}")]
     Start(io::Error),
-    #[error("server {id} did not start ({status}); its log is {}", log.display())]
+    #[error("server {id} failed to start ({status}); see {}", log.display())]
     DidNotStart { id: u8, status: ExitStatus, log: PathBuf },
-    #[error("no server is left")]
+    #[error("all servers have exited")]
     NoneLeft,
-    #[error("cannot wait for signals: {0}")]
+    #[error("cannot install signal handlers: {0}")]
     Signals(io::Error),
 }
 
 type Result<T, E = DevError> = std::result::Result<T, E>;
 
-/// Runs the ensemble until SIGINT or SIGTERM, or until it cannot go on.
+/// Runs the ensemble until SIGINT, SIGTERM or a fatal error.
 ///
-/// Exit status 0: stopped when asked to; 1: it could not be started, or no server was left.
+/// Exit status 0: stopped by a signal; 1: startup failed, or all servers exited.
 pub fn run(args: &DevArgs) -> ExitCode {
     match dev(args) {
         Ok(()) => ExitCode::SUCCESS,
@@ -79,7 +79,7 @@ pub fn run(args: &DevArgs) -> ExitCode {
 }
 
 fn dev(args: &DevArgs) -> Result<()> {
-    // The handler is set before anything of the ensemble is visible: an earlier signal would be lost.
+    // Install the handler before the ensemble is observable, so that no early signal is lost.
     let signals = SignalEvents::new()?;
     let (dir, temporary) = match &args.dir {
         Some(dir) => (std::path::absolute(dir).map_err(|source| file(dir, source))?, None),
@@ -95,7 +95,7 @@ fn dev(args: &DevArgs) -> Result<()> {
     if let Some(temporary) = temporary {
         if args.keep || ended.is_err() {
             // After a failure the user needs the logs in the directory.
-            eprintln!("the files are in {}", temporary.keep().display());
+            eprintln!("files kept in {}", temporary.keep().display());
         } else if let Err(error) = temporary.close() {
             eprintln!("cannot remove {}: {error}", dir.display());
         }

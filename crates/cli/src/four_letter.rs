@@ -1,4 +1,4 @@
-//! ZooKeeper's four-letter words: questions on the client port that need no session, and are answered with text.
+//! Client for ZooKeeper's four-letter words: sessionless commands on the client port with text responses.
 
 use std::io;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use tokio::time::timeout;
 
 use crate::access::Access;
 
-/// Most bytes of an answer that are read. `cons` of 20,000 connections has 4 MB.
+/// Maximum response size. `cons` with 20,000 connections returns 4 MB.
 const MAX_ANSWER_BYTES: usize = 16 << 20;
 
-/// The answer to a word that the server's configuration does not allow.
+/// Substring of the response to a command that is not whitelisted.
 pub(crate) const NOT_ALLOWED: &str = "is not in the whitelist";
 
-/// Why there is no answer.
+/// Error from a four-letter word request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AskError {
-    #[error("does not answer")]
+    #[error("timed out")]
     TimedOut,
     #[error("{0}")]
     Io(#[from] io::Error),
 }
 
-/// Asks the server at `address`, HOST:PORT.
+/// Sends `word` to the server at `address` (HOST:PORT) and returns the response.
 pub(crate) async fn ask(
     access: &Access,
     address: &str,

@@ -1,9 +1,9 @@
-//! `ostler kubernetes`: the members of an ensemble follow the number of pods of its StatefulSet.
+//! `ostler kubernetes`: keeps the ensemble membership in sync with the replica count of its StatefulSet.
 //!
-//! `servers` tells a new server who may have the ensemble's data. Beside the server of each pod runs `follow`. Only the one beside
-//! the leader acts: it adds the servers of new pods once they are up, and takes out those whose pods were scaled away. `leave` holds
-//! up the end of such a pod until its server is out, so that the others keep a majority. Nobody but the pod itself knows its super
-//! user's password.
+//! `servers` lists the peers that may hold the ensemble's data, for a starting server. `follow` runs as a sidecar in
+//! every pod, but only the leader's sidecar acts: it adds the servers of new pods once they are up and removes those of
+//! scaled-down pods. `leave` delays the termination of such a pod until its server is removed, so that the remaining
+//! servers keep a quorum. A pod's super user password never leaves the pod.
 
 mod args;
 mod http;
@@ -24,29 +24,29 @@ use http::HttpError;
 use pods::{Pod, StatefulSet};
 use servers::{Servers, Step};
 
-/// Time between two looks at the number of pods.
+/// Interval for polling the replica count.
 const PAUSE: Duration = Duration::from_secs(3);
-/// Time between two questions whether a server is out.
+/// Interval for retries and for polling whether a server has been removed.
 const SHORT_PAUSE: Duration = Duration::from_millis(500);
-/// How long Kubernetes may be out of reach before a pod that ends is taken for one that is restarted.
+/// Timeout for reaching the Kubernetes API. After it, a terminating pod is assumed to be restarting.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Why the members were not compared with the pods, or not changed.
+/// Error from reconciling the membership with the pods.
 #[derive(Debug, thiserror::Error)]
 enum Trouble {
-    #[error("Kubernetes cannot be asked for the number of pods: {0}")]
+    #[error("cannot get the replica count from the Kubernetes API: {0}")]
     Kubernetes(#[source] HttpError),
     #[error(
-        "Kubernetes does not tell the number of pods: {0}; the pod's service account needs the verb \"get\" on the StatefulSet"
+        "the Kubernetes API did not return the replica count: {0}; the pod's service account needs the verb \"get\" on the StatefulSet"
     )]
     Refused(String),
-    #[error("{0} cannot be used: {1}")]
+    #[error("cannot use {0}: {1}")]
     Credentials(String, String),
     #[error(
-        "the member {0} has the line {1}, which is not this pod's: change the members with `ostler reconfig`"
+        "member {0} is configured as {1}, which does not match this pod: fix it with `ostler reconfig`"
     )]
     OtherName(i64, String),
-    #[error("the members stay as they are: {0}")]
+    #[error("membership change failed: {0}")]
     Unchanged(String),
     #[error("{0}")]
     AuthFile(#[from] crate::auth_file::AuthFileError),
@@ -56,7 +56,8 @@ type Result<T, E = Trouble> = std::result::Result<T, E>;
 
 /// Runs the command.
 ///
-/// Exit status 0: `leave` has nothing to wait for any more; 1: the server is still a member, or the command cannot start.
+/// Exit status 0: success (for `leave`: the pod may terminate); 1: the server is still a member, or the command failed
+/// to start.
 pub fn run(command: &KubernetesCommand) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -89,7 +90,7 @@ async fn servers(args: &ServersArgs) -> ExitCode {
     }
 }
 
-/// The lines of this server and of all pods that there shall be.
+/// Returns the `server.N` lines for this pod and all desired pods.
 async fn lines(ServersArgs { pod: args, ports, pods, keep }: &ServersArgs) -> String {
     let mut has_told = false;
     loop {
@@ -105,33 +106,33 @@ async fn lines(ServersArgs { pod: args, ports, pods, keep }: &ServersArgs) -> St
                 let line = |pod: Pod| format!("server.{}={pod}.{}{ports}\n", pod.server(), args.service);
                 let lines: String = pods.map(line).collect();
                 if let Some(Err(error)) = keep.as_deref().map(|file| replace(file, &lines)) {
-                    tell(&format!("the servers cannot be written down for the next start: {error}"));
+                    tell(&format!("cannot cache the server list for the next start: {error}"));
                 }
                 return lines;
             }
-            Ok(None) => "the StatefulSet is to have no pods".to_owned(),
+            Ok(None) => "the StatefulSet is deleted or scaled to zero".to_owned(),
             Err(trouble) => trouble.to_string(),
         };
         let kept = keep.as_deref().and_then(|file| std::fs::read_to_string(file).ok());
         if let Some(kept) = kept.filter(|lines| !lines.is_empty()) {
-            tell(&format!("{trouble}. The servers are taken to be those of the last start"));
+            tell(&format!("{trouble}. Using the server list of the last start"));
             return kept;
         }
         if !std::mem::replace(&mut has_told, true) {
-            tell(&format!("{trouble}. The server waits, because it must know all others"));
+            tell(&format!("{trouble}. Waiting: the server needs the full list of its peers"));
         }
         sleep(SHORT_PAUSE).await;
     }
 }
 
-/// A file that is there as a whole or as it was.
+/// Replaces a file atomically.
 fn replace(file: &Path, text: &str) -> std::io::Result<()> {
     let next = file.with_extension("next");
     std::fs::write(&next, text)?;
     std::fs::rename(&next, file)
 }
 
-/// Never ends by itself.
+/// Runs the reconciliation loop forever.
 async fn follow(args: &FollowArgs) -> ExitCode {
     let mut told = String::new();
     loop {
@@ -147,13 +148,13 @@ async fn follow(args: &FollowArgs) -> ExitCode {
     }
 }
 
-/// Compares members and pods, and makes at most one change. Returns what it has begun.
+/// Compares members with pods and starts at most one change. Returns a description of that change.
 async fn compare(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<Option<String>> {
     let here = Servers::new(args);
     if !here.is_leading().await {
         return Ok(None);
     }
-    // A server that does not answer says why in its own log.
+    // If the server does not respond, its own log has the reason.
     let Some(ensemble) = here.own_view().await.ok().filter(|ensemble| !ensemble.is_changing()) else {
         return Ok(None);
     };
@@ -175,10 +176,10 @@ async fn compare(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<Opt
 async fn leave(LeaveArgs { pod: args, timeout }: &LeaveArgs) -> ExitCode {
     let Some(pods) = pods_without(args).await else { return ExitCode::SUCCESS };
     let (server, until) = (args.pod.server(), Instant::now() + Duration::from_secs(*timeout));
-    tell(&format!("the pod is scaled away: server {server} leaves the ensemble before it stops"));
+    tell(&format!("scale-down: waiting for server {server} to leave the ensemble before stopping"));
     let here = Servers::new(args);
     while Instant::now() < until {
-        // A server that is out may never hear of it, so the others are asked.
+        // A removed server may never receive the new configuration, so query the remaining servers.
         for ordinal in pods.clone() {
             if here.knows_without(&args.pod.sibling(ordinal), server).await {
                 return ExitCode::SUCCESS;
@@ -187,21 +188,21 @@ async fn leave(LeaveArgs { pod: args, timeout }: &LeaveArgs) -> ExitCode {
         sleep(SHORT_PAUSE).await;
     }
     tell(&format!(
-        "server {server} is still a member after {timeout} s: the servers that stay have no majority without it. Scale up again: it \
-         comes back with its data"
+        "server {server} is still a member after {timeout} s: the remaining servers have no quorum without it. \
+         Scale up again to restart it with its data"
     ));
     ExitCode::FAILURE
 }
 
-/// The pods there shall be, if this one is none of them.
+/// Returns the desired ordinals if they exclude this pod.
 async fn pods_without(args: &PodArgs) -> Option<std::ops::Range<i64>> {
     let until = Instant::now() + PATIENCE;
     loop {
         match StatefulSet::new(args).pods().await {
             Ok(pods) => return pods.filter(|pods| !pods.contains(&args.pod.ordinal)),
-            // When everything is uninstalled, the pod may not ask any more.
+            // During an uninstall the pod may already have lost its permissions.
             Err(trouble) if matches!(trouble, Trouble::Refused(_)) || Instant::now() >= until => {
-                tell(&format!("{trouble}. The pod is taken for one that is restarted"));
+                tell(&format!("{trouble}. Assuming that the pod is restarting"));
                 return None;
             }
             Err(_) => sleep(SHORT_PAUSE).await,

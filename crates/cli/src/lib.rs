@@ -1,5 +1,5 @@
-//! The commands of `ostler` that know a server only from outside: as its clients, or as a process with a configuration
-//! file. They know nothing of the server's code; clients work with anything that speaks ZooKeeper's protocol.
+//! The `ostler` subcommands that use a server from the outside, as a client or as a child process. This crate does not
+//! depend on the server's code, and its client commands work with any server that implements the ZooKeeper protocol.
 //!
 //! A command is a clap argument struct and a `run` that takes it; the `ostler` binary only dispatches.
 
@@ -27,7 +27,7 @@ pub mod tls;
 
 pub use progress::Progress;
 
-/// Time limit for one server, when `patience` is the limit for all: a hanging server leaves time for the others.
+/// Returns the timeout for one connection attempt, so that a hanging server does not use up the overall `patience`.
 fn attempt_timeout(patience: std::time::Duration) -> std::time::Duration {
     (patience / 4).max(std::time::Duration::from_secs(1)).min(patience)
 }

@@ -1,5 +1,5 @@
-//! `ostler config` and `ostler reconfig`: who is in an ensemble, and changing that while it runs. Both speak
-//! ZooKeeper's protocol on the client port.
+//! `ostler config` and `ostler reconfig`: show and change the membership of a running ensemble, using the ZooKeeper
+//! protocol on the client port.
 
 mod args;
 mod ensemble;
@@ -26,37 +26,37 @@ use crate::auth_file::{AuthFileError, NotSuper};
 /// The znode that shows the membership.
 const CONFIG_PATH: &str = "/zookeeper/config";
 
-/// Why the membership could not be shown or changed.
+/// Error from `config` or `reconfig`.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MembershipError {
-    #[error("no server could be reached:{}", Lines(.0))]
+    #[error("all servers are unreachable:{}", Lines(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error("cannot read {}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
     #[error("{}: {text}", path.display())]
     FileContent { path: PathBuf, text: String },
     #[error(
-        "the line of server {0} has no client port: add ;CLIENTPORT at the end. Only a server that clients reach with TLS can do without \
-         it: see --client-configuration"
+        "server {0} has no client port: append ;CLIENTPORT to its line. The port is optional only with TLS \
+         (see --client-configuration)"
     )]
     NoClientPort(ServerId),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),
-    #[error("the identity was refused: {0}")]
+    #[error("authentication failed: {0}")]
     Auth(Error),
     #[error("refused: {code}{}", advice(*.code))]
     Refused { code: ErrorCode },
-    #[error("only the super user and those who may write /zookeeper/config may change the ensemble: {0}")]
+    #[error("permission denied: requires the super user or write access to /zookeeper/config; {0}")]
     NotSuper(NotSuper),
     #[error(
-        "{0}; the change may have been made, or be made yet: look with `ostler config` before trying again"
+        "{0}; the change may have been applied or still be pending: check `ostler config` before retrying"
     )]
     Unknown(Error),
     #[error("{0}{hint}", hint = remedy(.0.code()))]
     Request(Error),
     #[error(
-        "{CONFIG_PATH} is empty: the server runs alone, with no server.N lines, or with a single one and \
-         reconfigEnabled=false"
+        "{CONFIG_PATH} is empty: the server is standalone (no server.N lines, or a single one with \
+         reconfigEnabled=false)"
     )]
     NoEnsemble,
     #[error("{CONFIG_PATH} has an unexpected line: {0:?}")]
@@ -69,30 +69,30 @@ pub(crate) enum MembershipError {
 
 type Result<T, E = MembershipError> = std::result::Result<T, E>;
 
-/// What to do about a refusal.
+/// Returns a hint to append to the message for this error code.
 fn advice(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::ReconfigDisabled => "; set reconfigEnabled=true in the configuration of every server",
-        ErrorCode::BadVersion => "; the membership is not of the version expected: look with `ostler config`",
-        ErrorCode::ReconfigInProgress => "; wait until it is done",
+        ErrorCode::BadVersion => "; the configuration version does not match: check `ostler config`",
+        ErrorCode::ReconfigInProgress => "; wait for it to finish",
         ErrorCode::NewConfigNoQuorum => {
-            "; start the servers of the new membership first: more than half of them must be up"
+            "; start the servers of the new membership first: a quorum of them must be running"
         }
         ErrorCode::Unimplemented => {
-            "; a server can be part of an ensemble only with server.N lines in its configuration"
+            "; the server is standalone: its configuration has no server.N lines"
         }
         ErrorCode::BadArguments => {
-            "; a server's line must have both ports and a client port, no address may occur twice, and somebody must \
-             be left to vote"
+            "; each server needs quorum, election and client ports, addresses must be unique, and at least \
+             one voter must remain"
         }
-        ErrorCode::NotReadOnly => "; the server has no contact to a majority: ask another one",
+        ErrorCode::NotReadOnly => "; the server has lost quorum: try another server",
         _ => remedy(Some(code)),
     }
 }
 
 /// Prints the membership.
 ///
-/// Exit status 0: printed; 1: it could not be had.
+/// Exit status 0: success; 1: the membership could not be read.
 pub fn config(args: &ConfigArgs) -> ExitCode {
     exit(block_on(async {
         let (client, _) = connect(&args.server.access.get(), &args.server).await?;
@@ -104,9 +104,9 @@ pub fn config(args: &ConfigArgs) -> ExitCode {
     }))
 }
 
-/// Changes the membership, waits until that is done, and prints the new one.
+/// Changes the membership, waits for the change to complete, and prints the new membership.
 ///
-/// Exit status 0: done; 1: refused, or it is not known whether it was done.
+/// Exit status 0: success; 1: refused, or the outcome is unknown.
 pub fn reconfig(args: &ReconfigArgs) -> ExitCode {
     exit(block_on(async {
         let change = args.change()?;
@@ -129,13 +129,13 @@ pub fn reconfig(args: &ReconfigArgs) -> ExitCode {
                 config_id: version.map_or(-1, |version| version.0),
             };
             match progress::while_waiting(&access, &server, &change, client.call(&request)).await {
-                // Somebody else has changed the members meanwhile.
+                // The membership changed concurrently: retry.
                 Err(Error::Server(ErrorCode::BadVersion)) if args.version.is_none() => {}
                 reply => break reply.map_err(|error| refusal(error, auth.as_ref()))?,
             }
         };
         let Response::DataAndStat { data, .. } = reply.response else {
-            // The client has decoded it as what a reconfig is answered with.
+            // Not expected: the client decodes a reconfig reply as `DataAndStat`.
             return Err(MembershipError::NoEnsemble);
         };
         print(&Ensemble::read(data.as_deref())?, args.server.json)?;
@@ -144,7 +144,7 @@ pub fn reconfig(args: &ReconfigArgs) -> ExitCode {
     }))
 }
 
-/// The change as a list of all members, and the version that it starts from.
+/// Converts the change into a full member list. Also returns the configuration version that the list is based on.
 async fn with_all_members(client: &Client, args: &ReconfigArgs) -> Result<(Change, Option<Zxid>)> {
     let (data, _) = client.get_data(CONFIG_PATH, false).await.map_err(MembershipError::Request)?;
     let ensemble = Ensemble::read(data.as_deref())?;
@@ -161,14 +161,14 @@ fn refusal(error: Error, auth: Option<&String>) -> MembershipError {
     }
 }
 
-/// A session on the first server that grants one.
+/// Opens a session on the first server that accepts one.
 async fn connect(access: &Access, args: &ServerArgs) -> Result<(Client, ServerAddress)> {
     let reached = access.connect_any(&args.server).await;
     let (client, server) = reached.map_err(MembershipError::Unreachable)?;
     Ok((client, server.parse().expect("it has been reached there")))
 }
 
-/// Everything is done; a session that cannot be closed expires.
+/// Closes the session. Errors are ignored: the session then expires.
 async fn close(client: Client) {
     let _ = client.close().await;
 }

@@ -1,11 +1,11 @@
-//! Width of the output: a terminal has a number of columns, a pipe or a file takes lines of any length.
+//! Terminal width and text layout. Pipes and files have no width limit.
 
 use std::io::{self, IsTerminal as _};
 
 use anstream::{AutoStream, ColorChoice};
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
-/// Standard output, or its substitute in a test.
+/// Colour support and width of the output.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Page {
     pub(crate) colours: bool,
@@ -17,18 +17,18 @@ impl Page {
     pub(crate) fn of_stdout() -> Page {
         let colours = AutoStream::choice(&io::stdout()) != ColorChoice::Never;
         let size = io::stdout().is_terminal().then(crossterm::terminal::size);
-        // A terminal that does not know its size says 0.
+        // A terminal of unknown size reports 0.
         let width = size.and_then(Result::ok).map(|(width, _)| width.into()).filter(|&width| width > 0);
         Page { colours, width }
     }
 }
 
-/// Columns that `text` takes: two for a Chinese character.
+/// Returns the display width of `text`. Wide (CJK) characters count as two columns.
 pub(crate) fn columns(text: &str) -> usize {
     text.width()
 }
 
-/// `text` in at most `width` columns: its beginning and its end, because names and paths differ there.
+/// Shortens `text` to `width` columns by eliding the middle, since names and paths usually differ at the ends.
 pub(crate) fn shorten(text: &str, width: usize) -> String {
     if columns(text) <= width {
         return text.to_owned();
@@ -47,7 +47,7 @@ pub(crate) fn shorten(text: &str, width: usize) -> String {
     format!("{begin}…{}", end.chars().rev().collect::<String>())
 }
 
-/// `text` in lines of at most `width` columns, broken at spaces.
+/// Wraps `text` at spaces into lines of at most `width` columns.
 pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
@@ -72,7 +72,7 @@ mod tests {
     fn text_is_measured_in_columns() {
         assert_eq!(shorten("/short", 6), "/short");
         assert_eq!(shorten("zookeeper-0.zookeeper.prod.svc:2181", 21), "zookeeper-…d.svc:2181");
-        // Each of these takes two.
+        // Each of these characters is two columns wide.
         assert_eq!(shorten("/日本語の名前", 8), "/日…前");
         for width in 0..14 {
             assert!(columns(&shorten("/日本語の名前", width)) <= width.max(1), "{width}");

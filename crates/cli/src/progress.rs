@@ -1,30 +1,30 @@
-//! Progress on standard error: one changing line on a terminal, otherwise a line now and then.
+//! Progress on standard error: one line updated in place on a terminal, periodic lines otherwise.
 
 use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
-/// Time between two lines: on a terminal, and in a log.
+/// Minimum interval between updates, on a terminal and otherwise.
 const ON_TERMINAL: Duration = Duration::from_millis(200);
 const IN_LOG: Duration = Duration::from_secs(10);
 
-/// A part of a run, or a whole command.
+/// Progress indicator for one phase of a command.
 pub struct Progress {
     is_terminal: bool,
     begun: Instant,
     shown: Instant,
-    /// Width of the present line on the terminal, which the next line must cover.
+    /// Width of the current terminal line, which the next update must overwrite.
     width: usize,
 }
 
 impl Progress {
-    /// Begins now.
-    #[expect(clippy::new_without_default, reason = "it has begun, which no default has")]
+    /// Starts the timer.
+    #[expect(clippy::new_without_default, reason = "construction starts a timer")]
     pub fn new() -> Progress {
         let now = Instant::now();
         Progress { is_terminal: io::stderr().is_terminal(), begun: now, shown: now, width: 0 }
     }
 
-    /// Prints the progress, unless it was printed just now.
+    /// Prints the progress, rate-limited.
     pub fn at(&mut self, text: impl FnOnce() -> String) {
         let pause = if self.is_terminal { ON_TERMINAL } else { IN_LOG };
         if self.shown.elapsed() >= pause {
@@ -57,7 +57,7 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        // An unfinished run leaves no half line behind.
+        // Terminate an unfinished progress line.
         if self.width > 0 {
             eprintln!();
         }

@@ -1,5 +1,5 @@
-//! `ostler snapshot restore-subtree`: one subtree of a running ensemble becomes what it was, as one change. The caller reads the
-//! backup; this compares, shows, and has the servers do it (protocol, "Bringing back a subtree").
+//! `ostler snapshot restore-subtree`: atomically restores one subtree of a running ensemble. The caller reads the
+//! backup; this module computes the diff, prints it, and submits the change (protocol, "Bringing back a subtree").
 
 mod change;
 mod difference;
@@ -24,27 +24,27 @@ pub use difference::OldZnode;
 use difference::{Difference, between, parent};
 use report::Report;
 
-/// How often the command looks again when others change the same znodes meanwhile.
+/// Maximum number of attempts when other clients modify the subtree concurrently.
 const ATTEMPTS: usize = 5;
-/// Requests under way at once.
+/// Maximum number of requests in flight.
 const WINDOW: usize = 256;
 
-/// What is done with the subtree of the running ensemble.
+/// Options for applying a subtree restore to the running ensemble.
 #[derive(Args, Clone, Debug)]
 pub struct PutBackArgs {
-    /// Only show the difference
+    /// Show the diff without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Only if the difference is still the one that --dry-run has shown with this id
+    /// Apply only if the diff still has this id, as printed by --dry-run
     #[arg(long, value_name = "ID")]
     expect: Option<String>,
-    /// Delete znodes that were not there then. Those of sessions stay, with what is above them
+    /// Delete znodes that are not in the backup. Ephemeral znodes and their ancestors are kept
     #[arg(long)]
     delete_newer: bool,
-    /// Make several transactions if there is too much for one
+    /// Split the restore into several transactions if it is too large for one
     #[arg(long)]
     in_parts: bool,
-    /// Servers to ask, of which the first that answers is taken
+    /// Servers to connect to; the first reachable one is used
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = "127.0.0.1:2181")]
     server: Vec<String>,
     /// File with USER:PASSWORD of the super user in its first line
@@ -57,65 +57,65 @@ pub struct PutBackArgs {
     access: AccessArgs,
 }
 
-/// A subtree as it was.
+/// A subtree read from a backup.
 #[derive(Clone, Debug, Default)]
 pub struct OldSubtree {
-    /// The top.
+    /// Root of the subtree.
     pub path: String,
     /// Parents before their children.
     pub znodes: Vec<OldZnode>,
-    /// How many ephemerals of then are missing.
+    /// Number of ephemeral znodes in the backup, which are omitted.
     pub ephemerals: usize,
-    /// Which moment this is, in words.
+    /// Description of the backup's point in time.
     pub moment: String,
-    /// The same as JSON.
+    /// The same description as JSON.
     pub moment_json: String,
 }
 
-/// Why the subtree is as it is.
+/// Error from restoring a subtree.
 #[derive(Debug, thiserror::Error)]
 enum PutBackError {
-    #[error("no server could be reached:{}", Lines(.0))]
+    #[error("all servers are unreachable:{}", Lines(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),
-    #[error("the identity was refused: {0}")]
+    #[error("authentication failed: {0}")]
     Auth(Error),
-    #[error("only the super user may bring back a subtree: {0}")]
+    #[error("permission denied: only the super user may restore a subtree; {0}")]
     NotSuper(NotSuper),
     #[error(
-        "the ensemble cannot bring back a subtree: each of its servers needs this release of Ostler, or a later one"
+        "the ensemble does not support subtree restore: upgrade all servers to this Ostler release or later"
     )]
     NotKnown,
-    #[error("{0} was not there then: `ostler snapshot show STORE {0}` tells when it was")]
+    #[error("{0} not found in the backup at that time: `ostler snapshot show STORE {0}` shows when it last existed")]
     NotThen(String),
-    #[error("{missing} is not there, and {path} belongs below it: bring back {missing}, or create it first")]
+    #[error("cannot restore {path}: its ancestor {missing} does not exist. Restore {missing}, or create it first")]
     NoParent { path: String, missing: String },
     #[error(
-        "{0} belongs to a session now, and had other znodes below it: end the session, or delete the znode"
+        "{0} is now ephemeral but has children in the backup: kill its session, or delete the znode"
     )]
     InUse(String),
     #[error(
-        "this would take {steps} steps, more than one transaction may have ({MOST_STEPS}, and {} MiB): --in-parts makes several of it, parents \
-         first. Clients then see what is done so far",
+        "the restore needs {steps} steps and exceeds the limit for one transaction ({MOST_STEPS} steps, {} MiB): use \
+         --in-parts to split it, parents first. Clients then see the intermediate states",
         MOST_BYTES >> 20
     )]
     TooMuch { steps: usize },
     #[error(
-        "others have changed the same znodes. {done} of {all} transactions are done: run the command again for the rest"
+        "the subtree was modified concurrently after {done} of {all} transactions: run the command again to finish"
     )]
     Partly { done: usize, all: usize },
-    #[error("the difference is another one by now ({0}): look again with --dry-run")]
+    #[error("the diff has changed ({0}): review it again with --dry-run")]
     Other(String),
-    #[error("others have changed the same znodes each time: nothing was done. Stop them, or try again")]
+    #[error("concurrent writes conflicted with every attempt; nothing was changed. Stop the writers, or retry")]
     Busy,
-    #[error("a quota does not allow it, so nothing was done: `listquota` of the shell shows the limits")]
+    #[error("quota exceeded; nothing was changed. `listquota` in the shell shows the limits")]
     Quota,
     #[error(
-        "it has znodes with a time to live, and the servers run without extendedTypesEnabled=true: nothing was done"
+        "the subtree has TTL znodes, which require extendedTypesEnabled=true on the servers; nothing was changed"
     )]
     NoTtl,
-    #[error("{0}; it may have been done: look with --dry-run")]
+    #[error("{0}; the restore may have been applied: check with --dry-run")]
     Unknown(Error),
     #[error("{0}{hint}", hint = remedy(.0.code()))]
     Request(Error),
@@ -127,9 +127,9 @@ enum PutBackError {
 
 type Result<T, E = PutBackError> = std::result::Result<T, E>;
 
-/// Makes the subtree what it was, or shows what would change.
+/// Restores the subtree, or prints the diff with `--dry-run`.
 ///
-/// Exit status 0: done, or shown; 1: not, and standard error says why.
+/// Exit status 0: success; 1: failure, with the reason on standard error.
 pub fn put_back(args: &PutBackArgs, then: &OldSubtree) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime.map_err(PutBackError::Runtime).and_then(|runtime| runtime.block_on(run(args, then))) {
@@ -157,7 +157,7 @@ async fn run(args: &PutBackArgs, then: &OldSubtree) -> Result<()> {
         }
         error => error,
     });
-    // It expires if it cannot be closed.
+    // If closing fails, the session expires.
     let _ = client.close().await;
     done
 }
@@ -178,7 +178,7 @@ async fn compare_and_change(args: &PutBackArgs, then: &OldSubtree, client: &Clie
         };
         if args.dry_run {
             if let Err(obstacle) = obstacle {
-                eprintln!("note: it cannot be done so: {obstacle}");
+                eprintln!("note: the restore would fail: {obstacle}");
             }
             return report.print(args.json);
         }
@@ -201,7 +201,7 @@ async fn compare_and_change(args: &PutBackArgs, then: &OldSubtree, client: &Clie
     Err(PutBackError::Busy)
 }
 
-/// Finds what would refuse the change, to say it in words.
+/// Detects conditions that would make the servers reject the change, to report them with a clear message.
 async fn check(client: &Client, then: &OldSubtree, now: &Subtree, difference: &Difference<'_>) -> Result<()> {
     let in_the_way = |path: &&str| now.get(*path).is_some_and(|(_, stat)| stat.ephemeral_owner.0 != 0);
     if let Some(path) = difference.steps.iter().filter_map(|step| parent(&step.path)).find(in_the_way) {
@@ -221,17 +221,17 @@ async fn check(client: &Client, then: &OldSubtree, now: &Subtree, difference: &D
     }
 }
 
-/// The subtree as it is now, without the servers' own znodes.
+/// Reads the current subtree, excluding `/zookeeper`.
 async fn look(client: &Client, top: &str) -> Result<Subtree> {
-    // Otherwise a server that is behind would show what has been changed already.
+    // Sync first: a lagging server would return stale data.
     client.sync("/").await.map_err(PutBackError::Request)?;
     let mut now = subtree::read(client, top).await.map_err(PutBackError::Request)?;
     now.retain(|path, _| path != "/zookeeper" && !path.starts_with("/zookeeper/"));
     Ok(now)
 }
 
-/// The present lists of the znodes that are still there. Their versions tell nothing: after a restore, or in another cluster, the
-/// same version may belong to another list.
+/// Reads the current ACLs of the znodes that still exist. Comparing ACL versions is not enough: after a restore, or in
+/// another cluster, the same version can belong to a different ACL.
 async fn present_acls<'a>(
     client: &Client,
     then: &'a [OldZnode],
@@ -252,12 +252,12 @@ async fn present_acls<'a>(
                     let ostler_wire::Response::AclAndStat { acl, .. } = reply.response else { continue };
                     acls.insert(&*znode.path, acl);
                 }
-                // It is a difference that the servers will notice.
+                // Deleted concurrently. The servers detect the conflict.
                 Err(Error::Server(ErrorCode::NoNode)) => {}
                 Err(error) => return Err(PutBackError::Request(error)),
             }
         }
-        progress.at(|| format!("{} of {} access control lists read", acls.len(), present.len()));
+        progress.at(|| format!("{} of {} ACLs read", acls.len(), present.len()));
     }
     Ok(acls)
 }

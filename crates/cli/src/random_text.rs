@@ -1,4 +1,4 @@
-//! Passwords that nobody has to remember.
+//! Random strings for generated passwords and unique names.
 
 use std::fs::File;
 use std::io::{self, Read as _};

@@ -1,5 +1,5 @@
-//! `ostler session`: why a session ended, which there are, and ending one. What the servers recorded is read on the client
-//! port, below /zookeeper/ostler, as any client could.
+//! `ostler session`: lists, explains or kills sessions. Reads the servers' session records below /zookeeper/ostler as
+//! an ordinary client.
 
 mod args;
 mod servers;
@@ -22,24 +22,24 @@ use args::{OneSession, Which};
 use servers::{Answers, NoAnswer, ROOT};
 pub(crate) use servers::{Asker, ROOT as RECORDS};
 
-/// Why a command failed.
+/// Error from a session command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SessionError {
-    #[error("no server answered:{}", Lines(.0))]
+    #[error("the request failed on all servers:{}", Lines(.0))]
     NoAnswer(Vec<(String, NoAnswer)>),
     #[error(
-        "no server knows session {session}: it never was, or it ended so long ago that it is forgotten \
+        "session {session} not found: it never existed, or its record has expired \
          (ostler.endedSessionsKept, ostler.endedSessionsKeptHours){}", not_asked(.silent)
     )]
     NoSuchSession { session: SessionId, silent: Vec<(String, NoAnswer)> },
-    #[error("there is no live session {0}: look with `ostler session explain`")]
+    #[error("session {0} is not active: check with `ostler session explain`")]
     NotLive(SessionId),
-    #[error("only the super user may end a session: {0}")]
+    #[error("permission denied: only the super user may kill a session; {0}")]
     NotSuper(NotSuper),
-    #[error("{0} may have been ended or not: {1}")]
+    #[error("session {0} may or may not have been killed: {1}")]
     Unknown(SessionId, ostler_client::connection::Error),
     #[error(
-        "a server's records are of version {0}, which this program does not know: use the servers' release"
+        "unsupported session record version {0}: use the same Ostler release as the servers"
     )]
     Version(u32),
     #[error(transparent)]
@@ -53,7 +53,7 @@ pub(crate) enum SessionError {
 type Result<T, E = SessionError> = std::result::Result<T, E>;
 
 fn not_asked(silent: &[(String, NoAnswer)]) -> String {
-    if silent.is_empty() { String::new() } else { format!(". Not all servers answered:{}", Lines(silent)) }
+    if silent.is_empty() { String::new() } else { format!(". Some servers could not be queried:{}", Lines(silent)) }
 }
 
 impl SessionError {
@@ -63,24 +63,24 @@ impl SessionError {
         matches!(self, SessionError::NoAnswer(silent) if silent.iter().all(is_unreachable))
     }
 
-    /// Whether the request may have been carried out.
+    /// Whether the request may have been applied.
     pub(crate) fn is_doubt(&self) -> bool {
         matches!(self, SessionError::Unknown(..))
     }
 }
 
-/// The servers' answers.
+/// Combined result from all servers.
 pub(crate) struct Answer {
     pub(crate) json: Value,
-    /// Whole lines.
+    /// Text output, ending in a newline.
     pub(crate) text: String,
-    /// Notes below the text: whole lines, or nothing.
+    /// Notes to print after the text. Empty, or ending in a newline.
     pub(crate) remarks: String,
 }
 
 /// Runs the command.
 ///
-/// Exit status 0: done; 1: not, and standard error says why.
+/// Exit status 0: success; 1: failure, with the reason on standard error.
 pub fn run(args: &SessionArgs) -> ExitCode {
     let done = auth_file::identity(args.servers.auth_file.as_deref()).map_err(SessionError::AuthFile);
     let done = done.and_then(|identity| {
@@ -104,7 +104,7 @@ pub fn run(args: &SessionArgs) -> ExitCode {
     }
 }
 
-/// Asks these servers and all others of their ensemble.
+/// Runs the query against `servers` and the other members of their ensemble.
 pub(crate) async fn ask(question: Question, servers: &[String], asker: &Asker) -> Result<Answer> {
     match question {
         Question::Explain(OneSession { session }) => explain(session, servers, asker).await,
@@ -158,12 +158,12 @@ async fn kill(session: SessionId, servers: &[String], asker: &Asker) -> Result<A
             }
         };
         let killed = client.delete(&path(session), -1).await;
-        // A session that cannot be closed expires.
+        // If closing fails, the session expires.
         let _ = client.close().await;
         return match killed {
             Ok(()) => Ok(Answer {
                 json: json!({ "killed": session.to_string() }),
-                text: format!("session {session} is ended\n"),
+                text: format!("session {session} killed\n"),
                 remarks: String::new(),
             }),
             Err(error) => Err(match error.code() {
@@ -177,10 +177,10 @@ async fn kill(session: SessionId, servers: &[String], asker: &Asker) -> Result<A
     Err(SessionError::NoAnswer(silent))
 }
 
-/// Records, and servers that gave none.
+/// The records received, and the servers that failed.
 type Sorted<T> = (Vec<T>, Vec<(String, NoAnswer)>);
 
-/// Tells answers from failures; fails if there is no answer at all.
+/// Separates responses from failures. Fails if no server responded.
 fn sort<T>(answers: Answers<T>, version: impl Fn(&T) -> u32) -> Result<Sorted<T>> {
     let (mut records, mut silent, mut answered) = (Vec::new(), Vec::new(), false);
     for (server, answer) in answers {
@@ -204,7 +204,7 @@ fn remark(silent: &[(String, NoAnswer)]) -> String {
     match silent {
         [] => String::new(),
         _ => {
-            format!("Not all servers answered, and some of what they know may be missing:{}\n", Lines(silent))
+            format!("Results may be incomplete. Some servers could not be queried:{}\n", Lines(silent))
         }
     }
 }

@@ -1,8 +1,8 @@
-//! `ostler shell`: znodes by hand and from scripts, on any server that speaks ZooKeeper's protocol, with zkCli's commands
-//! and more (`docs/manual/shell.md`).
+//! `ostler shell`: an interactive and scriptable client for any ZooKeeper-compatible server, with a superset of zkCli's
+//! commands (`docs/manual/shell.md`).
 //!
-//! `words` splits a line, `commands` has a file for each command, and a command acts on a `Session`. It
-//! prints through `output`; watches speak through `events`.
+//! `words` tokenizes a line, and `commands` has one module per command. A command runs against a `Session` and prints
+//! through `output`; `events` prints watch events.
 
 mod acl;
 mod args;
@@ -43,7 +43,7 @@ use session::Session;
 /// The exit status is that of the last command; `ostler shell --help` lists them.
 pub fn run(args: &ShellArgs) -> ExitCode {
     let started = Session::new(args).and_then(|session| {
-        // The client runs on its own thread, so that heartbeats go on while this thread waits for a line.
+        // The client runs on its own thread, so that heartbeats continue while this thread waits for input.
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(|error| Failure::Message(format!("cannot start: {error}")))?;
         Ok(Shell { session, runtime })
@@ -70,7 +70,7 @@ impl Shell {
         if command.is_empty() && io::stdin().is_terminal() {
             return self.converse();
         }
-        // A wrong command is refused before any server is asked.
+        // Reject an invalid command before connecting.
         let line = match command.is_empty() {
             true => None,
             false => match Line::parse(&command) {
@@ -87,7 +87,7 @@ impl Shell {
         }
     }
 
-    /// Commands from standard input.
+    /// Runs the commands on standard input.
     fn read_script(&mut self, args: &ShellArgs) -> Status {
         self.runtime.spawn(self.session.events.clone().print(self.session.out.look, to_stdout));
         self.runtime.spawn(end_if_idle(self.session.events.clone()));
@@ -113,7 +113,7 @@ impl Shell {
         status
     }
 
-    /// Commands from a person.
+    /// Runs the interactive prompt.
     fn converse(&mut self) -> Status {
         let mut editor = match Editor::new(self.runtime.handle(), self.session.out.look) {
             Ok(editor) => editor,
@@ -124,7 +124,7 @@ impl Shell {
         let printer = editor.printer();
         self.session.announce = Some(Arc::new(printer.clone()));
         self.runtime.spawn(self.session.events.clone().print(self.session.out.look, printer));
-        eprintln!("Connecting to {}; `help` lists the commands, Ctrl-D leaves", self.session.servers);
+        eprintln!("Connecting to {}; `help` lists the commands, Ctrl-D exits", self.session.servers);
         if let Err(failure) = self.interruptible(async |session| session.connect().await) {
             self.report(&failure);
         }
@@ -142,7 +142,7 @@ impl Shell {
         status
     }
 
-    /// Carries out a line. An empty line does nothing.
+    /// Parses and runs one line. Returns `None` for an empty line.
     fn type_in(&mut self, line: &str) -> Option<Status> {
         let words = match words::split(line) {
             Ok(words) if words.is_empty() => return None,
@@ -179,7 +179,7 @@ impl Shell {
         status
     }
 
-    /// Lets SIGINT end a command, and not the shell.
+    /// Runs `work` so that SIGINT cancels it instead of exiting the shell.
     fn interruptible(&mut self, work: impl AsyncFnOnce(&mut Session) -> Result<()>) -> Result<()> {
         let Shell { session, runtime } = self;
         runtime.block_on(async {
@@ -191,12 +191,12 @@ impl Shell {
     }
 
     fn report(&mut self, failure: &Failure) -> Status {
-        // The reader of standard output has gone.
+        // Standard output was closed by its reader.
         if matches!(failure, Failure::Output(error) if error.kind() == ErrorKind::BrokenPipe) {
             self.session.is_over = true;
             return Status::Success;
         }
-        // Scripts that collect errors get exactly zkCli's words.
+        // Add advice only on a terminal: scripts get exactly zkCli's messages.
         report(failure, self.session.out.look.json, io::stderr().is_terminal())
     }
 }
@@ -222,8 +222,8 @@ fn report(failure: &Failure, json: bool, with_advice: bool) -> Status {
     failure.status()
 }
 
-/// Ends the program at SIGINT while it waits for a line, which nothing else could end then: the signal no longer does so by
-/// itself once commands listen to it.
+/// Exits on SIGINT while the shell waits for input. Needed because the commands' signal handler replaces the default
+/// action.
 async fn end_if_idle(events: Events) {
     while tokio::signal::ctrl_c().await.is_ok() {
         if !events.are_held() {
@@ -233,6 +233,6 @@ async fn end_if_idle(events: Events) {
 }
 
 fn to_stdout(text: String) {
-    // The next command notices that the reader has gone.
+    // The next command detects a closed standard output.
     let _ = crate::terminal::print_styled(&text);
 }

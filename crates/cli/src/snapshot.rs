@@ -1,5 +1,5 @@
-//! `ostler snapshot save`: the data of a running server in one file, read on the client port as any client of the super user
-//! could (protocol, "Snapshots").
+//! `ostler snapshot save`: downloads a snapshot of a running server over the client port, as the super user (protocol,
+//! "Snapshots").
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -21,32 +21,32 @@ use crate::auth_file::{self, AuthFileError, NotSuper};
 use crate::progress::Progress;
 use crate::session::RECORDS;
 
-/// Below [`RECORDS`].
+/// Znode name below [`RECORDS`].
 const SNAPSHOTS: &str = "snapshots";
-/// The newest description that this program understands.
+/// Highest supported version of the snapshot description.
 const VERSION: u32 = 1;
-/// How long a server may take to give a session.
+/// Timeout for opening a session.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
-/// How long to look for a lost server, and how often.
+/// Timeout for reconnecting to the server, and the retry interval.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
-/// Parts asked for before they come: enough for a server on another continent.
+/// Number of parts requested ahead; enough for intercontinental latency.
 const WINDOW: usize = 8;
 
-/// Save the data of a running server to a file, while it goes on
+/// Save a snapshot of a running server to a file
 ///
-/// Any server of an ensemble will do, and so will a server that runs alone. The file holds everything that was acknowledged before, as it was at one moment;
-/// `ostler snapshot restore` makes a data directory of it. Only the super user may: the file holds everything, whatever an
-/// access control list says. If the connection is lost the command goes on where it was, if the server is back
-/// within a minute.
+/// Works with any ensemble member or a standalone server. The snapshot is consistent and contains all writes
+/// acknowledged before the command started; `ostler snapshot restore` creates a data directory from it. Requires the
+/// super user, because the file contains all data regardless of ACLs. After a lost connection the download resumes if
+/// the server returns within a minute.
 ///
-/// Exit status 0: saved and verified; 1: not, and standard error says why.
+/// Exit status 0: saved and verified; 1: failure, with the reason on standard error.
 #[derive(Args, Clone, Debug)]
 pub struct SaveArgs {
-    /// Replaced when all has been written and verified
+    /// Output file; replaced only after the snapshot is complete and verified
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Servers to ask, of which the first that answers is taken
+    /// Servers to connect to; the first reachable one is used
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = "127.0.0.1:2181")]
     server: Vec<String>,
     /// File with USER:PASSWORD of the super user in its first line
@@ -59,38 +59,38 @@ pub struct SaveArgs {
     access: AccessArgs,
 }
 
-/// Reads a whole snapshot file and returns its digest in hex, or the fault it has found.
+/// Verifies a snapshot file and returns its digest in hex, or an error message.
 pub type Verify<'v> = &'v dyn Fn(&Path) -> Result<String, String>;
 
-/// Why nothing was saved.
+/// Error from saving a snapshot.
 #[derive(Debug, thiserror::Error)]
 enum SaveError {
-    #[error("no server could be reached:{}", Lines(.0))]
+    #[error("all servers are unreachable:{}", Lines(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),
-    #[error("the identity was refused: {0}")]
+    #[error("authentication failed: {0}")]
     Auth(Error),
-    #[error("only the super user may save a snapshot: {0}")]
+    #[error("permission denied: only the super user may save a snapshot; {0}")]
     NotSuper(NotSuper),
-    #[error("{0} gives no snapshots: it is not Ostler, or an older release")]
+    #[error("{0} does not support snapshots: not an Ostler server, or an older release")]
     NoSnapshots(String),
-    #[error("{0} could not write the snapshot or read it: its log says why; perhaps its disk is full")]
+    #[error("{0} failed to write or read the snapshot: check its log and its free disk space")]
     NotWritten(String),
-    #[error("{0} does not have the snapshot any more: save another one")]
+    #[error("{0} no longer has the snapshot: run the command again")]
     Gone(String),
-    #[error("{server} was lost and has not come back: {cause}")]
+    #[error("timed out reconnecting to {server}: {cause}")]
     Lost { server: String, cause: String },
     #[error("{0}{hint}", hint = remedy(.0.code()))]
     Request(Error),
-    #[error("the server's description of the snapshot cannot be understood: {0}")]
+    #[error("invalid snapshot description from the server: {0}")]
     Description(String),
-    #[error("what has arrived is not the snapshot: {0}")]
+    #[error("the downloaded snapshot is corrupt: {0}")]
     Damaged(String),
     #[error("cannot write {}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
-    /// The file gets its name when it is complete, and replaces an older one.
-    #[error("{} is a device, a pipe or a directory: a snapshot takes a file", .0.display())]
+    /// The complete file is renamed into place, so the target must be a regular file.
+    #[error("{} is not a regular file: cannot save to a device, pipe or directory", .0.display())]
     NoFile(PathBuf),
     #[error("interrupted")]
     Interrupted,
@@ -157,7 +157,7 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
     let access = args.access.get();
     let directory = args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
-    // The file is made before the server does any work. Only its owner can read it.
+    // Create the file before the server does any work. Only its owner can read it.
     let mut file = NamedTempFile::new_in(directory).map_err(failed)?;
     let mut server = Server::first_of(&args.server, access, auth).await?;
     let mut progress = Progress::new();
@@ -168,7 +168,7 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
     while written < bytes {
         let part = parts.next().await?;
         if part.len() as u64 != part_bytes.min(bytes - written) {
-            return Err(SaveError::Damaged("a part of it has another length than it should".to_owned()));
+            return Err(SaveError::Damaged("a part has the wrong length".to_owned()));
         }
         file.write_all(&part).map_err(failed)?;
         written += part.len() as u64;
@@ -203,7 +203,7 @@ fn report(args: &SaveArgs, server: &str, description: &Description) -> Result<()
     crate::terminal::print(&format!("{text}\n")).map_err(SaveError::Output)
 }
 
-/// The server that has the snapshot: only it can go on with the file.
+/// Connection to the server that holds the snapshot. The download can only resume on that server.
 struct Server {
     address: String,
     access: Access,
@@ -254,8 +254,8 @@ impl Server {
         Parts { server: self, path, count, next: 0, asked: VecDeque::new() }
     }
 
-    /// Connects again after a lost connection; any other failure is an error. `no_node` says what it
-    /// means that there is nothing.
+    /// Reconnects after a lost connection and returns any other failure as an error. `no_node` builds the error for
+    /// `NoNode`.
     async fn recover(&mut self, error: Error, no_node: fn(String) -> SaveError) -> Result<()> {
         let cause = match &error {
             Error::OutcomeUnknown(cause) | Error::NotSent(cause) => cause.to_string(),
@@ -269,7 +269,7 @@ impl Server {
                 });
             }
         };
-        eprintln!("{}: {cause}; trying to go on", self.address);
+        eprintln!("{}: {cause}; reconnecting", self.address);
         let lost = Instant::now();
         loop {
             let cause = match connect(&self.access, &self.address).await {
@@ -291,7 +291,7 @@ impl Server {
     }
 
     async fn close(&self) {
-        // A session that cannot be closed expires.
+        // If closing fails, the session expires.
         let _ = self.client.close().await;
     }
 }
@@ -303,7 +303,7 @@ struct Parts<'s> {
     count: u64,
     /// The next part to arrive.
     next: u64,
-    /// The parts under way, from there on.
+    /// Requests in flight, starting with part `next`.
     asked: VecDeque<Pending>,
 }
 
@@ -321,7 +321,7 @@ impl Parts<'_> {
                     return Ok(bytes);
                 }
                 Err(error) => {
-                    // They were lost with the connection.
+                    // The requests in flight were lost with the connection.
                     self.asked.clear();
                     self.server.recover(error, SaveError::Gone).await?;
                 }
@@ -357,9 +357,9 @@ fn describe(told: &[u8]) -> Result<Description> {
     let description: Description =
         serde_json::from_slice(told).map_err(|error| SaveError::Description(error.to_string()))?;
     let wrong = if description.version > VERSION {
-        "it is of a newer release; use that one's `ostler`"
+        "the server runs a newer release; use that release's `ostler`"
     } else if description.part_bytes == 0 {
-        "its parts are empty"
+        "the part size is 0"
     } else {
         return Ok(description);
     };

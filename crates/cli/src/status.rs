@@ -1,5 +1,5 @@
-//! `ostler status`, `ostler members`, `ostler upgrade-check`, `ostler top` and `ostler watches`: how servers are, by their own
-//! account. They ask four-letter words; `srvr` every ZooKeeper-compatible server answers unless it is configured not to.
+//! `ostler status`, `members`, `upgrade-check`, `top` and `watches`. These commands use four-letter words, mainly
+//! `srvr`, which every ZooKeeper-compatible server allows by default.
 
 mod args;
 mod figures;
@@ -28,7 +28,7 @@ use figures::{Figures, Mode};
 use members::Member;
 pub(crate) use table::Table;
 
-/// Errors that leave these commands without an answer.
+/// Fatal error of a status command.
 #[derive(Debug, thiserror::Error)]
 enum StatusError {
     #[error("cannot start: {0}")]
@@ -39,7 +39,7 @@ enum StatusError {
 
 type Result<T, E = StatusError> = std::result::Result<T, E>;
 
-/// A server and how it is.
+/// A server and its state.
 #[derive(Clone, Debug, Serialize)]
 struct Answer {
     #[serde(flatten)]
@@ -52,13 +52,13 @@ struct Answer {
 #[serde(tag = "state", rename_all = "snake_case")]
 enum State {
     Serving(Figures),
-    /// It is up, and has no majority, or is not ready.
+    /// The server is running but has no quorum or is not ready.
     NotServing {
-        /// What it waits for; not every server says.
+        /// The condition that the server is waiting for. Not all servers report one.
         #[serde(skip_serializing_if = "Option::is_none")]
         reason: Option<String>,
     },
-    /// Another answer; usually that `srvr` is not on the server's list.
+    /// An unrecognized response, usually because `srvr` is not whitelisted.
     Unclear {
         answer: String,
     },
@@ -98,27 +98,27 @@ impl State {
         self.figures().is_some_and(|figures| figures.trouble.is_none())
     }
 
-    /// Why there are no figures.
+    /// Describes why the server returned no statistics.
     fn problem(&self) -> Option<String> {
         match self {
             State::Serving(_) => None,
-            State::NotServing { reason: Some(reason) } => Some(format!("does not serve: {reason}")),
+            State::NotServing { reason: Some(reason) } => Some(format!("not serving: {reason}")),
             State::NotServing { reason: None } => {
-                Some("does not serve: no majority, or not ready yet".to_owned())
+                Some("not serving: no quorum, or not ready yet".to_owned())
             }
             State::Unclear { answer } if answer.contains("whitelist") => {
-                Some("does not tell: add srvr to 4lw.commands.whitelist in its configuration".to_owned())
+                Some("command not allowed: add srvr to 4lw.commands.whitelist in its configuration".to_owned())
             }
             State::Unclear { answer } if answer.is_empty() => Some(
-                "closes without an answer, as a port for TLS does: see --client-configuration".to_owned(),
+                "connection closed without a response; for a TLS port, use --client-configuration".to_owned(),
             ),
-            State::Unclear { answer } => Some(format!("answers {answer:?}")),
+            State::Unclear { answer } => Some(format!("unexpected response {answer:?}")),
             State::Unreachable { error } => Some(error.clone()),
         }
     }
 }
 
-/// Asks all at once.
+/// Queries all members concurrently.
 async fn ask(access: &Access, members: &[Member], patience: Duration) -> Vec<Answer> {
     let mut asking = Vec::with_capacity(members.len());
     for member in members {
@@ -133,9 +133,9 @@ async fn ask(access: &Access, members: &[Member], patience: Duration) -> Vec<Ans
     answers
 }
 
-/// State of the named servers.
+/// Prints the state of the given servers.
 ///
-/// Exit status 0: each of them serves and takes writes; 1: one does not.
+/// Exit status 0: all are serving and accept writes; 1: otherwise.
 pub fn status(args: &StatusArgs) -> ExitCode {
     exit(block_on(async {
         let members: Vec<Member> = args.connect.servers.iter().cloned().map(Member::named).collect();
@@ -145,9 +145,9 @@ pub fn status(args: &StatusArgs) -> ExitCode {
     }))
 }
 
-/// Members of the ensemble and their state.
+/// Prints the members of the ensemble and their state.
 ///
-/// Exit status 0: there is a leader, and a majority of the voters serves and takes writes; 1: not so, or no server can name the voters.
+/// Exit status 0: there is a leader, and a quorum of voters accepts writes; 1: otherwise, or the membership is unknown.
 pub fn members(args: &MembersArgs) -> ExitCode {
     exit(block_on(async {
         let (access, patience) = (args.status.access.get(), args.status.patience());
@@ -158,14 +158,14 @@ pub fn members(args: &MembersArgs) -> ExitCode {
     }))
 }
 
-/// Whether a server can be stopped now.
+/// Checks whether a server can be stopped safely.
 ///
-/// Exit status 0: clients of the other servers will notice nothing; 1: they might, or it is not known.
+/// Exit status 0: clients of the other servers are unaffected; 1: unsafe or unknown.
 pub fn upgrade_check(args: &UpgradeCheckArgs) -> ExitCode {
     exit(block_on(upgrade::run(args)))
 }
 
-/// Shows the status again and again, with request rates.
+/// Shows the status periodically, with request rates.
 ///
 /// Exit status 0, or 1 if the output cannot be written.
 pub fn top(args: &TopArgs) -> ExitCode {
@@ -174,7 +174,7 @@ pub fn top(args: &TopArgs) -> ExitCode {
 
 /// Shows which sessions watch which paths.
 ///
-/// Exit status 0: every server has told; 1: one has not.
+/// Exit status 0: all servers reported their watches; 1: otherwise.
 pub fn watches(args: &WatchesArgs) -> ExitCode {
     exit(block_on(watches::run(args)))
 }
@@ -199,7 +199,7 @@ fn print(answers: &[Answer], scope: Scope, json: bool) -> Result<()> {
         text = table::servers(answers, &[]).lines(page).join("\n") + "\n";
         text += &match io::stdout().is_terminal() {
             true => format!("\n{}", health::text(answers, scope, page)),
-            // Scripts read the lines that the first release had.
+            // Keep the non-terminal output stable: scripts parse it.
             false => health::notes(answers),
         };
     }
@@ -265,11 +265,11 @@ mod tests {
     fn what_a_server_says_instead_is_explained() {
         let problem = |answer: &str| State::read(answer).problem().unwrap();
         let not_serving = "This ZooKeeper instance is not currently serving requests\n";
-        assert!(problem(not_serving).contains("majority"));
+        assert!(problem(not_serving).contains("no quorum"));
         let waiting = problem(&format!("{not_serving}Reason: waits for server 3\n"));
-        assert_eq!(waiting, "does not serve: waits for server 3");
+        assert_eq!(waiting, "not serving: waits for server 3");
         assert!(problem("srvr is not executed because it is not in the whitelist.\n").contains("add srvr"));
-        assert_eq!(problem("HTTP/1.1 400"), "answers \"HTTP/1.1 400\"");
-        assert!(problem("").starts_with("closes without an answer"));
+        assert_eq!(problem("HTTP/1.1 400"), "unexpected response \"HTTP/1.1 400\"");
+        assert!(problem("").starts_with("connection closed without a response"));
     }
 }

@@ -1,4 +1,4 @@
-//! The super user of an ensemble: a file with the password for commands, and the line of `zoo.cfg` that fits.
+//! `ostler super-user`: creates the super user's credentials file and prints the matching `zoo.cfg` setting.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
@@ -17,10 +17,10 @@ use crate::random_text::random_text;
 /// The setting that names the super user.
 pub(crate) const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 
-/// Print the line for zoo.cfg that makes the user in a file the super user
+/// Create super user credentials and print the matching zoo.cfg line
 ///
-/// A file that is not there is made, with the user `super` and a random password that only its owner can read. Commands take
-/// the file with --auth-file.
+/// If FILE exists, its credentials are used. Otherwise it is created, readable only by its owner, with the user `super`
+/// and a random password. Pass the file to other commands with --auth-file.
 #[derive(Args, Clone, Debug)]
 pub struct SuperUserArgs {
     /// File with USER:PASSWORD in its first line
@@ -30,13 +30,13 @@ pub struct SuperUserArgs {
 
 /// Prints the line; see [`SuperUserArgs`].
 ///
-/// Exit status 0: printed; 1: the file cannot be read or made.
+/// Exit status 0: success; 1: the file cannot be read or created.
 pub fn run(SuperUserArgs { file }: &SuperUserArgs) -> ExitCode {
     let digest = match file.exists() {
         true => auth_file::identity(Some(file))
             .map(|identity| digest(&identity.unwrap_or_default()))
             .map_err(|error| error.to_string()),
-        false => make(file).map_err(|error| format!("cannot make {}: {error}", file.display())),
+        false => make(file).map_err(|error| format!("cannot create {}: {error}", file.display())),
     };
     let printed = digest.and_then(|digest| {
         crate::terminal::print(&format!("{SUPER_DIGEST}={digest}\n"))
@@ -51,10 +51,10 @@ pub fn run(SuperUserArgs { file }: &SuperUserArgs) -> ExitCode {
     }
 }
 
-/// Writes USER:PASSWORD into `file` as `--auth-file` takes it, and returns what the configuration says of it.
+/// Writes new credentials to `file` in `--auth-file` format and returns their digest for the configuration.
 pub(crate) fn make(file: &Path) -> io::Result<String> {
     let identity = format!("super:{}", random_text()?);
-    // An earlier attempt that did not get far may have left one.
+    // Remove the leftover of an interrupted attempt.
     match std::fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -63,7 +63,7 @@ pub(crate) fn make(file: &Path) -> io::Result<String> {
     Ok(digest(&identity))
 }
 
-/// As ZooKeeper's `DigestAuthenticationProvider` prints it.
+/// Computes the digest as ZooKeeper's `DigestAuthenticationProvider` does.
 fn digest(identity: &str) -> String {
     let user = identity.split(':').next().unwrap_or_default();
     format!("{user}:{}", STANDARD.encode(Sha1::digest(identity)))

@@ -1,5 +1,5 @@
-//! Standard output and standard error of all commands. Control characters are escaped here, because text from servers contains
-//! text from their clients, and a pipe may end in a terminal too.
+//! Standard output and standard error for all commands. Control characters are escaped, because server responses
+//! contain client-supplied text and even piped output may reach a terminal.
 
 use std::fmt::Arguments;
 use std::io::{self, Write as _};

@@ -1,5 +1,5 @@
-//! `ostler tls`: a private authority, and certificates for servers and clients that it signs. `docs/manual/security.md` has the way from
-//! there to an ensemble with TLS.
+//! `ostler tls`: a private certificate authority (CA) that issues server and client certificates.
+//! `docs/manual/security.md` describes how to enable TLS with them.
 
 mod args;
 mod check;
@@ -23,10 +23,10 @@ pub use names::ServerNames;
 use folder::{CertificateSet, Folder, Role};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// The client that is made if none is named.
+/// Name of the client certificate that is created by default.
 const DEFAULT_CLIENT: &str = "client";
 
-/// Why there is no certificate.
+/// Error from a certificate command.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CertificateError {
     #[error(transparent)]
@@ -35,21 +35,21 @@ pub(crate) enum CertificateError {
     Write { path: PathBuf, source: io::Error },
     #[error("cannot read {}: {source}", path.display())]
     Read { path: PathBuf, source: io::Error },
-    #[error("{} exists and stays as it is: `ostler tls renew` makes a new certificate there", .0.display())]
+    #[error("{} already exists: use `ostler tls renew` to replace the certificate", .0.display())]
     Exists(PathBuf),
-    #[error("{0} is there twice: name each server and each client once")]
+    #[error("{0} is listed twice: server and client names must be unique")]
     Twice(String),
     #[error(
-        "{} has certificates but not the authority that signed them, {}: bring that file back, or begin anew with another --dir",
+        "{} has certificates, but their CA file {} is missing: restore it, or start over with another --dir",
         dir.display(), folder::AUTHORITY
     )]
     NoAuthority { dir: PathBuf },
-    #[error("{} has no certificates: `ostler tls create` makes some", .0.display())]
+    #[error("{} has no certificates: run `ostler tls create`", .0.display())]
     Empty(PathBuf),
-    #[error("there is no certificate of {name} in {}: it has {there}", dir.display())]
+    #[error("certificate {name} not found in {}; available: {there}", dir.display())]
     Unknown { name: String, dir: PathBuf, there: String },
     #[error(
-        "the authority in {} ended on {ended}, and nobody trusts what it signs now: begin anew with another --dir",
+        "the CA in {} expired on {ended} and cannot issue trusted certificates: start over with another --dir",
         dir.display()
     )]
     AuthorityEnded { dir: PathBuf, ended: String },
@@ -61,7 +61,7 @@ type Result<T, E = CertificateError> = std::result::Result<T, E>;
 
 /// Runs the command.
 ///
-/// Exit status 0: done, or every certificate is good for long enough; 1: not, and standard error or the list says why.
+/// Exit status 0: success; 1: failure or, for `check`, a certificate that expires too soon.
 pub fn run(command: &TlsCommand) -> ExitCode {
     let done = match command {
         TlsCommand::Create(args) => create(args).map(|()| true),
@@ -84,7 +84,7 @@ fn create(args: &CreateArgs) -> Result<()> {
     if clients.is_empty() && folder.sets(Role::Client)?.is_empty() {
         clients.push(DEFAULT_CLIENT.to_owned());
     }
-    // Nothing is made if one of them exists.
+    // Check all names first, so that a conflict creates nothing.
     let servers = args.servers.iter().map(|names| (Role::Server, names.first()));
     let mut named = Vec::new();
     for new in servers.chain(clients.iter().map(|name| (Role::Client, name.as_str()))) {
@@ -142,7 +142,7 @@ fn renew(args: &RenewArgs) -> Result<()> {
     })
 }
 
-/// How long new certificates are good: never longer than the authority.
+/// Returns the validity period for new certificates, capped at the CA's expiry.
 fn lifetime(folder: &Folder, ends: SystemTime, days: u32) -> Result<Duration> {
     let Ok(left) = ends.duration_since(SystemTime::now()) else {
         return Err(CertificateError::AuthorityEnded { dir: folder.dir().to_owned(), ended: date(ends) });
@@ -150,7 +150,7 @@ fn lifetime(folder: &Folder, ends: SystemTime, days: u32) -> Result<Duration> {
     let asked = DAY * days;
     if left < asked {
         eprintln!(
-            "the new certificates end on {}, with the authority in {}",
+            "the new certificates expire on {}, together with the CA in {}",
             date(ends),
             folder.dir().display()
         );

@@ -1,4 +1,4 @@
-//! What can be typed. Parsing has no side effects; see `commands` for what it means.
+//! Command-line definition. Parsing has no side effects; `commands` runs the result.
 
 use std::path::PathBuf;
 
@@ -12,50 +12,50 @@ const VERSION: &str =
 const EXAMPLES: &str = "\
 Examples:
   ostler                               serve 127.0.0.1:2181 from ./ostler-data
-  ostler serve /etc/zookeeper/zoo.cfg  serve as ZooKeeper's configuration says
-  ostler serve zoo.cfg --print-config  show what that file amounts to, and stop
-  ostler dev --servers 3               try an ensemble on this machine
-  ostler check /var/lib/zookeeper      verify a data directory that is not used
-  ostler recover DATADIR --new-cluster go on from one disk when most are lost
+  ostler serve /etc/zookeeper/zoo.cfg  serve with a ZooKeeper configuration
+  ostler serve zoo.cfg --print-config  print the effective settings and exit
+  ostler dev --servers 3               run a local three-server ensemble
+  ostler check /var/lib/zookeeper      verify the data of a stopped server
+  ostler recover DATADIR --new-cluster recover from one surviving disk
   ostler import-zookeeper /var/lib/zookeeper --into /var/lib/ostler
-                                       move in from a stopped Apache ZooKeeper
+                                       migrate from a stopped Apache ZooKeeper
                                        or ClickHouse Keeper
   ostler snapshot save backup.snap --auth-file ostler-data/super.txt
-                                       save everything while the server goes on;
-                                       `ostler snapshot restore` brings it back
+                                       back up a running server;
+                                       `ostler snapshot restore` restores it
   ostler snapshot restore-subtree /app --from /backups --at 2026-12-20T02:10Z
-                                       make one subtree of running servers what
-                                       it was; --dry-run shows the difference
-  ostler config --server zk1:2181      show who is in an ensemble;
+                                       restore one subtree on running servers;
+                                       --dry-run shows the diff
+  ostler config --server zk1:2181      show the ensemble membership;
                                        `ostler reconfig` changes it
-  ostler shell zk1:2181                read and change znodes, from scripts too
-  ostler status zk1:2181,zk2:2181      ask servers how they are;
-                                       `ostler top` goes on asking
-  ostler upgrade-check zk2:2181        say whether a server can be stopped now
-  ostler watches zk1:2181              show which paths are watched most
-  ostler session explain 0x1000001a2   tell why a session ended, and what to do
-  ostler tls create zk1 zk2 zk3        make the certificates of an ensemble
+  ostler shell zk1:2181                read and modify znodes
+  ostler status zk1:2181,zk2:2181      show server status;
+                                       `ostler top` monitors it
+  ostler upgrade-check zk2:2181        check that a server is safe to stop
+  ostler watches zk1:2181              show the most watched paths
+  ostler session explain 0x1000001a2   explain why a session ended
+  ostler tls create zk1 zk2 zk3        create certificates for an ensemble
 
 Signals:
-  SIGTERM, SIGINT  stop cleanly: answer requests under way, sync the log;
-                   a second one stops at once
+  SIGTERM, SIGINT  graceful shutdown: finish in-flight requests, sync the log;
+                   a second signal exits immediately
 
 Environment:
-  OSTLER_LOG       log levels, as --log-level; the option wins
+  OSTLER_LOG       log levels, as --log-level; the option takes precedence
 
 Exit status:
   0  success
   1  the command failed
-  2  wrong arguments or configuration; nothing was touched
-  3  the data directory cannot be used: damaged, somebody else's, not writable
+  2  invalid arguments or configuration; nothing was changed
+  3  unusable data directory: corrupt, owned by another server, or not writable
 
-Settings and their meaning: docs/reference/settings.md";
+Configuration reference: docs/reference/settings.md";
 
-/// A coordination service that ZooKeeper's clients cannot tell from Apache ZooKeeper.
+/// A coordination service compatible with Apache ZooKeeper clients.
 ///
-/// Without a command it serves: `ostler` is `ostler serve`.
+/// Without a command, `ostler` runs `ostler serve`.
 #[derive(Debug, Parser)]
-#[command(name = "ostler", version = VERSION, after_long_help = EXAMPLES, after_help = "More, with examples: --help")]
+#[command(name = "ostler", version = VERSION, after_long_help = EXAMPLES, after_help = "Use --help for details and examples.")]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
@@ -66,51 +66,51 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a server until it is told to stop.
+    /// Run a server.
     ///
-    /// Without a file it serves this machine only, keeps its data in ./ostler-data, and answers every four-letter
-    /// word. With a ZooKeeper configuration file (zoo.cfg) it does what the file says, with ZooKeeper's defaults;
-    /// settings it cannot keep the promise of are refused, never ignored.
+    /// Without a configuration file, the server listens on loopback only, stores its data in ./ostler-data, and allows
+    /// all four-letter words. With a ZooKeeper configuration file (zoo.cfg), ZooKeeper's defaults apply. Settings whose
+    /// guarantees Ostler cannot provide are rejected, never ignored.
     Serve(Serve),
-    /// Verify the data of a stopped server, and say what it holds. Changes nothing.
+    /// Verify and summarize the data of a stopped server (read-only).
     Check(Check),
-    /// Measure a server: any that speaks ZooKeeper's protocol.
+    /// Benchmark any ZooKeeper-compatible server.
     Bench(Box<ostler_bench::BenchArgs>),
     Dev(ostler_cli::dev::DevArgs),
-    /// Begin a new cluster with the data of one server, when a majority of the old one's disks is lost.
+    /// Start a new cluster from one server's data after losing a majority of the disks.
     ///
-    /// For a directory that no server uses. Says what is in it and what may be lost, asks, and makes it the only server
-    /// of a new cluster, with everything up to the last entry on this disk. The old data is kept beside it. Servers of
-    /// the old cluster can never join the new one; start others with empty directories and add them with `ostler
-    /// reconfig`.
+    /// The server must be stopped. Reports the directory's contents and the possible data loss, asks for confirmation,
+    /// and makes it the only member of a new cluster, with all entries on this disk. The old data is kept next to it.
+    /// Servers of the old cluster can never join the new one: start servers with empty data directories and add them
+    /// with `ostler reconfig`.
     Recover(Recover),
-    /// Make a data directory from that of a stopped ZooKeeper or ClickHouse Keeper.
+    /// Import the data of a stopped ZooKeeper or ClickHouse Keeper server.
     ///
-    /// Apache ZooKeeper may be 3.4 to 3.9. Reads the newest whole snapshot and the log after it, as the old server does
-    /// when it starts, and changes nothing there. Znodes with their Stats, access control lists and quotas, sessions
-    /// with their ephemerals, and the zxid go on: clients that come back within their timeouts notice a lost
-    /// connection, no more. docs/manual/migration.md has the steps.
+    /// Supports Apache ZooKeeper 3.4 to 3.9. Reads the newest complete snapshot and the log after it, as the old server
+    /// does at startup, without modifying them. Znodes, stats, ACLs, quotas, sessions, ephemeral znodes and the zxid
+    /// are preserved: clients that reconnect within their session timeout only see a connection loss. See
+    /// docs/manual/migration.md.
     ImportZookeeper(ImportZookeeper),
-    /// Make a data directory for Apache ZooKeeper from that of a stopped server.
+    /// Export the data of a stopped server for Apache ZooKeeper.
     ///
-    /// Writes a snapshot that ZooKeeper 3.9 starts from. Znodes, access control lists, quotas and the zxid go on; of the
-    /// sessions only those do that came from ZooKeeper and whose clients have not come back since.
+    /// Writes a snapshot that ZooKeeper 3.9 can start from. Znodes, ACLs, quotas and the zxid are preserved. Sessions
+    /// are preserved only if they were imported from ZooKeeper and their clients have not reconnected since.
     ExportZookeeper(ExportZookeeper),
-    /// Save the data of a running server, and bring back all of it or one subtree.
+    /// Save, list, inspect or restore snapshots and backups.
     #[command(subcommand)]
     Snapshot(crate::snapshots::SnapshotCommand),
     Config(ostler_cli::membership::ConfigArgs),
     Reconfig(Box<ostler_cli::membership::ReconfigArgs>),
     Session(ostler_cli::session::SessionArgs),
-    /// Let an ensemble have as many members as its StatefulSet has pods.
+    /// Keep the ensemble membership in sync with a Kubernetes StatefulSet.
     ///
-    /// For the pods of the Helm chart, whose manifests have these commands. docs/manual/kubernetes.md tells how they work together.
+    /// Used by the pods of the Helm chart. See docs/manual/kubernetes.md.
     #[command(subcommand)]
     Kubernetes(ostler_cli::kubernetes::KubernetesCommand),
     Shell(Box<ostler_cli::shell::ShellArgs>),
     Status(ostler_cli::status::StatusArgs),
     SuperUser(ostler_cli::super_user::SuperUserArgs),
-    /// Make certificates for TLS, tell when they end, and renew them.
+    /// Create, check or renew TLS certificates.
     #[command(subcommand)]
     Tls(ostler_cli::tls::TlsCommand),
     Members(ostler_cli::status::MembersArgs),
@@ -126,7 +126,7 @@ pub(crate) enum Command {
     override_usage = "ostler serve [OPTIONS] [FILE]\n       ostler serve [OPTIONS] PORT DATADIR [TICKTIME [MAXCLIENTCNXNS]]"
 )]
 pub(crate) struct Serve {
-    /// A zoo.cfg, or ZooKeeper's other form: PORT DATADIR [TICKTIME [MAXCLIENTCNXNS]].
+    /// Configuration file (zoo.cfg), or ZooKeeper's positional form: PORT DATADIR [TICKTIME [MAXCLIENTCNXNS]].
     #[arg(value_name = "FILE", num_args = 0..=4)]
     pub(crate) settings: Vec<String>,
     #[command(flatten)]
@@ -135,42 +135,43 @@ pub(crate) struct Serve {
 
 #[derive(Args, Debug)]
 pub(crate) struct ServeOptions {
-    /// Keep the data here, whatever the file says.
+    /// Data directory; overrides dataDir.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// Keep the log here, whatever the file says.
+    /// Transaction log directory; overrides dataLogDir.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_log_dir: Option<PathBuf>,
-    /// Serve clients here, whatever the file says: HOST:PORT.
+    /// Client address as HOST:PORT; overrides the configuration file.
     ///
-    /// *:PORT is every interface. Port 0 takes any free one.
+    /// *:PORT listens on all interfaces. Port 0 selects a free port.
     #[arg(long, value_name = "ADDRESS", value_parser = listen_address)]
     pub(crate) listen: Option<ListenAddress>,
-    /// This server's number among the server.N lines of the file.
+    /// Server id: the N of this server's server.N line.
     ///
-    /// Without it, the file `myid` in the data directory says it. If both do, they must agree.
+    /// Defaults to the `myid` file in the data directory. If both are present, they must match.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub(crate) id: Option<ServerId>,
-    /// Take over the data of Apache ZooKeeper, if there is none of Ostler.
+    /// Import Apache ZooKeeper's data at startup if there is no Ostler data yet.
     ///
-    /// It is in the same data directory. Its files stay, and a fence keeps ZooKeeper from starting on them.
+    /// Reads it from the same data directory. ZooKeeper's files are kept, and fenced so that ZooKeeper cannot start on
+    /// them.
     #[arg(long)]
     pub(crate) take_over_zookeeper: bool,
-    /// ZooKeeper's dataLogDir, if it is not this server's.
+    /// ZooKeeper's dataLogDir, if it differs from this server's.
     #[arg(long, value_name = "DIR")]
     pub(crate) take_over_log_dir: Option<PathBuf>,
-    /// Stop, as at SIGTERM, when standard input ends.
+    /// Shut down gracefully when standard input is closed.
     ///
-    /// If it is a pipe, this is when the program that started this one is gone.
+    /// With a pipe as standard input, the server stops when its parent process exits.
     #[arg(long)]
     pub(crate) stop_on_eof: bool,
-    /// Print the settings in use as JSON, with notes, and stop.
+    /// Print the effective settings and notes as JSON, and exit.
     #[arg(long)]
     pub(crate) print_config: bool,
-    /// How log lines look, on standard error.
+    /// Format of the log on standard error.
     #[arg(long, value_name = "FORMAT", value_enum, default_value = "text")]
     log_format: Format,
-    /// Log this and worse: off, error, warn, info, debug or trace; by module as in info,ostler_server=debug.
+    /// Log level: off, error, warn, info, debug or trace; per module as in info,ostler_server=debug.
     #[arg(long, value_name = "LEVELS", env = "OSTLER_LOG", default_value = "info")]
     pub(crate) log_level: LogLevels,
 }
@@ -179,7 +180,7 @@ pub(crate) struct ServeOptions {
 pub(crate) struct Check {
     /// The dataDir of the configuration, or the `ostler` directory in it.
     pub(crate) data_dir: PathBuf,
-    /// The dataLogDir, if it is another directory.
+    /// The dataLogDir, if it differs from dataDir.
     #[arg(long, value_name = "DIR")]
     pub(crate) log_dir: Option<PathBuf>,
     /// Print the result as JSON.
@@ -191,16 +192,16 @@ pub(crate) struct Check {
 pub(crate) struct Recover {
     /// The dataDir of the configuration.
     pub(crate) data_dir: PathBuf,
-    /// The dataLogDir, if it is another directory.
+    /// The dataLogDir, if it differs from dataDir.
     #[arg(long, value_name = "DIR")]
     pub(crate) log_dir: Option<PathBuf>,
-    /// What to do; there is nothing else.
+    /// Start a new cluster (required; the only recovery mode).
     #[arg(long, required = true)]
     pub(crate) new_cluster: bool,
-    /// Do not ask: for scripts.
+    /// Skip the confirmation prompt.
     #[arg(long)]
     pub(crate) yes_i_know: bool,
-    /// Print lines of JSON: what there is, and what was done.
+    /// Print the report and the result as JSON lines.
     #[arg(long, requires = "yes_i_know")]
     pub(crate) json: bool,
 }
@@ -209,16 +210,16 @@ pub(crate) struct Recover {
 pub(crate) struct ImportZookeeper {
     /// The dataDir of ZooKeeper's zoo.cfg, or the directory with Keeper's `snapshots` and `log`, or a copy of it.
     pub(crate) data_dir: PathBuf,
-    /// The directory of the log, if it is another one: ZooKeeper's dataLogDir, Keeper's log_storage_path.
+    /// Log directory, if separate: ZooKeeper's dataLogDir or Keeper's log_storage_path.
     #[arg(long, value_name = "DIR")]
     pub(crate) log_dir: Option<PathBuf>,
     /// The new dataDir. It must not hold data yet.
     #[arg(long, value_name = "NEWDIR")]
     pub(crate) into: PathBuf,
-    /// The new dataLogDir, if it is to be another directory.
+    /// The new dataLogDir, if it differs from the new dataDir.
     #[arg(long, value_name = "NEWDIR")]
     pub(crate) into_log_dir: Option<PathBuf>,
-    /// Go on although transactions are missing between the files, as ZooKeeper does without a word.
+    /// Continue if transactions are missing between files, as ZooKeeper silently does.
     #[arg(long)]
     pub(crate) ignore_gaps: bool,
     /// Print the result as a line of JSON.
@@ -230,7 +231,7 @@ pub(crate) struct ImportZookeeper {
 pub(crate) struct ExportZookeeper {
     /// The dataDir of the configuration.
     pub(crate) data_dir: PathBuf,
-    /// The dataLogDir, if it is another directory.
+    /// The dataLogDir, if it differs from dataDir.
     #[arg(long, value_name = "DIR")]
     pub(crate) log_dir: Option<PathBuf>,
     /// The new dataDir for ZooKeeper. It must not hold a version-2 directory yet.
@@ -257,7 +258,7 @@ impl ServeOptions {
 }
 
 fn listen_address(text: &str) -> Result<ListenAddress, &'static str> {
-    // A port alone means every interface in zoo.cfg; on the command line that has to be said.
+    // In zoo.cfg a bare port means all interfaces. The command line requires an explicit host.
     let address = ListenAddress::parse(text).filter(|_| text.contains(':'));
     address.ok_or("expected HOST:PORT, [IPV6]:PORT or *:PORT, with a port from 0 to 65535")
 }
@@ -272,7 +273,7 @@ mod tests {
         Arguments::command().debug_assert();
     }
 
-    /// Text that is laid out by hand must fit into 80 columns, or terminals break it badly.
+    /// Preformatted text must fit into 80 columns.
     #[test]
     fn examples_fit_into_a_terminal() {
         let program = Arguments::command();

@@ -1,4 +1,4 @@
-//! What the arguments mean: one function per command.
+//! Runs the parsed command line: one function per command.
 
 use std::fmt::Display;
 use std::os::unix::process::CommandExt as _;
@@ -14,12 +14,12 @@ use crate::arguments::{
 };
 use crate::{manual, snapshots};
 
-/// How the program ends. The numbers are documented in `--help` and `docs/manual/operations.md`.
+/// Exit status. The values are documented in `--help` and `docs/manual/operations.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Success = 0,
     Failure = 1,
-    /// Wrong arguments or configuration; also what the argument parser itself exits with.
+    /// Invalid arguments or configuration. Clap exits with the same value.
     Usage = 2,
     /// The data directory cannot be used.
     DataUnusable = 3,
@@ -70,7 +70,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     if options.print_config {
         return print(&format!("{:#}", loaded.to_json()));
     }
-    // A pipe could not be read again. Several settings are no file.
+    // Re-executing reads the configuration again, which is impossible if it comes from a pipe.
     if settings.len() != 1 || Path::new(&settings[0]).is_file() {
         if let Some((variable, value)) = ostler_server::missing_environment(&loaded.config) {
             begin_again(variable, &value);
@@ -95,7 +95,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
             eprintln!("ostler: {error}{}", remedy.unwrap_or_default());
             match error {
                 StartError::Recovery(_) => Exit::DataUnusable,
-                // A file that the configuration names is wrong.
+                // A file referenced by the configuration is invalid.
                 StartError::Audit(_)
                 | StartError::Tls(_)
                 | StartError::Logins(_)
@@ -107,8 +107,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     }
 }
 
-/// Puts in the place of this program the same one with a variable more in its environment. Returns if that is impossible; the server
-/// then says what to do.
+/// Re-executes this program with one more environment variable. Returns if that fails; the server then logs the remedy.
 fn begin_again(variable: &str, value: &str) {
     let mut words = std::env::args_os();
     let (Ok(program), Some(name)) = (std::env::current_exe(), words.next()) else { return };
@@ -131,7 +130,7 @@ fn load(settings: &[String], options: &ServeOptions) -> Result<Loaded, ConfigErr
     }
 }
 
-/// To standard output, where somebody may have stopped reading.
+/// Prints a line to standard output, reporting a closed pipe as a failure.
 pub(crate) fn print(text: &str) -> Exit {
     print_bytes(format!("{text}\n").as_bytes())
 }
@@ -158,7 +157,7 @@ fn check(check: &Check) -> Exit {
     }
 }
 
-/// What has to be typed.
+/// The phrase that confirms a recovery.
 const CONFIRMATION: &str = "new cluster";
 
 fn recover(recover: &Recover) -> Exit {
@@ -189,9 +188,9 @@ fn recover(recover: &Recover) -> Exit {
     }
 }
 
-/// Asks for what nobody types by mistake.
+/// Prompts for the confirmation phrase.
 fn is_confirmed() -> bool {
-    eprint!("Type `{CONFIRMATION}` to go on: ");
+    eprint!("Type `{CONFIRMATION}` to continue: ");
     let mut line = String::new();
     std::io::stdin().read_line(&mut line).is_ok() && line.trim() == CONFIRMATION
 }
@@ -210,7 +209,7 @@ fn import_zookeeper(import: ImportZookeeper) -> Exit {
     })
 }
 
-/// From a file of `ostler shell export --stats`.
+/// Imports a file written by `ostler shell export --stats`.
 fn import_export(options: &ImportOptions, tell: Tell<'_>) -> Result<ImportReport, MigrationError> {
     let znodes = ostler_cli::shell::read_export(&options.data_dir).map_err(MigrationError::Export)?;
     let seen = |ExportedZnode { path, data, acl, stat }| SeenZnode { path, data, acl, stat };
@@ -226,14 +225,14 @@ fn export_zookeeper(export: &ExportZookeeper) -> Exit {
     })
 }
 
-/// Shows how far it is, and what came of it: a report, and whether the data is what it was.
+/// Runs `work` with a progress indicator and prints its report. `work` also returns whether the result is a success.
 pub(crate) fn make_data<E: Display>(work: impl FnOnce(Tell<'_>) -> Result<(String, bool), E>) -> Exit {
     let mut progress = ostler_cli::Progress::new();
     let done = work(&mut |text| progress.at(|| text.to_string()));
     drop(progress);
     match done {
         Ok((report, is_the_same)) => match print(&report) {
-            // The report has said so.
+            // The report already describes the failure.
             Exit::Success if !is_the_same => Exit::Failure,
             printed => printed,
         },

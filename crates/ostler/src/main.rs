@@ -1,4 +1,4 @@
-//! The `ostler` program: reads its arguments, and calls the server or the tools.
+//! The `ostler` binary: parses the arguments and runs the server or a tool.
 
 /// Replaces the macro of the standard library in this program, to escape control characters.
 macro_rules! eprint {
@@ -19,16 +19,17 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-/// Gives memory back when a load has gone, and takes less for very many small things than the C library's.
+/// jemalloc returns memory to the system after a load peak, and has less overhead for many small allocations than the C
+/// library's allocator.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 #[cfg(panic = "abort")]
-compile_error!("build with panic = \"unwind\": otherwise a panic in backups or HTTP would end the server");
+compile_error!("build with panic = \"unwind\": otherwise a panic in backups or HTTP would abort the server");
 
 fn main() -> ExitCode {
     ostler_server::abort_on_panic();
-    // For a server's clients, and for as many of `ostler bench`.
+    // Both the server and `ostler bench` need one descriptor per connection.
     ostler_server::raise_descriptor_limit();
     let words = ostler_cli::shell::with_zkcli_options(std::env::args_os());
     commands::run(arguments::Arguments::parse_from(words))

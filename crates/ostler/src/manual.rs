@@ -1,4 +1,4 @@
-//! What is made from the definition of the arguments: completions for shells, and manual pages.
+//! Shell completions and man pages, generated from the command-line definition.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use clap::{Args, Command, CommandFactory};
 use crate::arguments::Arguments;
 use crate::commands::{Exit, print_bytes};
 
-/// Print a script that makes a shell complete commands and options
+/// Print a shell completion script
 ///
 /// bash: `ostler completions bash > /etc/bash_completion.d/ostler`; fish: `ostler completions fish >
 /// ~/.config/fish/completions/ostler.fish`; zsh: into a file `_ostler` in a directory of $fpath.
@@ -16,10 +16,10 @@ pub(crate) struct Completions {
     shell: clap_complete::Shell,
 }
 
-/// Print a manual page, or write all of them
+/// Print or install man pages
 #[derive(Args, Debug)]
 pub(crate) struct Man {
-    /// Of this command; without it, of the program
+    /// Command to print the page for [default: the main page]
     #[arg(conflicts_with = "dir")]
     command: Option<String>,
     /// Write every page into this directory, such as /usr/local/share/man/man1
@@ -28,7 +28,7 @@ pub(crate) struct Man {
 }
 
 pub(crate) fn completions(completions: &Completions) -> Exit {
-    // Into memory: it panics if it cannot write.
+    // Generate into a buffer: `clap_complete` panics on a write error.
     let mut script = Vec::new();
     clap_complete::generate(completions.shell, &mut Arguments::command(), "ostler", &mut script);
     print_bytes(&script)
@@ -39,26 +39,26 @@ pub(crate) fn man(man: &Man) -> Exit {
         return match clap_mangen::generate_to(Arguments::command(), dir) {
             Ok(()) => Exit::Success,
             Err(error) => {
-                eprintln!("ostler: cannot write into {}: {error}", dir.display());
+                eprintln!("ostler: cannot write to {}: {error}", dir.display());
                 Exit::Failure
             }
         };
     }
     let Some(command) = page(man.command.as_deref()) else {
-        eprintln!("ostler: there is no such command; `ostler --help` lists them");
+        eprintln!("ostler: unknown command; see `ostler --help`");
         return Exit::Usage;
     };
     let mut page = Vec::new();
     match clap_mangen::Man::new(command).render(&mut page) {
         Ok(()) => print_bytes(&page),
         Err(error) => {
-            eprintln!("ostler: cannot make the page: {error}");
+            eprintln!("ostler: cannot render the man page: {error}");
             Exit::Failure
         }
     }
 }
 
-/// What a page is about.
+/// Returns the definition of the named subcommand, or of the whole program.
 fn page(name: Option<&str>) -> Option<Command> {
     let mut program = Arguments::command();
     program.build();

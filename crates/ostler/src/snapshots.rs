@@ -1,4 +1,4 @@
-//! `ostler snapshot`: saving, looking into backups, and bringing back everything or one subtree.
+//! `ostler snapshot`: saves, lists, inspects and restores backups.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,32 +14,33 @@ use crate::commands::{Exit, make_data, print};
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotCommand {
     Save(ostler_cli::snapshot::SaveArgs),
-    /// List the backups in a store, as servers with `ostler.backup.to` make them.
+    /// List the backups in a store written by servers with `ostler.backup.to`.
     ///
-    /// Credentials for a bucket are taken from the environment, as the servers take them: AWS_ACCESS_KEY_ID and the like.
+    /// S3 credentials are read from the environment (AWS_ACCESS_KEY_ID and so on), as on the servers.
     ///
-    /// Exit status 0: there are backups; 1: there are none, or the store cannot be read.
+    /// Exit status 0: backups found; 1: none found, or the store cannot be read.
     List(List),
-    /// Make a data directory from a snapshot or a backup: the first server of a new cluster.
+    /// Restore a snapshot or backup into the data directory of a new cluster's first server.
     ///
-    /// The snapshot is one that `ostler snapshot save` has written, or a .snap file of a server. From a store that servers back up
-    /// to, any moment can be brought back with --at. What came after it is lost, and clients may have seen that. So the zxid goes
-    /// on beyond all that they can have seen, and sessions end: their clients are told that they expired, and read everything
-    /// anew. docs/manual/operations.md has the steps for an ensemble.
+    /// Accepts a file from `ostler snapshot save`, a server's .snap file, or a backup store. With a store, --at selects
+    /// any point in time. Later writes are lost although clients may have seen them, so the zxid is advanced past any
+    /// value they can have seen and all sessions expire, which makes clients reload their state.
+    /// docs/manual/operations.md describes the steps for an ensemble.
     ///
-    /// Exit status 0: done; 3: the backup or the new directory cannot be used, and nothing was written.
+    /// Exit status 0: success; 3: the backup or the new directory is unusable, and nothing was written.
     Restore(Restore),
-    /// Make one subtree of running servers what it was: data, access control lists, times to live, numbers of sequential znodes.
+    /// Restore one subtree on a running ensemble: data, ACLs, TTLs and sequence counters.
     ///
-    /// All in one transaction, and only if nobody changes the same znodes meanwhile. Other znodes and all sessions stay as they
-    /// are. Ephemerals of then do not come back. Only the super user may. Look at the difference with --dry-run first.
+    /// Runs as a single transaction, which is not applied if the same znodes are modified concurrently. Other znodes
+    /// and all sessions are unaffected. Ephemeral znodes are not restored. Requires the super user. Review the diff
+    /// with --dry-run first.
     ///
-    /// Exit status 0: done, or shown; 1: not done, or with --in-parts not all of it, as the message says; 3: the backup cannot be
-    /// used, and nothing was changed.
+    /// Exit status 0: success; 1: not restored, or only partly with --in-parts (see the message); 3: the backup is
+    /// unusable, and nothing was changed.
     RestoreSubtree(Box<RestoreSubtree>),
-    /// Show a znode as a backup has it; if it was not there, when it was there last.
+    /// Show a znode from a backup or, if it did not exist at that time, when it last existed.
     ///
-    /// Exit status 0: shown; 1: there was no such znode; 3: the store cannot be used.
+    /// Exit status 0: success; 1: znode not found; 3: the store is unusable.
     Show(Show),
 }
 
@@ -52,24 +53,24 @@ pub(crate) struct List {
     json: bool,
 }
 
-/// Which state of a store is wanted.
+/// Selects a point in time in a backup store.
 #[derive(Args, Debug)]
 pub(crate) struct MomentArgs {
-    /// The last state not later than this time, such as 2026-12-20T02:10Z or "2026-12-20 03:10:05+01:00". Without a zone it is UTC.
-    /// Without --at and --zxid it is the newest
+    /// Use the last state at or before this time, such as 2026-12-20T02:10Z or "2026-12-20 03:10:05+01:00" (UTC if no
+    /// zone is given). Without --at or --zxid, the newest state is used
     #[arg(long, value_name = "TIME")]
     at: Option<GivenTime>,
-    /// The state after this transaction, in hexadecimal as servers and clients show it
+    /// Use the state after this transaction (hexadecimal zxid)
     #[arg(long, value_name = "ZXID", conflicts_with = "at", value_parser = past::hexadecimal)]
     zxid: Option<u64>,
-    /// The cluster, if the store has several that were there at the same time
+    /// Cluster id, if the store has backups of several clusters for that time
     #[arg(long, value_name = "ID", value_parser = past::hexadecimal)]
     cluster: Option<u64>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Restore {
-    /// The snapshot; or the store, a directory or s3://BUCKET/PREFIX.
+    /// Snapshot file, or backup store (a directory or s3://BUCKET/PREFIX).
     #[arg(value_name = "FILE|STORE")]
     from: String,
     #[command(flatten)]
@@ -77,14 +78,14 @@ pub(crate) struct Restore {
     /// The new dataDir. It must not hold data yet.
     #[arg(long, value_name = "NEWDIR", required_unless_present = "dry_run")]
     into: Option<PathBuf>,
-    /// The new dataLogDir, if it is to be another directory.
+    /// The new dataLogDir, if it differs from the new dataDir.
     #[arg(long, value_name = "NEWDIR")]
     into_log_dir: Option<PathBuf>,
-    /// Only read the backup, and say which state it gives.
+    /// Read the backup and report the resulting state without writing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Let sessions go on, with their ephemeral znodes. Only if the old servers had stopped taking writes before the
-    /// snapshot: otherwise clients would trust what they remember of writes that are lost.
+    /// Keep sessions and their ephemeral znodes. Safe only if the old servers stopped accepting writes before the
+    /// snapshot: otherwise clients would rely on writes that were lost.
     #[arg(long)]
     keep_sessions: bool,
     /// Print the result as a line of JSON.
@@ -94,10 +95,10 @@ pub(crate) struct Restore {
 
 #[derive(Args, Debug)]
 pub(crate) struct RestoreSubtree {
-    /// The top of the subtree
+    /// Root of the subtree
     #[arg(value_parser = past::znode_path)]
     path: String,
-    /// The store, a directory or s3://BUCKET/PREFIX; or a single snapshot
+    /// Backup store (a directory or s3://BUCKET/PREFIX), or snapshot file
     #[arg(long, value_name = "STORE|FILE")]
     from: String,
     #[command(flatten)]
@@ -108,10 +109,10 @@ pub(crate) struct RestoreSubtree {
 
 #[derive(Args, Debug)]
 pub(crate) struct Show {
-    /// The store, a directory or s3://BUCKET/PREFIX; or a single snapshot.
+    /// Backup store (a directory or s3://BUCKET/PREFIX), or snapshot file.
     #[arg(value_name = "STORE|FILE")]
     store: String,
-    /// The znode.
+    /// Path of the znode.
     #[arg(default_value = "/", value_parser = past::znode_path)]
     path: String,
     #[command(flatten)]
@@ -141,7 +142,7 @@ pub(crate) fn run(command: SnapshotCommand) -> ExitCode {
     }
 }
 
-/// Whether a file is a snapshot, whole: its digest.
+/// Verifies a snapshot file and returns its digest.
 fn verify(file: &Path) -> Result<String, String> {
     let info = ostler_server::verify_snapshot(file).map_err(|error| error.to_string())?;
     Ok(format!("{:032x}", info.digest))
@@ -201,7 +202,7 @@ fn restore_subtree(RestoreSubtree { path, from, moment, servers }: &RestoreSubtr
         moment: past.told.to_string(),
         moment_json: past.told.to_json(),
     };
-    // It may fill most of the memory.
+    // Free the recovered state early: it may occupy most of the memory.
     drop(past);
     ostler_cli::put_back::put_back(servers, &then)
 }

@@ -1,4 +1,4 @@
-//! The program as it is run: arguments in, output and exit status out.
+//! Runs the binary and checks its output and exit status.
 
 use std::fs;
 use std::path::Path;
@@ -98,7 +98,7 @@ fn a_server_of_an_ensemble_is_told_which_one_it_is() {
     assert!(text(&nobody.stderr).contains("/myid is missing"), "{}", text(&nobody.stderr));
     fs::write(dir.path().join("myid"), "2\n").unwrap();
     assert_eq!(shown(&[])["myid"], 2);
-    assert_eq!(ostler(&["serve", &path, "--id", "3"]).status.code(), Some(2), "the data is another's");
+    assert_eq!(ostler(&["serve", &path, "--id", "3"]).status.code(), Some(2), "--id contradicts myid");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::args::{root, seconds};
 
-/// Servers that are killed, paused or restarted under a steady load.
+/// Arguments of `ostler bench failover`.
 #[derive(Args, Clone, Debug)]
 pub struct FailoverArgs {
     /// Client addresses of all servers [default: those in --dev-json]
@@ -22,23 +22,22 @@ pub struct FailoverArgs {
         required_unless_present = "dev_json"
     )]
     pub servers: Vec<String>,
-    /// File that `ostler dev --json` writes its output to: which process is which server. It starts servers again
+    /// Output file of `ostler dev --json`, which maps servers to processes. `ostler dev` restarts killed servers
     #[arg(long, value_name = "FILE", conflicts_with_all = ["pid", "pid_file"])]
     pub dev_json: Option<PathBuf>,
-    /// Process of a server; for actions after which it is still the same one [default: found by its port, if that is
-    /// on loopback]
+    /// Process id of a server, for actions that do not restart it [default: detected by port if on loopback]
     #[arg(long, value_name = "HOST:PORT=PID")]
     pub pid: Vec<ServerPid>,
-    /// File with the process id of a server; the script that restarts the server writes it again
+    /// Pid file of a server, which the script that restarts the server must rewrite
     #[arg(long, value_name = "HOST:PORT=FILE")]
     pub pid_file: Vec<PidFile>,
-    /// What happens in each round
+    /// Fault to inject in each round
     #[arg(long, value_enum, default_value = "kill-leader")]
     pub action: Action,
-    /// How often
+    /// Number of rounds
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub rounds: u32,
-    /// How long `stop-leader` pauses it
+    /// Duration of the pause for `stop-leader`
     #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
     pub stop: Duration,
     /// Clients on each server
@@ -47,19 +46,20 @@ pub struct FailoverArgs {
     /// Time between two writes of a client, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     pub interval_ms: u64,
-    /// Writes a client has under way at most
+    /// Maximum number of writes in flight per client
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..))]
     pub outstanding: u32,
-    /// Session timeout to ask for, in milliseconds
+    /// Session timeout to request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 10_000, value_parser = clap::value_parser!(i32).range(1..))]
     pub session_timeout_ms: i32,
-    /// Znode below which everything happens; made and removed. One that an earlier run has not made is left alone
+    /// Root znode for the benchmark, created and deleted by it. An existing znode that no benchmark created is never
+    /// modified
     #[arg(long, value_name = "PATH", default_value = "/ostler-failover", value_parser = root)]
     pub root: String,
-    /// Leave the znodes
+    /// Keep the znodes after the run
     #[arg(long)]
     pub keep: bool,
-    /// What `kill-random` draws from
+    /// Random seed for `kill-random`
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
     /// Print JSON instead of text
@@ -69,7 +69,7 @@ pub struct FailoverArgs {
     pub access: AccessArgs,
 }
 
-/// What happens to the servers.
+/// The fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Action {
@@ -77,15 +77,15 @@ pub enum Action {
     KillLeader,
     /// SIGSTOP of the leader, and SIGCONT after --stop
     StopLeader,
-    /// kill -9 of any server
+    /// kill -9 of a random server
     KillRandom,
-    /// SIGTERM, one server after the other, each when all serve again
+    /// Rolling restart: SIGTERM to each server in turn, waiting for recovery in between
     RestartEach,
     /// kill -9 of all servers at once
     KillAll,
 }
 
-/// Which process a server is.
+/// Maps a server to its process id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerPid {
     /// Its client address, `HOST:PORT`.
@@ -106,7 +106,7 @@ impl FromStr for ServerPid {
     }
 }
 
-/// Where to learn which process a server is.
+/// Maps a server to its pid file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PidFile {
     /// Its client address, `HOST:PORT`.

@@ -1,4 +1,4 @@
-//! Whether the servers have kept what they promised: read back from every one of them, after a sync.
+//! Checks consistency by reading the data back from every server after a sync.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,14 +13,14 @@ use super::writer::{Plan, Writer};
 use crate::znodes::{MARK, is_ours};
 use crate::{BenchError, Result};
 
-/// How long a server may take to let the judge read.
+/// Timeout for connecting to a server.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How often servers are compared before they count as different: sessions may end in between.
+/// Number of comparisons before servers count as diverged. Sessions may end between two reads.
 const COMPARISONS: usize = 3;
 
-/// Apache ZooKeeper's servers each make it when they start, with a Stat of their own.
+/// Each Apache ZooKeeper server creates this znode at startup, so its stat differs between servers.
 const CONFIG: &str = "/zookeeper/config";
 const NO_STAT: Stat = Stat {
     czxid: Zxid::ZERO,
@@ -36,7 +36,7 @@ const NO_STAT: Stat = Stat {
     pzxid: Zxid::ZERO,
 };
 
-/// See the module's documentation.
+/// Reads back the writers' znodes and counts violations.
 #[derive(Debug)]
 pub(super) struct Judge {
     addresses: Vec<String>,
@@ -49,7 +49,7 @@ impl Judge {
         Judge { addresses, access, root: root.to_owned() }
     }
 
-    /// Makes the root, after removing what an earlier run may have left.
+    /// Creates the root, after deleting leftovers of an earlier run.
     pub(super) async fn prepare(&self) -> Result<()> {
         self.clean_up().await?;
         let client = self.connect(0).await?;
@@ -59,7 +59,7 @@ impl Judge {
         Ok(client.close().await?)
     }
 
-    /// Removes everything.
+    /// Deletes the root and all its descendants.
     pub(super) async fn clean_up(&self) -> Result<()> {
         let client = self.connect(0).await?;
         if is_ours(&client, &self.root).await? {
@@ -68,7 +68,7 @@ impl Judge {
         Ok(client.close().await?)
     }
 
-    /// Makes a znode for each writer to write under.
+    /// Creates a parent znode for each writer.
     pub(super) async fn make_homes(&self, event: usize, writers: usize) -> Result<()> {
         let client = self.connect(0).await?;
         let acl = open_acl();
@@ -90,7 +90,7 @@ impl Judge {
         format!("{}/e{event}", self.root)
     }
 
-    /// Reads back what was written in an event.
+    /// Checks the writes of one event on all servers.
     pub(super) async fn verdict(&self, event: usize, writers: &[Writer]) -> Result<Verdict> {
         let mut verdict = Verdict::default();
         for index in 0..self.addresses.len() {
@@ -115,12 +115,12 @@ impl Judge {
         Ok(verdict)
     }
 
-    /// How many servers have another tree than the first one.
+    /// Returns the number of servers whose tree differs from the first server's.
     pub(super) async fn whole_trees_differ(&self) -> Result<u64> {
         self.differ("/").await
     }
 
-    /// How many of all acknowledged writes are not on every server.
+    /// Returns the number of acknowledged writes missing on the worst server.
     pub(super) async fn everything_is_there(&self, writers: &[Writer]) -> Result<u64> {
         let mut missing = 0;
         for index in 0..self.addresses.len() {
@@ -150,7 +150,7 @@ impl Judge {
         Ok(differing.len() as u64)
     }
 
-    /// What a server has below a znode.
+    /// Reads the subtree at `path` from one server.
     async fn tree(&self, index: usize, path: &str) -> Result<Subtree> {
         let client = self.connect(index).await?;
         client.sync("/").await?;
@@ -179,12 +179,12 @@ impl Judge {
     }
 }
 
-/// Counts what is wrong with a writer's znodes.
+/// Counts the missing, duplicated and reordered writes of one writer.
 fn judge_writer(verdict: &mut Verdict, home: &str, writer: &Writer, tree: &Subtree) {
     let acknowledged = &writer.acknowledged[writer.notes.acknowledged_before..];
     verdict.missing +=
         acknowledged.iter().filter(|(path, number)| !holds(tree, path, *number)).count() as u64;
-    // In the order of their names, which is the order in which they were carried out.
+    // Sequential names sort in the order in which the writes were applied.
     let prefix = format!("{home}/");
     let mut seen = BTreeSet::new();
     let mut newest = 0;
@@ -201,7 +201,7 @@ fn holds(tree: &Subtree, path: &str, number: u64) -> bool {
     tree.get(path).is_some_and(|(data, _)| number_in(data.as_deref()) == number)
 }
 
-/// 0 if there is none, which no write has.
+/// Parses a write's number from its data. Returns 0, which no write uses, on failure.
 fn number_in(data: Option<&[u8]>) -> u64 {
     data.and_then(|data| std::str::from_utf8(data).ok()?.parse().ok()).unwrap_or(0)
 }

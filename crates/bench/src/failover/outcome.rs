@@ -1,4 +1,4 @@
-//! What clients noticed, and whether promises were kept.
+//! Results of the failover benchmark: client impact and consistency violations.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -30,7 +30,7 @@ pub(super) struct Event {
     /// The server; `None` for all servers.
     pub(super) server: Option<String>,
     pub(super) was_leader: bool,
-    /// From the signal until all serve again.
+    /// Time from the signal until all servers are serving again.
     pub(super) recovered_ms: f64,
     #[serde(flatten)]
     pub(super) observed: Observed,
@@ -38,8 +38,7 @@ pub(super) struct Event {
     pub(super) verdict: Verdict,
 }
 
-/// What clients noticed. Surviving servers are all but the one with the event, or simply all if it
-/// happened to all.
+/// Client-side observations for one event. Surviving servers are all except the victim, or all servers for `kill-all`.
 #[derive(Debug, Serialize)]
 pub(super) struct Observed {
     /// Writes acknowledged to all clients.
@@ -50,32 +49,32 @@ pub(super) struct Observed {
     pub(super) calm_gap_ms: f64,
     /// Longest time without an acknowledged write of a single client of a surviving server.
     pub(super) client_gap_ms: f64,
-    /// Of clients of surviving servers.
+    /// Failed operations of clients of surviving servers.
     pub(super) failed_operations: u64,
-    /// Of clients of surviving servers.
+    /// Disconnects of clients of surviving servers.
     pub(super) disconnects: u64,
-    /// Of all clients.
+    /// Sessions lost by any client.
     pub(super) sessions_lost: u64,
-    /// The first few, of any client.
+    /// The first few errors of any client.
     pub(super) errors: Vec<String>,
 }
 
-/// Promises broken, as seen on the server where it is worst.
+/// Consistency violations, each counted on the worst server.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Verdict {
-    /// Acknowledged writes that are not there.
+    /// Acknowledged writes that are missing.
     pub(super) missing: u64,
-    /// Writes carried out more than once.
+    /// Writes applied more than once.
     pub(super) repeated: u64,
-    /// Writes carried out before an earlier one of the same client.
+    /// Writes applied before an earlier write of the same client.
     pub(super) out_of_order: u64,
-    /// Ephemeral znodes of sessions that live.
+    /// Missing ephemeral znodes of live sessions.
     pub(super) ephemerals_lost: u64,
-    /// Servers with another tree than the first one.
+    /// Servers whose tree differs from the first server's.
     pub(super) servers_that_differ: u64,
 }
 
-/// All events together.
+/// Totals over all events.
 #[derive(Debug, Serialize)]
 pub(super) struct Total {
     pub(super) acknowledged: u64,
@@ -85,16 +84,16 @@ pub(super) struct Total {
     pub(super) failed_operations: u64,
     pub(super) disconnects: u64,
     pub(super) sessions_lost: u64,
-    /// After each event, or of all at the end.
+    /// The sum over all events or the count of the final check, whichever is larger.
     pub(super) missing: u64,
     pub(super) repeated: u64,
     pub(super) out_of_order: u64,
     pub(super) ephemerals_lost: u64,
-    /// After any event, or of the whole trees at the end.
+    /// The sum over all events or the count of the final whole-tree comparison, whichever is larger.
     pub(super) servers_that_differ: u64,
 }
 
-/// Milliseconds.
+/// Minimum, median and maximum, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(super) struct Spread {
     min: f64,
@@ -136,7 +135,7 @@ fn gaps(times: &[Instant], began: Instant) -> (f64, f64) {
 }
 
 impl Failover {
-    /// `differing` and `missing` are what the comparison at the end found.
+    /// `differing` and `missing` are the results of the final check.
     pub(super) fn new(args: &FailoverArgs, events: Vec<Event>, differing: u64, missing: u64) -> Failover {
         let sum = |figure: fn(&Event) -> u64| events.iter().map(figure).sum::<u64>();
         let spread = |figure: fn(&Event) -> f64| Spread::of(events.iter().map(figure).collect());
@@ -175,7 +174,7 @@ impl Spread {
 }
 
 impl Total {
-    /// What no server may ever do, whatever happens to others: failed operations and disconnects are not among it.
+    /// Counts violations of guarantees that must hold under any fault. Failed operations and disconnects are allowed.
     pub(super) fn broken_promises(&self) -> u64 {
         self.sessions_lost
             + self.missing
@@ -193,7 +192,7 @@ impl fmt::Display for Event {
         let leader = if *was_leader { " (leader)" } else { "" };
         write!(
             f,
-            "round {round}: {server}{leader}: write gap {:.0} ms (calm {:.0}, one client {:.0}), all serve after \
+            "round {round}: {server}{leader}: write gap {:.0} ms (baseline {:.0}, one client {:.0}), recovered after \
              {recovered_ms:.0} ms; {} acknowledged; failed {}, disconnects {}, sessions lost {}; missing {}, repeated \
              {}, out of order {}, ephemerals lost {}, differing {}",
             observed.write_gap_ms,
@@ -235,7 +234,7 @@ impl Report for Failover {
         writeln!(out, "    write gap of a single client {client_gap_ms}")?;
         writeln!(out, "    failed operations            {}", self.total.failed_operations)?;
         writeln!(out, "    disconnects                  {}", self.total.disconnects)?;
-        writeln!(out, "  all serve again after          {recovered_ms}")?;
+        writeln!(out, "  all recovered after            {recovered_ms}")?;
         writeln!(out, "  sessions lost                  {}", self.total.sessions_lost)?;
         writeln!(out, "  acknowledged writes missing    {}", self.total.missing)?;
         writeln!(out, "  writes repeated                {}", self.total.repeated)?;

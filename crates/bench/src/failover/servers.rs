@@ -1,4 +1,4 @@
-//! The servers as processes: who leads, who serves, and signals.
+//! Finds the server processes, polls their roles, and sends them signals.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,14 +12,14 @@ use super::args::FailoverArgs;
 use crate::process::listening;
 use crate::{BenchError, Result};
 
-/// Pause between two looks.
+/// Polling interval.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How long a server may take to answer `srvr`.
+/// Timeout for `srvr`.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Most bytes of an answer that are read; real ones have some hundred.
+/// Maximum response size. Real responses are a few hundred bytes.
 const MAX_ANSWER_BYTES: usize = 1 << 16;
 
-/// See the module's documentation.
+/// The servers of the ensemble under test.
 #[derive(Debug)]
 pub(super) struct Servers {
     servers: Vec<Server>,
@@ -30,11 +30,11 @@ pub(super) struct Servers {
 struct Server {
     address: String,
     process: Process,
-    /// The process that was sent a signal last.
+    /// The process that was last signalled.
     signalled: Option<Pid>,
 }
 
-/// Where to learn which process it is.
+/// Source of a server's pid.
 #[derive(Clone, Debug)]
 enum Process {
     Pid(i32),
@@ -50,7 +50,7 @@ enum Process {
 enum Mode {
     Leads,
     Follows,
-    /// It does not serve, or does not answer.
+    /// Not serving, or unreachable.
     DoesNotServe,
 }
 
@@ -89,7 +89,7 @@ impl Servers {
         self.leader(limit).await.map(drop)
     }
 
-    /// As [`all_serve`](Self::all_serve); which one leads.
+    /// Like [`all_serve`](Self::all_serve), and returns the leader's index.
     pub(super) async fn leader(&self, limit: Duration) -> Result<usize> {
         let started = Instant::now();
         loop {
@@ -141,12 +141,12 @@ impl Servers {
         Ok(())
     }
 
-    /// Waits for the end of the process that was sent a signal last.
+    /// Waits for the last signalled process to exit.
     pub(super) async fn has_ended(&self, index: usize, limit: Duration) -> Result<()> {
         let (started, server) = (Instant::now(), &self.servers[index]);
         while server.signalled.is_some_and(|pid| test_kill_process(pid).is_ok() && !is_zombie(pid)) {
             if started.elapsed() > limit {
-                let states = format!("{} has not ended", server.address);
+                let states = format!("{} has not exited", server.address);
                 return Err(BenchError::NotServing { waited_s: limit.as_secs(), states });
             }
             tokio::time::sleep(PAUSE).await;
@@ -155,7 +155,7 @@ impl Servers {
     }
 }
 
-/// A zombie: ended, but its parent has not asked for its status.
+/// Whether the process has exited but has not been reaped.
 fn is_zombie(pid: Pid) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()));
     stat.is_ok_and(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('Z')))

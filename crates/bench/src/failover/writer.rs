@@ -1,5 +1,5 @@
-//! A client that behaves as stock ones do: when its connection breaks it resumes the session on the next server. It
-//! remembers the outcome of each write.
+//! A writing client that resumes its session on the next server after a disconnect, as standard clients do. It records
+//! the outcome of each write.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -13,7 +13,7 @@ use ostler_wire::{AclEntry, Create, CreateForm, Request, Response};
 
 use crate::{BenchError, Result};
 
-/// Pause after all servers were tried in vain.
+/// Delay after a failed connection attempt.
 const PAUSE: Duration = Duration::from_millis(20);
 /// A client that cannot connect for this long gives up.
 const CONNECT_LIMIT: Duration = Duration::from_secs(120);
@@ -31,12 +31,12 @@ pub(super) struct Plan {
     pub(super) session_timeout: Duration,
 }
 
-/// See the module's documentation.
+/// A client that creates numbered sequential znodes at a steady rate.
 #[derive(Debug)]
 pub(super) struct Writer {
     plan: Rc<Plan>,
     pub(super) number: usize,
-    /// The server it belongs on.
+    /// Index of its home server.
     pub(super) home: usize,
     /// The server it is connected to, or tried last.
     at: usize,
@@ -45,24 +45,24 @@ pub(super) struct Writer {
     last_zxid_seen: Zxid,
     sessions_opened: u32,
     next_write: u64,
-    /// Path of this session's ephemeral znode, once made.
+    /// Path of this session's ephemeral znode, once created.
     pub(super) ephemeral: Option<String>,
     pub(super) notes: Notes,
-    /// Everything ever acknowledged: path and number.
+    /// Path and number of every acknowledged write.
     pub(super) acknowledged: Vec<(String, u64)>,
 }
 
-/// What happened since the writer last started to write.
+/// A writer's observations during the current event.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     /// When writes were acknowledged.
     pub(super) acknowledged_at: Vec<Instant>,
-    /// How many of all acknowledged writes came before.
+    /// Number of writes acknowledged before this event.
     pub(super) acknowledged_before: usize,
     pub(super) failed: u64,
     pub(super) disconnects: u64,
     pub(super) sessions_lost: u64,
-    /// The first few.
+    /// The first few errors.
     pub(super) errors: Vec<String>,
 }
 
@@ -75,12 +75,12 @@ impl Notes {
 }
 
 impl Plan {
-    /// Where `writer` writes in an event.
+    /// Returns the parent znode of `writer` in an event.
     pub(super) fn home(root: &str, event: usize, writer: usize) -> String {
         format!("{root}/e{event}/c{writer}")
     }
 
-    /// Where the ephemeral znodes are.
+    /// Returns the parent of the ephemeral znodes.
     pub(super) fn ephemerals(root: &str) -> String {
         format!("{root}/ephemerals")
     }
@@ -109,7 +109,7 @@ impl Writer {
         self.session.as_ref()
     }
 
-    /// Forgets its notes, and moves its session to the server it belongs on.
+    /// Resets the observations and moves the session to the home server.
     pub(super) async fn go_home(&mut self) -> Result<()> {
         // A session lost between two events counts for the next.
         let mut notes = Notes { acknowledged_before: self.acknowledged.len(), ..Notes::default() };
@@ -134,7 +134,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes until `stop`, and then until every write has an answer or is lost.
+    /// Writes until `stop` is set, then waits until every write is acknowledged or has failed.
     pub(super) async fn write(&mut self, event: usize, stop: &Cell<bool>) {
         let home = Plan::home(&self.plan.root, event, self.number);
         let mut next = tokio::time::Instant::now();
@@ -150,7 +150,7 @@ impl Writer {
         }
     }
 
-    /// Writes on one connection, until its end or `stop`.
+    /// Writes on one connection until it closes or `stop` is set.
     async fn write_on(
         &mut self,
         client: &Client,
@@ -189,7 +189,7 @@ impl Writer {
         }
     }
 
-    /// Notes a write's outcome. Returns whether the connection goes on.
+    /// Records a write's outcome. Returns whether the connection is still usable.
     fn answered(&mut self, number: u64, reply: Result<Response, Error>) -> bool {
         match reply {
             Ok(Response::Path { path }) => {
@@ -239,7 +239,7 @@ impl Writer {
             let path =
                 format!("{}/c{}-{}", Plan::ephemerals(&self.plan.root), self.number, self.sessions_opened);
             match client.create(&path, b"", &open_acl(), CreateMode::Ephemeral).await {
-                // It exists if an earlier attempt had no answer.
+                // The znode exists if the reply to an earlier attempt was lost.
                 Ok(_) | Err(Error::Server(ErrorCode::NodeExists)) => self.ephemeral = Some(path),
                 Err(error) => {
                     self.notes.error(&error);
@@ -252,10 +252,10 @@ impl Writer {
         true
     }
 
-    /// Ends the session.
+    /// Closes the session.
     pub(super) async fn close(mut self) {
         if let Some(client) = self.client.take() {
-            // Otherwise it expires.
+            // If closing fails, the session expires.
             let _ = client.close().await;
         }
     }

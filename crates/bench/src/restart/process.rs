@@ -1,4 +1,4 @@
-//! The server as a process that is started and ended here.
+//! Starts and stops the server process for `--command`.
 
 use std::fs::File;
 use std::io;
@@ -14,7 +14,8 @@ use signal_hook::iterator::Signals;
 use super::{PAUSE, RestartArgs};
 use crate::{BenchError, Result};
 
-/// Ends the server when this program is told to end: the server's process group is not the terminal's.
+/// Kills the server when this program receives a termination signal. The server has its own process group, so Ctrl-C
+/// does not reach it.
 #[derive(Clone)]
 pub(super) struct Guard(Arc<Mutex<Option<Pid>>>);
 
@@ -25,13 +26,13 @@ impl Guard {
         let group = guard.0.clone();
         std::thread::spawn(move || {
             if let Some(signal) = signals.forever().next() {
-                // Held to the end: no server is started any more.
+                // Hold the lock until exit, so that no new server is started.
                 let group = group.lock().unwrap_or_else(PoisonError::into_inner);
                 if let Some(group) = *group {
-                    // It has ended if that fails.
+                    // Fails only if the group has already exited.
                     let _ = kill_process_group(group, Signal::KILL);
                 }
-                // As a shell reports it.
+                // The shell convention for death by signal.
                 std::process::exit(128 + signal);
             }
         });
@@ -39,7 +40,7 @@ impl Guard {
     }
 }
 
-/// The server, if it was started here; ended when this is dropped.
+/// A server started by the benchmark. Killed on drop.
 pub(super) struct Process {
     command: String,
     child: Child,
@@ -51,7 +52,7 @@ impl Process {
         let failed =
             |error: io::Error| BenchError::Command { command: command.into(), why: error.to_string() };
         let mut shell = Command::new("sh");
-        // A group of its own: the shell may have children.
+        // Use a separate process group, because the shell may have children.
         shell.args(["-c", command]).stdin(Stdio::null()).process_group(0);
         match &args.log {
             Some(file) => {
@@ -71,13 +72,13 @@ impl Process {
         Ok(Process { command: command.into(), child, guard: guard.clone() })
     }
 
-    /// An error if it has ended by itself.
+    /// Fails if the server has exited unexpectedly.
     pub(super) fn still_runs(&mut self) -> Result<()> {
         match self.child.try_wait() {
             Ok(None) => Ok(()),
             ended => {
                 let why = match ended {
-                    Ok(Some(status)) => format!("it ended with {status}; see --log"),
+                    Ok(Some(status)) => format!("exited with {status}; see --log"),
                     Ok(None) => unreachable!("matched above"),
                     Err(error) => error.to_string(),
                 };
@@ -86,15 +87,15 @@ impl Process {
         }
     }
 
-    /// Ends it, and returns how long that took.
+    /// Stops the server and returns the time that took.
     pub(super) fn stop(&mut self, args: &RestartArgs) -> Result<Duration> {
         self.still_runs()?;
         let begun = Instant::now();
         self.signal(if args.kill { Signal::KILL } else { Signal::TERM });
-        // The shell may end before the server does.
+        // The shell may exit before the server does.
         while self.group_lives() {
             if begun.elapsed() > args.limit {
-                let why = format!("it has not ended after {} s", args.limit.as_secs());
+                let why = format!("did not exit within {} s", args.limit.as_secs());
                 return Err(BenchError::Command { command: self.command.clone(), why });
             }
             std::thread::sleep(PAUSE);
@@ -104,7 +105,7 @@ impl Process {
     }
 
     fn signal(&self, signal: Signal) {
-        // It has ended if that fails.
+        // Fails only if the group has already exited.
         let _ = kill_process_group(Pid::from_child(&self.child), signal);
     }
 
@@ -119,7 +120,7 @@ impl Drop for Process {
     fn drop(&mut self) {
         if self.group_lives() {
             self.signal(Signal::KILL);
-            // Reaped, whatever it says.
+            // Reap the child, ignoring its status.
             let _ = self.child.wait();
             *self.guard.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }

@@ -1,4 +1,4 @@
-//! Innocent sessions that measure, on a thread of their own.
+//! Probe sessions that measure latency on a dedicated thread.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::{BenchError, Result, exact_timers};
 /// Nice value of the probes' thread.
 const PRIORITY: i32 = -10;
 
-/// What is going on.
+/// Phase of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Stage {
@@ -30,20 +30,20 @@ pub(super) enum Stage {
     Stop,
 }
 
-/// The thread.
+/// Handle to the probe thread.
 pub(super) struct Probes {
     stage: Arc<AtomicU8>,
     thread: JoinHandle<Result<Probed>>,
 }
 
-/// What they have measured, in nanoseconds: idle and from the storm on.
+/// Probe results, in nanoseconds. Index 0 is the baseline, index 1 the storm and after.
 pub(super) struct Probed {
     pub(super) reads: [Histogram<u64>; 2],
     pub(super) heartbeats: [Histogram<u64>; 2],
     pub(super) samples: Vec<Sample>,
-    /// How much later than planned requests were sent from the storm on: the generator's own doing.
+    /// Send delay behind schedule since the storm began, caused by the generator itself.
     pub(super) late: Histogram<u64>,
-    /// This thread, from the storm on.
+    /// CPU usage of this thread since the storm began.
     pub(super) generator: Generator,
     /// Probes whose connection the server has closed.
     pub(super) lost: u64,
@@ -62,7 +62,7 @@ impl Probes {
         Ok(Probes { stage, thread })
     }
 
-    /// From now on it is this.
+    /// Switches to the given phase.
     pub(super) fn stage(&self, stage: Stage) {
         self.stage.store(stage as u8, Ordering::Release);
     }
@@ -77,7 +77,8 @@ impl Probes {
 impl Probed {
     fn run(args: &StormArgs, mut fleet: Fleet, stage: &AtomicU8) -> Result<Probed> {
         exact_timers();
-        // Little work that should not wait behind the crowd's; without the right to this it may, and is told as late.
+        // Raise the priority, so that probes are not delayed by the main thread. Without the privilege, any delay is
+        // reported as lateness.
         let _ = rustix::process::setpriority_process(None, PRIORITY);
         let count = args.probes as usize;
         let mut probed = Probed {
@@ -109,7 +110,7 @@ impl Probed {
             }
             let now = Instant::now();
             while due <= now {
-                // Open loop: whatever is unanswered, the next request goes out in its turn.
+                // Open loop: send on schedule regardless of outstanding replies.
                 let (index, is_read) = (number % count, (number / count).is_multiple_of(2));
                 if fleet.connected(index..index + 1) == 1 {
                     let sent = Instant::now();
@@ -126,7 +127,7 @@ impl Probed {
             fleet.turn_until(due, &mut probed)?;
         }
         probed.generator = since.until_now();
-        // What is unanswered by now has taken at least so long.
+        // Record outstanding requests with their elapsed time as a lower bound.
         for index in 0..count {
             while let Some((is_read, sent)) = probed.under_way[index].pop_front() {
                 probed.record(is_read, sent);

@@ -1,4 +1,4 @@
-//! What happened when, in short intervals around the storm.
+//! Time series of probe latencies and progress around the storm.
 
 use std::time::Instant;
 
@@ -7,10 +7,10 @@ use serde::Serialize;
 /// Length of an interval, in milliseconds.
 const BIN_MS: i64 = 50;
 
-/// The answer to a probe.
+/// One probe request and its latency.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
-    /// When it was sent.
+    /// Time at which the request was sent.
     pub(super) sent: Instant,
     pub(super) latency_us: f32,
     pub(super) is_read: bool,
@@ -19,17 +19,17 @@ pub(super) struct Sample {
 /// One interval.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Bin {
-    /// Its beginning, from the storm on; negative before.
+    /// Start of the interval relative to the storm; negative before it.
     pub(super) ms: i64,
-    /// Of the probes sent in it.
+    /// Latencies of the probes sent in this interval.
     pub(super) read_p50_us: Option<f32>,
     pub(super) read_max_us: Option<f32>,
     pub(super) heartbeat_max_us: Option<f32>,
-    /// Ephemerals gone, or victims back, until its end.
+    /// Cumulative number of deleted ephemeral znodes or reconnected victims.
     pub(super) done: u64,
 }
 
-/// All intervals in which there was a probe; `done` is in order.
+/// Returns all intervals that contain a probe. `done` must be sorted.
 pub(super) fn timeline(samples: &[Sample], storm: Instant, done: &[Instant]) -> Vec<Bin> {
     let bin = |at: Instant| match at.checked_duration_since(storm) {
         Some(after) => after.as_millis() as i64 / BIN_MS,

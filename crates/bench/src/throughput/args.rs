@@ -8,12 +8,12 @@ use super::mix::Mix;
 use crate::args::{TargetArgs, seconds};
 use crate::znodes::Shape;
 
-/// Most bytes of a value: with its path it must fit into ZooKeeper's jute.maxbuffer, 1,048,575 bytes.
+/// Maximum value size. Value and path must fit into ZooKeeper's jute.maxbuffer of 1,048,575 bytes.
 const MAX_VALUE_BYTES: i64 = 1_048_000;
-/// Most znodes: their numbers have seven digits.
+/// Maximum number of znodes; their names have seven digits.
 const MAX_ZNODES: i64 = 10_000_000;
 
-/// Keep requests under way, or send them at a fixed rate, and report rate, latency and cost
+/// Measure throughput, latency and CPU cost with pipelined requests or at a fixed rate
 #[derive(Args, Clone, Debug)]
 pub struct ThroughputArgs {
     #[command(flatten)]
@@ -21,12 +21,12 @@ pub struct ThroughputArgs {
     /// Sessions, each on its own connection
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..100_000))]
     pub sessions: u32,
-    /// Requests each session keeps under way; it sends the next one when a reply comes
+    /// Requests in flight per session; the next is sent when a reply arrives
     #[arg(long, visible_alias = "depth", value_name = "N", default_value_t = 16,
           value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "rate")]
     pub outstanding: u32,
-    /// Send so many requests per second instead, whether or not earlier ones are answered. Latency then counts from when
-    /// a request was to be sent
+    /// Send at this fixed total rate (requests per second) regardless of replies. Latency is then measured from the
+    /// scheduled send time
     #[arg(long, value_name = "N", value_parser = rate)]
     pub rate: Option<f64>,
     /// Operations: OPERATION=WEIGHT,... of get, set, exists, children, create, delete and multi, or percentages of get
@@ -40,13 +40,13 @@ pub struct ThroughputArgs {
 /// Arguments of both `throughput` and `compare`.
 #[derive(Args, Clone, Debug)]
 pub struct LoadArgs {
-    /// How long to measure
+    /// Duration of the measurement
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     pub seconds: Duration,
-    /// How long to run the load before measuring
+    /// Duration of the warm-up before measuring
     #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
     pub warmup: Duration,
-    /// Bytes of data per znode; of several sizes, each write takes any
+    /// Data size per znode; with several sizes, each write picks one at random
     #[arg(long, value_name = "BYTES,...", value_delimiter = ',', default_value = "100",
           value_parser = clap::value_parser!(u32).range(..=MAX_VALUE_BYTES))]
     pub value_bytes: Vec<u32>,
@@ -54,7 +54,7 @@ pub struct LoadArgs {
     #[arg(long, value_name = "N", default_value_t = 1000,
           value_parser = clap::value_parser!(u32).range(1..=MAX_ZNODES))]
     pub znodes: u32,
-    /// How many of them have the same parent
+    /// Number of znodes per parent
     #[arg(long, value_name = "N", default_value_t = 1000,
           value_parser = clap::value_parser!(u32).range(1..=MAX_ZNODES))]
     pub siblings: u32,
@@ -62,34 +62,34 @@ pub struct LoadArgs {
     #[arg(long, value_name = "N", default_value_t = 10,
           value_parser = clap::value_parser!(u32).range(..=MAX_ZNODES))]
     pub children: u32,
-    /// setData operations of a multi
+    /// Number of setData operations per multi
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub multi_ops: u32,
-    /// Where create and delete do so
+    /// Parent znodes for create and delete
     #[arg(long, value_name = "WHERE", default_value = "own")]
     pub create_in: CreateIn,
-    /// Threads of the load generator; more than one only if it says that it was the bottleneck
+    /// Load generator threads; increase only if the generator is reported as the bottleneck
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..64))]
     pub threads: u32,
-    /// Session timeout to ask for, in milliseconds
+    /// Session timeout to request, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(i32).range(1..))]
     pub session_timeout_ms: i32,
-    /// Leave the znodes, for the next run to use again if it needs the same ones
+    /// Keep the znodes, for reuse by a later run with the same parameters
     #[arg(long)]
     pub keep: bool,
 }
 
-/// Where sessions create.
+/// Parent under which sessions create znodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum CreateIn {
-    /// Each below a parent of its own
+    /// Each session uses its own parent
     Own,
-    /// All among the znodes of --znodes, with as many siblings
+    /// All sessions use the parents of the --znodes znodes
     Shared,
 }
 
 impl LoadArgs {
-    /// The znodes there must be.
+    /// Returns the layout of the znodes that the load needs.
     pub(crate) fn shape(&self, lists_children: bool) -> Shape {
         Shape {
             znodes: self.znodes,

@@ -1,11 +1,11 @@
-//! Which operations the load consists of.
+//! The weighted mix of operations in the load.
 
 use std::fmt;
 use std::str::FromStr;
 
 use super::super::random::Random;
 
-/// What one request does.
+/// Type of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     /// getData of a random znode.
@@ -16,7 +16,7 @@ pub(crate) enum Operation {
     Exists,
     /// getChildren2 of one znode.
     Children,
-    /// create of a znode of the session's own.
+    /// create of a new znode for this session.
     Create,
     /// delete of the oldest znode the session has created; a create if there is none.
     Delete,
@@ -49,7 +49,7 @@ impl Operation {
     }
 }
 
-/// How often each operation is drawn, in proportion to the others.
+/// Relative weights of the operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
     /// In the order of [`Operation::ALL`].
@@ -99,7 +99,7 @@ impl FromStr for Mix {
                 let weight = weight.parse().ok().filter(|weight| (1..=1_000_000).contains(weight));
                 let (Some(operation), Some(weight)) = (operation, weight) else { return Err(expected()) };
                 if std::mem::replace(&mut weights[operation as usize], weight) != 0 {
-                    return Err(format!("{name} is there twice"));
+                    return Err(format!("{name} is listed twice"));
                 }
             }
         }

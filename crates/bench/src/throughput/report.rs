@@ -1,4 +1,4 @@
-//! What a load found, as text and as JSON.
+//! Results of the throughput benchmark, as text and JSON.
 
 use std::io::{self, Write};
 
@@ -13,7 +13,7 @@ use crate::verdict::{Generator, Machine, Schedule, Verdict};
 pub(crate) struct Measurement {
     pub(crate) server: String,
     pub(crate) sessions: u32,
-    /// Of each session; `None` in an open loop.
+    /// Requests in flight per session; `None` in an open loop.
     pub(crate) outstanding: Option<u32>,
     pub(crate) mix: String,
     pub(crate) value_bytes: Vec<u32>,
@@ -28,13 +28,13 @@ pub(crate) struct Measurement {
     pub(crate) unanswered: u64,
     pub(crate) verdict: Verdict,
     pub(crate) latency_us: Latency,
-    /// Share of the requests, and the latency in microseconds that none of them exceeded.
+    /// Pairs of quantile and latency in microseconds.
     pub(crate) distribution: Vec<(f64, f64)>,
     pub(crate) by_operation: Vec<OperationFigures>,
     pub(crate) server_process: Option<ServerProcess>,
     pub(crate) generator: Generator,
     pub(crate) generator_cpu_us_per_operation: f64,
-    /// Of an open loop.
+    /// Set in an open loop only.
     pub(crate) schedule: Option<Schedule>,
     pub(crate) machine: Option<Machine>,
 }
@@ -47,7 +47,7 @@ pub(crate) struct OperationFigures {
     pub(crate) latency_us: Latency,
 }
 
-/// What the measurement cost the server.
+/// Resource usage of the server during the measurement.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct ServerProcess {
     pub(crate) cpu_us_per_operation: f64,
@@ -58,7 +58,7 @@ pub(crate) struct ServerProcess {
 
 impl Measurement {
     pub(crate) fn outcome(&self) -> Outcome {
-        Outcome::new(self.failed, "requests were answered with an error").judged(&self.verdict)
+        Outcome::new(self.failed, "requests failed").judged(&self.verdict)
     }
 }
 
@@ -99,13 +99,13 @@ impl Report for Measurement {
         if let Some(Schedule { late_p50_us, late_p99_us, .. }) = self.schedule {
             writeln!(
                 out,
-                "              late with its requests  p50 {late_p50_us:.0}  p99 {late_p99_us:.0} us"
+                "              send delay  p50 {late_p50_us:.0}  p99 {late_p99_us:.0} us"
             )?;
         }
         if let Some(Machine { cores, busy_cores, other_cores: Some(other) }) = self.machine {
             writeln!(
                 out,
-                "  machine     {busy_cores:>10.2} of {cores:.0} cores busy, {other:.2} with others"
+                "  machine     {busy_cores:>10.2} of {cores:.0} cores busy, {other:.2} by other processes"
             )?;
         }
         writeln!(

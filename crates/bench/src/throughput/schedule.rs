@@ -1,4 +1,4 @@
-//! When requests of an open loop are to be sent: at even intervals, also while earlier ones are unanswered.
+//! Send schedule of an open loop: fixed intervals, regardless of outstanding replies.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ impl Schedule {
         Schedule { interval_ns: all_ns * f64::from(threads), offset_ns: all_ns * f64::from(thread), taken: 0 }
     }
 
-    /// When the next request is due, from the beginning.
+    /// Returns the due time of the next request, relative to the start.
     pub(super) fn due(&self) -> Duration {
-        // From the beginning each time: no error adds up.
+        // Compute from the start each time, so that rounding errors do not accumulate.
         Duration::from_nanos((self.offset_ns + self.interval_ns * self.taken as f64) as u64)
     }
 
-    /// The request that is due at `now`, if there is one: when it was due.
+    /// Takes the next request if it is due at `now`, and returns its due time.
     pub(super) fn take(&mut self, now: Duration) -> Option<Duration> {
         let due = self.due();
         if due > now {

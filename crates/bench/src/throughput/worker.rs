@@ -1,4 +1,4 @@
-//! One thread of the generator: its sessions, their requests, and what it saw while it measured.
+//! One load generator thread, with its sessions and statistics.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,7 +20,7 @@ use crate::report::new_histogram;
 use crate::verdict::Generator;
 use crate::{BenchError, Result, exact_timers, paths};
 
-/// An open loop ends when so many requests of a thread wait for their replies: nothing would be learnt from more.
+/// Limit on outstanding requests per thread, at which an open loop is aborted.
 const FAR_BEHIND: usize = 2_000_000;
 
 /// The stage that all threads are in.
@@ -33,11 +33,11 @@ pub(super) enum Stage {
     Stop,
 }
 
-/// What the threads share.
+/// State shared by all threads.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     stage: AtomicU8,
-    /// When the measurement began and ended. A thread that notices late counts from this moment all the same.
+    /// Start and end of the measurement. All threads use these times, even if they observe the stage change late.
     begun: OnceLock<Instant>,
     ended: OnceLock<Instant>,
     /// Requests answered so far, for the progress line.
@@ -54,7 +54,7 @@ impl Shared {
         self.stage.store(stage as u8, Ordering::Release);
     }
 
-    /// How long was measured.
+    /// Returns the duration of the measurement.
     fn measured(&self) -> Duration {
         self.begun.get().zip(self.ended.get()).map_or(Duration::ZERO, |(begun, ended)| *ended - *begun)
     }
@@ -75,11 +75,11 @@ pub(super) enum Notice {
     Failed,
 }
 
-/// What was seen while measuring.
+/// Statistics collected during the measurement.
 pub(super) struct Counts {
     /// In nanoseconds, by operation in the order of [`Operation::ALL`].
     pub(super) latencies: [Histogram<u64>; Operation::COUNT],
-    /// How much later than planned requests of an open loop were sent, in nanoseconds.
+    /// Send delay behind schedule in an open loop, in nanoseconds.
     pub(super) late: Histogram<u64>,
     pub(super) failed: u64,
     pub(super) first_error: Option<i32>,
@@ -87,7 +87,7 @@ pub(super) struct Counts {
     pub(super) unanswered: u64,
     pub(super) operations_per_second: f64,
     pub(super) generator: Generator,
-    /// Paths of znodes that were created among others and are still there.
+    /// Paths of znodes that were created under shared parents and still exist.
     pub(super) created: Vec<String>,
 }
 
@@ -134,7 +134,7 @@ pub(super) struct Worker<'a> {
     /// Time of the last batch; close enough to that of each of its requests.
     now: Instant,
     stage: Stage,
-    /// When the measurement began, once this thread has noticed; and its own CPU time then.
+    /// Start of the measurement, once this thread has observed it, and the thread's CPU sample at that time.
     begun: Option<Instant>,
     since: ThreadMoment,
     under_way: usize,
@@ -146,19 +146,20 @@ struct Session {
     next_xid: i32,
     created: u32,
     deleted: u32,
-    /// Oldest first; replies come in that order.
+    /// Oldest first, which is the order of the replies.
     under_way: VecDeque<UnderWay>,
 }
 
 struct UnderWay {
     xid: i32,
     operation: Operation,
-    /// Sent, or to be sent.
+    /// Send time, or the scheduled send time in an open loop.
     since: Instant,
 }
 
 impl<'a> Worker<'a> {
-    /// Drives `sessions` until the stage says stop; `thread` is its number among the `threads`. Returns what it counted.
+    /// Drives `sessions` until the stop stage and returns the statistics. `thread` is this thread's index among
+    /// `threads`.
     pub(super) fn run(
         args: &'a ThroughputArgs,
         sessions: Range<u32>,
@@ -168,7 +169,7 @@ impl<'a> Worker<'a> {
     ) -> Result<Counts> {
         let mut fleet = Fleet::new(&args.target.target(), args.load.session_timeout_ms)?;
         fleet.open(sessions.len())?;
-        // An error means that the main thread is gone, and with it this one soon.
+        // Fails only if the main thread has exited.
         let _ = notify.send(Notice::Ready);
         while shared.get() == Stage::Prepare {
             fleet.keep_alive()?;
@@ -242,7 +243,7 @@ impl<'a> Worker<'a> {
                 return Err(BenchError::FarBehind { under_way: self.under_way });
             }
             fleet.send_heartbeats()?;
-            // Not so late that the end goes unnoticed.
+            // Wake up at least every 20 ms to check for the stop stage.
             let soon = self.now + Duration::from_millis(20);
             fleet.turn_until(soon.min(start + schedule.due()), self)?;
             self.look();
@@ -260,7 +261,7 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Notices what stage it is.
+    /// Picks up stage changes and publishes the progress counter.
     fn look(&mut self) {
         let stage = self.shared.get();
         if stage != self.stage {
@@ -274,14 +275,14 @@ impl<'a> Worker<'a> {
         self.shared.answered.fetch_add(std::mem::take(&mut self.answered), Ordering::Relaxed);
     }
 
-    /// The end of the measurement.
+    /// Computes the final rate and CPU usage.
     fn finish(&mut self) {
         self.counts.generator = self.since.until_now();
         let measured = self.shared.measured().as_secs_f64().max(1e-9);
         self.counts.operations_per_second = self.counts.operations() as f64 / measured;
     }
 
-    /// Waits for the replies to what is under way; returns how many did not come.
+    /// Waits for the outstanding replies and returns the number that timed out.
     fn wait_for_the_rest(&mut self, fleet: &mut Fleet) -> Result<usize> {
         let deadline = Instant::now() + PATIENCE;
         while self.under_way > 0 && Instant::now() < deadline {
@@ -311,7 +312,7 @@ impl<'a> Worker<'a> {
         self.workload.append(operation, xid, session, number, &mut self.random, out);
     }
 
-    /// The znodes created among others that still exist.
+    /// Returns the znodes created under shared parents that still exist.
     fn created(&self) -> Vec<String> {
         if self.args.load.create_in == CreateIn::Own || !self.args.load.keep {
             return Vec::new();
@@ -347,7 +348,7 @@ impl Handler for Worker<'_> {
         self.under_way -= 1;
         self.answered += 1;
         let is_open_loop = self.args.rate.is_some();
-        // In an open loop what was planned while measuring counts, whenever its reply comes.
+        // In an open loop, a request counts if it was scheduled during the measurement, whenever its reply arrives.
         let counts = match is_open_loop {
             true => self.begun.is_some_and(|begun| first.since >= begun),
             false => self.stage == Stage::Measure,

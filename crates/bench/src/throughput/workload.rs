@@ -23,15 +23,16 @@ pub(super) struct Workload {
     multis: Vec<Template>,
 }
 
-/// A frame with places for numbers.
+/// An encoded frame with slots for numbers.
 struct Template {
     frame: Vec<u8>,
-    /// Where numbers go, and how many digits each has.
+    /// Offset and digit count of each slot.
     slots: Vec<(usize, usize)>,
 }
 
 impl Template {
-    /// `path` is in it, once or more often; its numbers, all zero, have so many digits.
+    /// Encodes `request`, which contains `path` one or more times. The numbers in `path` are all zeros, with the widths
+    /// in `digits`.
     fn new(request: &Request<'_>, path: &str, digits: &[usize]) -> Self {
         let mut frame = Vec::new();
         request.encode(Xid(0), &mut frame);

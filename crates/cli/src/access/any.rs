@@ -1,4 +1,4 @@
-//! The first of several servers that can be reached.
+//! Connects to the first reachable server of a list.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use ostler_client::connection::{Client, ConnectError, ConnectOptions};
 
 use super::Access;
 
-/// Why each server was of no use, a line each.
+/// Formats per-server errors, one per line.
 pub(crate) struct Lines<'a, E>(pub(crate) &'a [(String, E)]);
 
 impl<E: fmt::Display> fmt::Display for Lines<'_, E> {
@@ -16,10 +16,10 @@ impl<E: fmt::Display> fmt::Display for Lines<'_, E> {
 }
 
 impl Access {
-    /// A session on the first server that grants one, and which that is.
+    /// Opens a session on the first server that accepts one. Returns the client and that server's address.
     ///
     /// # Errors
-    /// Why none could be.
+    /// The connection error of every server, if all fail.
     pub(crate) async fn connect_any<'s>(
         &self,
         servers: &'s [String],

@@ -1,5 +1,5 @@
-//! The configuration file of ZooKeeper's clients, as `zkCli.sh -client-configuration` reads it: Java properties. Keys that cannot be
-//! honoured are refused.
+//! Parses ZooKeeper's client configuration file (Java properties, as for `zkCli.sh -client-configuration`). Unsupported
+//! keys are rejected.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use ostler_client::tls::{Password, Secret, StoreFile, TlsSettings};
 use super::AccessError;
 use super::properties::properties;
 
-/// Keys without a meaning here. The type of a store follows from its contents.
+/// Keys that are accepted and ignored. A store's type is detected from its contents.
 const NO_EFFECT: [&str; 5] = [
     "zookeeper.clientCnxnSocket",
     "zookeeper.fips-mode",
@@ -18,21 +18,21 @@ const NO_EFFECT: [&str; 5] = [
     "zookeeper.ssl.trustStore.type",
 ];
 
-/// Java has it as a property of the whole program.
+/// A JVM-wide system property in Java; accepted in this file here.
 const JAAS_FILE: &str = "java.security.auth.login.config";
 
-/// What a file asks for.
+/// Parsed contents of a client configuration file.
 #[derive(Debug, Default)]
 pub(super) struct ClientConfiguration {
     pub(super) tls: Option<TlsSettings>,
     jaas_file: Option<PathBuf>,
-    /// Of the JAAS file; `Client` if it is not set.
+    /// Section of the JAAS file. Defaults to `Client`.
     section: Option<String>,
     principal: Option<String>,
 }
 
 impl ClientConfiguration {
-    /// All that are named.
+    /// Returns every file path in the configuration.
     fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         let stores = self.tls.iter_mut().flat_map(|tls| [&mut tls.key_store, &mut tls.trust_store]).flatten();
         let of_stores = stores.flat_map(|StoreFile { path, password }| {
@@ -67,8 +67,8 @@ pub(super) fn read(path: &Path) -> Result<ClientConfiguration, AccessError> {
     Ok(wanted)
 }
 
-/// Relative names are meant from the directory of the file that has them, so that a copied directory works. Java looks in the working
-/// directory, and what is only there is found too.
+/// Resolves a relative path against the configuration file's directory, so that a copied directory keeps working. Falls
+/// back to the working directory, which is where Java resolves it.
 fn locate(file: &mut PathBuf, directory: &Path) {
     let beside = directory.join(&*file);
     if beside.exists() || !file.exists() {
@@ -76,12 +76,12 @@ fn locate(file: &mut PathBuf, directory: &Path) {
     }
 }
 
-/// The settings of a file, or the number of a wrong line and the reason.
+/// Parses the file. On failure, returns the line number and an error message.
 fn settings(text: &str) -> Result<ClientConfiguration, (usize, String)> {
     let (mut found, mut tls) = (ClientConfiguration::default(), TlsSettings::default());
     let (mut key_store, mut trust_store) = (Store::default(), Store::default());
     let mut is_secure = false;
-    // The line that asks for a login or refuses one.
+    // Line number and value of `zookeeper.sasl.client`.
     let mut sasl = None;
     for (line, key, value) in properties(text) {
         let list = || value.split(',').map(|name| name.trim().to_owned()).collect();
@@ -108,7 +108,7 @@ fn settings(text: &str) -> Result<ClientConfiguration, (usize, String)> {
                 if !known {
                     return Err((
                         line,
-                        format!("ostler has no setting {key}; remove it from a copy of this file"),
+                        format!("unsupported setting {key}; use a copy of this file without it"),
                     ));
                 }
             }
@@ -116,7 +116,7 @@ fn settings(text: &str) -> Result<ClientConfiguration, (usize, String)> {
     }
     match sasl {
         Some((line, true)) if found.jaas_file.is_none() => {
-            return Err((line, format!("a login needs a JAAS file too: {JAAS_FILE}=FILE")));
+            return Err((line, format!("SASL requires a JAAS file: set {JAAS_FILE}=FILE")));
         }
         Some((_, false)) => found.jaas_file = None,
         _ => {}
@@ -134,11 +134,11 @@ struct Store {
 }
 
 impl Store {
-    /// Returns whether there is such a key.
+    /// Applies one store setting. Returns `false` for an unknown key.
     fn set(&mut self, part: &str, value: String) -> bool {
         match part {
             "location" => self.location = Some(value.into()),
-            // The file wins, as in ZooKeeper.
+            // `passwordPath` takes precedence, as in ZooKeeper.
             "password" if matches!(self.password, Password::File(_)) => {}
             "password" => self.password = Password::Text(Secret::new(value)),
             "passwordPath" => self.password = Password::File(value.into()),

@@ -1,4 +1,5 @@
-//! Where clients find the members of an ensemble. `/zookeeper/config` has their plain ports, if any, and never those for TLS.
+//! Derives the client addresses of ensemble members. `/zookeeper/config` lists plaintext client ports only, never TLS
+//! ports.
 
 use std::net::IpAddr;
 
@@ -7,17 +8,17 @@ use ostler_types::member::ServerSpec;
 
 use super::Access;
 
-/// A member and where clients find it, if that can be told.
+/// A member's id and its client address, if known.
 pub(crate) type Place = (i64, Option<ServerAddress>);
 
 impl Access {
-    /// The place of each member of an ensemble. What no line says follows from `named`, one of them: an ensemble has the same port
-    /// everywhere, except where several members share a host.
+    /// Returns the client address of each member. A port missing from the configuration is assumed to equal that of
+    /// `named`, a known member, unless several members share a host.
     pub(crate) fn places(&self, members: &[(i64, ServerSpec)], named: &ServerAddress) -> Vec<Place> {
         places(members, named, self.is_encrypted())
     }
 
-    /// The place of a server that joins the ensemble of `named`.
+    /// Returns the client address of a server that is joining the ensemble of `named`.
     pub(crate) fn place(&self, joining: &ServerSpec, named: &ServerAddress) -> Option<ServerAddress> {
         let guess = || (!is_same_host(host(joining), &named.host)).then(|| guess(joining, named.port));
         configured(joining, self.is_encrypted()).or_else(guess)

@@ -1,6 +1,6 @@
-//! Java's properties files.
+//! Parser for Java properties files.
 
-/// The properties of a Java file, each with the number of its first line. A backslash at the end of a line joins the next one to it.
+/// Returns the line number, key and value of each property. A trailing backslash continues a line.
 pub(super) fn properties(text: &str) -> Vec<(usize, String, String)> {
     let mut found = Vec::new();
     let mut lines = text.trim_start_matches('\u{feff}').lines().enumerate();
@@ -28,7 +28,7 @@ fn ends_open(line: &str) -> bool {
 }
 
 fn unescape(value: &str) -> String {
-    // Java escapes halves of characters beyond 16 bits, so they are put together at the end.
+    // Java escapes characters beyond 16 bits as surrogate pairs, so collect UTF-16 units and decode at the end.
     let mut units: Vec<u16> = Vec::with_capacity(value.len());
     let mut chars = value.chars();
     while let Some(c) = chars.next() {

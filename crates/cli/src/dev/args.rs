@@ -5,58 +5,57 @@ use std::str::FromStr;
 
 use clap::Args;
 
-/// Run a whole ensemble on this machine, to try things out
+/// Run a local ensemble for development and testing
 ///
-/// Each server is a process of its own, on 127.0.0.1, with a configuration file and data in a directory of its own.
-/// Once all of them serve, the connection string is printed. A server that ends is started again, so kill one and see
-/// what clients notice. Ctrl-C or SIGTERM stops all; none outlives this command, whatever ends it.
+/// Each server is a separate process on 127.0.0.1, with its own configuration file and data directory. The connection
+/// string is printed once all servers are ready. A server that exits is restarted, so you can kill one to test
+/// failover. Ctrl-C or SIGTERM stops all servers; none outlives this command, even if it is killed.
 #[derive(Args, Clone, Debug)]
 pub struct DevArgs {
-    /// Servers that vote [default: 3, or what is in DIR]
+    /// Number of voting servers [default: 3, or as in DIR]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     pub servers: Option<u8>,
-    /// Servers that do not vote, besides those [default: 0, or what is in DIR]
+    /// Number of additional non-voting servers [default: 0, or as in DIR]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=9))]
     pub observers: Option<u8>,
-    /// Keep everything here, and go on from what an earlier run has left [default: a temporary directory, removed at
-    /// the end]
+    /// Directory for all files; an existing ensemble in it is resumed [default: a temporary directory, removed on exit]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     /// Do not remove the temporary directory
     #[arg(long, conflicts_with = "dir")]
     pub keep: bool,
-    /// Client ports PORT, PORT+1 and so on, and behind them two more for each server [default: any free ones]
+    /// First client port. Servers use consecutive client ports, followed by two more ports each [default: any free
+    /// ports]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub base_port: Option<u16>,
-    /// Take clients with TLS alone, encrypt what servers say to each other, and make the certificates for that [default:
-    /// no, or what is in DIR]
+    /// Require TLS for clients and between servers, and generate the certificates [default: off, or as in DIR]
     #[arg(long)]
     pub tls: bool,
-    /// A line for every server's configuration file, such as tickTime=500; can be given many times
+    /// Setting to add to every server's configuration file, such as tickTime=500; repeatable
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub settings: Vec<Setting>,
-    /// Leave a server that ends as it is, instead of starting it again after a second
+    /// Do not restart servers that exit (by default they restart after one second)
     #[arg(long)]
     pub no_restart: bool,
-    /// For programs: print a line of JSON with all servers once they serve, then one whenever a server ends, is
-    /// started again or serves again
+    /// Print JSON lines: one listing all servers once they are ready, then one whenever a server exits, restarts or is
+    /// ready again
     #[arg(long)]
     pub json: bool,
-    /// Print what the servers log, on standard error, and not only into their log files
+    /// Also print server logs to standard error
     #[arg(long)]
     pub logs: bool,
 }
 
-/// A line of a configuration file.
+/// A `KEY=VALUE` setting for the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// Left of the first `=`.
+    /// Text before the first `=`.
     pub key: String,
-    /// Right of it.
+    /// Text after the first `=`.
     pub value: String,
 }
 
-/// Settings that `ostler dev` makes itself: names, and beginnings of names that end in a dot.
+/// Settings that `ostler dev` manages. Entries ending in a dot are prefixes.
 const OWN: [&str; 9] = [
     "dataDir",
     "dataLogDir",
@@ -77,20 +76,20 @@ impl FromStr for Setting {
         let (key, value) = (key.trim(), value.trim());
         let plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         if key.is_empty() || !key.chars().all(plain) {
-            return Err("a key is made of letters, digits, dots, dashes and underscores".into());
+            return Err("a key may only contain letters, digits, dots, dashes and underscores".into());
         }
         if value.chars().any(char::is_control) || value.ends_with('\\') {
-            return Err("a value is one line".into());
+            return Err("a value must be a single line".into());
         }
         let bare = bare(key);
         if OWN.iter().any(|own| bare == *own || (own.ends_with('.') && bare.starts_with(own))) {
-            return Err(format!("`ostler dev` decides about {bare} itself"));
+            return Err(format!("{bare} is managed by `ostler dev` and cannot be set"));
         }
         Ok(Setting { key: key.into(), value: value.into() })
     }
 }
 
-/// The name of a setting without the prefix it may have.
+/// Strips the optional `zookeeper.` prefix from a key.
 pub(super) fn bare(key: &str) -> &str {
     key.strip_prefix("zookeeper.").unwrap_or(key)
 }

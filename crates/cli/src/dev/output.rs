@@ -1,4 +1,4 @@
-//! Output of `ostler dev`: text for people, or lines of JSON for programs.
+//! Output of `ostler dev`, as text or JSON lines.
 
 use std::path::Path;
 use std::process::ExitStatus;
@@ -8,28 +8,28 @@ use serde_json::{Value, json};
 use super::plan::{Member, Plan};
 use crate::tls::quoted;
 
-/// Lines shown of a failed server's log.
+/// Number of log lines shown for a server that fails to start.
 const END_LINES: usize = 10;
 
-/// Where news of the ensemble goes.
+/// Prints ensemble events.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Output {
     pub(super) json: bool,
 }
 
-/// What happens next with a server that has ended.
+/// Action taken after a server exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Then {
-    /// It is started again after a second.
+    /// Restart after one second.
     Again,
-    /// It stays down, as asked for.
+    /// Leave it down (`--no-restart`).
     Left,
-    /// It stays down, because it would end again.
+    /// Leave it down, because it would fail again.
     Hopeless,
 }
 
 impl Output {
-    /// All servers serve. `pids` is in the order of the members.
+    /// Reports that all servers are ready. `pids` is in member order.
     pub(super) fn serving(self, plan: &Plan, pids: &[u32], removed: bool) {
         if self.json {
             let servers = plan.members.iter().zip(pids).map(|(member, pid)| describe(plan, member, *pid));
@@ -42,8 +42,8 @@ impl Output {
             return;
         }
         let mut text = match plan.members.len() {
-            1 => "One server is serving\n".to_owned(),
-            count => format!("An ensemble of {count} servers is serving\n"),
+            1 => "Server is ready\n".to_owned(),
+            count => format!("Ensemble of {count} servers is ready\n"),
         };
         for (member, pid) in plan.members.iter().zip(pids) {
             let Member { id, observer, .. } = member;
@@ -51,9 +51,9 @@ impl Output {
             let admin = member.admin_url().map(|url| format!(", {url}")).unwrap_or_default();
             text += &format!("  server {id}: {} (pid {pid}{role}){admin}\n", member.client_address());
         }
-        let fate = if removed { " (removed at the end)" } else { "" };
+        let fate = if removed { " (removed on exit)" } else { "" };
         text += &format!(
-            "  files:    {}{fate}\n  logs:     server.log in the directory of each server there\n",
+            "  files:    {}{fate}\n  logs:     server.log in each server's subdirectory\n",
             plan.dir.display(),
         );
         let super_file = plan.super_file();
@@ -74,18 +74,18 @@ impl Output {
         print(&text);
     }
 
-    /// A server that had ended serves again.
+    /// Reports that a restarted server is ready.
     pub(super) fn serving_again(self, id: u8, pid: u32) {
         match self.json {
             true => print_json(&json!({ "event": "serving", "id": id, "pid": pid })),
-            false => print(&format!("server {id} serves again (pid {pid})\n")),
+            false => print(&format!("server {id} is ready again (pid {pid})\n")),
         }
     }
 
     pub(super) fn started_again(self, id: u8, pid: u32) {
         match self.json {
             true => print_json(&json!({ "event": "started", "id": id, "pid": pid })),
-            false => print(&format!("server {id} is started again (pid {pid})\n")),
+            false => print(&format!("server {id} restarted (pid {pid})\n")),
         }
     }
 
@@ -98,23 +98,23 @@ impl Output {
             return print_json(&event);
         }
         let then = match then {
-            Then::Again => "; it is started again in a second",
+            Then::Again => "; restarting in 1 s",
             Then::Left => "",
-            Then::Hopeless => "; it is not started again, its log says why",
+            Then::Hopeless => "; not restarting, see its log",
         };
-        print(&format!("server {id} (pid {pid}) has ended: {status}{then}\n"));
+        print(&format!("server {id} (pid {pid}) exited: {status}{then}\n"));
     }
 }
 
-/// The last lines of a server's log, which tell why it has not started.
+/// Prints the tail of the log of a server that failed to start.
 pub(super) fn end_of_log(id: u8, log: &Path) {
-    // Without it the file is still named.
+    // If the log is unreadable, the error message still gives its path.
     let text = std::fs::read(log).unwrap_or_default();
     let lines: Vec<&[u8]> = text.split_inclusive(|&byte| byte == b'\n').collect();
     lines[lines.len().saturating_sub(END_LINES)..].iter().for_each(|line| server_line(id, line));
 }
 
-/// A line that a server has logged, on standard error.
+/// Prints one server log line to standard error.
 pub(super) fn server_line(id: u8, line: &[u8]) {
     eprint!("[{id}] {}", String::from_utf8_lossy(line));
 }
@@ -140,6 +140,6 @@ fn print_json(value: &Value) {
 }
 
 fn print(text: &str) {
-    // The ensemble goes on without a reader.
+    // The ensemble keeps running if standard output is closed.
     let _ = crate::terminal::print(text);
 }

@@ -1,4 +1,4 @@
-//! Which servers there are and where: made once for a directory, and kept in it.
+//! Layout of the ensemble: servers, ports and files. Created once per directory and stored there.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -14,7 +14,7 @@ use crate::access::Access;
 use crate::super_user::{self, SUPER_DIGEST};
 use crate::tls::folder::{self, Folder};
 
-/// Voters if nothing else is asked for.
+/// Default number of voters.
 const DEFAULT_SERVERS: u8 = 3;
 
 /// The servers of an ensemble.
@@ -24,12 +24,12 @@ pub(super) struct Plan {
     pub(super) members: Vec<Member>,
 }
 
-/// The client that the certificates are made for.
+/// Name of the generated client certificate.
 const CLIENT: &str = "client";
-/// More than a year: the directory may be kept.
+/// Long, because the directory may be kept for more than a year.
 const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 3600);
 
-/// One server, and its file in the directory.
+/// One server, as stored in `ensemble.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Member {
     pub(super) id: u8,
@@ -37,16 +37,16 @@ pub(super) struct Member {
     pub(super) client_port: u16,
     pub(super) quorum_port: u16,
     pub(super) election_port: u16,
-    /// Whether clients come with TLS.
+    /// Whether the client port uses TLS.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) tls: bool,
-    /// Where its admin HTTP server is. An ensemble of an earlier release has no port for it, and neither has one whose settings
-    /// decide about it.
+    /// Port of the admin HTTP server. `None` in ensembles created by an earlier release, or if `--set` configures the
+    /// admin server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) admin_port: Option<u16>,
 }
 
-/// What is set unless `--set` says otherwise: friendly to somebody who tries things out, on this machine only.
+/// Development defaults for a loopback-only ensemble. `--set` overrides them.
 const SETTINGS: [(&str, &str); 7] = [
     ("tickTime", "2000"),
     ("maxClientCnxns", "0"),
@@ -54,12 +54,12 @@ const SETTINGS: [(&str, &str); 7] = [
     ("reconfigEnabled", "true"),
     ("autopurge.purgeInterval", "1"),
     ("preAllocSize", "4096"),
-    // `ostler session explain` for everybody on this machine.
+    // Allow `ostler session explain` for all local clients.
     ("ostler.admins", "ip:127.0.0.1,ip:::1"),
 ];
 
 impl Plan {
-    /// The ensemble that `dir` holds, or a new one there with its configuration files.
+    /// Loads the ensemble in `dir`, or creates one with its configuration files.
     pub(super) fn make(dir: &Path, args: &DevArgs) -> Result<Plan> {
         let plan = dir.join("ensemble.json");
         match fs::read(&plan) {
@@ -72,7 +72,7 @@ impl Plan {
                 let members = new_members(args)?;
                 let made = Plan { dir: dir.to_owned(), members };
                 made.write_files(&args.settings)?;
-                // Last, and all of it at once: a directory with a plan is complete.
+                // Write the plan last and atomically: its presence means that the directory is complete.
                 let bytes = serde_json::to_vec_pretty(&made.members).expect("a plan is plain data");
                 let temporary = dir.join("ensemble.json.tmp");
                 fs::write(&temporary, bytes).map_err(|source| file(&temporary, source))?;
@@ -83,7 +83,7 @@ impl Plan {
         }
     }
 
-    /// This plan, if it is what the arguments ask for.
+    /// Returns this plan if it matches the arguments.
     fn must_be(self, args: &DevArgs) -> Result<Plan> {
         let observers = self.members.iter().filter(|member| member.observer).count() as u8;
         let servers = self.members.len() as u8 - observers;
@@ -110,7 +110,7 @@ impl Plan {
         self.server_dir(member).join("zoo.cfg")
     }
 
-    /// USER:PASSWORD of the super user. Not there if a setting named another one.
+    /// File with the super user's USER:PASSWORD. Not created if `--set` defines a super user.
     pub(super) fn super_file(&self) -> PathBuf {
         self.dir.join("super.txt")
     }
@@ -119,18 +119,18 @@ impl Plan {
         self.members.iter().any(|member| member.tls)
     }
 
-    /// The authority and all certificates, if there are any.
+    /// Directory of the CA and the certificates, if TLS is enabled.
     fn certificates(&self) -> PathBuf {
         self.dir.join("tls")
     }
 
-    /// What clients need besides the connection string, if there is TLS.
+    /// Path of the client configuration file, if TLS is enabled.
     pub(super) fn client_configuration(&self) -> Option<PathBuf> {
         let client = self.certificates().join("clients").join(CLIENT);
         self.has_tls().then(|| client.join(folder::CLIENT_CONFIGURATION))
     }
 
-    /// How clients reach the servers.
+    /// Returns the connection settings for clients.
     pub(super) fn access(&self) -> Result<Access> {
         match self.client_configuration() {
             Some(file) => Ok(Access::read(&file)?),
@@ -142,7 +142,6 @@ impl Plan {
         self.server_dir(member).join("server.log")
     }
 
-    /// What clients are given.
     pub(super) fn connection_string(&self) -> String {
         self.members.iter().map(Member::client_address).collect::<Vec<_>>().join(",")
     }
@@ -170,10 +169,10 @@ impl Plan {
         Ok(())
     }
 
-    /// Makes an authority, and certificates for all servers and a client.
+    /// Creates a CA and certificates for all servers and one client.
     fn write_certificates(&self) -> Result<()> {
         let dir = self.certificates();
-        // An earlier attempt that did not get far may have left some.
+        // Remove leftovers of an interrupted attempt.
         match fs::remove_dir_all(&dir) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(file(&dir, error)),
             _ => {}
@@ -188,7 +187,7 @@ impl Plan {
         Ok(())
     }
 
-    /// The lines with which a server takes clients with TLS, and speaks so with the other servers.
+    /// Returns the settings that enable TLS on the client port and between servers.
     fn tls_settings(&self, member: &Member) -> Vec<(&'static str, String)> {
         let dir = self.certificates().join("servers").join(member.name());
         let path = |name: &str| dir.join(name).to_string_lossy().replace('\\', "\\\\");
@@ -204,13 +203,13 @@ impl Plan {
         ]
     }
 
-    /// A configuration file that ZooKeeper could read too.
+    /// Renders a ZooKeeper-compatible configuration file.
     fn config(&self, member: &Member, settings: &[Setting]) -> Result<String> {
         let data_dir = self.data_dir(member);
         let name = data_dir.to_str().filter(|name| !name.contains(char::is_control));
         let name = name.ok_or_else(|| DevError::Name { dir: self.dir.clone() })?;
         let mut text =
-            format!("# Written by `ostler dev`. Changes stay.\ndataDir={}\n", name.replace('\\', "\\\\"));
+            format!("# Written by `ostler dev`. Edits are kept.\ndataDir={}\n", name.replace('\\', "\\\\"));
         let is_set = |key: &str| settings.iter().any(|setting| bare(&setting.key) == key);
         let tls = if member.tls { self.tls_settings(member) } else { Vec::new() };
         let tls = tls.iter().map(|(key, value)| (*key, value.as_str()));
@@ -237,19 +236,19 @@ impl Member {
         format!("127.0.0.1:{}", self.client_port)
     }
 
-    /// In its certificate.
+    /// The server's name in its certificate.
     fn name(&self) -> String {
         format!("server-{}", self.id)
     }
 
-    /// For people, and for browsers.
+    /// URL of the admin HTTP server.
     pub(super) fn admin_url(&self) -> Option<String> {
         self.admin_port.map(|port| format!("http://127.0.0.1:{port}/"))
     }
 
     fn line(&self) -> String {
         let Member { id, quorum_port, election_port, .. } = self;
-        // Only plain ports have a place there.
+        // A `server.N` line can only carry a plaintext client port.
         let client = if self.tls { String::new() } else { format!(";{}", self.client_address()) };
         format!("server.{id}=127.0.0.1:{quorum_port}:{election_port}:{}{client}", self.role())
     }
@@ -347,7 +346,7 @@ mod tests {
         assert!(config.contains(&format!("secureClientPort={}\n", member.client_port)), "{config}");
         assert!(!config.contains("clientPort=") && !config.contains(';'), "{config}");
         assert!(plan.access().unwrap().is_encrypted());
-        // The directory says so later.
+        // TLS is remembered in the directory.
         let again = Plan::make(dir.path(), &DevArgs { tls: false, ..args }).unwrap();
         assert_eq!(again, plan);
     }
@@ -355,7 +354,7 @@ mod tests {
     #[test]
     fn a_directory_keeps_its_ensemble() {
         let dir = tempfile::tempdir().unwrap();
-        // An earlier attempt that did not get far.
+        // Leftover of an interrupted attempt.
         fs::write(dir.path().join("ensemble.json.tmp"), "[{").unwrap();
         let first = Plan::make(dir.path(), &DevArgs { servers: Some(1), ..args() }).unwrap();
         assert!(!dir.path().join("ensemble.json.tmp").exists());
@@ -364,11 +363,11 @@ mod tests {
         assert_eq!(Plan::make(dir.path(), &args()).unwrap(), first);
         assert_eq!(fs::read_to_string(&changed).unwrap(), "changed");
         for (args, expected) in [
-            (DevArgs { servers: Some(3), ..args() }, "holds an ensemble of 1 servers and 0 observers"),
-            (DevArgs { observers: Some(1), ..args() }, "holds an ensemble of 1 servers and 0 observers"),
-            (DevArgs { base_port: Some(2181), ..args() }, "ports and settings of its own"),
-            (DevArgs { tls: true, ..args() }, "ports and settings of its own"),
-            (DevArgs { settings: vec!["a=b".parse().unwrap()], ..args() }, "ports and settings of its own"),
+            (DevArgs { servers: Some(3), ..args() }, "contains an ensemble of 1 servers and 0 observers"),
+            (DevArgs { observers: Some(1), ..args() }, "contains an ensemble of 1 servers and 0 observers"),
+            (DevArgs { base_port: Some(2181), ..args() }, "its own ports and settings"),
+            (DevArgs { tls: true, ..args() }, "its own ports and settings"),
+            (DevArgs { settings: vec!["a=b".parse().unwrap()], ..args() }, "its own ports and settings"),
         ] {
             let error = Plan::make(dir.path(), &args).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");

@@ -1,17 +1,17 @@
-//! Ports that nobody listens on.
+//! Finds free TCP ports.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::{Ipv4Addr, TcpListener};
 
 use super::{DevError, Result};
 
-/// The search for free ports begins here, because other services use lower ports.
+/// Start of the search range. Other services use lower ports.
 const FIRST: u16 = 10_240;
-/// The search ends below the ports that Linux gives to outgoing connections by default: one of them could be taken
+/// End of the search range: the default start of Linux's ephemeral ports. An outgoing connection could take such a port
 /// while its server is down.
 const USUAL_EPHEMERAL: u16 = 32_768;
 
-/// `count` ports from `base` on, if they are free.
+/// Returns `count` consecutive ports starting at `base`, if all are free.
 pub(super) fn from_base(base: u16, count: usize) -> Result<Vec<u16>> {
     let last = usize::from(base) + count - 1;
     let last = u16::try_from(last).map_err(|_| DevError::PortsEnd { base })?;
@@ -21,8 +21,8 @@ pub(super) fn from_base(base: u16, count: usize) -> Result<Vec<u16>> {
     Ok((base..=last).collect())
 }
 
-/// Any `count` ports that are free now. They are looked for from a random one on, so that of several ensembles starting
-/// at once each finds others.
+/// Returns `count` free ports. The search starts at a random port, so that ensembles starting concurrently do not
+/// collide.
 pub(super) fn any(count: usize) -> Result<Vec<u16>> {
     let end =
         ephemeral().filter(|&end| usize::from(end) > usize::from(FIRST) + 1_000).unwrap_or(USUAL_EPHEMERAL);
@@ -36,13 +36,13 @@ pub(super) fn any(count: usize) -> Result<Vec<u16>> {
     Ok(free)
 }
 
-/// `count` more, besides `taken`.
+/// Returns `count` free ports that are not in `taken`.
 pub(super) fn others(count: usize, taken: &[u16]) -> Result<Vec<u16>> {
     let free = any(count + taken.len())?;
     Ok(free.into_iter().filter(|port| !taken.contains(port)).take(count).collect())
 }
 
-/// The first port that Linux gives to outgoing connections.
+/// Returns the start of Linux's ephemeral port range.
 fn ephemeral() -> Option<u16> {
     let text = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
     text.split_ascii_whitespace().next()?.parse().ok()
@@ -77,7 +77,7 @@ mod tests {
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = taken.local_addr().unwrap().port();
         let error = from_base(port, 1).unwrap_err().to_string();
-        assert!(error.starts_with(&format!("port {port} on 127.0.0.1 is not free: ")), "{error}");
+        assert!(error.starts_with(&format!("cannot listen on 127.0.0.1:{port}: ")), "{error}");
         assert!(matches!(from_base(65_535, 2), Err(DevError::PortsEnd { .. })));
     }
 }

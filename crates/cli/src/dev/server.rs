@@ -1,4 +1,4 @@
-//! One server: its process, its output, and whether it serves.
+//! A server child process, with log forwarding and a readiness probe.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
@@ -17,19 +17,19 @@ use super::{DevError, Result, file};
 use crate::access::Access;
 use crate::four_letter;
 
-/// Pause between two questions whether a server serves.
+/// Interval between readiness probes.
 const PROBE_PAUSE: Duration = Duration::from_millis(50);
-/// How long a server may take to answer one.
+/// Timeout for one readiness probe.
 const PROBE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// What the supervisor waits for. `run` tells the processes of a server apart.
+/// Supervisor events. `run` distinguishes successive processes of the same server.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// This program was sent a signal.
+    /// The supervisor received a signal.
     Signal,
-    /// A server's process has ended. It is a zombie until its status is read.
+    /// A server process exited. It remains a zombie until reaped.
     Ended { id: u8, run: u32 },
-    /// A server serves clients.
+    /// A server is ready for clients.
     Serving { id: u8, run: u32 },
 }
 
@@ -37,9 +37,9 @@ pub(super) enum Event {
 #[derive(Debug)]
 pub(super) struct Server {
     child: Child,
-    /// Copies what the process logs, to its end.
+    /// Thread that copies the process's log output until EOF.
     copier: Option<JoinHandle<()>>,
-    /// Dropped with the server, which ends the thread that asks whether it serves.
+    /// Dropping this stops the probe thread.
     _probing: Sender<()>,
 }
 
@@ -60,9 +60,9 @@ impl Server {
             || OpenOptions::new().append(true).create(true).open(&path).map_err(|error| file(&path, error));
         let mut command = Command::new(program);
         command.arg("serve").arg("--stop-on-eof").arg(plan.config_file(member));
-        // The pipe ends with this process, however that ends, and with it the server. In a group of its own Ctrl-C does
-        // not reach it, so that all are stopped in one way; and should it be paused when this process ends, the system
-        // wakes it up with SIGHUP.
+        // The stdin pipe closes when this process exits for any reason, which stops the server. A separate process
+        // group keeps Ctrl-C from reaching the server, so there is a single shutdown path. If the server is paused when
+        // this process exits, the kernel wakes it with SIGHUP.
         command.stdin(Stdio::piped()).process_group(0);
         command.stdout(open()?).stderr(if echo { Stdio::piped() } else { open()?.into() });
         let mut child = command.spawn().map_err(DevError::Start)?;
@@ -73,7 +73,7 @@ impl Server {
         let ended = events.clone();
         std::thread::spawn(move || {
             wait_for_end(pid);
-            // The receiver is gone when everything stops.
+            // The receiver is dropped at shutdown.
             let _ = ended.send(Event::Ended { id, run });
         });
         let (probing, stopped) = channel();
@@ -93,19 +93,19 @@ impl Server {
         self.child.id()
     }
 
-    /// Asks it to stop, paused or not.
+    /// Requests a graceful stop, resuming the process if it is paused.
     pub(super) fn stop(&self) {
         let pid = Pid::from_child(&self.child);
-        // It is not waited for before it has ended, so this is its pid; if it has ended, all is well.
+        // The child is not reaped yet, so the pid is still valid. Errors mean that it has already exited.
         let _ = kill_process(pid, Signal::TERM);
         let _ = kill_process(pid, Signal::CONT);
     }
 
-    /// Waits for its end and for its last log line, and returns its status.
+    /// Waits for the process to exit and its log to be copied, and returns the exit status.
     pub(super) fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait()?;
         if let Some(copier) = self.copier.take() {
-            // This cannot fail.
+            // The copier does not panic.
             let _ = copier.join();
         }
         Ok(status)
@@ -114,13 +114,13 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Fails if it has been waited for.
+        // Fails if the child was already reaped.
         let _ = self.child.kill();
         let _ = self.wait();
     }
 }
 
-/// Returns when the process has ended, and leaves it to be waited for: until then its pid is not another's.
+/// Blocks until the process exits, without reaping it, so that its pid cannot be reused yet.
 fn wait_for_end(pid: Pid) {
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
     while waitid(WaitId::Pid(pid), options).is_err_and(|error| error == rustix::io::Errno::INTR) {}
@@ -130,14 +130,14 @@ fn copy_lines(id: u8, stderr: ChildStderr, mut log: File) {
     let mut lines = BufReader::new(stderr);
     let mut line = Vec::new();
     while let Ok(1..) = lines.read_until(b'\n', &mut line) {
-        // A full disk must not stop the server, which waits until these lines are read.
+        // Ignore a full disk: the server blocks if its output is not drained.
         let _ = log.write_all(&line);
         output::server_line(id, &line);
         line.clear();
     }
 }
 
-/// Asks until it serves; `false` when `stopped` ends before that.
+/// Polls until the server is ready. Returns `false` if `stopped` is closed first.
 fn wait_until(serves: impl Fn() -> bool, stopped: &Receiver<()>) -> bool {
     while !serves() {
         if stopped.recv_timeout(PROBE_PAUSE) == Err(RecvTimeoutError::Disconnected) {
@@ -147,7 +147,7 @@ fn wait_until(serves: impl Fn() -> bool, stopped: &Receiver<()>) -> bool {
     true
 }
 
-/// Whether the server knows what it is: until then it answers `srvr` with one line that says it does not serve.
+/// Whether the server is ready. Until then its `srvr` response has no `Mode:` line.
 async fn serves(access: &Access, address: &str) -> bool {
     four_letter::ask(access, address, b"srvr", PROBE_PATIENCE)
         .await

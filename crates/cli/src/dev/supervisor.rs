@@ -1,4 +1,4 @@
-//! Looks after the servers: starts them, notices their end, stops them.
+//! Starts, monitors, restarts and stops the servers.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -14,13 +14,13 @@ use super::server::{Event, Server};
 use super::{DevError, Result};
 use crate::access::Access;
 
-/// How long a server that has ended stays down.
+/// Delay before restarting a server that exited.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
-/// After this long, a message names the servers that do not serve yet.
+/// Time after which servers that are not ready yet are reported.
 const START_PATIENCE: Duration = Duration::from_secs(10);
-/// After this long a server that was asked to stop is killed.
+/// Timeout for a graceful stop, after which the server is killed.
 const STOP_PATIENCE: Duration = Duration::from_secs(30);
-/// Exit statuses of a server that would end in the same way again: wrong settings, unusable data.
+/// Exit codes that a restart cannot fix: invalid configuration, unusable data.
 const HOPELESS: [i32; 2] = [2, 3];
 
 pub(super) struct Supervisor {
@@ -28,7 +28,7 @@ pub(super) struct Supervisor {
     access: Access,
     program: PathBuf,
     restart: bool,
-    /// Whether the directory is removed at the end.
+    /// Whether the directory is removed on exit.
     removed: bool,
     output: Output,
     /// Whether the servers' logs are printed.
@@ -39,7 +39,7 @@ pub(super) struct Supervisor {
     sender: Sender<Event>,
 }
 
-/// The events for a supervisor. Signals are among them from now on.
+/// The supervisor's event channel, with signal delivery already installed.
 pub(super) struct SignalEvents {
     sender: Sender<Event>,
     events: Receiver<Event>,
@@ -52,7 +52,7 @@ impl SignalEvents {
         let on_signal = sender.clone();
         std::thread::spawn(move || {
             signals.forever().for_each(|_| {
-                // The supervisor is gone only at the very end.
+                // The receiver is only dropped at exit.
                 let _ = on_signal.send(Event::Signal);
             });
         });
@@ -60,11 +60,11 @@ impl SignalEvents {
     }
 }
 
-/// One server: its process, and when to start it again.
+/// Supervision state of one server.
 #[derive(Debug, Default)]
 struct Slot {
     server: Option<Server>,
-    /// Number of the present process.
+    /// Sequence number of the current process.
     run: u32,
     serves: bool,
     restart_at: Option<Instant>,
@@ -77,7 +77,7 @@ impl Supervisor {
         removed: bool,
         signals: SignalEvents,
     ) -> Result<Supervisor> {
-        // The servers are this very program.
+        // Servers run the same binary.
         let program = std::env::current_exe().map_err(DevError::Start)?;
         let SignalEvents { sender, events } = signals;
         Ok(Supervisor {
@@ -94,7 +94,7 @@ impl Supervisor {
         })
     }
 
-    /// Runs until a signal or a failure. Afterwards no server is left.
+    /// Runs until a signal or a failure. All servers are stopped on return.
     pub(super) fn run(mut self) -> Result<()> {
         for index in 0..self.slots.len() {
             self.start(index)?;
@@ -121,7 +121,7 @@ impl Supervisor {
         Ok(pid)
     }
 
-    /// Waits until all serve. `false` if a signal came first. A server that ends before it has served is an error.
+    /// Waits until all servers are ready. Returns `false` if a signal arrives first, and an error if a server exits.
     fn wait_until_all_serve(&mut self) -> Result<bool> {
         let mut patience = Some(Instant::now() + START_PATIENCE);
         while !self.slots.iter().all(|slot| slot.serves) {
@@ -131,7 +131,7 @@ impl Supervisor {
                     let late = self.plan.members.iter().zip(&self.slots).filter(|(_, slot)| !slot.serves);
                     for (member, _) in late {
                         let log = self.plan.log_file(member);
-                        eprintln!("still waiting for server {}; its log is {}", member.id, log.display());
+                        eprintln!("still waiting for server {}; see {}", member.id, log.display());
                     }
                 }
                 Some(Event::Signal) => return Ok(false),
@@ -155,7 +155,7 @@ impl Supervisor {
         Ok(true)
     }
 
-    /// Looks after the ensemble until a signal.
+    /// Monitors and restarts servers until a signal arrives.
     fn look_after(&mut self) -> Result<()> {
         loop {
             let due = self.slots.iter().filter_map(|slot| slot.restart_at).min();
@@ -203,7 +203,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Stops every server, gracefully unless another signal comes or it takes too long.
+    /// Stops all servers gracefully. Kills them after a second signal or a timeout.
     fn stop(&mut self) {
         self.slots.iter().filter_map(|slot| slot.server.as_ref()).for_each(Server::stop);
         let patience = Instant::now() + STOP_PATIENCE;
@@ -219,7 +219,7 @@ impl Supervisor {
                     let late =
                         self.plan.members.iter().zip(&self.slots).filter(|(_, slot)| slot.server.is_some());
                     for (member, _) in late {
-                        eprintln!("server {} has not stopped: killing it", member.id);
+                        eprintln!("server {} did not stop; killing it", member.id);
                     }
                     self.slots.iter_mut().for_each(|slot| slot.server = None);
                 }
@@ -231,12 +231,12 @@ impl Supervisor {
     fn next(&self, deadline: Option<Instant>) -> Option<Event> {
         match deadline {
             None => self.events.recv().ok(),
-            // The channel cannot be closed: the supervisor has a sender itself.
+            // The channel never closes: the supervisor holds a sender.
             Some(at) => self.events.recv_timeout(at.saturating_duration_since(Instant::now())).ok(),
         }
     }
 
-    /// The slot of server `id`, if `run` is its present process.
+    /// Returns the slot of server `id`, if `run` is its current process.
     fn index(&self, id: u8, run: u32) -> Option<usize> {
         let index = self.plan.members.iter().position(|member| member.id == id)?;
         (self.slots[index].run == run).then_some(index)

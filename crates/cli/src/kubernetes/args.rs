@@ -1,4 +1,4 @@
-//! `ostler kubernetes` on the command line. The chart sets all of it by the environment.
+//! Arguments of `ostler kubernetes`. The Helm chart sets them through the environment.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::Pod;
 
-/// What a pod of the Helm chart runs beside its server.
+/// Helper commands for the pods of the Helm chart.
 #[derive(Clone, Debug, Subcommand)]
 pub enum KubernetesCommand {
     Servers(ServersArgs),
@@ -14,22 +14,22 @@ pub enum KubernetesCommand {
     Leave(LeaveArgs),
 }
 
-/// What a pod knows of itself.
+/// Identity and environment of this pod.
 #[derive(Args, Clone, Debug)]
 pub struct PodArgs {
-    /// Name of this pod, which ends in its ordinal. The number of its server is the ordinal and one
+    /// Name of this pod, ending in its ordinal. The server id is the ordinal plus 1
     #[arg(long, value_name = "NAME", env = "POD_NAME")]
     pub(super) pod: Pod,
-    /// Domain of the pods: each is reached at POD.DOMAIN
+    /// DNS domain of the pods: each resolves as POD.DOMAIN
     #[arg(long, value_name = "DOMAIN", env = "POD_SERVICE")]
     pub(super) service: String,
-    /// Port of the servers' admin.serverPort
+    /// Admin HTTP port of the servers (admin.serverPort)
     #[arg(long, value_name = "PORT", default_value = "8080")]
     pub(super) admin_port: u16,
-    /// Host of the API of Kubernetes
+    /// Kubernetes API host
     #[arg(long, value_name = "HOST", env = "KUBERNETES_SERVICE_HOST")]
     pub(super) api_host: String,
-    /// Its port
+    /// Kubernetes API port
     #[arg(long, value_name = "PORT", env = "KUBERNETES_SERVICE_PORT", default_value = "443")]
     pub(super) api_port: u16,
     /// Directory with the service account's `token`, `namespace` and `ca.crt`
@@ -39,26 +39,26 @@ pub struct PodArgs {
 
 /// Print the server.N lines of all pods, for zoo.cfg
 ///
-/// Kubernetes tells how many pods there shall be. A server with an empty disk must know all that may have the ensemble's data,
-/// so the command waits until it can tell.
+/// Reads the replica count from the Kubernetes API. A server with an empty disk needs the list of all peers that may
+/// hold the ensemble's data, so the command waits until the count is available.
 #[derive(Args, Clone, Debug)]
 pub struct ServersArgs {
     #[command(flatten)]
     pub(super) pod: PodArgs,
-    /// What follows the host in each line
+    /// Suffix after the host in each line
     #[arg(long, value_name = "PORTS", default_value = ":2888:3888;2181")]
     pub(super) ports: String,
-    /// Number of pods, if Kubernetes is not to be asked
+    /// Use this number of pods instead of querying Kubernetes
     #[arg(long, value_name = "N")]
     pub(super) pods: Option<u8>,
-    /// File that keeps the lines for a start at which Kubernetes does not answer
+    /// Cache file for the lines, used if Kubernetes is unreachable at the next start
     #[arg(long, value_name = "FILE")]
     pub(super) keep: Option<PathBuf>,
 }
 
-/// Add the servers of new pods to the ensemble, and take out those whose pods were scaled away
+/// Add and remove ensemble members as the StatefulSet is scaled
 ///
-/// Runs beside the server of each pod until it is stopped. Only the one beside the leader changes anything.
+/// Runs as a sidecar in every pod until stopped. Only the leader's sidecar makes changes.
 #[derive(Args, Clone, Debug)]
 pub struct FollowArgs {
     #[command(flatten)]
@@ -68,14 +68,14 @@ pub struct FollowArgs {
     pub(super) auth_file: PathBuf,
 }
 
-/// Before a pod ends: if it was scaled away, wait until its server has left the ensemble
+/// Pre-stop hook: on scale-down, wait until this pod's server has left the ensemble
 ///
-/// A pod that is only restarted does not wait.
+/// Returns immediately if the pod is only being restarted.
 #[derive(Args, Clone, Debug)]
 pub struct LeaveArgs {
     #[command(flatten)]
     pub(super) pod: PodArgs,
-    /// Longest time to wait, in seconds
+    /// Maximum time to wait, in seconds
     #[arg(long, value_name = "SECONDS", default_value = "90")]
     pub(super) timeout: u64,
 }

@@ -1,4 +1,4 @@
-//! Single HTTP requests, in plain text or with TLS.
+//! Minimal HTTP client: one request per connection, with optional TLS.
 
 use std::io;
 use std::sync::Arc;
@@ -17,15 +17,15 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// How long a server may take for its whole answer. A change of the members is answered after two seconds at most.
+/// Timeout for a whole request. Servers respond to a membership change within two seconds.
 const PATIENCE: Duration = Duration::from_secs(8);
-/// Most bytes of an answer that are read.
+/// Maximum size of a response body.
 const MAX_ANSWER_BYTES: usize = 8 << 20;
 
-/// Why there is no answer.
+/// Error from an HTTP request.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HttpError {
-    #[error("no answer for {} s", PATIENCE.as_secs())]
+    #[error("timed out after {} s", PATIENCE.as_secs())]
     TimedOut,
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -35,7 +35,7 @@ pub(super) enum HttpError {
     Other(String),
 }
 
-/// Where to ask.
+/// An HTTP endpoint.
 pub(super) struct Server {
     pub(super) host: String,
     pub(super) port: u16,
@@ -60,7 +60,7 @@ impl Server {
         self.send(Method::POST, path, Some(authorization), Some(body)).await
     }
 
-    /// The status, and the body if it is JSON.
+    /// Returns the status and the JSON body (`Null` if the body is not JSON).
     async fn send(
         &self,
         method: Method,
@@ -97,7 +97,7 @@ async fn converse(
     request: Request<Full<Bytes>>,
 ) -> Result<(StatusCode, Value), HttpError> {
     let (mut sender, connection) = http1::handshake(stream).await?;
-    // It ends with the sender, and its errors come out there.
+    // The task ends when the sender is dropped. Its errors surface through the sender.
     tokio::spawn(async move {
         let _ = connection.await;
     });

@@ -1,4 +1,4 @@
-//! A pod's name, and how many pods its StatefulSet shall have.
+//! Pod names and the desired replicas of the StatefulSet.
 
 use std::fmt;
 use std::ops::Range;
@@ -21,7 +21,7 @@ pub(super) struct Pod {
 }
 
 impl Pod {
-    /// The number of its server.
+    /// Returns the id of this pod's server.
     pub(super) fn server(&self) -> i64 {
         self.ordinal + 1
     }
@@ -50,7 +50,7 @@ impl fmt::Display for Pod {
     }
 }
 
-/// What is read of a StatefulSet.
+/// The fields of a StatefulSet resource that are used here.
 #[derive(Debug, Deserialize)]
 struct Description {
     metadata: Metadata,
@@ -76,7 +76,8 @@ struct Ordinals {
 }
 
 impl Description {
-    /// The ordinals there shall be. `None` if all pods end: the ensemble is stopped, and its members stay what they are.
+    /// Returns the desired ordinals. `None` if the set is being deleted or scaled to zero: the ensemble stops and its
+    /// membership is kept.
     fn pods(&self) -> Option<Range<i64>> {
         let start = self.spec.ordinals.as_ref().map_or(0, |ordinals| ordinals.start);
         let pods = start..start + self.spec.replicas.unwrap_or(1);
@@ -84,7 +85,7 @@ impl Description {
     }
 }
 
-/// The StatefulSet of this pod, as Kubernetes has it.
+/// Kubernetes API client for this pod's StatefulSet.
 pub(super) struct StatefulSet<'a>(&'a PodArgs);
 
 impl<'a> StatefulSet<'a> {
@@ -92,11 +93,11 @@ impl<'a> StatefulSet<'a> {
         StatefulSet(args)
     }
 
-    /// The ordinals there shall be, unless all pods end.
+    /// Fetches the desired ordinals. `None` if all pods are terminating.
     pub(super) async fn pods(&self) -> Result<Option<Range<i64>>> {
         let StatefulSet(args) = self;
         let path = |name: &str| args.credentials.join(name);
-        // All of them are replaced while the pod runs.
+        // Read on every call: Kubernetes rotates these files while the pod runs.
         let read = |name: &str| {
             let text = std::fs::read_to_string(path(name)).map_err(|error| unusable(&path(name), &error))?;
             Ok::<_, Trouble>(text.trim().to_owned())
@@ -113,7 +114,7 @@ impl<'a> StatefulSet<'a> {
             StatusCode::NOT_FOUND => Ok(None),
             StatusCode::OK => match Description::deserialize(&body) {
                 Ok(description) => Ok(description.pods()),
-                Err(error) => Err(Trouble::Refused(format!("its answer is no StatefulSet ({error})"))),
+                Err(error) => Err(Trouble::Refused(format!("the response is not a StatefulSet ({error})"))),
             },
             _ => {
                 let why = body.get("message").and_then(Value::as_str).unwrap_or_default();
@@ -123,12 +124,12 @@ impl<'a> StatefulSet<'a> {
     }
 }
 
-/// What an answer without a StatefulSet means.
+/// Classifies an error response as permanent or transient.
 fn refusal(status: StatusCode, why: &str) -> Trouble {
     let told = format!("{status} {why}").trim().to_owned();
     match status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Trouble::Refused(told),
-        // It is busy, or starts.
+        // The API server is overloaded or starting.
         _ => Trouble::Kubernetes(HttpError::Other(told)),
     }
 }

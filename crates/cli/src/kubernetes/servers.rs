@@ -1,4 +1,4 @@
-//! What the servers' HTTP API tells of the members, and which change brings them nearer to the pods.
+//! Reads the membership from the servers' HTTP API and plans the next change towards the desired pods.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,24 +15,24 @@ use super::{Result, Trouble};
 
 const MEMBERS: &str = "/api/v1/members";
 
-/// The answer to `GET /api/v1/members`.
+/// Response of `GET /api/v1/members`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Ensemble {
     version: String,
     members: Vec<Member>,
-    /// One that is under way.
+    /// The membership change in progress, if any.
     change: Option<Value>,
 }
 
 #[derive(Debug, Deserialize)]
 struct Member {
     id: i64,
-    /// What follows `server.N=`. A server that is only joining has none.
+    /// The value of `server.N=`. `None` for a server that is still joining.
     line: Option<String>,
     state: String,
 }
 
-/// What distinguishes members and pods.
+/// Difference between the current members and the desired pods.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Difference {
     /// New pods, and the lines of their servers.
@@ -40,7 +40,7 @@ pub(super) struct Difference {
     pub(super) removal: Option<Step>,
 }
 
-/// A change.
+/// One membership change.
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
     Add(i64, String),
@@ -51,13 +51,13 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Step::Add(server, _) => {
-                write!(f, "joining the ensemble, because the pod is new: server {server}")
+                write!(f, "scale-up: adding server {server} to the ensemble")
             }
             Step::Remove(servers) => {
                 let numbers: Vec<_> = servers.iter().map(i64::to_string).collect();
                 write!(
                     f,
-                    "leaving the ensemble, because the pod was scaled away: server {}",
+                    "scale-down: removing server {} from the ensemble",
                     numbers.join(", ")
                 )
             }
@@ -74,13 +74,13 @@ impl Ensemble {
         self.change.is_some()
     }
 
-    /// Whether `server` itself serves, and so knows the members.
+    /// Whether `server` is serving, which means that its view of the membership is current.
     fn is_served_by(&self, server: i64) -> bool {
         self.members.iter().any(|member| member.id == server && member.state == "serving")
     }
 
-    /// Compares the members with the ordinals of the pods that there shall be. `me` is a pod whose server is a member. Servers that
-    /// are no pods of its StatefulSet are left alone.
+    /// Compares the members with the desired ordinals. `me` is a pod whose server is a member. Servers outside its
+    /// StatefulSet are ignored.
     pub(super) fn against(&self, me: &Pod, domain: &str, pods: &Range<i64>) -> Result<Difference> {
         let lines = self.lines();
         let own = lines.get(&me.server()).copied().unwrap_or_default();
@@ -101,13 +101,13 @@ impl Ensemble {
             !pods.contains(&pod.ordinal) && line.starts_with(&format!("{pod}.{domain}:"))
         };
         let leaving: Vec<i64> = lines.iter().filter(is_gone).map(|(&server, _)| server).collect();
-        // While others are to come, their places are not given up before most members are those that stay.
+        // While pods still have to join, defer removals until the remaining members form a majority.
         let is_early = !joining.is_empty() && (lines.len() - leaving.len()) * 2 <= lines.len();
         let removal = (!leaving.is_empty() && !is_early).then_some(Step::Remove(leaving));
         Ok(Difference { joining, removal })
     }
 
-    /// The request for the members after a step, if they are still those that were compared.
+    /// Builds the request that applies `step`, conditional on the version that was compared.
     pub(super) fn after(&self, step: &Step) -> Value {
         let mut lines = self.lines();
         match step {
@@ -119,7 +119,7 @@ impl Ensemble {
     }
 }
 
-/// The servers of the pods, at their HTTP ports.
+/// Client for the admin HTTP API of the pods' servers.
 pub(super) struct Servers<'a>(&'a PodArgs);
 
 impl<'a> Servers<'a> {
@@ -141,7 +141,7 @@ impl<'a> Servers<'a> {
         answer.is_ok_and(|(_, body)| matches!(body["role"].as_str(), Some("leader" | "standalone")))
     }
 
-    /// The ensemble as the server of this pod sees it.
+    /// Fetches the membership from this pod's server.
     pub(super) async fn own_view(&self) -> Result<Ensemble, HttpError> {
         view(&self.own()).await
     }
@@ -151,7 +151,7 @@ impl<'a> Servers<'a> {
         matches!(self.of(pod).get("/livez", None).await, Ok((StatusCode::OK, _)))
     }
 
-    /// Whether the server of a pod serves in an ensemble without `server`.
+    /// Whether the pod's server is serving with a membership that excludes `server`.
     pub(super) async fn knows_without(&self, pod: &Pod, server: i64) -> bool {
         let view = view(&self.of(pod)).await;
         view.is_ok_and(|ensemble| {
@@ -159,7 +159,7 @@ impl<'a> Servers<'a> {
         })
     }
 
-    /// Begins a change, unless there is another one.
+    /// Starts a membership change. Fails if another is in progress.
     pub(super) async fn change(&self, identity: &str, wanted: &Value) -> Result<()> {
         let answer = self.own().post(MEMBERS, &format!("digest {identity}"), wanted).await;
         let (status, body) = answer.map_err(|error| Trouble::Unchanged(error.to_string()))?;
@@ -189,7 +189,7 @@ mod tests {
         Ensemble::deserialize(json!({"version": "10a", "members": members})).unwrap()
     }
 
-    /// The servers that shall join and leave.
+    /// Returns the ids of the servers to add and to remove.
     fn difference(servers: &[i64], pods: Range<i64>) -> (Vec<i64>, Vec<i64>) {
         let me = Pod::sibling(&"zk-0".parse().unwrap(), servers[0] - 1);
         let Difference { joining, removal } = ensemble(servers).against(&me, "pods", &pods).unwrap();

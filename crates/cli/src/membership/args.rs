@@ -1,4 +1,4 @@
-//! Arguments of `config` and `reconfig`, and the requests that follow from them.
+//! Arguments of `config` and `reconfig`, and their conversion into requests.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -14,7 +14,7 @@ use crate::{auth_file, text_file};
 /// Arguments of both commands.
 #[derive(Args, Clone, Debug)]
 pub struct ServerArgs {
-    /// Servers to ask, of which the first that answers is taken
+    /// Servers to connect to; the first reachable one is used
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = "127.0.0.1:2181")]
     pub server: Vec<String>,
     /// Print a line of JSON instead of text
@@ -24,51 +24,51 @@ pub struct ServerArgs {
     pub access: AccessArgs,
 }
 
-/// Show who is in an ensemble
+/// Show the ensemble membership
 #[derive(Args, Clone, Debug)]
 pub struct ConfigArgs {
     #[command(flatten)]
     pub server: ServerArgs,
 }
 
-/// Change who is in an ensemble, while it runs
+/// Change the membership of a running ensemble
 ///
-/// Waits until the change is made, which for a new server means that it has all the data, and prints the result. Needs
-/// reconfigEnabled=true on the servers, and the super user's identity or another one that may write /zookeeper/config.
-/// Either --add and --remove, or --members or --file.
+/// Waits until the change is committed and any new server has caught up, then prints the new membership. Requires
+/// reconfigEnabled=true on the servers, and credentials of the super user or of a user with write access to
+/// /zookeeper/config. Use either --add and --remove, or --members, or --file.
 #[derive(Args, Clone, Debug)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(["add", "remove", "members", "file"]))]
 pub struct ReconfigArgs {
     #[command(flatten)]
     pub server: ServerArgs,
-    /// Server to add, or to change if there is one of this number:
-    /// N=HOST:QUORUMPORT:ELECTIONPORT[:participant|:observer];[CLIENTHOST:]CLIENTPORT. Can be given many times. With TLS
-    /// (--client-configuration) the part from the semicolon on may be left out: it is for a port in plain text
+    /// Server to add, or to update if the id exists:
+    /// N=HOST:QUORUMPORT:ELECTIONPORT[:participant|:observer];[CLIENTHOST:]CLIENTPORT. Repeatable. The part from the
+    /// semicolon on is the plaintext client port and is optional with TLS (--client-configuration)
     #[arg(long, value_name = "SERVER", conflicts_with_all = ["members", "file"])]
     pub add: Vec<Member>,
-    /// Numbers of servers to remove, separated by commas
+    /// Comma-separated ids of the servers to remove
     #[arg(long, value_name = "N,...", value_delimiter = ',', conflicts_with_all = ["members", "file"])]
     pub remove: Vec<ServerId>,
-    /// All servers there shall be, each as for --add; can be given many times
+    /// Complete new membership, in the format of --add; repeat for each server
     #[arg(long, value_name = "SERVER", conflicts_with = "file")]
     pub members: Vec<Member>,
-    /// File with all servers there shall be: server.N lines
+    /// File with the complete new membership as server.N lines
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Only if the membership is of this version, as `ostler config` shows it (hexadecimal)
+    /// Apply only if the configuration has this version (hexadecimal, as shown by `ostler config`)
     #[arg(long, value_name = "VERSION", value_parser = version)]
     pub version: Option<Zxid>,
-    /// File with USER:PASSWORD of the digest scheme in its first line
+    /// File whose first line holds digest credentials as USER:PASSWORD
     #[arg(long, value_name = "FILE")]
     pub auth_file: Option<PathBuf>,
 }
 
-/// A server and its number.
+/// A server id and its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The N of `server.N`.
     pub id: ServerId,
-    /// Without a client address if clients can only come with TLS.
+    /// The client address may be absent if clients connect with TLS only.
     pub spec: ServerSpec,
 }
 
@@ -98,12 +98,12 @@ impl ReconfigArgs {
         })
     }
 
-    /// Whether a server joins that has no client port. ZooKeeper's protocol has a place for it only in a list of all members.
+    /// Whether a joining server has no client port. The ZooKeeper protocol only allows that in a full member list.
     pub(super) fn needs_all_members(&self) -> bool {
         self.add.iter().any(|member| member.spec.client.is_none())
     }
 
-    /// The identity to act with.
+    /// Returns the credentials from `--auth-file`.
     pub(super) fn auth(&self) -> Result<Option<String>> {
         Ok(auth_file::identity(self.auth_file.as_deref())?)
     }
@@ -123,7 +123,7 @@ impl FromStr for Member {
     }
 }
 
-/// The servers in a file, in the form of a `reconfig` request. With TLS they need no client port.
+/// Reads a member list from a file and formats it for a `reconfig` request. Client ports are optional with TLS.
 pub(crate) fn members_in(path: &Path, has_tls: bool) -> Result<String> {
     lines(&from_file(path, &read(path)?)?, has_tls)
 }
@@ -135,12 +135,12 @@ fn lines(members: &[Member], has_tls: bool) -> Result<String> {
     Ok(list(members.iter().map(|Member { id, spec }| (id.get(), spec))))
 }
 
-/// Servers in the form of a `reconfig` request.
+/// Formats servers for a `reconfig` request.
 pub(super) fn list<'s>(members: impl Iterator<Item = (i64, &'s ServerSpec)>) -> String {
     members.map(|(id, spec)| format!("server.{id}={spec}")).collect::<Vec<_>>().join(",")
 }
 
-/// Server lines, as in a dynamic file. A file with a version was written for another purpose.
+/// Parses `server.N` lines as in a dynamic configuration file. Any other line, including `version`, is rejected.
 fn from_file(path: &Path, text: &str) -> Result<Vec<Member>> {
     let wrong = |text: String| MembershipError::FileContent { path: path.to_owned(), text };
     let mut members = Vec::new();
@@ -149,7 +149,7 @@ fn from_file(path: &Path, text: &str) -> Result<Vec<Member>> {
             continue;
         }
         if !line.starts_with("server.") {
-            return Err(wrong(format!("line {number}: only server.N lines belong into this file")));
+            return Err(wrong(format!("line {number}: only server.N lines are allowed")));
         }
         members.push(line.parse().map_err(|text| wrong(format!("line {number}: {text}")))?);
     }
@@ -235,7 +235,7 @@ mod tests {
         );
         assert_eq!(
             read("server.1=a:1:2;3\nversion=1").unwrap_err(),
-            "f: line 2: only server.N lines belong into this file"
+            "f: line 2: only server.N lines are allowed"
         );
         assert_eq!(read("").unwrap_err(), "f: no server.N line");
         assert!(read("server.1=a").unwrap_err().starts_with("f: line 1: expected N="));

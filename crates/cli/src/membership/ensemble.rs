@@ -40,7 +40,7 @@ impl Ensemble {
         self.version
     }
 
-    /// All members when these have left and joined, in the form of a `reconfig` request.
+    /// Returns the member list after the removals and additions, formatted for a `reconfig` request.
     pub(super) fn after(&self, leaving: &[ServerId], joining: &[Member]) -> String {
         let mut servers = self.servers.clone();
         servers.retain(|&id, _| !leaving.iter().any(|leaving| leaving.get() == id));

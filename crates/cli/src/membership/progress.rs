@@ -1,4 +1,4 @@
-//! Progress of a reconfiguration: how much data the joining servers have.
+//! Reports the catch-up progress of joining servers during a reconfiguration.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use super::args::Change;
 use crate::access::Access;
 use crate::four_letter::{self, AskError};
 
-/// Pause between two reports.
+/// Interval between progress reports.
 const PAUSE: Duration = Duration::from_secs(2);
-/// How long a server may take to answer.
+/// Timeout for querying a joining server.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Waits for `work`, and prints the progress of the joining servers on standard error. `named` is the server
-/// that is asked for the change.
+/// Awaits `work` while printing the progress of the joining servers to standard error. `named` is the server that
+/// received the request.
 pub(super) async fn while_waiting<T>(
     access: &Access,
     named: &ServerAddress,
@@ -36,7 +36,7 @@ pub(super) async fn while_waiting<T>(
     }
 }
 
-/// One line, after a pause.
+/// Waits for one interval, then prints a progress line.
 async fn report(access: &Access, joining: &[(String, String)], started: Instant) {
     sleep(PAUSE).await;
     let mut line = format!("waiting for {} s", started.elapsed().as_secs());
@@ -46,7 +46,7 @@ async fn report(access: &Access, joining: &[(String, String)], started: Instant)
     eprintln!("{line}");
 }
 
-/// Number and client address of the servers that the change brings or keeps.
+/// Returns the id and client address of each server that the change adds or keeps.
 fn joining(access: &Access, change: &Change, named: &ServerAddress) -> Vec<(String, String)> {
     let lines = change.joining.iter().chain(&change.members).flat_map(|text| text.split(','));
     let server = |line: &str| {
@@ -60,8 +60,8 @@ fn joining(access: &Access, change: &Change, named: &ServerAddress) -> Vec<(Stri
 /// The state that a server reports.
 async fn state(access: &Access, address: &str) -> String {
     match four_letter::ask(access, address, b"srvr", PATIENCE).await {
-        Err(AskError::TimedOut) => "does not answer".to_owned(),
-        Err(AskError::Io(error)) => format!("cannot be reached ({error})"),
+        Err(AskError::TimedOut) => "timed out".to_owned(),
+        Err(AskError::Io(error)) => format!("unreachable ({error})"),
         Ok(answer) => describe(&answer),
     }
 }
@@ -70,7 +70,7 @@ fn describe(answer: &str) -> String {
     let value = |name: &str| answer.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     match (value("Mode:"), value("Zxid:"), value("Node count:")) {
         (Some(mode), Some(zxid), Some(nodes)) => format!("{mode}, zxid {zxid}, {nodes} znodes"),
-        _ => "is up and does not serve yet".to_owned(),
+        _ => "running, not serving yet".to_owned(),
     }
 }
 
@@ -90,6 +90,6 @@ mod tests {
         assert_eq!(joining(&Access::default(), &change, &named), [pair("4", "d:3"), pair("5", "h:3")]);
         let answer = "Zookeeper version: 3\nZxid: 0x10\nMode: follower\nNode count: 5\n";
         assert_eq!(describe(answer), "follower, zxid 0x10, 5 znodes");
-        assert_eq!(describe("This ZooKeeper instance is not"), "is up and does not serve yet");
+        assert_eq!(describe("This ZooKeeper instance is not"), "running, not serving yet");
     }
 }

@@ -1,4 +1,4 @@
-//! Has the servers carry out the steps.
+//! Submits the restore steps to the servers.
 
 use ostler_client::connection::{Client, Error};
 use ostler_types::{Acl, CreateMode, ErrorCode, Perms, Zxid};
@@ -10,7 +10,7 @@ use sha1::{Digest, Sha1};
 use super::{PutBackError, Result};
 use crate::random_text::random_text;
 
-/// Bytes of a piece: less than any server's `jute.maxbuffer`.
+/// Size of one staged piece; below any server's `jute.maxbuffer`.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// An ACL that grants nothing, so only the super user has access. An empty ACL is invalid.
@@ -18,12 +18,12 @@ fn closed() -> [Acl; 1] {
     [Acl::new(Perms(0), "world", "anyone")]
 }
 
-/// A short name of the steps. It differs whenever they do, or the znodes that they were made for.
+/// Returns a short hash that identifies the steps and the znode versions they were computed against.
 pub(super) fn id(steps: &[Step<'_>]) -> String {
     Sha1::digest(put_back::encode(steps)).iter().take(6).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The steps of each transaction: all in one, unless they are too many.
+/// Splits the steps into transactions. There is only one unless they exceed the limits.
 pub(super) fn parts<'s, 'a>(steps: &'s [Step<'a>]) -> Vec<&'s [Step<'a>]> {
     parts_of(steps, MOST_STEPS, MOST_BYTES)
 }
@@ -42,7 +42,8 @@ fn parts_of<'s, 'a>(steps: &'s [Step<'a>], most_steps: usize, most_bytes: usize)
     parts
 }
 
-/// Returns the last transaction, or nothing if somebody has changed the znodes since they were looked at. Then all is as it was.
+/// Applies the transactions and returns the zxid of the last. Returns `None`, with nothing changed, if the znodes were
+/// modified after they were read.
 pub(super) async fn carry_out(client: &Client, parts: &[&[Step<'_>]]) -> Result<Option<Zxid>> {
     let mut newest = None;
     for (done, part) in parts.iter().enumerate() {

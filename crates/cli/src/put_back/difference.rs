@@ -1,4 +1,4 @@
-//! What differs between a subtree as it was and as it is, and the steps that bring it back.
+//! Computes the diff between a backed-up subtree and its current state, and the steps that restore it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use ostler_wire::AclEntry;
 use ostler_wire::put_back::{Act, Step};
 use serde::Serialize;
 
-/// A znode as a backup has it.
+/// A znode as stored in a backup.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OldZnode {
     pub path: String,
@@ -17,27 +17,27 @@ pub struct OldZnode {
     pub acl: Vec<Acl>,
     pub kind: NodeKind,
     pub stat: Stat,
-    /// The number that its next sequential child would have got.
+    /// Sequence number of its next sequential child at the time of the backup.
     pub next_number: i32,
 }
 
-/// One difference.
+/// Kind of difference for one znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Kind {
-    /// It is created again.
+    /// The znode is recreated.
     Created,
-    /// It gets its former data.
+    /// Its data is restored.
     Data,
-    /// It gets its former list.
+    /// Its ACL is restored.
     Acl,
-    /// Its next sequential child gets a later number.
+    /// Its sequence counter is advanced.
     Counter,
-    /// It was not there, and goes.
+    /// Not in the backup; deleted.
     Deleted,
-    /// It was not there, and stays.
+    /// Not in the backup; kept.
     Newer,
-    /// It belongs to a session now, so nothing is done with it.
+    /// Now ephemeral; left unchanged.
     Ephemeral,
 }
 
@@ -54,8 +54,8 @@ pub(super) struct Difference<'a> {
     pub(super) steps: Vec<Step<'a>>,
 }
 
-/// Compares. `acls` has the present lists of the znodes that are still there. With `delete_newer`, znodes that were not there go,
-/// unless a session has one or something below it.
+/// Computes the diff. `acls` holds the current ACLs of the znodes that still exist. With `delete_newer`, znodes missing
+/// from the backup are deleted, except for ephemerals and their ancestors.
 pub(super) fn between<'a>(
     then: &'a [OldZnode],
     now: &'a Subtree,
@@ -66,7 +66,7 @@ pub(super) fn between<'a>(
     let known: BTreeSet<&str> = then.iter().map(|znode| &*znode.path).collect();
     let of_sessions = now.iter().filter(|(_, (_, stat))| stat.ephemeral_owner != SessionId::NONE);
     let in_use: BTreeSet<&str> = of_sessions.flat_map(|(path, _)| with_ancestors(path)).collect();
-    // Children sort behind their parents, and go first.
+    // Iterate in reverse, so that children are deleted before their parents.
     for (path, (_, stat)) in now.iter().rev().filter(|(path, _)| !known.contains(path.as_str())) {
         if stat.ephemeral_owner != SessionId::NONE {
             continue;
@@ -96,7 +96,7 @@ pub(super) fn between<'a>(
             }
         }
     }
-    // Last, because each created child counts.
+    // Counters come last, because creating a child advances its parent's counter.
     let mut created: BTreeMap<&str, i32> = BTreeMap::new();
     for parent in
         then.iter().filter(|znode| !now.contains_key(&znode.path)).filter_map(|znode| parent(&znode.path))
@@ -141,7 +141,7 @@ fn entries(acl: &[Acl]) -> Vec<AclEntry<'_>> {
     acl.iter().map(AclEntry::from).collect()
 }
 
-/// The number that the next sequential child of a znode gets: cversion is twice that, less the number of children.
+/// Returns a znode's next sequence number. cversion is twice that number minus the number of children.
 fn next_number(stat: &Stat) -> i32 {
     ((i64::from(stat.cversion) + i64::from(stat.num_children)) / 2) as i32
 }

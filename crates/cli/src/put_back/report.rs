@@ -1,4 +1,4 @@
-//! The difference, for people and for scripts.
+//! Prints the subtree diff as text or JSON.
 
 use ostler_types::Zxid;
 use serde_json::{Value, json};
@@ -14,16 +14,16 @@ pub(super) struct Report<'a> {
     done: Option<(Zxid, usize)>,
 }
 
-/// How a line of text begins, and what stands behind the counts.
+/// Returns the label for a path line and the description for the summary count.
 fn words(kind: Kind) -> (&'static str, &'static str) {
     match kind {
         Kind::Created => ("created  ", "created"),
-        Kind::Data => ("data     ", "with their former data"),
-        Kind::Acl => ("acl      ", "with their former access control list"),
-        Kind::Counter => ("counter  ", "with a later number for the next sequential child"),
-        Kind::Deleted => ("deleted  ", "deleted, which were not there"),
-        Kind::Newer => ("newer    ", "newer ones stay (--delete-newer deletes those that nobody uses)"),
-        Kind::Ephemeral => ("ephemeral", "stay as they are, because they belong to sessions now"),
+        Kind::Data => ("data     ", "with data restored"),
+        Kind::Acl => ("acl      ", "with ACL restored"),
+        Kind::Counter => ("counter  ", "with sequence counter advanced"),
+        Kind::Deleted => ("deleted  ", "deleted (not in the backup)"),
+        Kind::Newer => ("newer    ", "newer znodes kept (--delete-newer deletes those not in use)"),
+        Kind::Ephemeral => ("ephemeral", "skipped (now ephemeral)"),
     }
 }
 
@@ -35,7 +35,7 @@ impl<'a> Report<'a> {
         Report { then, difference, id, done: None }
     }
 
-    /// The change has been made.
+    /// Records that the restore was applied.
     pub(super) fn done(&mut self, zxid: Zxid, transactions: usize) {
         self.done = Some((zxid, transactions));
     }
@@ -78,15 +78,15 @@ impl<'a> Report<'a> {
         }
         if then.ephemerals > 0 {
             text +=
-                &format!("  {} ephemerals of then are left out: their sessions are over\n", then.ephemerals);
+                &format!("  {} ephemeral znodes in the backup skipped (sessions ended)\n", then.ephemerals);
         }
         text += &match done {
-            Some((zxid, 1)) => format!("Done in one transaction, {zxid}\n"),
+            Some((zxid, 1)) => format!("Restored in one transaction, zxid {zxid}\n"),
             Some((zxid, transactions)) => {
-                format!("Done in {transactions} transactions, the last is {zxid}\n")
+                format!("Restored in {transactions} transactions, last zxid {zxid}\n")
             }
-            None if difference.steps.is_empty() => "Nothing is to be done\n".to_owned(),
-            None => format!("Nothing was changed yet. --expect {id} makes sure that it will be this\n"),
+            None if difference.steps.is_empty() => "Nothing to restore\n".to_owned(),
+            None => format!("Dry run: nothing changed. Use --expect {id} to apply exactly this diff\n"),
         };
         for different in &difference.found {
             text += &format!("{} {}\n", words(different.difference).0, different.path);

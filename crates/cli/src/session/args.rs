@@ -1,4 +1,4 @@
-//! What can be asked about sessions on the command line.
+//! Arguments of `ostler session`.
 
 use std::path::PathBuf;
 
@@ -7,12 +7,12 @@ use ostler_types::SessionId;
 
 use crate::access::AccessArgs;
 
-/// Why a session ended, which there are, and ending one
+/// List, explain or kill sessions
 ///
-/// Asks every server of the ensemble, the others being found by what the first knows. Servers tell the super user, and
-/// those named by their setting ostler.admins; a server started without a configuration file tells every client on its machine.
+/// Queries every server of the ensemble; the members are discovered from the first server. Requires the super user or a
+/// user listed in ostler.admins. A server started without a configuration file allows all local clients.
 ///
-/// Exit status 0: done; 1: not, and standard error says why.
+/// Exit status 0: success; 1: failure, with the reason on standard error.
 #[derive(Args, Clone, Debug)]
 pub struct SessionArgs {
     #[command(subcommand)]
@@ -21,15 +21,14 @@ pub struct SessionArgs {
     pub(super) servers: Servers,
 }
 
-/// What can be asked, here and in the shell.
+/// Session subcommands, shared with the shell.
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub(crate) enum Question {
-    /// Tell the life of a session, alive or gone: what the servers recorded, the most probable cause of its end, and what
-    /// to do about it
+    /// Show the history of an active or ended session, the most likely cause of its end, and the remedy
     Explain(OneSession),
-    /// List living sessions, and sessions that ended lately without being closed
+    /// List active sessions, and sessions that recently ended without being closed
     List(Which),
-    /// End a session, whatever its client is doing; only the super user may. Its ephemeral znodes go with it
+    /// Terminate a session and delete its ephemeral znodes (super user only)
     Kill(OneSession),
 }
 
@@ -38,19 +37,19 @@ pub(crate) struct Which {
     /// Only expired sessions
     #[arg(long, conflicts_with = "closed")]
     pub(super) expired: bool,
-    /// Also sessions closed by their clients; each of these commands leaves one behind
+    /// Include sessions closed by their clients; each run of this command adds one
     #[arg(long)]
     pub(super) closed: bool,
 }
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct OneSession {
-    /// As clients log it: 0x10000003a0b0001; or as kazoo has it in client_id, in decimal
+    /// Session id, in hexadecimal as clients log it (0x10000003a0b0001) or in decimal (kazoo's client_id)
     #[arg(value_name = "SESSION", value_parser = session)]
     pub(super) session: SessionId,
 }
 
-/// Whom to ask, as whom, and how to answer.
+/// Connection and output options.
 #[derive(Args, Clone, Debug)]
 pub(super) struct Servers {
     /// Servers of the ensemble; one is enough
@@ -62,7 +61,7 @@ pub(super) struct Servers {
         global = true
     )]
     pub(super) server: Vec<String>,
-    /// File with USER:PASSWORD of the digest scheme in its first line
+    /// File whose first line holds digest credentials as USER:PASSWORD
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) auth_file: Option<PathBuf>,
     /// Print a line of JSON instead of text
@@ -75,7 +74,7 @@ pub(super) struct Servers {
 fn session(text: &str) -> Result<SessionId, &'static str> {
     let prefixed = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"));
     let digits = prefixed.unwrap_or(text);
-    // The server's number is in the first byte: in decimal all ids are longer than the longest hexadecimal number.
+    // The first byte is the server id, so a decimal id is always longer than 16 digits.
     let radix = if prefixed.is_none() && digits.len() > 16 { 10 } else { 16 };
     let is_number = digits.bytes().all(|byte| char::from(byte).is_digit(radix));
     let id = u64::from_str_radix(digits, radix).ok().filter(|&id| is_number && id != 0);

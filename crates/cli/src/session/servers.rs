@@ -1,4 +1,4 @@
-//! Asking every server of an ensemble.
+//! Reads session records from every server of an ensemble.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,13 +14,13 @@ use tokio::task::JoinSet;
 use crate::access::{Access, Place, remedy};
 use crate::auth_file::NotSuper;
 
-/// How long a server may take to give a session.
+/// Timeout for opening a session.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Where servers keep their records.
+/// Root of the servers' session records.
 pub(crate) const ROOT: &str = "/zookeeper/ostler";
 const CONFIG: &str = "/zookeeper/config";
 
-/// How servers are reached, and as whom.
+/// Connection settings and credentials.
 #[derive(Clone)]
 pub(crate) struct Asker {
     pub(crate) access: Access,
@@ -28,23 +28,31 @@ pub(crate) struct Asker {
     pub(crate) identities: Vec<String>,
 }
 
-/// Why a server gave no answer.
+/// Error from querying one server.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NoAnswer {
     #[error("{0}")]
     Unreachable(#[from] ostler_client::connection::ConnectError),
-    #[error("the identity was refused: {0}")]
+    #[error("authentication failed: {0}")]
     Auth(Error),
-    #[error("it keeps no records of sessions: it is not Ostler, or an older release")]
+    #[error("no session records: not an Ostler server, or an older release")]
     NoRecords,
-    #[error("only the super user and those in the servers' setting ostler.admins may know: {0}")]
+    #[error("Permission denied: use --auth-file, or add your user to ostler.admins.{}", super_user_hint(.0))]
     NotAuthorised(NotSuper),
-    #[error("where it serves clients is not known, because servers share its host: name it too")]
+    #[error("client address unknown because several servers share its host: add it to the server list")]
     Nowhere,
     #[error("{0}{hint}", hint = remedy(.0.code()))]
     Request(Error),
-    #[error("its answer cannot be understood: {0}")]
+    #[error("invalid response: {0}")]
     Unreadable(#[from] serde_json::Error),
+}
+
+/// Returns a further sentence if credentials were supplied and still denied.
+fn super_user_hint(reason: &NotSuper) -> String {
+    match reason {
+        NotSuper::NoIdentity => String::new(),
+        NotSuper::OtherIdentity => format!(" Note: {reason}"),
+    }
 }
 
 impl NoAnswer {
@@ -56,14 +64,14 @@ impl NoAnswer {
     }
 }
 
-/// What a server has at a path.
+/// A JSON record that may be split across several znodes.
 pub(super) trait Document: DeserializeOwned + Send + 'static {
-    /// Names, below that path, of more that belongs to it.
+    /// Takes the names of the child znodes that hold further parts.
     fn take_next(&mut self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Takes in what was there.
+    /// Merges another part into this record.
     fn add(&mut self, _part: Self) {}
 }
 
@@ -79,7 +87,7 @@ impl Document for List {
     }
 }
 
-/// What the servers said, each with its address; nothing for one that does not know what it was asked for.
+/// The result from each server, by address. `Ok(None)` means that the server has no such record.
 pub(super) type Answers<T> = Vec<(String, Result<Option<T>, NoAnswer>)>;
 
 /// Reads the record at `path` on the given servers, and on all others of their ensemble.
@@ -116,7 +124,7 @@ pub(super) async fn ask_all<T: Document>(given: &[String], asker: &Asker, path: 
 }
 
 struct Answer<T> {
-    /// Its number, if it could be told.
+    /// The server's id, if known.
     server: Option<i64>,
     /// The other members of the ensemble.
     members: Vec<Place>,
@@ -126,12 +134,12 @@ struct Answer<T> {
 async fn ask<T: Document>(address: &str, asker: &Asker, path: &str) -> Result<Answer<T>, NoAnswer> {
     let client = connect(address, asker).await?;
     let answer = read(&client, asker, path, address).await;
-    // A session that cannot be closed expires.
+    // If closing fails, the session expires.
     let _ = client.close().await;
     answer
 }
 
-/// A session on one server.
+/// Opens an authenticated session on one server.
 pub(super) async fn connect(address: &str, asker: &Asker) -> Result<Client, NoAnswer> {
     let options = ConnectOptions { connect_timeout: PATIENCE, ..ConnectOptions::default() };
     let (client, _events) = asker.access.connect(address, &options).await?;
@@ -156,7 +164,7 @@ async fn read<T: Document>(
         _ => NoAnswer::from_request(error, asker),
     })?;
     let Own { server } = serde_json::from_slice(&own.unwrap_or_default())?;
-    // Everybody may read who is in the ensemble; who may not still gets this server's answer.
+    // The configuration is normally world-readable. If it is not, still return this server's record.
     let config = client.get_data(CONFIG, false).await.ok().and_then(|(data, _)| data).unwrap_or_default();
     let mut record: Option<T> = document(client, asker, path).await?;
     if let Some(whole) = &mut record {
@@ -168,13 +176,13 @@ async fn read<T: Document>(
                 whole.add(part);
             }
         }
-        // What has moved meanwhile from a part that was yet to come to the first one.
+        // Read the first part again: entries may have moved there from parts that had not been read yet.
         if is_in_parts && let Some(first) = document(client, asker, path).await? {
             whole.add(first);
         }
     }
     let members = members(&String::from_utf8_lossy(&config));
-    // It has been reached there.
+    // The address parses, since the connection succeeded.
     let members =
         address.parse().map(|named: ServerAddress| asker.access.places(&members, &named)).unwrap_or_default();
     Ok(Answer { server: Some(server), members, record })

@@ -1,4 +1,4 @@
-//! A session's life for people to read.
+//! Text output of `ostler session`.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 
 use crate::page::{Page, columns};
 
-/// UTC, to the millisecond.
+/// A timestamp, displayed in UTC with milliseconds.
 struct Moment(i64);
 
 impl fmt::Display for Moment {
@@ -20,10 +20,10 @@ impl fmt::Display for Moment {
     }
 }
 
-/// The whole answer to `explain`.
+/// Formats the output of `explain`.
 pub(super) fn explain(life: &Life, diagnosis: &Diagnosis) -> String {
     let state = match life.state {
-        State::Live => "lives",
+        State::Live => "is active",
         State::Ended => "has ended",
     };
     let mut out = format!("Session {} {state}. Times are UTC.\n\n", life.session);
@@ -33,7 +33,7 @@ pub(super) fn explain(life: &Life, diagnosis: &Diagnosis) -> String {
     let known = life.connections.len() as u64;
     if life.attached > known {
         out.push_str(&format!(
-            "  (connections that are forgotten, or known only to servers that did not answer: {})\n",
+            "  (connections no longer recorded, or recorded only on unreachable servers: {})\n",
             life.attached - known
         ));
     }

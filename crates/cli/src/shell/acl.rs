@@ -1,4 +1,4 @@
-//! ACLs as people type them: `scheme:id:permissions,...`.
+//! Parses and prints ACLs in the form `scheme:id:permissions,...`.
 
 use std::io::{self, Write};
 
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::output::{Report, Text};
 
-/// An argument.
+/// An ACL given as a command argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AclList(pub(super) Vec<Acl>);
 
@@ -23,22 +23,22 @@ impl std::str::FromStr for AclList {
 
 /// Parses one `scheme:id:permissions`.
 pub(super) fn entry(text: &str) -> Result<Acl, String> {
-    // An id may have colons, as that of a digest does.
+    // An id may contain colons, as digest ids do.
     let parts = text.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
     let Some((scheme, (id, letters))) = parts else {
         return Err(format!("{text} does not have the form scheme:id:perm"));
     };
     let perms = Perms::from_letters(letters)
-        .map_err(|letter| format!("permissions are letters of \"cdrwa\", not {letter:?}"))?;
+        .map_err(|letter| format!("invalid permission {letter:?}: expected letters from \"cdrwa\""))?;
     Ok(Acl::new(perms, scheme, id))
 }
 
-/// As it would be typed.
+/// Formats an entry as `scheme:id:permissions`.
 pub(super) fn typed(acl: &Acl) -> String {
     format!("{}:{}:{}", acl.id.scheme, acl.id.id, acl.perms.letters())
 }
 
-/// What `getAcl` prints.
+/// Output of `getAcl`.
 #[derive(Debug, Serialize)]
 pub(super) struct ShownAcl {
     acl: Vec<String>,
@@ -55,7 +55,7 @@ impl From<Vec<Acl>> for ShownAcl {
 impl Report for ShownAcl {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         self.entries.iter().try_for_each(|Acl { perms, id }| {
-            // The line break is ZooKeeper's.
+            // The line break matches zkCli's output.
             writeln!(out, "'{},'{}\n: {}", OneLine(&id.scheme), OneLine(&id.id), perms.letters())
         })
     }

@@ -1,4 +1,4 @@
-//! `ostler shell` on the command line.
+//! Arguments of `ostler shell`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,68 +10,68 @@ use super::failure::Result;
 use crate::access::AccessArgs;
 use crate::auth_file;
 
-/// Where the shell connects if nothing is said.
+/// Default connection string.
 const DEFAULT_SERVERS: &str = "127.0.0.1:2181";
 
 const EXAMPLES: &str = "\
 Examples:
-  ostler shell                          a prompt; `help` lists the commands
-  ostler shell zk1:2181,zk2:2181/app    the same on an ensemble, with /app as /
-  ostler shell zk1:2181 get -s /config  one command; CONNECT may be left out
-  ostler shell zk1:2181 --json ls -R /  for programs: each result a line of JSON
-  ostler shell zk1:2181 < commands.txt  a script: a command on each line
-  ostler shell zk1:2181 help            every command; `help get` explains one
-  ostler shell -server zk1:2181 get /a  zkCli's own options, for its scripts
+  ostler shell                          open a prompt; `help` lists commands
+  ostler shell zk1:2181,zk2:2181/app    connect to an ensemble with chroot /app
+  ostler shell zk1:2181 get -s /config  run one command; CONNECT is optional
+  ostler shell zk1:2181 --json ls -R /  print each result as a line of JSON
+  ostler shell zk1:2181 < commands.txt  run a script, one command per line
+  ostler shell zk1:2181 help            list commands; `help get` describes one
+  ostler shell -server zk1:2181 get /a  zkCli's options are accepted too
 
-Exit status, that of the last command:
-  0    done
-  1    the answer is no: refused, not there, different
-  2    wrong arguments
-  3    no server answers, or the session has ended
-  4    the connection was lost on the way: a write may have been carried out
-  127  there is no such command
+Exit status (of the last command):
+  0    success
+  1    request refused, znode not found, or differences found
+  2    invalid arguments
+  3    no server reachable, or session expired
+  4    connection lost during the request: a write may have been applied
+  127  command not found
 
-Colours are for terminals; NO_COLOR=1 does without. The prompt keeps its history
-in $XDG_STATE_HOME/ostler/history, or in the file that OSTLER_HISTORY names
-(none if that is empty).
+Set NO_COLOR=1 to disable colours on terminals. The prompt saves its history
+in $XDG_STATE_HOME/ostler/history, or in the file named by OSTLER_HISTORY
+(an empty value disables it).
 More: docs/manual/shell.md";
 
-/// Read and change znodes, at a prompt or from a script
+/// Read and modify znodes, interactively or from a script
 ///
-/// Has every command of ZooKeeper's zkCli under the same name, and tree, find, cp, mv, export, import, watch and diff.
-/// Works with every server that speaks ZooKeeper's protocol.
-// No option has a short form: in `ostler shell create -e /a`, without CONNECT, it would be taken for the command's.
+/// Supports all zkCli commands under the same names, plus tree, find, cp, mv, export, import, watch and diff. Works
+/// with any ZooKeeper-compatible server.
+// No option has a short form: in `ostler shell create -e /a` (no CONNECT) it would clash with the command's options.
 #[derive(Args, Clone, Debug)]
 #[command(override_usage = "ostler shell [OPTIONS] [CONNECT] [COMMAND [ARGUMENT]...]", after_long_help = EXAMPLES)]
 pub struct ShellArgs {
-    /// Servers as HOST:PORT,..., and a root as /PATH behind them [default: 127.0.0.1:2181]
+    /// Servers as HOST:PORT,..., optionally followed by a chroot /PATH [default: 127.0.0.1:2181]
     #[arg(value_name = "CONNECT")]
     pub connect: Option<String>,
-    /// What to do; without it, commands are read from standard input
+    /// Command to run [default: read commands from standard input]
     #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
     pub command: Vec<String>,
     /// Print a line of JSON for each result instead of text; errors too, on standard error
     #[arg(long)]
     pub json: bool,
-    /// Session timeout to ask for
+    /// Session timeout to request
     #[arg(long, value_name = "MS", default_value = "30000", value_parser = clap::value_parser!(u32).range(1..))]
     pub timeout: u32,
-    /// How long to look for a server that answers
+    /// Timeout for connecting to a server
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = clap::value_parser!(u32).range(1..))]
     pub wait: u32,
-    /// Take a server that has lost the majority, if there is no better one: it only reads
+    /// Allow a read-only connection to a server without quorum if no other server is available
     #[arg(long)]
     pub read_only: bool,
-    /// File with USER:PASSWORD of the digest scheme in its first line, to act as that user
+    /// File whose first line holds digest credentials as USER:PASSWORD
     #[arg(long, value_name = "FILE")]
     pub auth_file: Option<PathBuf>,
     /// In a script, print each command before it runs, on standard error
     #[arg(long)]
     pub echo: bool,
-    /// In a script, stop at the first command that does not succeed
+    /// In a script, stop at the first command that fails
     #[arg(long)]
     pub stop_on_error: bool,
-    /// zkCli's way to say CONNECT.
+    /// zkCli's `-server` option; an alternative to CONNECT.
     #[arg(long, value_name = "CONNECT", hide = true)]
     server: Option<String>,
     #[command(flatten)]
@@ -79,7 +79,7 @@ pub struct ShellArgs {
 }
 
 impl ShellArgs {
-    /// A first word that is a command is no server.
+    /// Whether the first argument is a connection string rather than a command name.
     fn has_servers(&self) -> bool {
         self.server.is_none() && self.connect.as_deref().is_some_and(|word| !commands::is_name(word))
     }
@@ -103,7 +103,7 @@ impl ShellArgs {
         Duration::from_secs(self.wait.into())
     }
 
-    /// The identity to begin with.
+    /// Returns the credentials from `--auth-file`.
     pub(super) fn identity(&self) -> Result<Option<String>> {
         Ok(auth_file::identity(self.auth_file.as_deref())?)
     }

@@ -1,5 +1,5 @@
-//! What can be typed: a file for each command, with its arguments, what it does, and what it prints as text and as JSON.
-//! A new one needs its file, its `mod` and its line in the table below.
+//! Shell commands. Each module holds one command's arguments, logic, and text and JSON output. To add a command, create
+//! its module and add a line to the table below.
 
 mod add_auth;
 mod add_watch;
@@ -45,7 +45,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use super::failure::Result;
 use super::session::Session;
 
-/// Everything there is to know of a command, in one line each.
+/// Generates the `Command` enum and its dispatch from a table with one line per command.
 macro_rules! commands {
     ($($name:literal $module:ident::$type:ident,)*) => {
         #[derive(Debug, Subcommand)]
@@ -103,7 +103,7 @@ commands! {
     "quit" quit::Quit,
 }
 
-/// A line that has been typed.
+/// A parsed command line.
 #[derive(Debug, Parser)]
 #[command(name = "", no_binary_name = true, about = "Commands; `help COMMAND` explains one")]
 #[command(override_usage = "COMMAND [ARGUMENT]...")]
@@ -121,12 +121,12 @@ impl Line {
     }
 }
 
-/// Whether a command is called so.
+/// Whether `word` is a command name.
 pub(super) fn is_name(word: &str) -> bool {
     word == "help" || Line::command().find_subcommand(word).is_some()
 }
 
-/// zkCli has long options with one dash: `reconfig -add`.
+/// Converts zkCli's single-dash long options, such as `reconfig -add`, to two dashes.
 fn with_two_dashes(words: &[String]) -> Vec<String> {
     let line = Line::command();
     let command = words.first().and_then(|name| line.find_subcommand(name));

@@ -9,10 +9,10 @@ use tokio::time::timeout;
 
 use super::commands::Line;
 
-/// Limit for a completion; after it there is none.
+/// Timeout for fetching completions from the server.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Names of a znode's children, or nothing if the servers do not answer now.
+/// Returns the sorted names of a znode's children, or `None` on an error or timeout.
 pub(super) async fn children(client: &Client, path: &str) -> Option<Vec<String>> {
     let (mut names, _) = timeout(PATIENCE, client.get_children(path)).await.ok()?.ok()?;
     names.sort();
@@ -24,7 +24,7 @@ pub(super) fn complete(line: &str, children: impl FnOnce(&str) -> Option<Vec<Str
     let start = line.rfind(char::is_whitespace).map_or(0, |at| at + 1);
     let word = &line[start..];
     let line_of_words = Line::command();
-    // Some commands have others below them.
+    // Descend into subcommands.
     let (mut command, mut has_arguments) = (&line_of_words, false);
     for before in line[..start].split_whitespace().skip_while(|word| *word == "help") {
         let Some(below) = command.find_subcommand(before) else {
@@ -49,7 +49,7 @@ pub(super) fn complete(line: &str, children: impl FnOnce(&str) -> Option<Vec<Str
 }
 
 fn plain(names: impl Iterator<Item = String>, word: &str) -> Vec<Pair> {
-    // Something else follows.
+    // Append a space for the next word.
     let pair = |name: String| Pair { replacement: format!("{name} "), display: name };
     names.filter(|name| name.starts_with(word)).map(pair).collect()
 }

@@ -1,4 +1,4 @@
-//! What znodes hold, read from one place and written to another.
+//! Reads and writes znode data and ACLs in bulk, for `cp`, `mv`, `diff`, `export` and `import`.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +10,18 @@ use ostler_client::{
 use super::failure::{At, Failure, Result};
 use super::subtree::{Subtree, Znode, absolute, relative};
 
-/// A znode as it can be created again.
+/// Everything needed to recreate a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Content {
-    /// From the top of what is copied: "/", "/a".
+    /// Path relative to the root of the copied subtree: "/", "/a".
     pub(super) path: String,
     pub(super) data: Vec<u8>,
     pub(super) acl: Vec<Acl>,
-    /// Unknown in files without it.
+    /// `None` if the export file has no stats.
     pub(super) stat: Option<Stat>,
 }
 
-/// The contents of `znodes`, all below `top`. Znodes deleted meanwhile are left out.
+/// Reads the contents of `znodes`, all below `top`. Concurrently deleted znodes are skipped.
 pub(super) async fn read(client: &Client, top: &str, znodes: &[&Znode]) -> Result<Vec<Content>> {
     let mut contents = Vec::with_capacity(znodes.len());
     let mut acls = BTreeMap::new();
@@ -50,8 +50,8 @@ pub(super) async fn read(client: &Client, top: &str, znodes: &[&Znode]) -> Resul
     Ok(contents)
 }
 
-/// Reads the data of `znodes`, many in one request if the server is known to take that, and hands them to `take` in order.
-/// Znodes deleted meanwhile are left out.
+/// Reads the data of `znodes` and passes it to `take` in order. Batches the reads if the server supports multi-read.
+/// Concurrently deleted znodes are skipped.
 pub(super) async fn each_data<'z>(
     client: &Client,
     znodes: impl IntoIterator<Item = &'z Znode>,
@@ -75,7 +75,7 @@ pub(super) async fn each_data<'z>(
             for (znode, read) in group.iter().zip(reads.await?) {
                 found.push(match read {
                     Ok(ReadResult::Data(data, stat)) => Ok((data, stat)),
-                    // Records of sessions can only be read singly.
+                    // Session records cannot be read in a multi-read.
                     _ => client.get_data(&znode.path).await,
                 });
             }
@@ -89,10 +89,10 @@ pub(super) async fn each_data<'z>(
     .await
 }
 
-/// Most data that one request asks for, in bytes. A single znode may have more.
+/// Maximum data bytes per request. A single znode may exceed it.
 const MOST_BYTES: usize = 1 << 20;
 
-/// Groups whose data fit into one answer.
+/// Splits znodes into batches whose data fits into one response.
 fn in_groups<'z>(znodes: impl IntoIterator<Item = &'z Znode>) -> impl Iterator<Item = Vec<&'z Znode>> {
     let bytes_of = |znode: &Znode| usize::try_from(znode.stat.data_length).unwrap_or(0);
     let mut znodes = znodes.into_iter().peekable();
@@ -109,7 +109,7 @@ fn in_groups<'z>(znodes: impl IntoIterator<Item = &'z Znode>) -> impl Iterator<I
     })
 }
 
-/// Asks at once, and gives what waits for the answers.
+/// Sends the data and ACL requests immediately, and returns a future for the result.
 fn ask(client: &Client, path: &str, top: &str) -> impl Future<Output = Result<Content, Error>> + use<> {
     let (data, acl) = (client.get_data(path), client.get_acl(path));
     let path = relative(path, top).to_owned();
@@ -119,13 +119,13 @@ fn ask(client: &Client, path: &str, top: &str) -> impl Future<Output = Result<Co
     }
 }
 
-/// Whatever a copy can have: ephemerals belong to their sessions. With it how many were left out.
+/// Returns the non-ephemeral znodes and the number of ephemeral znodes skipped.
 pub(super) fn lasting(subtree: &Subtree) -> (Vec<&Znode>, usize) {
     let (ephemerals, lasting): (Vec<_>, Vec<_>) = subtree.by_level().partition(|znode| znode.is_ephemeral());
     (lasting, ephemerals.len())
 }
 
-/// What kept a znode from being created: if an ancestor is missing, the topmost one that is.
+/// Rewrites a `NoNode` failure of a create to name the topmost missing ancestor.
 pub(super) async fn name_missing_parent(client: &Client, failure: Failure) -> Failure {
     let Failure::Refused { code: ErrorCode::NoNode, path } = &failure else { return failure };
     for (end, _) in path.match_indices('/') {
@@ -137,8 +137,8 @@ pub(super) async fn name_missing_parent(client: &Client, failure: Failure) -> Fa
     failure
 }
 
-/// Creates znodes below `top`, parents first. The first one is awaited before the others are sent, so that nothing gets
-/// below a znode that somebody else has made.
+/// Creates znodes below `top`, parents first. The first create is awaited before the rest are sent, so that nothing is
+/// written below a znode created by another client.
 ///
 /// With `overwrite`, existing znodes get the data and the ACL if these differ.
 pub(super) async fn write(client: &Client, top: &str, contents: &[Content], overwrite: bool) -> Result<()> {
@@ -164,7 +164,7 @@ pub(super) async fn write(client: &Client, top: &str, contents: &[Content], over
     replace(client, top, &there).await
 }
 
-/// Changes znodes below `top` to what they are to be.
+/// Updates the data and ACLs of existing znodes below `top` where they differ.
 async fn replace(client: &Client, top: &str, contents: &[&Content]) -> Result<()> {
     let path = |content: &&Content| absolute(&content.path, top);
     let (mut other_data, mut other_acl) = (Vec::new(), Vec::new());
@@ -178,18 +178,18 @@ async fn replace(client: &Client, top: &str, contents: &[&Content]) -> Result<()
     .await?;
     let set = |content: &&Content| client.set_data(&path(content), &content.data, Version::Any);
     pipeline::each(other_data, set, |content, done| done.map(drop).at(&path(&content))).await?;
-    // Last, because it may take away what the rest needs.
+    // Set ACLs last: they may revoke permissions that the other steps need.
     let set = |content: &&Content| client.set_acl(&path(content), &content.acl, Version::Any);
     pipeline::each(other_acl, set, |content, done| done.map(drop).at(&path(&content))).await
 }
 
-/// Refuses a copy of something into itself.
+/// Rejects a destination inside the source subtree.
 pub(super) fn not_into_itself(from: &str, to: &str) -> Result<()> {
     let is_inside = to
         .strip_prefix(from.trim_end_matches('/'))
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     match is_inside {
-        true => Err(Failure::Usage(format!("{to} is {from} or below it"))),
+        true => Err(Failure::Usage(format!("destination {to} is inside the source {from}"))),
         false => Ok(()),
     }
 }

@@ -1,10 +1,10 @@
-//! A znode's data in JSON: as text if it is text, else in base64.
+//! JSON encoding of znode data: a string if it is valid UTF-8, otherwise base64.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 
-/// One field or the other.
+/// Exactly one of the two fields is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct JsonData {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -22,7 +22,7 @@ impl From<&[u8]> for JsonData {
     }
 }
 
-/// What the two fields say.
+/// Decodes the data from whichever field is set.
 pub(super) fn bytes(data: Option<String>, data_base64: Option<String>) -> Result<Vec<u8>, String> {
     match (data, data_base64) {
         (Some(_), Some(_)) => Err("either data or data_base64, not both".to_owned()),
@@ -39,7 +39,7 @@ pub(super) fn encode_base64(bytes: &[u8]) -> String {
 }
 
 pub(super) fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
-    STANDARD.decode(text).map_err(|error| format!("no base64: {error}"))
+    STANDARD.decode(text).map_err(|error| format!("invalid base64: {error}"))
 }
 
 #[cfg(test)]

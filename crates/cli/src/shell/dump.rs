@@ -23,33 +23,34 @@ const VERSION: u32 = 1;
 #[derive(Debug, Serialize)]
 struct Header {
     ostler_export: u32,
-    /// What was exported. Only for people.
+    /// Path of the exported subtree.
     top: String,
 }
 
 /// A znode. Parents come before their children.
 #[derive(Debug, Serialize)]
 struct Entry {
-    /// From the top.
+    /// Path relative to `top`.
     path: String,
     #[serde(flatten)]
     data: JsonData,
-    /// Absent if everybody may do everything.
+    /// Omitted for the open ACL (`world:anyone:cdrwa`).
     #[serde(skip_serializing_if = "Option::is_none")]
     acl: Option<Vec<String>>,
-    /// Only if that was asked for.
+    /// Only with `--stats`.
     #[serde(skip_serializing_if = "Option::is_none")]
     stat: Option<ShownStat>,
 }
 
-/// The last line, without which the file is not whole.
+/// The last line. A file without it is truncated.
 #[derive(Debug, Serialize)]
 struct End {
-    /// How many there were.
+    /// Number of znodes in the file.
     znodes: usize,
 }
 
-/// Any line but the first, as it is read: a field that is misspelt must not count as one that is absent.
+/// Any line after the header, for parsing. Unknown fields are rejected, so that a misspelt field is not treated as
+/// absent.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -80,21 +81,21 @@ pub(super) fn end(sink: &mut impl Write, znodes: usize) -> io::Result<()> {
     line(sink, &End { znodes })
 }
 
-/// Reads what was written, also after an editor has saved it: with a byte-order mark, as UTF-16, with other line ends or
-/// spaces. Text stays as it is.
+/// Reader for export files. Tolerates changes that editors make: a byte-order mark, UTF-16, other line endings and
+/// whitespace. String values are not altered.
 pub(super) struct Reader<R: Read> {
     json: Deserializer<IoRead<CountLines<R>>>,
     line_ends: Rc<Cell<usize>>,
-    /// Where the value read last begins, from 1.
+    /// Line number at which the last value read starts, from 1.
     pub(super) line: usize,
-    /// What was exported.
+    /// Path of the exported subtree.
     pub(super) top: String,
     znodes: usize,
 }
 
 impl<R: Read> Reader<R> {
     /// # Errors
-    /// What is wrong with the first line.
+    /// The header is missing or invalid.
     pub(super) fn new(file: R) -> Result<Reader<R>, String> {
         let text = text_file::decode(file);
         let line_ends = Rc::new(Cell::new(0));
@@ -111,9 +112,9 @@ impl<R: Read> Reader<R> {
                 reader.top = top.unwrap_or_default().to_owned();
                 Ok(reader)
             }
-            Some(version) => Err(format!("version {version} of the format is not known here")),
+            Some(version) => Err(format!("unsupported export format version {version}")),
             None => {
-                Err("this is no export of `ostler shell`, which begins with {\"ostler_export\":1".to_owned())
+                Err("not an `ostler shell` export: expected it to start with {\"ostler_export\":1".to_owned())
             }
         }
     }
@@ -132,10 +133,10 @@ impl<R: Read> Reader<R> {
     /// The next znode, or `None` after the last.
     ///
     /// # Errors
-    /// What is wrong with the line.
+    /// The line is invalid, or the file is truncated.
     pub(super) fn next(&mut self) -> Result<Option<Content>, String> {
         if self.is_at_end()? {
-            return Err("the file ends too early: it is not whole".to_owned());
+            return Err("unexpected end of file: the export is truncated".to_owned());
         }
         let line = Line::deserialize(&mut self.json).map_err(|error| self.explain(&error))?;
         match line {
@@ -158,11 +159,11 @@ impl<R: Read> Reader<R> {
             {
                 (true, true) => Ok(None),
                 (true, false) => {
-                    Err("something follows the last line: the file has been added to".to_owned())
+                    Err("unexpected data after the last line of the export".to_owned())
                 }
                 (false, _) => Err(format!(
-                    "there should be {znodes} znodes, and there are {}: the file is not whole, or has been added to; if it \
-                     is as you want it, correct the number",
+                    "expected {znodes} znodes, found {}: the file is incomplete or was edited; if the edit \
+                     is intentional, correct the count",
                     self.znodes
                 )),
             },
@@ -170,7 +171,7 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    /// The parser's words without its place, which is said in another way.
+    /// Returns the parser's message without its position, which is reported through `line`.
     fn explain(&mut self, error: &serde_json::Error) -> String {
         self.line = error.line().max(1);
         let text = error.to_string();
@@ -201,7 +202,7 @@ impl<R: Read> Read for CountLines<R> {
 mod tests {
     use super::*;
 
-    /// Version 1 as it has been written; it must stay readable.
+    /// A version 1 export. It must stay readable.
     const GOLDEN: &str = r#"{"ostler_export":1,"top":"/app"}
 {"path":"/","data":""}
 {"path":"/a","data":"text \"x\"","acl":["world:anyone:r","digest:u:h=:cdrwa"]}
@@ -253,13 +254,13 @@ mod tests {
         for line in 0..GOLDEN.lines().count() {
             assert!(without(line).is_err(), "without line {line}");
         }
-        assert!(read(&format!("{GOLDEN}{GOLDEN}")).unwrap_err().contains("added"));
+        assert!(read(&format!("{GOLDEN}{GOLDEN}")).unwrap_err().contains("after the last line"));
         assert!(read(&GOLDEN.replace("t\":1", "t\":2")).unwrap_err().contains("version 2"));
         for other in ["x", "[]", "{}", "# comment"] {
-            assert!(read(other).unwrap_err().starts_with("this is no export of `ostler shell`"), "{other}");
+            assert!(read(other).unwrap_err().starts_with("not an `ostler shell` export"), "{other}");
         }
         assert_eq!(read("\n").unwrap_err(), "the file is empty");
-        assert!(read(&GOLDEN.replace("/wA=", "?")).unwrap_err().starts_with("4: no base64"));
+        assert!(read(&GOLDEN.replace("/wA=", "?")).unwrap_err().starts_with("4: invalid base64"));
     }
 
     #[test]

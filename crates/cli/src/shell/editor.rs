@@ -1,4 +1,4 @@
-//! The prompt: a line with editing, history, completion and suggestions.
+//! Line editor for the prompt, with history, completion and hints.
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -17,26 +17,26 @@ use tokio::runtime::Handle;
 use super::output::{FAINT, Look};
 use super::{completion, words};
 
-/// Lines that the history keeps.
+/// Maximum number of history entries.
 const HISTORY: usize = 10_000;
 
 pub(super) struct Editor {
     editor: rustyline::Editor<Assistant, FileHistory>,
     look: Look,
-    /// Where the history stays, if anywhere.
+    /// History file, if enabled.
     file: Option<PathBuf>,
 }
 
-/// What came of a prompt.
+/// Result of reading from the prompt.
 pub(super) enum Typed {
     Line(String),
-    /// Ctrl-C: the line is given up.
+    /// Ctrl-C: the line is discarded.
     Nothing,
     /// Ctrl-D.
     End,
 }
 
-/// What helps while typing.
+/// Completion and hint provider for rustyline.
 struct Assistant {
     runtime: Handle,
     client: Option<Client>,
@@ -56,14 +56,14 @@ impl Editor {
         editor.set_helper(Some(Assistant { runtime: runtime.clone(), client: None, hinter }));
         let file = history_file();
         if let Some(file) = &file {
-            // There is none the first time.
+            // The file does not exist on first use.
             let _ = editor.load_history(file);
         }
         Ok(Editor { editor, look, file })
     }
 
-    /// Prints above the prompt while somebody types. It never blocks: what comes between two prompts may have to wait
-    /// for the next one.
+    /// Returns a function that prints above the prompt during editing. It never blocks: text sent between two prompts
+    /// may be delayed until the next one.
     pub(super) fn printer(&mut self) -> impl Fn(String) + Clone + Send + Sync + 'static {
         let (sender, texts) = mpsc::channel::<String>();
         if let Ok(mut printer) = self.editor.create_external_printer() {
@@ -82,7 +82,7 @@ impl Editor {
         let styled = if self.look.colours { format!("{FAINT}{prompt}{FAINT:#}") } else { prompt.to_owned() };
         let read = self.editor.readline(&(prompt, styled));
         if let Some(assistant) = self.editor.helper_mut() {
-            // Or the session could not be closed.
+            // Drop the clone, or it would keep the session open.
             assistant.client = None;
         }
         match read {
@@ -96,7 +96,7 @@ impl Editor {
         }
     }
 
-    /// Passwords are not kept.
+    /// Adds a line to the history unless it may contain a password.
     fn remember(&mut self, line: &str) -> rustyline::Result<()> {
         if words::may_have_password(line) {
             return Ok(());
@@ -104,7 +104,7 @@ impl Editor {
         if self.editor.add_history_entry(line)?
             && let Some(file) = &self.file
         {
-            // A history that cannot be kept is no reason to stop.
+            // Failing to save the history is not fatal.
             let _ = file.parent().map(std::fs::create_dir_all);
             let _ = self.editor.append_history(file);
         }
@@ -112,7 +112,7 @@ impl Editor {
     }
 }
 
-/// `OSTLER_HISTORY`, or the place for such things.
+/// Returns `OSTLER_HISTORY`, or the default path in the XDG state directory.
 fn history_file() -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).map(PathBuf::from);
     if let Some(file) = variable("OSTLER_HISTORY") {

@@ -1,7 +1,7 @@
-//! The watches that the shell has set, and what they say.
+//! Tracks the shell's watches and prints their events.
 //!
-//! Events are printed between commands: while one runs they wait, so that they stand after its output and never in it.
-//! What a command itself has caused has arrived before its reply, and follows it at once.
+//! Events are held while a command runs, so that they never interleave with its output. Events caused by the command
+//! itself arrive before its reply and are printed right after it.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::output::{Look, Report, Text};
 use super::stat::Hex;
 
-/// Several watches may see one event; how many events are remembered to print it once.
+/// Number of recent events kept for deduplication. Several watches can report the same event.
 const REMEMBERED: usize = 64;
 
 /// Shared by the commands that set watches and the task that waits for them.
@@ -26,7 +26,7 @@ pub(super) struct Events(Arc<Mutex<Inner>>);
 #[derive(Default)]
 struct Inner {
     watches: Vec<Watch>,
-    /// A command runs.
+    /// Set while a command runs.
     is_held: bool,
     /// `printwatches off`.
     is_silent: bool,
@@ -39,12 +39,12 @@ enum Watch {
     Stays { watcher: Watcher, path: String },
 }
 
-/// What is printed.
+/// A watch event to print.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Event {
     event: &'static str,
     path: String,
-    /// Absent if the server told it after a reconnect, or for what is no znode's event.
+    /// `None` for events delivered after a reconnect, and for events that are not znode changes.
     #[serde(serialize_with = "zxid")]
     zxid: Option<i64>,
 }
@@ -71,7 +71,7 @@ impl Event {
     }
 }
 
-/// As ZooKeeper names it.
+/// Returns ZooKeeper's name for the event type.
 pub(super) fn name(kind: EventType) -> &'static str {
     match kind {
         EventType::NodeCreated => "NodeCreated",
@@ -111,7 +111,7 @@ impl Events {
         self.lock().is_silent = !yes;
     }
 
-    /// Forgets all watches, which ends them.
+    /// Drops all watches, which cancels them.
     pub(super) fn clear(&self) {
         self.lock().watches.clear();
     }
@@ -126,19 +126,19 @@ impl Events {
         self.lock().is_held
     }
 
-    /// Prints the events that have come meanwhile, and from now on every event at once.
+    /// Prints the held events and resumes immediate printing.
     pub(super) fn release(&self, look: Look, mut print: impl FnMut(String)) {
         let mut inner = self.lock();
         inner.is_held = false;
         let events = inner.take(&mut Context::from_waker(Waker::noop()));
         events.iter().for_each(|event| print(look.render(event)));
-        // All watches must wake this task again, new ones too.
+        // Wake the printing task, so that it registers its waker with all watches, including new ones.
         if let Some(task) = inner.task.take() {
             task.wake();
         }
     }
 
-    /// Prints events as they come, for ever.
+    /// Prints events as they arrive. Never returns.
     pub(super) async fn print(self, look: Look, mut print: impl FnMut(String)) {
         poll_fn(|context| {
             let mut inner = self.lock();
@@ -154,7 +154,7 @@ impl Events {
 }
 
 impl Inner {
-    /// The events so far, in the order of their transactions.
+    /// Collects the pending events in zxid order.
     fn take(&mut self, context: &mut Context<'_>) -> Vec<Event> {
         let mut events = Vec::new();
         self.watches.retain_mut(|watch| watch.take(context, &mut events));
@@ -174,7 +174,7 @@ impl Inner {
 }
 
 impl Watch {
-    /// Whether more may come.
+    /// Collects this watch's pending events. Returns whether the watch is still active.
     fn take(&mut self, context: &mut Context<'_>, events: &mut Vec<Event>) -> bool {
         match self {
             Watch::Once { watch, path, ended } => match Pin::new(watch).poll(context) {

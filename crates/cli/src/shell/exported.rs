@@ -1,4 +1,4 @@
-//! The file of an `export --stats` of everything, for a data directory that is made of it.
+//! Reads the file of `export --stats /`, from which `ostler import-zookeeper` builds a data directory.
 
 use std::fs::File;
 use std::path::Path;
@@ -8,7 +8,7 @@ use ostler_client::{Acl, Stat};
 use super::contents::Content;
 use super::dump::Reader;
 
-/// A znode as a client saw it.
+/// A znode read from an export file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportedZnode {
     pub path: String,
@@ -20,13 +20,13 @@ pub struct ExportedZnode {
 /// Reads the znodes, parents first, until the first error.
 ///
 /// # Errors
-/// The file cannot be opened, or is another one. What is wrong with a later line, its item says.
+/// The file cannot be opened or is not a full export. Errors in later lines are yielded by the iterator.
 pub fn read_export(file: &Path) -> Result<impl Iterator<Item = Result<ExportedZnode, String>>, String> {
     let name = file.display().to_string();
     let opened = File::open(file).map_err(|error| format!("{name}: {error}"))?;
     let mut reader = Reader::new(opened).map_err(|error| format!("{name}: {error}"))?;
     if reader.top != "/" {
-        return Err(format!("{name} holds only {} and what is below it: export / instead", reader.top));
+        return Err(format!("{name} contains only the subtree {}: export / instead", reader.top));
     }
     Ok(std::iter::from_fn(move || {
         let znode = reader.next().and_then(|content| content.map(with_stat).transpose()).transpose()?;

@@ -1,4 +1,4 @@
-//! What can go wrong with a command, in zkCli's words where it has some, because scripts look for them.
+//! Shell errors. Messages match zkCli's where it has one, because scripts match on them.
 
 use std::io;
 use std::path::PathBuf;
@@ -12,24 +12,24 @@ use serde_json::{Value, json};
 use crate::auth_file::AuthFileError;
 use crate::session::SessionError;
 
-/// How a command ended, as an exit status. `ostler shell --help` lists them.
+/// Exit status of a command. `ostler shell --help` lists the values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
     Success = 0,
-    /// The answer is no: refused, not there, different.
+    /// Request refused, znode not found, or differences found.
     No = 1,
     Usage = 2,
-    /// No server answers, or the session has ended.
+    /// No server is reachable, or the session has ended.
     NoServer = 3,
-    /// The connection was lost on the way: a write may have been carried out.
+    /// The connection was lost during the request: a write may have been applied.
     Unknown = 4,
-    /// As for zkCli, and for any shell.
+    /// Same as zkCli and POSIX shells.
     NoSuchCommand = 127,
-    /// As a shell says it of a program that SIGINT has ended.
+    /// The status that shells report for SIGINT.
     Interrupted = 130,
 }
 
-/// Why a command did not succeed.
+/// Error from a shell command.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     #[error("{}", refusal(*.code, .path))]
@@ -40,7 +40,7 @@ pub(super) enum Failure {
     Usage(String),
     #[error("Command not found: {name}; {remedy}")]
     NoSuchCommand { name: String, remedy: String },
-    /// Wrong arguments, or help that was asked for; it knows how to print itself.
+    /// Invalid arguments or a help request. Clap formats the output.
     #[error("{0}")]
     Parse(clap::Error),
     #[error("Not connected")]
@@ -61,7 +61,7 @@ pub(super) enum Failure {
     Content { path: PathBuf, line: usize, text: String },
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
-    /// What was to be found out is no. Everything has been said.
+    /// A negative result that has already been printed, such as differences from `diff`.
     #[error("no")]
     No,
     #[error("{0}")]
@@ -72,7 +72,7 @@ pub(super) enum Failure {
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// An error that knows its znode.
+/// Attaches the znode path to a client error.
 pub(super) trait At<T> {
     fn at(self, path: &str) -> Result<T>;
 }
@@ -99,7 +99,7 @@ fn refusal(code: ErrorCode, path: &str) -> String {
         ErrorCode::BadVersion => format!("version No is not valid : {path}"),
         ErrorCode::QuotaExceeded => format!("Quota has exceeded : {path}"),
         ErrorCode::ThrottledOp => format!(
-            "Not executed, the servers have no room for this on a disk or in memory, or are overloaded : {path}"
+            "Request throttled: the servers are out of disk space or memory, or overloaded : {path}"
         ),
         _ => format!("{path}: {code}"),
     }
@@ -111,12 +111,12 @@ impl From<clap::Error> for Failure {
         match error.get(ContextKind::InvalidSubcommand) {
             Some(ContextValue::String(name)) => {
                 let remedy = match error.get(ContextKind::SuggestedSubcommand) {
-                    // The best ones are the last.
+                    // Clap sorts the best suggestions last.
                     Some(ContextValue::Strings(names)) => {
                         let names: Vec<_> = names.iter().rev().take(3).cloned().collect();
                         format!("did you mean {}?", names.join(" or "))
                     }
-                    _ => "`help` lists all".to_owned(),
+                    _ => "`help` lists the commands".to_owned(),
                 };
                 Failure::NoSuchCommand { name: name.clone(), remedy }
             }
@@ -156,43 +156,43 @@ impl Failure {
         }
     }
 
-    /// What to do about it, for a person.
+    /// Returns a hint for interactive users.
     pub(super) fn advice(&self) -> Option<&'static str> {
         let code = match self {
             Failure::Refused { code: ErrorCode::NoNode, path } if path == "/" => {
                 return Some(
-                    "the root that stands behind the servers is missing: create it in a shell without it",
+                    "the chroot path does not exist: connect without it and create it",
                 );
             }
             Failure::Refused { code, .. } => *code,
-            Failure::Connect { .. } => return Some("`ostler status` says how the servers are"),
-            Failure::NotConnected => return Some("`connect` opens another session"),
+            Failure::Connect { .. } => return Some("check the servers with `ostler status`"),
+            Failure::NotConnected => return Some("use `connect` to open a new session"),
             Failure::Request { error: Error::OutcomeUnknown { .. }, .. } => {
-                return Some("it may have been carried out: look before trying again");
+                return Some("the request may have been applied: check before retrying");
             }
             Failure::Request {
                 error: Error::Invalid(Invalid::Path { error: PathError::NotAbsolute, .. }),
                 ..
-            } => return Some("paths begin with \"/\""),
+            } => return Some("paths must start with \"/\""),
             _ => return None,
         };
         match code {
             ErrorCode::SessionClosedRequireSaslAuth => {
-                Some("--client-configuration names a file with a login or a certificate")
+                Some("use --client-configuration to supply a SASL login or a client certificate")
             }
             ErrorCode::NoAuth => Some(
-                "`getAcl` says who may, `whoami` who you are; `addauth digest USER:PASSWORD` adds an identity, and \
-                     takes a wrong password too",
+                "`getAcl` shows the ACL and `whoami` your identities; `addauth digest USER:PASSWORD` adds one \
+                     (a wrong password is not reported)",
             ),
-            ErrorCode::BadVersion => Some("it has changed meanwhile: `stat` shows its version"),
-            ErrorCode::NotEmpty => Some("`deleteall` deletes what is below it too"),
+            ErrorCode::BadVersion => Some("the znode was modified: `stat` shows its current version"),
+            ErrorCode::NotEmpty => Some("use `deleteall` to delete the whole subtree"),
             ErrorCode::InvalidAcl => {
                 Some("an ACL is SCHEME:ID:PERMISSIONS,... such as world:anyone:r or ip:10.0.0.0/8:cdrwa")
             }
             ErrorCode::ThrottledOp => {
-                Some("`ostler status` names the cause; deletes still go through for a while")
+                Some("`ostler status` shows the cause; deletes are still accepted for a while")
             }
-            ErrorCode::NotReadOnly => Some("this server has no contact to a majority"),
+            ErrorCode::NotReadOnly => Some("this server has lost quorum and is read-only"),
             ErrorCode::Unimplemented => {
                 Some("`create -t` needs extendedTypesEnabled=true in the configuration of every server")
             }
@@ -204,7 +204,7 @@ impl Failure {
         }
     }
 
-    /// For programs, on standard error.
+    /// Formats the error for `--json`.
     pub(super) fn to_json(&self) -> Value {
         let code = match self {
             Failure::Refused { code, .. } => Some(code.code()),
@@ -215,7 +215,7 @@ impl Failure {
             _ => None,
         };
         let text = self.to_string();
-        // The parser adds usage and tips.
+        // Strip the usage text and tips that clap appends.
         let text = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
         json!({ "error": text, "status": self.status() as u8, "code": code, "path": path })
     }

@@ -1,4 +1,4 @@
-//! What commands print on standard output: text as zkCli has it, or a line of JSON for each result.
+//! Command output: zkCli-compatible text, or one JSON line per result.
 
 use std::fmt::Display;
 use std::io::{self, BufWriter, IsTerminal, Write};
@@ -14,9 +14,9 @@ pub(super) const GOOD: Style = AnsiColor::Green.on_default();
 pub(super) const BAD: Style = AnsiColor::Red.on_default();
 pub(super) const ODD: Style = AnsiColor::Yellow.on_default();
 
-/// What a command has found, for programs (`Serialize`) and for people.
+/// A command result, printable as JSON (`Serialize`) or text.
 pub(super) trait Report: Serialize {
-    /// Whole lines.
+    /// Writes the text form as complete lines.
     fn text(&self, out: &mut Text<'_>) -> io::Result<()>;
 }
 
@@ -26,18 +26,18 @@ pub(super) struct Output {
     pub(super) look: Look,
 }
 
-/// Tables for a terminal, plain lines for a program.
+/// Output format and terminal capabilities.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Look {
     /// A line of JSON for each result, instead of text.
     pub(super) json: bool,
     pub(super) colours: bool,
-    /// Control characters in data would do things there.
+    /// Whether control characters in znode data must be escaped.
     pub(super) is_terminal: bool,
 }
 
 impl Look {
-    /// Colours on a terminal, unless `NO_COLOR` or the like says otherwise.
+    /// Detects the format. Colours are enabled on a terminal unless `NO_COLOR` or similar disables them.
     pub(super) fn of_stdout(json: bool) -> Look {
         let stdout = io::stdout();
         let colours = AutoStream::choice(&stdout) != ColorChoice::Never;
@@ -54,10 +54,10 @@ impl Look {
         }
     }
 
-    /// What [`Output::show`] would print.
+    /// Returns the text that [`Output::show`] would print.
     pub(super) fn render(self, report: &impl Report) -> String {
         let mut bytes = Vec::new();
-        // Memory takes everything.
+        // Writing to a `Vec` cannot fail.
         let _ = self.write(report, &mut bytes);
         String::from_utf8_lossy(&bytes).into_owned()
     }
@@ -89,13 +89,14 @@ pub(super) struct Text<'a> {
 }
 
 impl Text<'_> {
-    /// Writes `text` in `style`, where there are colours.
+    /// Writes `text`, in `style` if colours are enabled.
     pub(super) fn paint(&mut self, style: Style, text: impl Display) -> io::Result<()> {
         let style = if self.look.colours { style } else { Style::new() };
         write!(self.sink, "{style}{}{style:#}", OneLine(text))
     }
 
-    /// A znode's data and the end of a line. Exactly the bytes, except on a terminal, to which they could be commands.
+    /// Writes a znode's data and a newline. The bytes are unchanged, except that control characters are escaped on a
+    /// terminal.
     pub(super) fn data(&mut self, data: &[u8]) -> io::Result<()> {
         if self.look.is_terminal {
             self.write_all(data)?;

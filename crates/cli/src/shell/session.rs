@@ -1,4 +1,4 @@
-//! The state behind all commands: a session with an ensemble, the output, and the history.
+//! Shell state shared by all commands: the client session, the output and the history.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,27 +17,28 @@ use crate::access::Access;
 use crate::attempt_timeout;
 use crate::session::{Asker, RECORDS};
 
-/// After this long without an answer, the shell prints the reason.
+/// Time without a connection after which the shell prints the reason.
 const SILENCE: Duration = Duration::from_secs(2);
-/// How long to wait for the end of a session to be confirmed; without that it ends by its timeout.
+/// Timeout for closing a session. Without confirmation, the session expires instead.
 const FAREWELL: Duration = Duration::from_secs(2);
 
 pub(super) struct Session {
     pub(super) out: Output,
     pub(super) events: Events,
-    /// As given: servers and chroot.
+    /// Connection string, including any chroot.
     pub(super) servers: String,
-    /// Lines typed, the one that runs included.
+    /// Lines entered so far, including the running command.
     pub(super) history: Vec<String>,
-    /// The shell ends after this command.
+    /// Set when the shell should exit after this command.
     pub(super) is_over: bool,
-    /// A person at a terminal is told of events, and gets a new session after an expired one.
+    /// Prints notifications in interactive mode. When set, an expired session is also replaced automatically.
     pub(super) announce: Option<Arc<dyn Fn(String) + Send + Sync>>,
     /// Absent before the first `connect` and after `close`.
     client: Option<Client>,
-    /// USER:PASSWORD for every session.
+    /// Credentials from `--auth-file`, applied to every session.
     identity: Option<String>,
-    /// All identities of the present session. Those of `addauth` end with it: the next session may be with other people's servers.
+    /// Digest credentials of the current session. Those from `addauth` are dropped with it, because the next session
+    /// may connect to untrusted servers.
     digests: Vec<String>,
     session_timeout: Duration,
     patience: Duration,
@@ -65,12 +66,12 @@ impl Session {
         })
     }
 
-    /// The present client. Its session ends when every clone of it is dropped.
+    /// Returns the current client. Its session is closed when all clones are dropped.
     pub(super) fn client(&self) -> Result<Client> {
         self.client.clone().ok_or(Failure::NotConnected)
     }
 
-    /// Ends the present session, if there is one, and opens another with [`servers`](Self::servers).
+    /// Closes the current session, if any, and opens a new one on [`servers`](Self::servers).
     pub(super) async fn connect(&mut self) -> Result<()> {
         self.close().await;
         let client = self.open(&self.servers).await?;
@@ -78,17 +79,17 @@ impl Session {
         Ok(())
     }
 
-    /// Adds an identity to the present session.
+    /// Records digest credentials that were added to the current session.
     pub(super) fn has_digest(&mut self, identity: &str) {
         self.digests.push(identity.to_owned());
     }
 
-    /// For commands that open their own connections to the same servers.
+    /// Returns the settings for commands that open their own connections to the same servers.
     pub(super) fn asker(&self) -> Asker {
         Asker { access: self.access.clone(), identities: self.digests.clone() }
     }
 
-    /// A session with any servers, under the identity of the options.
+    /// Opens a session on `servers` with the credentials from `--auth-file`.
     pub(super) async fn open(&self, servers: &str) -> Result<Client> {
         let mut options = self
             .access
@@ -100,9 +101,9 @@ impl Session {
             options = options.successor(true).on_succession(move |succession| {
                 let lost = match succession.lost_ephemerals.join(", ") {
                     none if none.is_empty() => none,
-                    lost => format!("; gone with it: {lost}"),
+                    lost => format!("; ephemeral znodes lost: {lost}"),
                 };
-                announce(format!("the session has expired, and another one follows{lost}\n"));
+                announce(format!("session expired, opening a new one{lost}\n"));
             });
         }
         if let Some(identity) = &self.identity {
@@ -126,13 +127,13 @@ impl Session {
     async fn connected(&self, client: &Client, servers: &str) {
         let mut status = client.status();
         tokio::select! {
-            // It cannot fail while the client is there.
+            // Cannot fail while the client exists.
             _ = status.wait_for(|status| status.state.is_connected() || status.is_final) => {}
             never = complain(client.status(), servers.to_owned()) => match never {},
         }
     }
 
-    /// Tells the user why a command waits.
+    /// Returns a future that prints the reason if a command is blocked on the connection.
     pub(super) fn complain_if_disconnected(&self) -> impl Future<Output = Infallible> + use<> {
         let status = self.client.as_ref().map(Client::status);
         let servers = self.servers.clone();
@@ -144,40 +145,40 @@ impl Session {
         }
     }
 
-    /// Ends the session, so that its ephemerals go at once.
+    /// Closes the session, so that its ephemeral znodes are deleted immediately.
     pub(super) async fn close(&mut self) {
         self.events.clear();
         self.digests = self.identity.iter().cloned().collect();
         if let Some(client) = self.client.take() {
-            // It expires if it cannot be closed.
+            // If closing fails, the session expires.
             let _ = timeout(FAREWELL, client.close()).await;
         }
     }
 
-    /// Whether paths begin at another znode than the real root.
+    /// Whether the connection string has a chroot.
     pub(super) fn has_chroot(&self) -> bool {
         self.servers.parse::<ConnectString>().is_ok_and(|string| string.chroot != Default::default())
     }
 
-    /// The path at the servers of what is "/" here.
+    /// Returns the chroot path.
     fn root(&self) -> String {
         let string = self.servers.parse::<ConnectString>();
         string.map_or_else(|_| String::new(), |string| string.chroot.to_string())
     }
 
-    /// A path at the servers as it is seen here.
+    /// Converts a server-side path into a chroot-relative path.
     pub(super) fn path_here<'p>(&self, path: &'p str) -> &'p str {
         relative(path, &self.root())
     }
 
-    /// Refuses to delete the servers' session records all at once: deleting a record ends its session.
+    /// Rejects bulk deletion of session records, because deleting a record kills its session.
     pub(super) fn refuse_records(&self, path: &str) -> Result<()> {
         let path_there = absolute(path, &self.root());
         let below = path_there.strip_prefix(RECORDS);
         match below.is_some_and(|below| below.is_empty() || below.starts_with('/')) {
             true => Err(Failure::Message(format!(
-                "{path} is no znode but what servers know of sessions, and who deletes that ends them: `delete` a single \
-                 one, or `ostler session kill` it"
+                "{path} holds session records, and deleting a record kills its session: use `delete` on a single \
+                 record, or `ostler session kill`"
             ))),
             false => Ok(()),
         }
@@ -196,7 +197,7 @@ impl Session {
     }
 }
 
-/// Prints once why there has been no connection for a while.
+/// Prints the reason once if the client stays disconnected.
 async fn complain(status: watch::Receiver<Status>, servers: String) -> Infallible {
     loop {
         sleep(SILENCE).await;

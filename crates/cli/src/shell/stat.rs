@@ -26,7 +26,7 @@ pub(super) struct ShownStat {
     num_children: i32,
 }
 
-/// An id, which in JSON is text: numbers there may lose digits.
+/// An id, serialized as a hex string because JSON numbers may lose precision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hex(pub(super) i64);
 
@@ -40,7 +40,7 @@ impl<'de> Deserialize<'de> for Hex {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Hex, D::Error> {
         let text = String::deserialize(deserializer)?;
         let number = text.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        let wrong = || serde::de::Error::custom(format_args!("{text:?} is no hexadecimal number like 0x1f"));
+        let wrong = || serde::de::Error::custom(format_args!("{text:?} is not a hexadecimal number like 0x1f"));
         number.map(|number| Hex(number.cast_signed())).ok_or_else(wrong)
     }
 }
@@ -104,7 +104,7 @@ impl Report for ShownStat {
     }
 }
 
-/// As Java prints a date, in UTC.
+/// Formats a timestamp like Java's `Date`, in UTC.
 fn date(unix_ms: i64) -> String {
     let Ok(at) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_ms) * 1_000_000) else {
         return format!("{unix_ms} ms since 1970");

@@ -1,4 +1,4 @@
-//! A znode and everything below it.
+//! Reads and traverses a subtree.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -8,15 +8,14 @@ use ostler_client::{Client, Error, ErrorCode, Feature, Pending, SessionId, Stat,
 use super::failure::{At, Result};
 use crate::progress::Progress;
 
-/// Requests under way at once.
+/// Maximum number of requests in flight.
 const WINDOW: usize = 256;
-/// ZooKeeper's own znodes, which no copy of everything is to have.
+/// ZooKeeper's system znodes, which are excluded when copying the whole tree.
 const ZOOKEEPERS: &str = "/zookeeper";
-/// Those of ClickHouse Keeper. Clients cannot write there, but elsewhere the path may be theirs.
+/// ClickHouse Keeper's system znodes. On other servers, clients may use this path.
 const KEEPERS: &str = "/keeper";
 
-/// What was found, level by level, so that a parent comes before its children. Znodes that went meanwhile are missing;
-/// it is not one moment's state.
+/// The znodes of a subtree in breadth-first order. Not an atomic snapshot: concurrently deleted znodes are omitted.
 #[derive(Debug, Default)]
 pub(super) struct Subtree {
     pub(super) znodes: Vec<Znode>,
@@ -26,11 +25,11 @@ pub(super) struct Subtree {
 pub(super) struct Znode {
     pub(super) path: String,
     pub(super) stat: Stat,
-    /// Whether its Stat came with its parent's children.
+    /// Whether the stat was returned with the parent's child list.
     is_known: bool,
     /// 0 for the topmost.
     pub(super) depth: usize,
-    /// Where its children are, which are sorted.
+    /// Index range of its children, which are sorted by name.
     children: Range<usize>,
     is_gone: bool,
 }
@@ -44,7 +43,7 @@ impl Znode {
         self.stat.ephemeral_owner != SessionId::NONE
     }
 
-    /// The last component; of the root "/".
+    /// Returns the last path component, or "/" for the root.
     pub(super) fn name(&self) -> &str {
         match self.path.rsplit('/').next() {
             Some("") | None => "/",
@@ -55,13 +54,13 @@ impl Znode {
 
 /// A request for a znode's children.
 enum Asked {
-    /// There is none, because the znode is known and has no children that are wanted.
+    /// No request is needed: the stat is known and there are no children to list.
     Nothing,
     Names(Pending<(Vec<String>, Stat)>),
     Stats(Pending<(Vec<(String, Stat)>, Stat)>),
 }
 
-/// Names of children, with their Stats if the server has told them, and the parent's Stat.
+/// Child names, with stats if the server returned them, and the parent's stat.
 type Children = (Vec<(String, Option<Stat>)>, Stat);
 
 impl Asked {
@@ -70,7 +69,7 @@ impl Asked {
             Asked::Nothing => return Ok((Vec::new(), znode.stat)),
             Asked::Names(names) => names,
             Asked::Stats(stats) => match stats.await {
-                // Perhaps only a child may not be read. It is named when its turn comes.
+                // Perhaps only one child is unreadable. List the names, so that the error is reported for that child.
                 Err(Error::Server { code: ErrorCode::NoAuth, .. }) => client.get_children(&znode.path),
                 stats => {
                     let (children, stat) = stats?;
@@ -88,7 +87,7 @@ pub(super) fn child(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
 }
 
-/// `path`, which is `top` or below it, as seen from `top`: "/", "/a".
+/// Returns `path` relative to its ancestor `top`: "/", "/a".
 pub(super) fn relative<'a>(path: &'a str, top: &str) -> &'a str {
     match path.strip_prefix(top.trim_end_matches('/')) {
         Some("") | None => "/",
@@ -106,9 +105,9 @@ pub(super) fn absolute(relative: &str, top: &str) -> String {
 }
 
 impl Subtree {
-    /// Reads the names in it, down to `max_depth`.
+    /// Reads the paths and stats of the subtree at `top`, down to `max_depth`.
     pub(super) async fn read(client: &Client, top: &str, max_depth: usize) -> Result<Subtree> {
-        // Then a request for each parent is enough; otherwise every znode needs one.
+        // With this feature one request per parent is enough; otherwise each znode needs one.
         let tells_stats = client.has_feature(Feature::ListWithStatAndData).await.at(top)?;
         let ask = |znode: &Znode| {
             let is_deepest = znode.depth >= max_depth;
@@ -153,12 +152,12 @@ impl Subtree {
             }
             znodes[answered].children = begin..znodes.len();
             answered += 1;
-            progress.at(|| format!("{answered} znodes found, {} to look at", znodes.len() - answered));
+            progress.at(|| format!("{answered} znodes found, {} left to visit", znodes.len() - answered));
         }
         Ok(Subtree { znodes })
     }
 
-    /// Leaves out the servers' own znodes, unless they are what was asked for.
+    /// Excludes the system znodes if the subtree is the whole tree.
     pub(super) fn without_zookeepers(mut self) -> Subtree {
         if self.znodes.first().is_some_and(|top| top.path == "/") {
             for znode in &mut self.znodes {
@@ -166,7 +165,7 @@ impl Subtree {
                     let rest = znode.path.strip_prefix(own);
                     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
                 };
-                // No transaction has created them.
+                // Keeper's system znodes are not created by a transaction, so their czxid is 0.
                 let is_keepers = znode.stat.czxid == Zxid::ZERO && is_at_or_below(KEEPERS);
                 znode.is_gone |= is_keepers || is_at_or_below(ZOOKEEPERS);
             }
@@ -174,12 +173,12 @@ impl Subtree {
         self
     }
 
-    /// A parent before its children.
+    /// Iterates breadth-first: parents before children.
     pub(super) fn by_level(&self) -> impl DoubleEndedIterator<Item = &Znode> {
         self.znodes.iter().filter(|znode| !znode.is_gone)
     }
 
-    /// Each znode followed by all that is below it; with it whether it is the last of its siblings.
+    /// Iterates depth-first. The flag is set for the last of its siblings.
     pub(super) fn depth_first(&self) -> impl Iterator<Item = (&Znode, bool)> {
         let mut left = vec![(0, true)];
         std::iter::from_fn(move || {
@@ -200,7 +199,7 @@ impl Subtree {
         })
     }
 
-    /// As zkCli lists them: all children of a znode, and then what is below each of them.
+    /// Iterates in zkCli's order: all children of a znode, then the descendants of each child.
     pub(super) fn children_first(&self) -> impl Iterator<Item = &Znode> {
         let top = self.znodes.first();
         let below = self.depth_first().flat_map(|(znode, _)| &self.znodes[znode.children.clone()]);
@@ -212,7 +211,7 @@ impl Subtree {
 mod tests {
     use super::*;
 
-    /// /t with a (x, y (z)) and b (w); y2 has gone.
+    /// /t with a (x, y (z)) and b (w); y2 was deleted.
     fn subtree() -> Subtree {
         let znode = |path: &str, children: Range<usize>| Znode {
             depth: path.matches('/').count() - 1,

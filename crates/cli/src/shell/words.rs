@@ -1,5 +1,4 @@
-//! A typed line as words, by zkCli's rule: a word that begins with a quotation mark ends at the next one, and any other
-//! at white space.
+//! Tokenizes a command line like zkCli: a quoted word ends at the matching quote, any other word at whitespace.
 
 use super::failure::{Failure, Result};
 
@@ -26,7 +25,7 @@ pub(super) fn split(line: &str) -> Result<Vec<String>> {
     Ok(words)
 }
 
-/// Whether there may be a password in `line`, whose command may be misspelt, quoted or behind an option.
+/// Whether `line` may contain a password, even if its command is misspelt, quoted or preceded by an option.
 pub(super) fn may_have_password(line: &str) -> bool {
     let mut words = line.split(|c: char| c.is_whitespace() || matches!(c, '"' | '\''));
     words.any(|word| word.eq_ignore_ascii_case("addauth") || word == "digest")

@@ -1,10 +1,10 @@
-//! The options with which zkCli is started, so that its scripts need no other change than the program's name.
+//! Accepts zkCli's startup options, so that existing scripts only need a different program name.
 
 use std::ffi::OsString;
 
-/// `arguments` of `ostler`, with zkCli's options of `ostler shell` as ours.
+/// Translates zkCli's options in an `ostler shell` command line into ours.
 ///
-/// Only options before CONNECT or a command are the program's: behind it, `-r` belongs to the command.
+/// Only options before CONNECT or the command are translated: a later `-r` belongs to the command.
 pub fn with_zkcli_options(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut given = arguments.into_iter();
     let mut ours: Vec<OsString> = given.by_ref().take(2).collect();
@@ -52,7 +52,7 @@ mod tests {
             translated("ostler shell -timeout 5000 -r -waitforconnection -server zk1 get /a"),
             "ostler shell --timeout 5000 --read-only --server zk1 get /a"
         );
-        // The program says that a value is missing.
+        // Clap reports the missing value.
         assert_eq!(translated("ostler shell -server"), "ostler shell --server");
     }
 

@@ -1,4 +1,4 @@
-//! Parses the answers to `srvr` and `cons`.
+//! Parses the responses to `srvr` and `cons`.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub(super) enum Mode {
     Follower,
     Observer,
     Standalone,
-    /// It has no majority, and serves reads for clients that accept a read-only server.
+    /// No quorum. The server only serves reads, to clients that allow read-only mode.
     #[serde(rename = "read-only")]
     ReadOnly,
 }
@@ -30,17 +30,17 @@ impl fmt::Display for Mode {
     }
 }
 
-/// What `srvr` says of a server that serves.
+/// Statistics from the `srvr` response of a serving server.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Figures {
     pub(super) mode: Mode,
     pub(super) version: String,
-    /// Ostler's own version; absent if it is another program.
+    /// Ostler's release version. `None` for other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) release: Option<String>,
     pub(super) zxid: Zxid,
     pub(super) connections: u64,
-    /// Requests that wait.
+    /// Number of queued requests.
     pub(super) outstanding: u64,
     /// Packets since the server's start or `srst`.
     pub(super) received: u64,
@@ -51,10 +51,10 @@ pub(super) struct Figures {
     /// The failure that the server reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) trouble: Option<String>,
-    /// What the server asks to be done soon.
+    /// The first warning that the server reports.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) warning: Option<String>,
-    /// All that it says is wrong.
+    /// All failures and warnings that the server reports.
     #[serde(skip)]
     pub(super) notes: Box<Notes>,
 }
@@ -76,22 +76,22 @@ impl Serialize for Zxid {
 }
 
 impl Zxid {
-    /// Transactions from here to `newest`, if both are of one leader.
+    /// Returns the number of transactions behind `newest`, if both are in the same epoch.
     pub(super) fn lag(self, newest: Zxid) -> Option<u64> {
         (self.0 >> 32 == newest.0 >> 32).then(|| newest.0.saturating_sub(self.0))
     }
 }
 
 impl Figures {
-    /// Whether it knows the words that only Ostler has. Another server would log each as an error.
+    /// Whether the server supports Ostler's extra four-letter words. Other servers would log them as errors.
     pub(super) fn is_ostler(&self) -> bool {
         self.release.is_some()
     }
 
-    /// `None` if that is not how a serving server answers.
+    /// Parses a `srvr` response. Returns `None` unless the server is serving.
     pub(super) fn read(answer: &str) -> Option<Figures> {
         let line = |name: &str| answer.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-        // A missing or malformed number is 0: some versions leave figures out.
+        // A missing or malformed number is 0: some versions omit fields.
         let number = |name| line(name).and_then(|value| value.parse().ok()).unwrap_or(0);
         let mode = match line("Mode:")? {
             "leader" => Mode::Leader,
@@ -131,9 +131,9 @@ impl Figures {
 /// A connection of a client, as `cons` lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Connection {
-    /// The client's.
+    /// The client's address.
     pub(super) address: String,
-    /// Absent before it has one.
+    /// `None` until the handshake completes.
     pub(super) session: Option<String>,
     pub(super) received: u64,
     pub(super) queued: u64,

@@ -1,4 +1,4 @@
-//! What the answers of servers mean, in the sentences of the console.
+//! Summarizes server states with the same health messages as the console.
 
 use ostler_diagnosis::health::{Health, Name, Notes, Scope, Server, Service};
 
@@ -6,16 +6,16 @@ use super::figures::{Figures, Mode};
 use super::{Answer, State};
 use crate::page::{Page, wrap};
 
-/// Whether servers are known to be all of their ensemble.
+/// Returns the diagnosis scope, given whether the servers are known to be the whole ensemble.
 pub(super) fn scope(are_all: bool) -> Scope {
     if are_all { Scope::Ensemble } else { Scope::Some }
 }
 
-/// A line for each problem, the worst first, or one that says that there is none.
+/// Returns one line per problem, most severe first, or a single line if all is healthy.
 pub(super) fn text(answers: &[Answer], scope: Scope, page: Page) -> String {
     let is_standalone =
         |answer: &Answer| answer.state.figures().is_some_and(|told| told.mode == Mode::Standalone);
-    // Such a server has no others.
+    // A standalone server is the whole ensemble.
     let scope = if answers.len() == 1 && answers.iter().all(is_standalone) { Scope::Ensemble } else { scope };
     let servers: Vec<Server> = answers.iter().map(judged).collect();
     let lines = Health::of(&servers, scope, "this machine").lines();
@@ -26,7 +26,7 @@ pub(super) fn text(answers: &[Answer], scope: Scope, page: Page) -> String {
         .collect()
 }
 
-/// For scripts: a line for each trouble and warning of a server, and nothing while there is none.
+/// Returns one line per failure or warning, for scripts. Empty if there are none.
 pub(super) fn notes(answers: &[Answer]) -> String {
     let mut text = String::new();
     for Answer { member, state } in answers {
@@ -38,7 +38,7 @@ pub(super) fn notes(answers: &[Answer]) -> String {
     text
 }
 
-/// An answer in the words of the diagnosis.
+/// Converts a server's status into the input of `ostler_diagnosis`.
 pub(super) fn judged(Answer { member, state }: &Answer) -> Server {
     let figures = state.figures();
     Server {
@@ -51,7 +51,7 @@ pub(super) fn judged(Answer { member, state }: &Answer) -> Server {
             }
             State::NotServing { reason } => Service::No { reason: reason.clone() },
             State::Unclear { .. } => {
-                Service::Untold { why: format!("it {}", state.problem().unwrap_or_default()) }
+                Service::Untold { why: state.problem().unwrap_or_default() }
             }
             State::Unreachable { .. } => Service::Silent,
         },
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(full, "zk:1: writes are refused: the disk is full. Free some space.\n");
         let closed = summary(&[""], Scope::Some);
         assert!(
-            closed.starts_with("The server has not told whether it serves: it closes without an answer"),
+            closed.starts_with("The server has not told whether it serves: connection closed without a response"),
             "{closed}"
         );
     }

@@ -1,4 +1,4 @@
-//! The members of an ensemble.
+//! Discovers the members of an ensemble.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -13,16 +13,16 @@ use tokio::time::timeout;
 use crate::access::{Access, Place, remedy};
 use crate::{attempt_timeout, four_letter};
 
-/// A server to ask.
+/// A server to query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Member {
-    /// Absent if it was only named.
+    /// `None` if only the address from the command line is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<i64>,
     /// As configured.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "role")]
     pub(super) role: Option<Role>,
-    /// Where it serves clients.
+    /// Client address.
     #[serde(serialize_with = "address")]
     pub(super) address: ServerAddress,
 }
@@ -45,10 +45,10 @@ impl Member {
     }
 }
 
-/// The servers to ask, and whether they are known to be all of the ensemble.
+/// Returns the servers to query, and whether they are known to be the whole ensemble.
 ///
-/// That is who `/zookeeper/config` says; a server alone has no such list. Without a majority nobody can read it, and then
-/// those named are asked.
+/// The list comes from `/zookeeper/config`. Falls back to the given servers if it is empty (standalone) or unreadable
+/// (no quorum).
 pub(super) async fn of(access: &Access, connect: &ConnectString, patience: Duration) -> (Vec<Member>, bool) {
     let (members, gap) = find(access, connect, patience).await;
     if let Some(gap) = &gap {
@@ -57,7 +57,7 @@ pub(super) async fn of(access: &Access, connect: &ConnectString, patience: Durat
     (members, gap.is_none())
 }
 
-/// The same, with what is not known instead of a message.
+/// Like [`of`], but returns the reason for an incomplete list instead of printing it.
 pub(super) async fn find(
     access: &Access,
     connect: &ConnectString,
@@ -67,11 +67,11 @@ pub(super) async fn find(
     let members = match configured(access, connect, patience).await {
         Ok(members) if members.is_empty() => return (named(), None),
         Ok(members) => members,
-        Err(why) => return (named(), Some(format!("no server says who is in the ensemble: {why}"))),
+        Err(why) => return (named(), Some(format!("cannot read the ensemble membership: {why}"))),
     };
     let mut places = access.places(&members, &connect.servers[0]);
     let mut others = Vec::new();
-    // No line says where these are.
+    // The configuration lacks these client addresses, so identify the given servers by their ids.
     if access.is_encrypted() || members.iter().any(|(_, spec)| spec.client.is_none()) {
         let numbers = numbers(access, &members, &connect.servers, patience).await;
         for (id, address) in &mut places {
@@ -85,14 +85,14 @@ pub(super) async fn find(
     let gap = (!nowhere.is_empty()).then(|| {
         let ids: Vec<_> = nowhere.iter().map(i64::to_string).collect();
         format!(
-            "where these members serve clients is not known, because servers share their host; name them too: {}",
+            "client address unknown for members that share a host; add them to the server list: {}",
             ids.join(", ")
         )
     });
     (all, gap)
 }
 
-/// Which of `members` is the server at `named`, which may be another of its addresses than the one that its ensemble knows.
+/// Returns the index in `members` of the server at `named`, which may differ from its configured address.
 pub(super) async fn position(
     access: &Access,
     members: &[Member],
@@ -107,13 +107,13 @@ pub(super) async fn position(
     members.iter().position(|member| member.id == Some(number))
 }
 
-/// Whether the ids of a server's sessions begin with its number.
+/// Whether this server id fits into the first byte of a session id.
 fn has_place_in_sessions(number: i64) -> bool {
     (1..=254).contains(&number)
 }
 
-/// The members to ask, and the numbers of members whose addresses nobody knows. `others` are servers that were named and have
-/// not told their numbers: each of them takes the place of such a member.
+/// Returns the members to query and the ids of members without a known address. `others` are servers from the command
+/// line whose ids are unknown; each stands in for one such member.
 fn put_together(
     members: &[(i64, ServerSpec)],
     places: Vec<Place>,
@@ -142,23 +142,23 @@ async fn configured(
     let options = options.read_only(true);
     let client = options.start_with(connect.servers.clone(), Default::default());
     let mut status = client.status();
-    // In vain if it takes too long; the state tells.
+    // A timeout is detected by the state check below.
     let _ = timeout(patience, status.wait_for(|status| status.state.is_connected() || status.is_final)).await;
     let status = client.status().borrow().clone();
     if !status.state.is_connected() {
         return Err(status
             .problem
-            .map_or_else(|| "no answer in time".to_owned(), |why| why.to_string())
+            .map_or_else(|| "timed out".to_owned(), |why| why.to_string())
             .into());
     }
     let config = client.get_config().await;
-    // It expires if it cannot be closed.
+    // If closing fails, the session expires.
     let _ = client.close().await;
     let (config, _) = config.map_err(|error| format!("{error}{}", remedy(error.code())))?;
     Ok(read(&String::from_utf8_lossy(&config)))
 }
 
-/// The numbers of these servers, as far as they can be found out.
+/// Determines the ids of `servers`, where possible.
 async fn numbers(
     access: &Access,
     members: &[(i64, ServerSpec)],
@@ -193,18 +193,18 @@ async fn number(
     }
 }
 
-/// The number that a server tells, if it is allowed to.
+/// Reads the server id from the `conf` command, if that is whitelisted.
 async fn told_number(access: &Access, address: &str, patience: Duration) -> Option<i64> {
     let told = four_letter::ask(access, address, b"conf", patience).await.ok()?;
     told.lines().find_map(|line| line.strip_prefix("serverId=")?.trim().parse().ok())
 }
 
-/// The first byte of a session's id is the number of the server that has opened it.
+/// Derives the server id from the first byte of a new session's id.
 async fn number_in_session(access: &Access, address: &str, patience: Duration) -> Option<i64> {
     let options = ConnectOptions { connect_timeout: patience, ..ConnectOptions::default() };
     let (client, _events) = access.connect(address, &options).await.ok()?;
     let [number, ..] = client.session().id.0.to_be_bytes();
-    // It expires if it cannot be closed.
+    // If closing fails, the session expires.
     let _ = client.close().await;
     Some(number.into())
 }

@@ -1,4 +1,4 @@
-//! Parses the answer to `path`: the busiest and the slowest paths.
+//! Parses and prints the response to `path`: the busiest and the slowest paths.
 
 use std::collections::HashMap;
 
@@ -7,11 +7,11 @@ use serde::Serialize;
 use super::table::Table;
 use crate::page::Page;
 
-/// Lines of the two tables.
+/// Number of rows in the two tables.
 const BUSIEST: usize = 10;
 const SLOWEST: usize = 5;
 
-/// How much a path is asked for, as `path` lists it.
+/// Request rates and latency of one path, as listed by `path`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct PathFigures {
     pub(super) path: String,
@@ -22,7 +22,7 @@ pub(super) struct PathFigures {
 }
 
 impl PathFigures {
-    /// Four numbers and the path, with tabs between them.
+    /// Parses four numbers and a path, separated by tabs.
     pub(super) fn read(line: &str) -> Option<PathFigures> {
         let mut fields = line.splitn(5, '\t');
         let mut number = || fields.next()?.parse().ok();
@@ -36,7 +36,7 @@ impl PathFigures {
         self.reads_per_s + self.writes_per_s
     }
 
-    /// Of the same path, on another server.
+    /// Adds another server's statistics for the same path.
     pub(super) fn add(&mut self, other: &PathFigures) {
         let per_s = self.per_s() + other.per_s();
         if per_s > 0.0 {
@@ -49,7 +49,7 @@ impl PathFigures {
     }
 }
 
-/// Two tables, of all servers together; nothing if no server says anything.
+/// Formats both tables, aggregated over all servers. Empty if no server reports paths.
 pub(super) fn tables<'p>(all: impl Iterator<Item = &'p PathFigures>, page: Page) -> String {
     let mut sums: HashMap<&str, PathFigures> = HashMap::new();
     for path in all {

@@ -1,4 +1,4 @@
-//! Tables for people.
+//! Text tables that adapt to the terminal width.
 
 use clap::builder::styling::{AnsiColor, Style};
 use ostler_types::text::OneLine;
@@ -11,14 +11,14 @@ use crate::page::{Page, columns, shorten, wrap};
 const HEADING: Style = Style::new().bold();
 const PROBLEM: Style = AnsiColor::Red.on_default();
 
-/// Between two columns.
+/// Spaces between columns.
 const GAP: usize = 2;
-/// A text with less room than this gets lines of its own.
+/// Minimum width for a message beside the cells. With less, it goes on separate lines.
 const MIN_TEXT: usize = 30;
-/// Before what goes on in another line.
+/// Indentation of continuation lines.
 const INDENT: usize = 4;
 
-/// Cells, of which the first `left` are aligned to the left and the others to the right. The first column names the row.
+/// A table whose first `left` columns are left-aligned and the rest right-aligned. The first column identifies the row.
 pub(crate) struct Table {
     heading: Vec<String>,
     rows: Vec<Row>,
@@ -26,7 +26,7 @@ pub(crate) struct Table {
     is_last_left: bool,
 }
 
-/// Some cells, and instead of the others perhaps a text.
+/// Cells, optionally followed by a message in place of the remaining cells.
 struct Row {
     cells: Vec<String>,
     text: Option<String>,
@@ -46,7 +46,7 @@ impl Table {
         Table { heading, rows: Vec::new(), left, is_last_left: false }
     }
 
-    /// The last one is aligned to the left too.
+    /// Left-aligns the last column too.
     pub(crate) fn last_left(self) -> Table {
         Table { is_last_left: true, ..self }
     }
@@ -59,12 +59,12 @@ impl Table {
         self.rows.push(Row::new(&cells, None));
     }
 
-    /// A row that has no more than its first cells, and says why.
+    /// Adds a row with only its leading cells and an error message.
     pub(crate) fn problem(&mut self, cells: Vec<String>, text: String) {
         self.rows.push(Row::new(&cells, Some(&text)));
     }
 
-    /// The table. What does not fit into the width of the page follows below, in tables with the same first column.
+    /// Renders the table. Columns that exceed the page width continue below, in tables that repeat the first column.
     pub(crate) fn lines(&self, page: Page) -> Vec<String> {
         let widths: Vec<usize> = (0..self.heading.len()).map(|column| self.width(column)).collect();
         let mut lines = Vec::new();
@@ -73,7 +73,7 @@ impl Table {
             let first = next;
             let mut part = Part { columns: vec![0], widths: widths.clone(), page };
             if first > 1 {
-                // Its whole text is above.
+                // The first table already shows this column in full.
                 part.widths[0] = widths[0].min(page.width.unwrap_or(usize::MAX) / 3);
             }
             while next < widths.len() && (next == first || part.has_room_for(next)) {
@@ -81,7 +81,7 @@ impl Table {
                 next += 1;
             }
             let part = self.part(&part);
-            // Below there may be nothing but a heading, if no row has so many cells.
+            // Skip a continuation table that has only a heading.
             if first == 1 {
                 lines = part;
             } else if part.len() > 1 {
@@ -117,7 +117,7 @@ impl Table {
                 Some(text) if part.columns.contains(&cells.len()) => {
                     lines.extend(part.with_text(line, text).iter().map(|line| style(PROBLEM, line)));
                 }
-                // The text stands in another part, above or below.
+                // The message is printed in another part.
                 Some(_) if part.columns.iter().all(|&column| column < cells.len()) => {
                     lines.push(style(PROBLEM, &line));
                 }
@@ -139,8 +139,8 @@ impl Table {
         there.map(cell).collect::<Vec<_>>().join(&" ".repeat(GAP))
     }
 
-    /// The same with a single line for each row, in at most `width` columns: first those named in `spare` are left out, in
-    /// that order, then texts are shortened.
+    /// Fits each row into one line of `width` columns: drops the columns in `spare`, in order, then shortens text
+    /// cells.
     pub(super) fn fit(mut self, width: Option<usize>, spare: &[&str]) -> Table {
         let Some(width) = width else { return self };
         let excess = |table: &Table| {
@@ -167,7 +167,7 @@ impl Table {
     }
 }
 
-/// Some columns of a table, next to each other.
+/// A group of columns that is printed side by side.
 struct Part {
     columns: Vec<usize>,
     widths: Vec<usize>,
@@ -208,7 +208,8 @@ pub(super) struct Rate {
     pub(super) sent: f64,
 }
 
-/// A row for each server. `rates` is empty if there are none, or has one for each server that had figures twice.
+/// Builds the server table. `rates` is either empty or has one entry per server, `None` until that server has two
+/// samples.
 pub(super) fn servers(answers: &[Answer], rates: &[Option<Rate>]) -> Table {
     let has_ids = answers.iter().any(|answer| answer.member.id.is_some());
     let mut heading = if has_ids { vec!["ID"] } else { vec![] };
@@ -253,7 +254,7 @@ pub(super) fn servers(answers: &[Answer], rates: &[Option<Rate>]) -> Table {
     table
 }
 
-/// In transactions. Servers are asked one after the other, so a few are no lag.
+/// Formats the lag in transactions. Servers are not sampled at the same instant, so a small lag is normal.
 fn lag(mode: Mode, zxid: Zxid, newest: Zxid) -> String {
     match (mode, zxid.lag(newest)) {
         (Mode::Leader | Mode::Standalone, _) => "-".to_owned(),
@@ -295,7 +296,7 @@ mod tests {
 SERVER              MODE             ZXID  LAG  CLIENTS  WAITING  AVG MS  MAX MS  ZNODES  VERSION
 zk1:2181            leader    0x100000005    -        3        0     0.2      12       7    3.9.5
 zk2:2181            follower  0x100000003    2        3        0     0.2      12       7    3.9.5
-a-longer-name:2181  does not serve: no majority, or not ready yet
+a-longer-name:2181  not serving: no quorum, or not ready yet
 "
         );
         let rates = [Some(Rate { received: 12.6, sent: 1.0 }), None, None];
@@ -315,7 +316,7 @@ a-longer-name:2181  does not serve: no majority, or not ready yet
 SERVER                                             MODE           ZXID  LAG
 zookeeper-0.zookeeper.prod.svc.cluster.local:2181  leader  0x100000005    -
 [2001:db8:85a3:8d3:1319:8a2e:370:7348]:2181
-    does not serve: no majority, or not ready yet
+    not serving: no quorum, or not ready yet
 
 SERVER                      CLIENTS  WAITING  AVG MS  MAX MS  ZNODES  VERSION
 zookeeper-0.z…r.local:2181        3        0     0.2      12       7    3.9.5

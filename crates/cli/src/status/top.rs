@@ -1,4 +1,4 @@
-//! `ostler top`: the same questions again and again, and what has changed between two answers.
+//! `ostler top`: polls the servers and shows rates computed from consecutive samples.
 
 use std::collections::HashMap;
 use std::io::{self, IsTerminal, Write};
@@ -21,26 +21,26 @@ use crate::access::Access;
 use crate::four_letter;
 use crate::page::Page;
 
-/// Connections that are listed.
+/// Number of connections listed.
 const BUSIEST: usize = 10;
 
-/// Columns that a narrow terminal leaves out, the least needed first.
+/// Columns to drop on a narrow terminal, least important first.
 const SPARE: [&str; 8] = ["VERSION", "ZNODES", "ZXID", "MAX MS", "WAITING", "OUT/S", "LAG", "CLIENTS"];
 
-/// One look at all servers.
+/// One sample of all servers.
 struct Look {
     at: Instant,
     answers: Vec<Answer>,
-    /// What each server says besides.
+    /// Connections and paths, per server.
     details: Vec<Details>,
 }
 
 #[derive(Default)]
 struct Details {
     connections: Vec<Connection>,
-    /// Only Ostler has them.
+    /// Reported by Ostler only.
     paths: Vec<PathFigures>,
-    /// Words that this server's configuration does not allow.
+    /// Four-letter words that are not whitelisted on this server.
     refused: Vec<&'static str>,
 }
 
@@ -56,7 +56,7 @@ struct Line<'a> {
     paths: &'a [PathFigures],
 }
 
-/// A connection and how many requests per second came over it.
+/// A connection and its request rate.
 #[derive(Serialize)]
 struct Busy<'a> {
     #[serde(flatten)]
@@ -125,7 +125,7 @@ async fn look(access: &Access, members: &[Member], patience: Duration) -> Look {
     let answers = ask(access, members, patience).await;
     let mut details = Vec::with_capacity(members.len());
     for answer in &answers {
-        // A server that has not answered the first question gets no other.
+        // Skip further queries if `srvr` failed.
         details.push(match answer.state.figures() {
             Some(figures) => Details::of(access, &answer.member, figures.is_ostler(), patience).await,
             None => Details::default(),
@@ -153,7 +153,7 @@ impl Details {
     }
 }
 
-/// What each server took and gave in a second since the look before. Nothing for one whose counters went back.
+/// Returns each server's packet rates since the previous sample. `None` if its counters were reset.
 fn rates(before: Option<&Look>, now: &Look) -> Vec<Option<Rate>> {
     let rate = |(at, answer): (usize, &Answer)| {
         let before = before?;
@@ -178,10 +178,10 @@ fn busiest<'a>(before: Option<&Look>, now: &'a Look) -> Vec<Busy<'a>> {
             .iter()
             .map(|connection| (&*connection.address, connection.received))
             .collect();
-        // Connections without a session are questions like this one.
+        // Connections without a session are four-letter word queries, such as ours.
         let with_session = connections.iter().filter(|connection| connection.session.is_some());
         busy.extend(with_session.map(|connection| {
-            // A new connection has sent all its requests since then.
+            // For a new connection, all requests fall into this interval.
             let old = old.get(&*connection.address).copied().unwrap_or(0);
             let received_per_s = connection.received.saturating_sub(old) as f64 / seconds;
             Busy { connection, server: &now.answers[at].member, received_per_s }
@@ -209,7 +209,7 @@ fn clients(busiest: &[Busy<'_>], page: Page) -> String {
     table.fit(page.width, &["SERVER", "WAITING", "LAST"]).lines(page).join("\n") + "\n"
 }
 
-/// Tables that are missing because a server does not answer.
+/// Returns a hint about four-letter words that are not whitelisted.
 fn refused(details: &[Details]) -> String {
     let mut words: Vec<_> = details.iter().flat_map(|details| details.refused.iter().copied()).collect();
     words.sort_unstable();
@@ -217,7 +217,7 @@ fn refused(details: &[Details]) -> String {
     match words.is_empty() {
         true => String::new(),
         false => format!(
-            "For more, add {} to 4lw.commands.whitelist in the servers' configuration.\n",
+            "For more detail, add {} to 4lw.commands.whitelist in the servers' configuration.\n",
             words.join(", ")
         ),
     }
@@ -239,7 +239,7 @@ fn json(now: &Look, rates: &[Option<Rate>], busiest: &[Busy<'_>]) -> Result<Stri
     Ok(text)
 }
 
-/// The terminal, which is as it was when this is dropped.
+/// Full-screen terminal mode. Restores the terminal on drop.
 struct Screen;
 
 impl Screen {
@@ -250,7 +250,7 @@ impl Screen {
         Ok(screen)
     }
 
-    /// As much of `text` as there is room for.
+    /// Draws as much of `text` as fits on the screen.
     fn draw(&mut self, text: &str) -> Result<()> {
         let (_, height) = terminal::size()?;
         let mut stdout = io::stdout().lock();
@@ -263,7 +263,7 @@ impl Screen {
         Ok(stdout.flush()?)
     }
 
-    /// Waits that long for a key, and returns whether it ends the command.
+    /// Waits up to `interval` for a quit key. Returns whether one was pressed.
     fn is_left_within(&mut self, interval: Duration) -> Result<bool> {
         let until = Instant::now() + interval;
         loop {
@@ -285,7 +285,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // Nothing to be done if the terminal has gone.
+        // Ignore errors: the terminal may be closed.
         let _ = execute!(io::stdout(), cursor::Show, EnableLineWrap, LeaveAlternateScreen);
         let _ = terminal::disable_raw_mode();
     }

@@ -1,4 +1,4 @@
-//! `ostler upgrade-check`: whether a server can be stopped now, so that clients of the others notice nothing.
+//! `ostler upgrade-check`: checks that stopping a server does not affect the clients of the others.
 
 mod verdict;
 
@@ -16,9 +16,9 @@ use crate::{Progress, four_letter};
 
 use verdict::Verdict;
 
-/// Time between two looks while waiting for a better moment.
+/// Interval between checks with `--wait`.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Time between two looks at servers that lack a transaction. They need some milliseconds if they are healthy.
+/// Interval for polling lagging servers. Healthy servers catch up within milliseconds.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
 
 /// Returns whether the server can be stopped.
@@ -44,24 +44,24 @@ pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
     Ok(verdict.is_safe())
 }
 
-/// Asks all servers of the ensemble about the first of `servers`.
+/// Queries the whole ensemble and decides whether the first of `servers` can be stopped.
 async fn look(access: &Access, servers: &ConnectString, patience: Duration) -> Verdict {
     let named = &servers.servers[0];
     let (members, gap) = members::find(access, servers, patience).await;
     if let Some(gap) = gap {
         let remedy =
-            if servers.servers.len() == 1 { "Name other servers behind it, with commas." } else { "" };
+            if servers.servers.len() == 1 { "Append other members, comma-separated." } else { "" };
         return Verdict::unknown(named, &gap, remedy);
     }
     let Some(server) = members::position(access, &members, named, patience).await else {
-        let gap = "it does not answer, and no member of the ensemble has this address";
-        return Verdict::unknown(named, gap, "Name it as `ostler members` shows it.");
+        let gap = "the server is unreachable and its address matches no ensemble member";
+        return Verdict::unknown(named, gap, "Use the address that `ostler members` shows.");
     };
     let mut answers = ask(access, &members, patience).await;
     let newest = answers.iter().filter_map(zxid).max().unwrap_or_default();
     let is_late =
         |(at, answer): (usize, &Answer)| at != server && zxid(answer).is_some_and(|zxid| zxid < newest);
-    // Whoever has applied what was there at the first look has caught up, however many transactions follow.
+    // A server has caught up once it reaches the newest zxid of the first sample, regardless of later writes.
     let until = Instant::now() + patience;
     while Instant::now() < until && answers.iter().enumerate().any(is_late) {
         sleep(CATCH_UP_PAUSE).await;
@@ -76,7 +76,7 @@ async fn look(access: &Access, servers: &ConnectString, patience: Duration) -> V
     Verdict::new(answers, server, newest, backup)
 }
 
-/// Seconds since the newest scheduled backup, if a server may tell and there is one.
+/// Returns the age in seconds of the newest scheduled backup, if any server reports one.
 async fn backup_age(access: &Access, answers: &[Answer], patience: Duration) -> Option<u64> {
     for answer in answers.iter().filter(|answer| answer.state.figures().is_some_and(Figures::is_ostler)) {
         let told = four_letter::ask(access, &answer.member.address.to_string(), b"mntr", patience).await;
@@ -92,7 +92,7 @@ fn backup_age_in(metrics: &str) -> Option<u64> {
         let value = |line: &str| line.strip_prefix(name)?.trim().parse::<u64>().ok();
         metrics.lines().find_map(value)
     };
-    // Before the first one the age is that of the server.
+    // Before the first backup, the age metric is the server's uptime.
     metric("zk_ostler_backup_bytes\t").filter(|bytes| *bytes > 0)?;
     metric("zk_ostler_backup_age_seconds\t")
 }

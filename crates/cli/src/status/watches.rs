@@ -1,4 +1,4 @@
-//! `ostler watches`: who watches what.
+//! `ostler watches`: lists watches by server, path and session.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -23,8 +23,8 @@ struct Watched {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 struct Watcher {
     session: String,
-    /// `data`, `children`, `persistent`, `recursive`. Apache ZooKeeper does not say, and leaves out who watches only the
-    /// children.
+    /// `data`, `children`, `persistent` or `recursive`. Empty for Apache ZooKeeper, which reports no kinds and omits
+    /// child-only watchers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     kinds: Vec<String>,
 }
@@ -45,7 +45,7 @@ impl Watched {
     }
 }
 
-/// What one server says.
+/// The watches of one server.
 #[derive(Serialize)]
 struct Report<'a> {
     #[serde(flatten)]
@@ -95,17 +95,17 @@ async fn watches(access: &Access, answer: &Answer, patience: Duration) -> Result
     let text = four_letter::ask(access, &answer.member.address.to_string(), bytes, patience).await;
     match text {
         Ok(text) if text.contains(four_letter::NOT_ALLOWED) => {
-            Err(format!("does not tell: add {word} to 4lw.commands.whitelist in its configuration"))
+            Err(format!("command not allowed: add {word} to 4lw.commands.whitelist in its configuration"))
         }
         // An empty line ends the list.
         Ok(text) if text.ends_with("\n\n") || text == "\n" => Ok(read(&text)),
-        Ok(_) => Err("has more watches than this program reads".to_owned()),
-        Err(AskError::TimedOut) => Err("does not answer in time: --timeout gives it more".to_owned()),
+        Ok(_) => Err("too many watches: the response exceeds the size limit".to_owned()),
+        Err(AskError::TimedOut) => Err("timed out: increase --timeout".to_owned()),
         Err(AskError::Io(error)) => Err(error.to_string()),
     }
 }
 
-/// A path, and below it a line for each session that begins with a tab.
+/// Parses the response: each path is followed by one tab-indented line per session.
 fn read(text: &str) -> Vec<Watched> {
     let mut all: Vec<Watched> = Vec::new();
     for line in text.lines().filter(|line| !line.is_empty()) {
@@ -121,8 +121,7 @@ fn read(text: &str) -> Vec<Watched> {
     all
 }
 
-/// How many there are on each server; the paths with most watchers, and the sessions with most watches. Of a single path
-/// every watcher.
+/// Formats the per-server totals, then the top paths and sessions or, with `--path`, all watchers of that path.
 fn tables(reports: &[Report<'_>], args: &WatchesArgs, page: Page) -> String {
     let mut servers = Table::new(&["SERVER", "SESSIONS", "PATHS", "WATCHES"], 1);
     let mut by_path: BTreeMap<&str, usize> = BTreeMap::new();
@@ -161,7 +160,7 @@ fn tables(reports: &[Report<'_>], args: &WatchesArgs, page: Page) -> String {
 
 fn most(what: &str, of: &str, counts: BTreeMap<&str, usize>, limit: usize) -> Table {
     let mut counts: Vec<_> = counts.into_iter().collect();
-    // Equals stay in their order.
+    // The sort is stable, so ties stay ordered by name.
     counts.sort_by_key(|&(_, count)| std::cmp::Reverse(count));
     let mut table = Table::new(&[of, what], 0).last_left();
     for (name, count) in counts.into_iter().take(limit) {

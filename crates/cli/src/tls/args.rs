@@ -1,4 +1,4 @@
-//! `ostler tls` on the command line.
+//! Arguments of `ostler tls`.
 
 use std::path::PathBuf;
 
@@ -9,15 +9,15 @@ use super::names::{ServerNames, client_name};
 const EXAMPLES: &str = "\
 Examples:
   ostler tls create zk1.example.com zk2.example.com zk3.example.com
-      an authority, a certificate for each server, and one for a client
+      create a CA, a certificate for each server, and one for a client
   ostler tls create zk4.example.com,10.0.0.4 --client billing
-      later: one more server, which has an address too, and one more client
+      add a server with a host name and an IP address, and another client
   ostler tls create '*.zk.prod.svc.cluster.local'
-      one certificate for all pods of a Kubernetes service
+      create one certificate for all pods of a Kubernetes service
 
-Files that exist stay as they are.";
+Existing files are never overwritten.";
 
-/// What to do with certificates.
+/// Certificate subcommands.
 #[derive(Clone, Debug, Subcommand)]
 pub enum TlsCommand {
     Create(CreateArgs),
@@ -25,24 +25,24 @@ pub enum TlsCommand {
     Renew(RenewArgs),
 }
 
-/// Make certificates for servers and clients, and an authority that signs them
+/// Create a certificate authority (CA) and certificates for servers and clients
 ///
-/// The authority is made the first time. Each server and each client gets a directory with everything it needs, and the lines for
-/// zoo.cfg and for clients are printed. Private keys can be read by their owner alone.
+/// The CA is created on first use. Each server and client gets a directory with all its files, and the settings for
+/// zoo.cfg and for clients are printed. Private keys are readable only by their owner.
 #[derive(Args, Clone, Debug)]
 #[command(override_usage = "ostler tls create [OPTIONS] [SERVER]...", after_long_help = EXAMPLES)]
 #[command(group = clap::ArgGroup::new("whose").required(true).multiple(true).args(["servers", "client"]))]
 pub struct CreateArgs {
-    /// Host name or address by which a server is reached; several of one server with commas between them
+    /// Host name or IP address of a server; separate several names of one server with commas
     #[arg(value_name = "SERVER")]
     pub servers: Vec<ServerNames>,
-    /// Client, which ACLs know as x509:CN=NAME; can be given many times [default: one called `client`]
+    /// Client name, which ACLs match as x509:CN=NAME; repeatable [default: one client named `client`]
     #[arg(long, value_name = "NAME", value_parser = client_name)]
     pub client: Vec<String>,
-    /// Directory of the authority and of all certificates
+    /// Directory for the CA and all certificates
     #[arg(long, value_name = "DIR", default_value = "ostler-tls")]
     pub dir: PathBuf,
-    /// Days until the certificates end; the authority ends after ten years
+    /// Validity of the certificates in days; the CA is valid for ten years
     #[arg(long, value_name = "DAYS", default_value = "365", value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub days: u32,
     /// Print a line of JSON instead of text
@@ -50,16 +50,16 @@ pub struct CreateArgs {
     pub json: bool,
 }
 
-/// Tell when certificates end
+/// Show certificate expiry dates
 ///
-/// Reads PEM, PKCS#12 and JKS files of any origin. For monitoring: the exit status is 0 if all certificates are good for so many
-/// more days, and 1 if one is not or cannot be read.
+/// Reads any PEM, PKCS#12 or JKS file. Suitable for monitoring: the exit status is 0 if all certificates are valid for
+/// at least --days more days, and 1 if one is not or cannot be read.
 #[derive(Args, Clone, Debug)]
 pub struct CheckArgs {
-    /// Key stores, trust stores and certificates; of a directory, all .pem files in it and below
+    /// Key stores, trust stores or certificates; directories are searched recursively for .pem files
     #[arg(value_name = "FILE", default_value = "ostler-tls")]
     pub files: Vec<PathBuf>,
-    /// Days for which they must still be good
+    /// Minimum remaining validity in days
     #[arg(long, value_name = "DAYS", default_value = "30")]
     pub days: u32,
     /// File with the password of the stores
@@ -70,25 +70,25 @@ pub struct CheckArgs {
     pub json: bool,
 }
 
-/// Replace certificates that end soon by new ones from the same authority
+/// Renew certificates that expire soon, using the same CA
 ///
-/// For a daily job too: nothing is done while nothing is due. Keys are replaced as well. Everybody who trusts the authority trusts
-/// the new certificates. Servers take new files up without a restart.
+/// Safe to run daily: does nothing unless a certificate is due. Keys are replaced too. Peers that trust the CA accept
+/// the new certificates, and servers reload the files without a restart.
 #[derive(Args, Clone, Debug)]
 pub struct RenewArgs {
-    /// Servers and clients, by the names of their directories, whether due or not [default: all that are due]
+    /// Directory names of the servers and clients to renew, even if not due [default: all that are due]
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
     /// Renew all, whether due or not
     #[arg(long, conflicts_with = "names")]
     pub all: bool,
-    /// Renew what ends in so many days
+    /// Renew certificates that expire within this many days
     #[arg(long, value_name = "DAYS", default_value = "30")]
     pub within: u32,
-    /// Directory of the authority and of all certificates
+    /// Directory for the CA and all certificates
     #[arg(long, value_name = "DIR", default_value = "ostler-tls")]
     pub dir: PathBuf,
-    /// Days until the new certificates end
+    /// Validity of the new certificates in days
     #[arg(long, value_name = "DAYS", default_value = "365", value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub days: u32,
     /// Print a line of JSON instead of text

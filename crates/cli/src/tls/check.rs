@@ -1,4 +1,4 @@
-//! `ostler tls check`: when certificates end.
+//! `ostler tls check`: reports certificate expiry.
 
 use std::collections::HashSet;
 use std::fs;
@@ -12,20 +12,20 @@ use super::{CertificateError, CheckArgs, DAY, Result, date, print};
 use crate::page::Page;
 use crate::status::Table;
 
-/// Directories below each other that are looked into. Links may lead in circles.
+/// Maximum directory depth, as a guard against symlink loops.
 const DEPTH: usize = 8;
 
-/// What a file says, or why it cannot be read.
+/// The certificates in one file, or the error from reading it.
 struct Looked {
     file: PathBuf,
     found: Result<Vec<CertificateInfo>, String>,
 }
 
-/// Returns whether every certificate is good for the days asked for.
+/// Returns whether every certificate is valid for the requested number of days.
 pub(super) fn run(args: &CheckArgs) -> Result<bool> {
     let looked = look(args)?;
     let now = SystemTime::now();
-    let mut table = Table::new(&["CERTIFICATE", "ENDS", "DAYS", "FILE"], 2).last_left();
+    let mut table = Table::new(&["CERTIFICATE", "EXPIRES", "DAYS", "FILE"], 2).last_left();
     let (mut lines, mut all_good) = (String::new(), true);
     for Looked { file, found } in &looked {
         let infos = match found {
@@ -57,13 +57,13 @@ pub(super) fn run(args: &CheckArgs) -> Result<bool> {
     Ok(all_good)
 }
 
-/// Whole days that are left, below 0 after the end.
+/// Returns the whole days until expiry; negative if expired.
 fn days(info: &CertificateInfo, now: SystemTime) -> i64 {
     let whole = |time: std::time::Duration| (time.as_secs() / DAY.as_secs()) as i64;
     info.ends.duration_since(now).map_or_else(|error| -1 - whole(error.duration()), whole)
 }
 
-/// Reads all files. A certificate that is in several, as that of the authority, counts in the first.
+/// Reads all files. A certificate found in several files, such as the CA's, is listed only for the first.
 fn look(args: &CheckArgs) -> Result<Vec<Looked>> {
     let password = args.password_file.clone().map_or(Password::Empty, Password::File);
     let mut files = Vec::new();

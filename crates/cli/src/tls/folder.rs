@@ -1,4 +1,4 @@
-//! The directory of an authority and of everything that it has signed:
+//! The directory that holds a CA and the certificates it has issued:
 //!
 //! ```text
 //! authority.pem                   its key and certificate
@@ -10,7 +10,7 @@
 //!     client.properties           for ostler and zkCli
 //! ```
 //!
-//! A directory of a server or a client appears as a whole or not at all. Files are replaced at once, so nobody reads half of one.
+//! Server and client directories are created atomically, and files are replaced atomically.
 
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind, Write as _};
@@ -28,7 +28,7 @@ use crate::random_text::random_text;
 pub(crate) const AUTHORITY: &str = "authority.pem";
 /// Key and certificate, in PEM.
 pub(crate) const KEYS: &str = "keys.pem";
-/// The certificate of the authority, in PEM.
+/// The CA certificate, in PEM.
 pub(crate) const TRUST: &str = "trust.pem";
 const JAVA_KEYS: &str = "keys.p12";
 const JAVA_TRUST: &str = "trust.p12";
@@ -38,7 +38,7 @@ pub(crate) const CLIENT_CONFIGURATION: &str = "client.properties";
 
 const AUTHORITY_LIFETIME: Duration = Duration::from_secs(3652 * DAY.as_secs());
 
-/// Access for the owner, and for everybody.
+/// File modes: owner only, and world-readable.
 const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
@@ -68,16 +68,16 @@ impl Role {
 #[derive(Clone, Debug)]
 pub(crate) struct CertificateSet {
     pub(crate) role: Role,
-    /// Of its directory.
+    /// Name of its directory.
     pub(crate) name: String,
     pub(crate) dir: PathBuf,
     pub(crate) info: CertificateInfo,
 }
 
-/// An authority and its certificates.
+/// A directory with a CA and its certificates.
 #[derive(Clone, Debug)]
 pub(crate) struct Folder {
-    /// Absolute, since commands to copy name it.
+    /// Absolute, because it appears in printed commands.
     dir: PathBuf,
 }
 
@@ -96,7 +96,7 @@ impl Folder {
         self.dir.join(AUTHORITY)
     }
 
-    /// The authority, which must be there.
+    /// Loads the CA, which must exist.
     pub(crate) fn authority(&self) -> Result<Authority> {
         let file = self.authority_file();
         if !file.exists() {
@@ -105,7 +105,7 @@ impl Folder {
         Ok(Authority::load(&StoreFile::new(file))?)
     }
 
-    /// The authority; a new one if there is nothing yet.
+    /// Loads the CA, or creates one if the directory has no certificates yet.
     pub(crate) fn authority_or_new(&self) -> Result<Authority> {
         let file = self.authority_file();
         let is_new =
@@ -113,7 +113,7 @@ impl Folder {
         if !is_new {
             return self.authority();
         }
-        // Two authorities of one name would be taken for each other.
+        // The timestamp keeps CA names unique; equal names would be confused during verification.
         let now = OffsetDateTime::from(SystemTime::now());
         let (hour, minute, second) = now.to_hms();
         let name = format!("ZooKeeper authority {} {hour:02}:{minute:02}:{second:02}", now.date());
@@ -135,7 +135,7 @@ impl Folder {
         };
         let mut names = Vec::new();
         for entry in entries {
-            // Hidden ones are unfinished.
+            // Hidden directories are incomplete.
             names.extend(
                 entry.map_err(failed)?.file_name().into_string().ok().filter(|name| !name.starts_with('.')),
             );
@@ -157,13 +157,13 @@ impl Folder {
         self.dir.join(role.directory()).join(name)
     }
 
-    /// Refuses names that have a certificate.
+    /// Fails if `name` already has a certificate.
     pub(crate) fn must_be_new(&self, role: Role, name: &str) -> Result<()> {
         let dir = self.dir_of(role, name);
         if dir.exists() { Err(CertificateError::Exists(dir)) } else { Ok(()) }
     }
 
-    /// Makes the directory of a server that is reached by `names`.
+    /// Issues a server certificate for `names` and creates its directory.
     pub(crate) fn add_server(
         &self,
         authority: &Authority,
@@ -174,7 +174,7 @@ impl Folder {
         self.add(Role::Server, &names[0], &issued, authority, Vec::new())
     }
 
-    /// Makes the directory of a client.
+    /// Issues a client certificate and creates its directory.
     pub(crate) fn add_client(
         &self,
         authority: &Authority,
@@ -217,7 +217,7 @@ impl Folder {
             for (name, bytes, mode) in &files {
                 written(new.path(), bytes, *mode)?.persist_noclobber(new.path().join(name))?;
             }
-            // This fails if there is such a directory by now.
+            // Fails if the directory was created concurrently.
             fs::rename(new.path(), &dir)?;
             let _ = new.keep();
             Ok(())
@@ -249,14 +249,14 @@ impl Folder {
     }
 }
 
-/// A private directory, unless there is one.
+/// Creates a directory with mode 0700 unless it exists.
 fn make_directory(dir: &Path) -> Result<()> {
     use std::os::unix::fs::DirBuilderExt as _;
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
     made.map_err(|source| CertificateError::Write { path: dir.to_owned(), source })
 }
 
-/// A new file in `dir` that has no name yet.
+/// Writes `bytes` to a new temporary file in `dir` and syncs it.
 fn written(dir: &Path, bytes: &[u8], mode: u32) -> io::Result<NamedTempFile> {
     let mut file = NamedTempFile::new_in(dir)?;
     file.write_all(bytes)?;
@@ -271,10 +271,11 @@ fn replace(path: &Path, secret: &[u8]) -> Result<()> {
     new.map(drop).map_err(|source| CertificateError::Write { path: path.to_owned(), source })
 }
 
-/// What `--client-configuration` and zkCli's `-client-configuration` read. Java takes the type of a store from its name.
+/// Renders the file for `--client-configuration` and zkCli's `-client-configuration`. Java infers a store's type from
+/// its file name.
 fn client_configuration() -> String {
     format!(
-        "# Written by `ostler tls`. ostler looks for the files beside this one, Java in the working directory.\n\
+        "# Written by `ostler tls`. Paths are relative to this file (ostler) or to the working directory (Java).\n\
          zookeeper.client.secure=true\n\
          zookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty\n\
          zookeeper.ssl.keyStore.location={KEYS}\n\

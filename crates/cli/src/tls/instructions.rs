@@ -1,4 +1,4 @@
-//! What to do with new certificates, in lines to copy.
+//! Prints setup instructions for new certificates, with commands and settings to copy.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -8,25 +8,25 @@ use ostler_client::ServerAddress;
 use super::folder::{CLIENT_CONFIGURATION, CertificateSet, Folder, JAVA_PASSWORD, KEYS, Role, TRUST};
 use super::{Result, date};
 
-/// Where servers have their files in the lines that are printed.
+/// Certificate directory on the servers, as used in the instructions.
 const PLACE: &str = "/etc/zookeeper/tls";
 const SECURE_PORT: u16 = 2281;
 
-/// `made` are new, in this folder.
+/// Returns the instructions after `create`. `made` are the new certificates.
 pub(super) fn after_create(
     folder: &Folder,
     made: &[CertificateSet],
     authority_ends: SystemTime,
 ) -> Result<String> {
     let mut text = format!(
-        "The authority {} is good until {}. Keep it where no server is.\n",
+        "The CA {} is valid until {}. Do not store it on a server.\n",
         folder.authority_file().display(),
         date(authority_ends)
     );
     for set in made {
         let _ = writeln!(
             text,
-            "The certificate of {} {} is good until {}: {}",
+            "The certificate of {} {} is valid until {}: {}",
             set.role.name(),
             set.name,
             date(set.info.ends),
@@ -35,7 +35,7 @@ pub(super) fn after_create(
     }
     let servers: Vec<_> = made.iter().filter(|set| set.role == Role::Server).collect();
     if !servers.is_empty() {
-        text += "\nCopy its directory to each server, for the user that runs it there:\n\n";
+        text += "\nCopy each directory to its server, readable by the user that runs the server:\n\n";
         for set in &servers {
             let _ = writeln!(
                 text,
@@ -46,7 +46,7 @@ pub(super) fn after_create(
         }
         let _ = write!(
             text,
-            "\nThe configuration of every server gets the same lines. Without clientPort nobody connects in plain text.\n\n  \
+            "\nAdd these lines to every server's configuration. Remove clientPort to disable plaintext connections.\n\n  \
              secureClientPort={SECURE_PORT}\n  \
              ssl.keyStore.location={PLACE}/{KEYS}\n  \
              ssl.trustStore.location={PLACE}/{TRUST}\n"
@@ -54,8 +54,8 @@ pub(super) fn after_create(
         if folder.sets(Role::Server)?.len() > 1 {
             let _ = write!(
                 text,
-                "\nWith these, servers encrypt what they say to each other. They are for a new ensemble: one that runs gets them in the \
-                 steps of docs/manual/security.md.\n\n  \
+                "\nThese lines encrypt traffic between servers in a new ensemble. For a running ensemble, follow the \
+                 steps in docs/manual/security.md.\n\n  \
                  sslQuorum=true\n  \
                  ssl.quorum.keyStore.location={PLACE}/{KEYS}\n  \
                  ssl.quorum.trustStore.location={PLACE}/{TRUST}\n  \
@@ -63,7 +63,7 @@ pub(super) fn after_create(
             );
         }
     }
-    // A server that is added later has the clients that are there.
+    // If only servers were added, show an existing client.
     let mut clients: Vec<_> = made.iter().filter(|set| set.role == Role::Client).cloned().collect();
     if clients.is_empty() {
         clients = folder.sets(Role::Client)?.into_iter().take(1).collect();
@@ -81,29 +81,29 @@ pub(super) fn after_create(
 
 fn connecting(client: &CertificateSet, servers: &[CertificateSet]) -> String {
     let addresses = servers.iter().map(|set| {
-        // Any name that a `*` stands for.
+        // Replace a wildcard with a placeholder.
         let host = set.name.replace('*', "SERVER");
         ServerAddress { host, port: SECURE_PORT }.to_string()
     });
     let addresses = addresses.collect::<Vec<_>>().join(",");
     format!(
-        "\nClients connect with the files in their directory, and ACLs know this one as x509:{}\n\n  \
+        "\nClients connect with the files in their directory, and ACLs match this client as x509:{}\n\n  \
          ostler shell {addresses} --client-configuration {}\n  \
          (cd {} && zkCli.sh -server {addresses} -client-configuration {CLIENT_CONFIGURATION})\n\n\
-         Java's own stores are there too, with their password in {JAVA_PASSWORD}. docs/manual/security.md has the settings of other clients.\n",
+         The directory also has PKCS#12 stores for Java (password in {JAVA_PASSWORD}). For other clients, see docs/manual/security.md.\n",
         client.info.subject,
         quoted(&client.dir.join(CLIENT_CONFIGURATION).to_string_lossy()),
         quoted(&client.dir.to_string_lossy()),
     )
 }
 
-/// `others` were not due within so many days.
+/// Returns the instructions after `renew`. `others` are the certificates that were not renewed.
 pub(super) fn after_renew(renewed: &[CertificateSet], others: &[CertificateSet], within: u32) -> String {
     let mut text = String::new();
     for set in renewed {
         let _ = writeln!(
             text,
-            "{} {} has a new certificate until {}",
+            "{} {} renewed, valid until {}",
             set.role.name(),
             set.name,
             date(set.info.ends)
@@ -111,10 +111,10 @@ pub(super) fn after_renew(renewed: &[CertificateSet], others: &[CertificateSet],
     }
     if renewed.is_empty() {
         let next = others.iter().map(|set| set.info.ends).min();
-        let next = next.map_or_else(String::new, |ends| format!(", the first one on {}", date(ends)));
-        return format!("No certificate ends within {within} days{next}. --all renews them now.\n");
+        let next = next.map_or_else(String::new, |ends| format!("; the next expiry is on {}", date(ends)));
+        return format!("No certificate expires within {within} days{next}. Use --all to renew now.\n");
     }
-    text += "\nCopy the new keys over the old ones. Servers take them up without a restart.\n\n";
+    text += "\nCopy the new keys over the old ones. Servers reload them without a restart.\n\n";
     for set in renewed.iter().filter(|set| set.role == Role::Server) {
         let keys = set.dir.join(KEYS);
         let place = remote(&set.name, &format!("{PLACE}/"));
@@ -126,13 +126,13 @@ pub(super) fn after_renew(renewed: &[CertificateSet], others: &[CertificateSet],
     text
 }
 
-/// A place on another machine, as scp wants it.
+/// Formats a remote path for scp.
 fn remote(host: &str, path: &str) -> String {
     let host = host.replace('*', "SERVER");
     if host.contains(':') { format!("'[{host}]:{path}'") } else { format!("{host}:{path}") }
 }
 
-/// One word of a shell.
+/// Quotes `text` as one shell word.
 pub(crate) fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:@%".contains(c);
     if text.chars().all(is_plain) { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }

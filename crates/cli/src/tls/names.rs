@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// By these names and addresses every server is reached on its own machine, by a probe for instance.
+/// Loopback names added to every server certificate, for local clients such as health checks.
 const THIS_MACHINE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// The longest Common Name by RFC 5280.
 const MAX_COMMON_NAME: usize = 64;
@@ -17,7 +17,7 @@ impl ServerNames {
         &self.0[0]
     }
 
-    /// With the names that the machine itself uses.
+    /// Returns the names with the loopback names appended.
     pub(super) fn with_this_machine(&self) -> Vec<String> {
         let more = THIS_MACHINE.into_iter().filter(|name| self.0.iter().all(|own| own != name));
         self.0.iter().cloned().chain(more.map(str::to_owned)).collect()
@@ -33,7 +33,7 @@ impl FromStr for ServerNames {
             match name.parse::<IpAddr>() {
                 Ok(address) => Ok(address.to_string()),
                 Err(_) if is_host(name) => Ok(name.to_owned()),
-                Err(_) => Err(format!("{name:?} is no host name and no address; ports do not belong to it")),
+                Err(_) => Err(format!("{name:?} is not a valid host name or IP address (do not include a port)")),
             }
         });
         names.collect::<Result<_, _>>().map(ServerNames)
@@ -55,11 +55,11 @@ fn is_host(name: &str) -> bool {
 pub(super) fn client_name(name: &str) -> Result<String, String> {
     let is_plain = |c: char| !c.is_control() && c != '/';
     if name.is_empty() || name.trim() != name || name.starts_with('.') || !name.chars().all(is_plain) {
-        return Err("a client's name is one line without a slash, and does not begin with a dot".to_owned());
+        return Err("a client name must be one line, without slashes, outer spaces or a leading dot".to_owned());
     }
     match name.chars().count() {
         ..=MAX_COMMON_NAME => Ok(name.to_owned()),
-        _ => Err(format!("a client's name has at most {MAX_COMMON_NAME} characters")),
+        _ => Err(format!("a client name is limited to {MAX_COMMON_NAME} characters")),
     }
 }
 

@@ -5,12 +5,12 @@ use clap::Args;
 use crate::shell::failure::{Failure, Result};
 use crate::shell::session::Session;
 
-/// Act under another identity too, until this session ends
+/// Add credentials to the current session
 #[derive(Args, Debug)]
 pub(crate) struct AddAuth {
-    /// Such as digest
+    /// Authentication scheme, such as digest
     scheme: String,
-    /// What the scheme takes, such as USER:PASSWORD; the history does not keep it
+    /// Credentials for the scheme, such as USER:PASSWORD; not saved in the history
     #[arg(default_value = "", hide_default_value = true)]
     auth: String,
 }
@@ -19,7 +19,7 @@ impl AddAuth {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let added = session.client()?.add_auth(&self.scheme, self.auth.as_bytes()).await;
         added.map_err(|_| {
-            Failure::Message(format!("the server refuses this {} identity, and has closed", self.scheme))
+            Failure::Message(format!("{} authentication failed; the server closed the connection", self.scheme))
         })?;
         if self.scheme == "digest" {
             session.has_digest(&self.auth);

@@ -6,10 +6,10 @@ use ostler_client::AddWatchMode;
 use crate::shell::failure::{At, Result};
 use crate::shell::session::Session;
 
-/// Watch a znode, which need not exist, until `removewatches`
+/// Add a persistent watch on a znode, which need not exist; `removewatches` removes it
 #[derive(Args, Debug)]
 pub(crate) struct AddWatch {
-    /// Whether to watch what is below it too
+    /// Watch mode
     #[arg(short, value_enum, ignore_case = true, default_value = "PERSISTENT_RECURSIVE")]
     mode: Mode,
     path: String,
@@ -18,9 +18,9 @@ pub(crate) struct AddWatch {
 #[derive(Clone, Copy, Debug, ValueEnum)]
 #[value(rename_all = "SCREAMING_SNAKE_CASE")]
 enum Mode {
-    /// Its data and the list of its children
+    /// Watch the znode's data and its list of children
     Persistent,
-    /// The data of it and of everything below it
+    /// Watch the data of the znode and all its descendants
     PersistentRecursive,
 }
 

@@ -5,7 +5,7 @@ use clap::Args;
 use crate::shell::failure::Result;
 use crate::shell::session::Session;
 
-/// End this session, and with it its ephemerals and watches
+/// Close the session, removing its ephemeral znodes and watches
 #[derive(Args, Debug)]
 pub(crate) struct Close {}
 

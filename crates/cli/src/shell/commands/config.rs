@@ -11,10 +11,10 @@ use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 use crate::shell::stat::ShownStat;
 
-/// Print who is in the ensemble
+/// Print the ensemble configuration
 #[derive(Args, Debug)]
 pub(crate) struct Config {
-    /// Print the version, and where the servers listen for clients
+    /// Print only the version and the servers' client addresses
     #[arg(short)]
     clients: bool,
     /// Watch for a change

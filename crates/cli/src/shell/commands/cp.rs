@@ -11,14 +11,14 @@ use crate::shell::subtree::Subtree;
 
 /// Copy a znode, with its data and its ACL
 ///
-/// Ephemerals are left out; containers and znodes with a time to live become ordinary ones.
+/// Ephemeral znodes are skipped; container and TTL znodes are copied as persistent znodes.
 #[derive(Args, Debug)]
 pub(crate) struct Cp {
-    /// Copy everything below it too
+    /// Copy the whole subtree
     #[arg(short)]
     recursive: bool,
     from: String,
-    /// The path of the copy, where there is nothing yet
+    /// Destination path; must not exist
     to: String,
 }
 
@@ -27,7 +27,7 @@ impl Cp {
         contents::not_into_itself(&self.from, &self.to)?;
         let client = session.client()?;
         if !self.recursive && client.get_children(&self.from).await.at(&self.from)?.1.num_children > 0 {
-            return Err(Failure::Usage(format!("{} has children: cp -r copies them too", self.from)));
+            return Err(Failure::Usage(format!("{} has children: use cp -r", self.from)));
         }
         let subtree = Subtree::read(&client, &self.from, usize::MAX).await?.without_zookeepers();
         let (znodes, ephemerals) = contents::lasting(&subtree);
@@ -40,7 +40,7 @@ impl Cp {
             progress.at(|| format!("{copied} of {} znodes copied", znodes.len()));
         }
         if ephemerals > 0 {
-            eprintln!("ephemerals left out: {ephemerals}");
+            eprintln!("ephemeral znodes skipped: {ephemerals}");
         }
         Ok(())
     }

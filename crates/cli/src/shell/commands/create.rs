@@ -13,29 +13,29 @@ use crate::shell::failure::{At, Result};
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 
-/// Longest time to live that fits where ZooKeeper keeps it: 40 bits.
+/// Maximum TTL. ZooKeeper stores it in 40 bits.
 const MAX_TTL_MS: u64 = (1 << 40) - 1;
 
 /// Create a znode, and print its path
 #[derive(Args, Debug)]
 pub(crate) struct Create {
-    /// Add a number to its name that no sibling has had
+    /// Sequential: append a unique, increasing number to the name
     #[arg(short, conflicts_with = "container")]
     sequential: bool,
-    /// Delete it when this session ends
+    /// Ephemeral: delete the znode when this session ends
     #[arg(short, conflicts_with_all = ["container", "ttl"])]
     ephemeral: bool,
-    /// Delete it some time after its last child
+    /// Container: delete the znode some time after its last child is deleted
     #[arg(short, conflicts_with = "ttl")]
     container: bool,
-    /// Delete it when it has been without children and changes for so many milliseconds
+    /// Delete the znode after TTL milliseconds without children or modifications
     #[arg(short, value_name = "TTL", value_parser = clap::value_parser!(u64).range(1..=MAX_TTL_MS))]
     ttl: Option<u64>,
     path: String,
-    /// In quotation marks if there are spaces in it [default: none]
+    /// Data; quote it if it contains spaces [default: empty]
     #[arg(default_value = "", hide_default_value = true, allow_negative_numbers = true)]
     data: String,
-    /// SCHEME:ID:PERMISSIONS,... with permissions of "cdrwa" [default: world:anyone:cdrwa]
+    /// SCHEME:ID:PERMISSIONS,... with permissions from "cdrwa" [default: world:anyone:cdrwa]
     acl: Option<AclList>,
 }
 

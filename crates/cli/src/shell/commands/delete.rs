@@ -9,7 +9,7 @@ use crate::shell::session::Session;
 /// Delete a znode without children
 #[derive(Args, Debug)]
 pub(crate) struct Delete {
-    /// Only if its data are of this version
+    /// Delete only if the data version matches
     #[arg(short, value_name = "VERSION", allow_negative_numbers = true)]
     version: Option<i32>,
     path: String,
@@ -21,7 +21,7 @@ impl Delete {
     }
 }
 
-/// As typed: -1 is any, too.
+/// Converts a version argument. Both no value and -1 match any version.
 pub(super) fn version(typed: Option<i32>) -> Version {
     typed.filter(|&version| version != -1).map_or(Version::Any, Version::Exactly)
 }

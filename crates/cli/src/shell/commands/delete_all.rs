@@ -6,10 +6,10 @@ use ostler_client::Error;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
 
-/// Delete a znode and everything below it
+/// Delete a znode and all its descendants
 #[derive(Args, Debug)]
 pub(crate) struct DeleteAll {
-    /// Znodes to delete in one request, all of them or none [default: as many as the server allows]
+    /// Number of znodes to delete per atomic request [default: the server's maximum]
     #[arg(short, value_name = "BATCH", value_parser = clap::value_parser!(u32).range(1..))]
     batch: Option<u32>,
     path: String,
@@ -18,7 +18,7 @@ pub(crate) struct DeleteAll {
 impl DeleteAll {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         if self.path == "/" && !session.has_chroot() {
-            return Err(Failure::Message("/ cannot be deleted: name what is below it".to_owned()));
+            return Err(Failure::Message("/ cannot be deleted: delete its children instead".to_owned()));
         }
         session.refuse_records(&self.path)?;
         let client = session.client()?;

@@ -50,7 +50,7 @@ impl DeleteQuota {
                 Err(error) => return Err(error).at(&place),
             }
         }
-        // Parents that only led to the quota go too.
+        // Also delete ancestors that existed only for this quota.
         let mut place = quota::place(path);
         while place != quota::place("/") {
             match client.delete(&place, Version::Any).await {

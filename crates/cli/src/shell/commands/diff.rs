@@ -14,13 +14,13 @@ use crate::shell::output::{BAD, GOOD, ODD, Output, Report, Text};
 use crate::shell::session::Session;
 use crate::shell::subtree::{Subtree, Znode};
 
-/// Compare a subtree with the same one of another ensemble: names, data and ACLs
+/// Compare a subtree with the same path on another ensemble: names, data and ACLs
 ///
-/// Prints what differs, and then the exit status is 1. Ephemerals are left out. To compare other paths, write them
-/// behind the servers: `ostler shell zk1:2181/a diff zk2:2181/b`.
+/// Prints the differences and exits with status 1 if there are any. Ephemeral znodes are skipped. To compare different
+/// paths, use a chroot: `ostler shell zk1:2181/a diff zk2:2181/b`.
 #[derive(Args, Debug)]
 pub(crate) struct Diff {
-    /// The other ensemble: HOST:PORT,..., and a root as /PATH behind them
+    /// The other ensemble as HOST:PORT,..., optionally followed by a chroot /PATH
     connect: String,
     #[arg(default_value = "/")]
     path: String,
@@ -46,7 +46,7 @@ impl Diff {
         let here = session.client()?;
         let there = session.open(&self.connect).await?;
         let found = self.compare(&here, &there, &mut session.out).await;
-        // It expires if it cannot be closed.
+        // If closing fails, the session expires.
         let _ = there.close().await;
         if found? { Err(Failure::No) } else { Ok(()) }
     }

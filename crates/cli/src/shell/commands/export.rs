@@ -14,25 +14,26 @@ use crate::shell::session::Session;
 use crate::shell::subtree::{Subtree, Znode};
 use crate::shell::{contents, dump};
 
-/// Write a znode and everything below it as lines of JSON, for `import`
+/// Export a subtree as JSON lines, for `import`
 ///
-/// Data and ACLs of any kind survive. Ephemerals are left out. Changes made meanwhile may be in it or not.
+/// Preserves all data and ACLs. Ephemeral znodes are skipped. The export is not atomic: concurrent changes may or may
+/// not be included.
 #[derive(Args, Debug)]
 pub(crate) struct Export {
-    /// Write the Stats too, which `ostler import-zookeeper` gives back
+    /// Include each znode's stat, which `ostler import-zookeeper` restores
     #[arg(long)]
     stats: bool,
-    /// Replace the file if it is there, when all has been written
+    /// Replace an existing file once the export is complete
     #[arg(short, long)]
     overwrite: bool,
     path: String,
-    /// Where there is nothing yet [default: standard output]
+    /// Output file; must not exist unless --overwrite is given [default: standard output]
     file: Option<PathBuf>,
 }
 
 impl Export {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        // Before anything is read, and again at the end.
+        // Fail early. The check is repeated when the file is renamed into place.
         if let Some(file) = self.file.as_ref().filter(|file| !self.overwrite && is_regular(file)) {
             return Err(already_there(file));
         }
@@ -51,12 +52,12 @@ impl Export {
             Some(file) => self.write_file(&client, &znodes, file).await?,
         }
         if ephemerals > 0 {
-            eprintln!("ephemerals left out: {ephemerals}");
+            eprintln!("ephemeral znodes skipped: {ephemerals}");
         }
         Ok(())
     }
 
-    /// All of it, or nothing.
+    /// Writes the export to `file` atomically.
     async fn write_file(&self, client: &Client, znodes: &[&Znode], file: &Path) -> Result<()> {
         let failed = |source| Failure::File { path: file.to_owned(), source };
         let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -92,5 +93,5 @@ fn is_regular(file: &Path) -> bool {
 }
 
 fn already_there(file: &Path) -> Failure {
-    Failure::Message(format!("{} is there already: --overwrite replaces it", file.display()))
+    Failure::Message(format!("{} already exists: use --overwrite to replace it", file.display()))
 }

@@ -12,19 +12,19 @@ use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 use crate::shell::subtree::{Subtree, Znode};
 
-/// List the znodes in a subtree to which everything applies that is asked for
+/// Find the znodes in a subtree that match all given conditions
 #[derive(Args, Debug)]
 pub(crate) struct Find {
-    /// Their names match this, with *, ? and [...]
+    /// Name matches this glob pattern (*, ? and [...])
     #[arg(short, long, value_name = "PATTERN")]
     name: Option<Pattern>,
-    /// Their data contain this text
+    /// Data contains this text
     #[arg(short, long, value_name = "TEXT")]
     data: Option<String>,
-    /// They have more bytes of data than this
+    /// Data is larger than this many bytes
     #[arg(short, long, value_name = "BYTES")]
     larger: Option<i32>,
-    /// They belong to a session
+    /// Ephemeral znodes only
     #[arg(short, long)]
     ephemeral: bool,
     #[arg(default_value = "/")]
@@ -56,7 +56,7 @@ impl Find {
         .await
     }
 
-    /// As far as its stat tells.
+    /// Checks the conditions that need only the name and the stat.
     fn fits(&self, znode: &Znode) -> bool {
         self.name.as_ref().is_none_or(|pattern| pattern.matches(znode.name()))
             && self.larger.is_none_or(|bytes| znode.stat.data_length > bytes)

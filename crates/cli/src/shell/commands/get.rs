@@ -23,7 +23,7 @@ pub(crate) struct Get {
     /// Print the data in base64
     #[arg(short, conflicts_with = "hex")]
     base64: bool,
-    /// Print the data as numbers and characters side by side
+    /// Print the data as a hex dump
     #[arg(short = 'x')]
     hex: bool,
     path: String,
@@ -68,7 +68,7 @@ impl Report for Shown<'_> {
     }
 }
 
-/// The table that zkCli prints; without a line break at the end.
+/// Formats a hex dump as zkCli does, without a trailing newline.
 fn hex_dump(data: &[u8]) -> String {
     const RULE: &str = "+--------+-------------------------------------------------+----------------+";
     if data.is_empty() {

@@ -11,7 +11,7 @@ use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 use crate::shell::stat::ShownStat;
 
-/// Print who may do what with a znode
+/// Print the ACL of a znode
 #[derive(Args, Debug)]
 pub(crate) struct GetAcl {
     /// Print its stat too

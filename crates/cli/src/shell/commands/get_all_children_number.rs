@@ -9,7 +9,7 @@ use crate::shell::failure::{At, Result};
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 
-/// Count everything below a znode
+/// Count the descendants of a znode
 #[derive(Args, Debug)]
 pub(crate) struct GetAllChildrenNumber {
     path: String,

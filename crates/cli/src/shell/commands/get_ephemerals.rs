@@ -9,10 +9,10 @@ use crate::shell::failure::{At, Result};
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 
-/// List the ephemerals of this session
+/// List the ephemeral znodes of this session
 #[derive(Args, Debug)]
 pub(crate) struct GetEphemerals {
-    /// Only those whose paths begin so
+    /// Path prefix to filter by
     #[arg(default_value = "/")]
     path: String,
 }

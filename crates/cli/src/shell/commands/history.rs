@@ -9,7 +9,7 @@ use crate::shell::failure::Result;
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 
-/// Lines before the last that are listed, as in zkCli.
+/// Number of earlier commands to list, as in zkCli.
 const LISTED: usize = 10;
 
 /// List the last commands, with their numbers for `redo`

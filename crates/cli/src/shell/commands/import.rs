@@ -15,16 +15,16 @@ use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
 use crate::shell::subtree::absolute;
 
-/// Create what `export` has written
+/// Import a file written by `export`
 ///
-/// The file is read to its end before anything is created.
+/// The whole file is validated before any znode is created.
 #[derive(Args, Debug)]
 pub(crate) struct Import {
-    /// Give data and ACL of the file to znodes that are there, instead of refusing
+    /// Overwrite the data and ACL of existing znodes instead of failing
     #[arg(short, long)]
     overwrite: bool,
     file: PathBuf,
-    /// Where its topmost znode goes; what leads there is created
+    /// Destination of the exported root; missing parents are created
     #[arg(default_value = "/")]
     path: String,
 }
@@ -33,7 +33,7 @@ impl Import {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let client = session.client()?;
         let mut total = 0;
-        // The topmost znodes: only there can existing znodes be in the way.
+        // Checking the topmost znodes for conflicts is enough.
         let mut topmost = Vec::new();
         let file = self.open()?;
         let mut reader = self.read(&file)?;
@@ -76,7 +76,7 @@ impl Import {
         }
     }
 
-    /// The root is always there, and stays as it is unless it is to be overwritten.
+    /// The root always exists, and is only modified with `--overwrite`.
     fn keeps_top(&self, content: &Content) -> bool {
         self.path == "/" && content.path == "/" && !self.overwrite
     }
@@ -95,7 +95,7 @@ impl Import {
         open().map_err(|source| Failure::File { path: self.file.clone(), source })
     }
 
-    /// From its beginning.
+    /// Rewinds the file and returns a reader for it.
     fn read<'f>(&self, mut file: &'f File) -> Result<Reader<&'f File>> {
         file.rewind().map_err(|source| Failure::File { path: self.file.clone(), source })?;
         Reader::new(file).map_err(|text| self.wrong(1, text))

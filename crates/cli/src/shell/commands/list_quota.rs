@@ -10,7 +10,7 @@ use crate::shell::failure::{At, Result};
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 
-/// Print the limits of a znode, and what is used
+/// Print the quota and current usage of a znode
 #[derive(Args, Debug)]
 pub(crate) struct ListQuota {
     path: String,

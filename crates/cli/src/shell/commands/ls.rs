@@ -17,10 +17,10 @@ pub(crate) struct Ls {
     /// Print its stat too
     #[arg(short)]
     stat: bool,
-    /// Watch for children that come and go
+    /// Watch for changes to the list of children
     #[arg(short)]
     watch: bool,
-    /// List everything below it, a path on each line
+    /// List all descendants, one path per line
     #[arg(short = 'R')]
     recursive: bool,
     path: String,

@@ -8,18 +8,18 @@ use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
 use crate::shell::subtree::{Subtree, absolute};
 
-/// Limit in bytes: everything goes into one request, and servers accept a mebibyte.
+/// Size limit for a move, which is a single request. Servers accept up to 1 MiB.
 const MAX_BYTES: usize = 900 << 10;
 /// A generous estimate of an operation's size without paths, data and ACL.
 const BYTES_PER_ZNODE: usize = 100;
 
-/// Move a znode and everything below it, all at once or not at all
+/// Move a subtree atomically
 ///
-/// It is one request, so there is a limit of somewhat less than a mebibyte. Ephemerals cannot be moved.
+/// The move is a single request, so it is limited to slightly less than 1 MiB. Ephemeral znodes cannot be moved.
 #[derive(Args, Debug)]
 pub(crate) struct Mv {
     from: String,
-    /// The new path, where there is nothing yet
+    /// Destination path; must not exist
     to: String,
 }
 
@@ -32,7 +32,7 @@ impl Mv {
         let subtree = Subtree::read(&client, from, usize::MAX).await?;
         if let Some(znode) = subtree.by_level().find(|znode| znode.is_ephemeral()) {
             let path = &znode.path;
-            return Err(Failure::Message(format!("{path} belongs to a session, and cannot be moved")));
+            return Err(Failure::Message(format!("{path} is ephemeral and cannot be moved")));
         }
         let znodes: Vec<_> = subtree.by_level().collect();
         let data_bytes = znodes.iter().map(|znode| usize::try_from(znode.stat.data_length).unwrap_or(0));
@@ -58,7 +58,7 @@ impl Mv {
                 };
                 let changed = matches!(code, ErrorCode::BadVersion | ErrorCode::NotEmpty | ErrorCode::NoNode);
                 Err(match changed && path.starts_with(from) {
-                    true => Failure::Message(format!("{path} has changed meanwhile; nothing was moved")),
+                    true => Failure::Message(format!("{path} was modified concurrently; nothing was moved")),
                     false => contents::name_missing_parent(&client, Failure::Refused { code, path }).await,
                 })
             }
@@ -76,8 +76,8 @@ impl Mv {
         let (from, to) = (&self.from, &self.to);
         match bytes > MAX_BYTES {
             true => Err(Failure::Message(format!(
-                "{from} is too large to be moved at once: `cp -r {from} {to}`, and `deleteall {from}` when nobody \
-                 changes it any more"
+                "{from} is too large to move atomically: stop its writers, then run `cp -r {from} {to}` and \
+                 `deleteall {from}`"
             ))),
             false => Ok(()),
         }

@@ -9,7 +9,7 @@ use crate::shell::failure::Result;
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 
-/// Say whether the events of watches are printed, or change that
+/// Show or set whether watch events are printed
 #[derive(Args, Debug)]
 pub(crate) struct PrintWatches {
     switch: Option<Switch>,

@@ -5,7 +5,7 @@ use clap::Args;
 use crate::shell::failure::Result;
 use crate::shell::session::Session;
 
-/// End this session and the shell
+/// Close the session and exit the shell
 #[derive(Args, Debug)]
 pub(crate) struct Quit {}
 

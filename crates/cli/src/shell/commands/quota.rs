@@ -1,4 +1,4 @@
-//! Where ZooKeeper keeps quotas, and how it writes them.
+//! Paths and text format of ZooKeeper's quota znodes.
 
 use std::fmt;
 
@@ -21,7 +21,7 @@ pub(super) struct Quota {
     pub(super) count_hard_limit: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) bytes_hard_limit: Option<i64>,
-    /// Usage has no hard limits, and then they are not written.
+    /// Set for usage, which is printed without hard limits.
     #[serde(skip)]
     pub(super) is_usage: bool,
 }
@@ -30,7 +30,7 @@ impl Quota {
     pub(super) fn read(data: &[u8]) -> Quota {
         let mut quota = Quota { is_usage: true, ..Quota::default() };
         for pair in String::from_utf8_lossy(data).split([',', ';']) {
-            // `bytes=5=` is how old servers are made to ignore what follows.
+            // The extra `=` in `bytes=5=` makes old servers ignore the remaining fields.
             let mut parts = pair.split('=');
             let (name, value) = (parts.next(), parts.next().and_then(|value| value.parse::<i64>().ok()));
             let value = value.filter(|&value| value >= 0);
@@ -58,7 +58,7 @@ impl fmt::Display for Quota {
     }
 }
 
-/// Where the quota of `path` is kept; it has the two znodes below it.
+/// Returns the znode that holds the quota of `path`, the parent of its limits and stats znodes.
 pub(super) fn place(path: &str) -> String {
     format!("{TOP}{}", path.trim_end_matches('/'))
 }
@@ -71,15 +71,15 @@ pub(super) fn stats(path: &str) -> String {
     format!("{}/{STATS}", place(path))
 }
 
-/// The path whose quota is kept at `place`.
+/// Returns the path that the quota znode `place` applies to.
 pub(super) fn owner(place: &str) -> &str {
     place.strip_prefix(TOP).filter(|path| !path.is_empty()).unwrap_or("/")
 }
 
-/// A client that sees the real root.
+/// Returns the session's client. Fails if the session has a chroot.
 pub(super) fn client(session: &Session) -> Result<Client> {
     if session.has_chroot() {
-        let text = "quotas are kept below the real root: connect without a path behind the servers";
+        let text = "quota commands do not work in a chroot: reconnect without the chroot path";
         return Err(Failure::Message(text.to_owned()));
     }
     session.client()

@@ -10,28 +10,28 @@ use crate::membership;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
 
-/// Change who is in the ensemble, and print the new configuration
+/// Change the ensemble membership and print the new configuration
 ///
-/// `ostler reconfig` does the same, and says how far the joining servers are meanwhile.
+/// `ostler reconfig` does the same and also reports the progress of joining servers.
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(["add", "remove", "members", "file"]))]
 pub(crate) struct Reconfig {
-    /// Print the stat of /zookeeper/config then
+    /// Print the new stat of /zookeeper/config
     #[arg(short)]
     stat: bool,
-    /// Only if the configuration is of this version (hexadecimal)
+    /// Apply only if the configuration has this version (hexadecimal)
     #[arg(short, value_name = "VERSION", value_parser = |text: &str| i64::from_str_radix(text, 16))]
     version: Option<i64>,
     /// Servers to add or change, as N=HOST:PORT:PORT;PORT,...
     #[arg(long, value_name = "SERVERS", conflicts_with_all = ["members", "file"])]
     add: Option<String>,
-    /// Numbers of servers to remove
+    /// Ids of the servers to remove
     #[arg(long, value_name = "N,...", conflicts_with_all = ["members", "file"])]
     remove: Option<String>,
-    /// All servers there shall be, as for --add
+    /// Complete new membership, in the format of --add
     #[arg(long, value_name = "SERVERS", conflicts_with = "file")]
     members: Option<String>,
-    /// File with all servers there shall be: server.N lines
+    /// File with the complete new membership as server.N lines
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
 }

@@ -7,7 +7,7 @@ use crate::shell::failure::{Failure, Result};
 use crate::shell::session::Session;
 use crate::shell::words;
 
-/// Do again what `history` lists under a number
+/// Repeat a command by its number in `history`
 #[derive(Args, Debug)]
 pub(crate) struct Redo {
     number: usize,
@@ -15,7 +15,7 @@ pub(crate) struct Redo {
 
 impl Redo {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        // The last one is this.
+        // The last history entry is this `redo`.
         let earlier = session.history.len().saturating_sub(1);
         let line = session.history[..earlier].get(self.number).cloned();
         let line = line.ok_or_else(|| Failure::Usage("Command index out of range".to_owned()))?;

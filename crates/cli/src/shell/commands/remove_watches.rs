@@ -6,27 +6,27 @@ use ostler_client::{ErrorCode, WatcherKind};
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
 
-/// Take back the watches on a znode
+/// Remove the watches on a znode
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("kind").args(["children", "data", "persistent", "recursive", "any"]))]
 pub(crate) struct RemoveWatches {
     path: String,
-    /// Only those for children (`ls -w`)
+    /// Only child watches (`ls -w`)
     #[arg(short)]
     children: bool,
-    /// Only those for data (`get -w`, `stat -w`)
+    /// Only data watches (`get -w`, `stat -w`)
     #[arg(short)]
     data: bool,
-    /// Only those of `addWatch -m PERSISTENT`
+    /// Only persistent watches (`addWatch -m PERSISTENT`)
     #[arg(short)]
     persistent: bool,
-    /// Only those of `addWatch -m PERSISTENT_RECURSIVE`
+    /// Only recursive watches (`addWatch -m PERSISTENT_RECURSIVE`)
     #[arg(short)]
     recursive: bool,
-    /// All of them, as without any of these
+    /// All watches (the default)
     #[arg(short)]
     any: bool,
-    /// For zkCli's scripts; without a connection watches are always taken back here at once
+    /// Accepted for zkCli compatibility; while disconnected, watches are always removed locally
     #[arg(short, hide = true)]
     local: bool,
 }

@@ -12,9 +12,9 @@ use crate::shell::failure::Result;
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
 
-/// Why a session ended, which there are, and ending one
+/// List, explain or kill sessions
 ///
-/// As `ostler session`: every server of the ensemble is asked, and tells the super user and those named by its setting
+/// Same as `ostler session`: queries every server of the ensemble. Requires the super user or a user listed in
 /// ostler.admins.
 #[derive(Args, Debug)]
 pub(crate) struct Sessions {

@@ -11,10 +11,10 @@ use crate::shell::stat::ShownStat;
 /// Replace the data of a znode
 #[derive(Args, Debug)]
 pub(crate) struct Set {
-    /// Print its stat then
+    /// Print the new stat
     #[arg(short)]
     stat: bool,
-    /// Only if its data are of this version
+    /// Write only if the data version matches
     #[arg(short, value_name = "VERSION", allow_negative_numbers = true)]
     version: Option<i32>,
     /// DATA is in base64

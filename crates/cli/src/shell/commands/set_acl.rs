@@ -10,20 +10,20 @@ use crate::shell::session::Session;
 use crate::shell::stat::ShownStat;
 use crate::shell::subtree::Subtree;
 
-/// Say who may do what with a znode
+/// Set the ACL of a znode
 #[derive(Args, Debug)]
 pub(crate) struct SetAcl {
-    /// Print its stat then
+    /// Print the new stat
     #[arg(short)]
     stat: bool,
-    /// Only if its ACL is of this version (aclVersion)
+    /// Apply only if the ACL version (aclVersion) matches
     #[arg(short, value_name = "VERSION", allow_negative_numbers = true)]
     version: Option<i32>,
-    /// The same for everything below it
+    /// Apply to all descendants too
     #[arg(short = 'R')]
     recursive: bool,
     path: String,
-    /// SCHEME:ID:PERMISSIONS,... with permissions of "cdrwa"
+    /// SCHEME:ID:PERMISSIONS,... with permissions from "cdrwa"
     acl: AclList,
 }
 
@@ -37,7 +37,7 @@ impl SetAcl {
             }
             false => vec![self.path.clone()],
         };
-        // Of the topmost.
+        // Only the stat of the topmost znode is printed.
         let mut shown = None;
         let set = |path: &String| client.set_acl(path, acl, version);
         pipeline::each(paths, set, |path, stat| -> Result<()> {

@@ -8,21 +8,21 @@ use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
 use crate::shell::subtree::{self, Subtree};
 
-/// Limit how much there may be in a znode and below it
+/// Set a quota on a subtree
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("limit").required(true).multiple(true)
           .args(["count", "bytes", "count_hard_limit", "bytes_hard_limit"]))]
 pub(crate) struct SetQuota {
-    /// Znodes, itself included; more are only warned about in the servers' logs
+    /// Soft limit on znodes, including this one; the servers log a warning when it is exceeded
     #[arg(short = 'n', allow_negative_numbers = true, value_name = "ZNODES", value_parser = clap::value_parser!(i64).range(1..))]
     count: Option<i64>,
-    /// Bytes of data; more are only warned about in the servers' logs
+    /// Soft limit on data bytes; the servers log a warning when it is exceeded
     #[arg(short = 'b', allow_negative_numbers = true, value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
     bytes: Option<i64>,
-    /// Znodes, itself included; more are refused if the servers have enforceQuota
+    /// Hard limit on znodes, including this one; enforced if the servers set enforceQuota
     #[arg(short = 'N', allow_negative_numbers = true, value_name = "ZNODES", value_parser = clap::value_parser!(i64).range(1..))]
     count_hard_limit: Option<i64>,
-    /// Bytes of data; more are refused if the servers have enforceQuota
+    /// Hard limit on data bytes; enforced if the servers set enforceQuota
     #[arg(short = 'B', allow_negative_numbers = true, value_name = "BYTES", value_parser = clap::value_parser!(i64).range(0..))]
     bytes_hard_limit: Option<i64>,
     path: String,
@@ -51,7 +51,7 @@ impl SetQuota {
         }
         client.ensure_path(&quota::place(path)).await.at(path)?;
         client.create(&place, data.as_bytes(), CreateMode::Persistent).await.at(&place)?;
-        // The server counts from here on.
+        // Creating the stats znode makes the server start tracking usage.
         let usage = Quota { count: Some(0), bytes: Some(0), is_usage: true, ..Quota::default() };
         let place = quota::stats(path);
         client.create(&place, usage.to_string().as_bytes(), CreateMode::Persistent).await.at(&place)?;
@@ -59,7 +59,7 @@ impl SetQuota {
     }
 }
 
-/// Servers count for one quota on the way from a znode to the root.
+/// Rejects nested quotas: servers track only one quota on the path from a znode to the root.
 async fn no_other(client: &Client, path: &str) -> Result<()> {
     let ends = path.match_indices('/').map(|(at, _)| at).skip(1);
     for parent in std::iter::once("/").chain(ends.map(|end| &path[..end])).filter(|parent| *parent != path) {
@@ -72,7 +72,7 @@ async fn no_other(client: &Client, path: &str) -> Result<()> {
         return Ok(());
     }
     let below = match Subtree::read(client, &place, usize::MAX).await {
-        // It has just gone.
+        // Deleted concurrently.
         Err(Failure::Refused { code: ErrorCode::NoNode, .. }) => return Ok(()),
         below => below?,
     };

@@ -10,7 +10,7 @@ use crate::shell::stat::ShownStat;
 /// Print the stat of a znode
 #[derive(Args, Debug)]
 pub(crate) struct StatOf {
-    /// Watch for its creation, change or end
+    /// Watch for creation, modification or deletion
     #[arg(short)]
     watch: bool,
     path: String,

@@ -10,10 +10,10 @@ use crate::shell::output::{FAINT, ODD, PATH, Report, Text};
 use crate::shell::session::Session;
 use crate::shell::subtree::Subtree;
 
-/// Draw a znode and everything below it
+/// Print a subtree as a tree diagram
 #[derive(Args, Debug)]
 pub(crate) struct Tree {
-    /// Levels below it
+    /// Maximum depth
     #[arg(short = 'L', long, value_name = "LEVELS")]
     depth: Option<usize>,
     #[arg(default_value = "/")]
@@ -28,7 +28,7 @@ struct Branch<'a> {
     ephemeral: bool,
     #[serde(skip)]
     name: &'a str,
-    /// The lines that lead there.
+    /// Box-drawing prefix of the line.
     #[serde(skip)]
     lines: String,
 }

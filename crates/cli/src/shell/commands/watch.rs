@@ -12,13 +12,13 @@ use crate::shell::output::{BAD, GOOD, ODD, Report, Text};
 use crate::shell::session::Session;
 use crate::shell::stat::Hex;
 
-/// Print what happens to a znode and everything below it, as it happens, until Ctrl-C
+/// Stream changes to a subtree until Ctrl-C
 #[derive(Args, Debug)]
 pub(crate) struct Watch {
-    /// Print the data as they are then
+    /// Also print the znode's current data for each event
     #[arg(short, long)]
     data: bool,
-    /// Stop after so many events
+    /// Stop after this many events
     #[arg(short = 'n', long, value_name = "EVENTS")]
     count: Option<usize>,
     #[arg(default_value = "/")]
@@ -50,7 +50,7 @@ impl Watch {
                     session.out.show(&event)?;
                 }
                 Some(Watched::Missed) => {
-                    eprintln!("the connection was away: what happened meanwhile is not listed");
+                    eprintln!("connection lost: events during the outage were missed");
                 }
                 None => {
                     let why = events.ended().map_or_else(String::new, ToString::to_string);
@@ -73,7 +73,7 @@ impl Watch {
         let data = match has_data.then(|| client.get_data(&event.path)) {
             None => None,
             Some(data) => match data.await {
-                // It has just gone, which the next event says.
+                // Deleted concurrently; the next event reports it.
                 Err(Error::Server { code: ErrorCode::NoNode, .. }) => None,
                 data => Some(data.at(&event.path)?.0),
             },

@@ -1,4 +1,4 @@
-//! From the answers of all servers to whether one of them can be stopped.
+//! Decides from the status of all servers whether one of them can be stopped.
 
 use std::collections::BTreeMap;
 
@@ -12,56 +12,56 @@ use super::super::health::judged;
 use super::super::{Answer, State};
 use crate::page::{Page, wrap};
 
-/// Before what belongs to the line above.
+/// Indentation of reasons and notes.
 const INDENT: &str = "  ";
-/// After so many seconds a backup is old.
+/// Age in seconds above which a new backup is recommended.
 const OLD_BACKUP: u64 = 86_400;
-/// Who has asked the servers.
+/// Name of the querying side in diagnosis messages.
 const ME: &str = "this machine";
 
-/// The answer.
+/// Result of an upgrade check.
 #[derive(Debug, Serialize)]
 pub(super) struct Verdict {
     #[serde(rename = "safe")]
     is_safe: bool,
-    /// Where the server is that was asked about.
+    /// Address of the server to be stopped.
     server: String,
-    /// Its number in the ensemble, if it has one.
+    /// Its server id, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<i64>,
-    /// Why it should not be stopped.
+    /// Reasons not to stop the server.
     pub(super) reasons: Vec<Problem>,
-    /// What else to know.
+    /// Informational notes.
     notes: Vec<String>,
-    /// Seconds since the newest backup that servers tell of.
+    /// Age of the newest backup in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_age_s: Option<u64>,
     members: Vec<Answer>,
 }
 
 impl Verdict {
-    /// Nobody can tell, because of `gap`.
+    /// Returns a negative verdict for lack of information. `gap` is the cause.
     pub(super) fn unknown(server: &ServerAddress, gap: &str, remedy: &str) -> Verdict {
         Verdict {
             is_safe: false,
             server: server.to_string(),
             id: None,
-            reasons: vec![problem(format!("Not all is known: {gap}."), remedy)],
+            reasons: vec![problem(format!("Ensemble state unknown: {gap}."), remedy)],
             notes: Vec::new(),
             backup_age_s: None,
             members: Vec::new(),
         }
     }
 
-    /// Of the server at `stopped` in `answers`, which are those of the whole ensemble. `newest` is the last transaction that
-    /// there was when they were first asked.
+    /// Decides on the server at index `stopped` of `answers`, which cover the whole ensemble. `newest` is the highest
+    /// zxid in the first sample.
     pub(super) fn new(
         mut answers: Vec<Answer>,
         stopped: usize,
         newest: Zxid,
         backup_age_s: Option<u64>,
     ) -> Verdict {
-        // Others that were named have nothing to do with a server alone.
+        // Other servers on the command line are irrelevant to a standalone server.
         let is_alone = answers.len() == 1 || mode(&answers[stopped]) == Some(Mode::Standalone);
         if is_alone {
             answers = vec![answers.swap_remove(stopped)];
@@ -84,7 +84,7 @@ impl Verdict {
         self.is_safe
     }
 
-    /// For people: the answer, then a line for each reason and each note.
+    /// Formats the result, followed by one line per reason and note.
     pub(super) fn text(&self, page: Page) -> String {
         let server = match self.id {
             Some(id) => format!("Server {id} ({})", self.server),
@@ -92,7 +92,7 @@ impl Verdict {
         };
         let answer = match (self.is_safe, self.members.len()) {
             (true, 1) => "can be stopped now.",
-            (true, _) => "can be stopped now: clients of the other servers will notice nothing.",
+            (true, _) => "can be stopped now: clients of the other servers are not affected.",
             (false, _) => "should not be stopped now.",
         };
         let width = page.width.unwrap_or(usize::MAX);
@@ -115,7 +115,7 @@ fn mode(answer: &Answer) -> Option<Mode> {
     Some(answer.state.figures()?.mode)
 }
 
-/// What speaks against stopping one of several servers.
+/// Returns the reasons not to stop a member of a multi-server ensemble.
 fn reasons(answers: &[Answer], stopped: usize, newest: Zxid) -> Vec<Problem> {
     let others = || answers.iter().enumerate().filter(|(at, _)| *at != stopped).map(|(_, answer)| answer);
     let mut reasons = Vec::new();
@@ -125,10 +125,10 @@ fn reasons(answers: &[Answer], stopped: usize, newest: Zxid) -> Vec<Problem> {
     let needed = voters / 2 + 1;
     if left < needed {
         let text = format!(
-            "{left} of {voters} servers that vote would be left, and {needed} are needed: nothing could be changed until it is back."
+            "Quorum would be lost: {left} of {voters} voters would remain and {needed} are needed. Writes would block until it restarts."
         );
         let remedy = match others().all(|answer| answer.state.is_well()) {
-            true => "Add a server first, or choose a quiet moment: clients wait, and keep their sessions.",
+            true => "Add a server first, or stop it during low traffic: clients wait and keep their sessions.",
             false => "",
         };
         reasons.push(problem(text, remedy));
@@ -142,7 +142,8 @@ fn reasons(answers: &[Answer], stopped: usize, newest: Zxid) -> Vec<Problem> {
     for (at, server) in servers.iter().enumerate() {
         let mut notes = server.notes.pressing();
         if at == stopped {
-            // What is wrong with it may be why it is stopped. What it says of the ensemble counts.
+            // Ignore its own failure, which may be the reason for stopping it. Its notes about the ensemble still
+            // count.
             notes.trouble = None;
         } else {
             reasons.extend(server.outage(false, ME));
@@ -152,42 +153,42 @@ fn reasons(answers: &[Answer], stopped: usize, newest: Zxid) -> Vec<Problem> {
     }
     if servers.iter().any(|Server { notes: Notes { members, .. }, .. }| members.is_some()) {
         reasons.push(problem(
-            "The members of the ensemble are being changed.",
-            "Wait until `ostler reconfig` is done, or until an empty disk has been replaced.",
+            "A membership change is in progress.",
+            "Wait for `ostler reconfig` or the replacement of an empty disk to finish.",
         ));
     }
     reasons
 }
 
-/// That a server lacks transactions that others have.
+/// Returns a problem if the server lags behind `newest`.
 fn behind(server: &Server, newest: Zxid) -> Option<Problem> {
     let zxid = Zxid(server.zxid?);
     let text = match zxid.lag(newest) {
         _ if zxid >= newest => return None,
         Some(lag) => format!("{} is {lag} transactions behind.", server.name),
-        None => format!("{} does not have the transactions of the present leader yet.", server.name),
+        None => format!("{} has not synchronized with the current leader yet.", server.name),
     };
-    Some(problem(text, "Wait until it has them."))
+    Some(problem(text, "Wait for it to catch up."))
 }
 
-/// What to know besides.
+/// Returns the informational notes.
 fn notes(answers: &[Answer], stopped: usize) -> Vec<String> {
     let server = &answers[stopped];
     let mut notes = Vec::new();
     if answers.len() == 1 {
         notes.push(
-            "It has no other servers: its clients wait until it is back, and keep their sessions if that is within their timeouts."
+            "Standalone server: clients wait until it restarts, and keep their sessions if it does so within their timeouts."
                 .to_owned(),
         );
     }
     if mode(server) == Some(Mode::Leader) {
         notes.push(
-            "It leads, and hands over before it ends. Restart the leader last, so that leaders change only once."
+            "It is the leader and transfers leadership before stopping. Restart the leader last to change leaders only once."
                 .to_owned(),
         );
     }
     if let Service::No { .. } | Service::Silent = judged(server).service {
-        notes.push("It does not serve at present.".to_owned());
+        notes.push("It is not currently serving.".to_owned());
     }
     notes.extend(releases(answers, stopped));
     for server in answers.iter().map(judged) {
@@ -198,21 +199,21 @@ fn notes(answers: &[Answer], stopped: usize) -> Vec<String> {
     notes
 }
 
-/// Whether there is a way back to the present data.
+/// Returns a note on the age of the newest backup.
 fn backup(age_s: Option<u64>) -> String {
     let Some(age_s) = age_s else {
-        return "The servers tell of no backup. `ostler snapshot save` makes one.".to_owned();
+        return "No backup found. Create one with `ostler snapshot save`.".to_owned();
     };
     let (count, unit) = match age_s {
         172_800.. => (age_s / 86_400, "day"),
         7_200.. => (age_s / 3_600, "hour"),
         _ => (age_s / 60, "minute"),
     };
-    let remedy = if age_s > OLD_BACKUP { " `ostler snapshot save` makes a new one." } else { "" };
+    let remedy = if age_s > OLD_BACKUP { " Create a new one with `ostler snapshot save`." } else { "" };
     format!("The newest backup is {} old.{remedy}", counted(count as usize, unit))
 }
 
-/// Which releases run, if it is not the same everywhere.
+/// Returns notes on mixed releases, if the servers run more than one.
 fn releases(answers: &[Answer], stopped: usize) -> Vec<String> {
     let release = |answer: &Answer| match &answer.state {
         State::Serving(figures) => figures.release.clone(),
@@ -231,19 +232,19 @@ fn releases(answers: &[Answer], stopped: usize) -> Vec<String> {
     };
     let list = servers.iter().map(|((_, release), names)| format!("{release} on {}", names.join(", ")));
     let mut notes = vec![format!(
-        "Servers run different releases, which work together: {}.",
+        "Servers run different but compatible releases: {}.",
         list.collect::<Vec<_>>().join("; ")
     )];
     if with_oldest.len() == 1 && release(&answers[stopped]).as_ref() == Some(oldest) {
         notes.push(format!(
-            "It is the last one with release {oldest}. When all have a newer one, their log may get entries that {oldest} cannot read: \
-             from then on a backup is the only way back."
+            "It is the last server on release {oldest}. Once all servers are upgraded, the log may contain entries that \
+             {oldest} cannot read: a downgrade then requires a backup."
         ));
     }
     notes
 }
 
-/// For the order of releases: 0.10.0 is newer than 0.9.1.
+/// Parses a release for numeric comparison: 0.10.0 is newer than 0.9.1.
 fn number(release: &str) -> Vec<u64> {
     let digits = |part: &str| part.chars().take_while(char::is_ascii_digit).collect::<String>();
     release.split('.').take(3).map(|part| digits(part).parse().unwrap_or(0)).collect()
@@ -258,12 +259,12 @@ mod tests {
 
     const NEWEST: Zxid = Zxid(0x1_0000_0100);
 
-    /// Server 1 and so on, with what `srvr` answers behind the first lines.
+    /// Builds the status of servers 1, 2 and so on from the trailing lines of their `srvr` responses.
     fn answers(lines: &[&str]) -> Vec<Answer> {
         let answer = |(id, lines): (i64, &&str)| {
             let role = if lines.contains("observer") { Role::Observer } else { Role::Participant };
             let state = match *lines {
-                "silent" => State::Unreachable { error: "does not answer".into() },
+                "silent" => State::Unreachable { error: "timed out".into() },
                 lines => State::read(&format!(
                     "Zookeeper version: 3.9.5-ostler-0.2.0, built on 2026-11-20 00:00 UTC\nZxid: 0x100000100\n{lines}\n"
                 )),
@@ -291,28 +292,28 @@ mod tests {
     fn a_healthy_ensemble_can_do_without_any_one_server() {
         assert_eq!(
             verdict(&[LEADS, FOLLOWS, FOLLOWS], 2).text(Page::default()),
-            "Server 2 (zk2:2181) can be stopped now: clients of the other servers will notice nothing.\n  \
+            "Server 2 (zk2:2181) can be stopped now: clients of the other servers are not affected.\n  \
              The newest backup is 10 minutes old.\n"
         );
         let leader = verdict(&[LEADS, FOLLOWS, FOLLOWS], 1);
-        assert!(leader.is_safe() && leader.text(Page::default()).contains("\n  It leads, and hands over"));
-        // Who does not vote is not needed.
+        assert!(leader.is_safe() && leader.text(Page::default()).contains("\n  It is the leader"));
+        // Observers do not count towards the quorum.
         assert!(verdict(&[LEADS, FOLLOWS, FOLLOWS, "Mode: observer"], 4).is_safe());
-        // Stopping what is down changes nothing.
+        // Stopping a server that is already down is safe.
         let down = verdict(&[LEADS, FOLLOWS, "silent"], 3);
-        assert!(down.is_safe() && down.notes[0] == "It does not serve at present.", "{down:?}");
+        assert!(down.is_safe() && down.notes[0] == "It is not currently serving.", "{down:?}");
     }
 
     #[test]
     fn what_is_wrong_with_the_others_is_mended_first() {
-        refused(&[LEADS, FOLLOWS, "silent"], 2, "  1 of 3 servers that vote would be left, and 2 are needed");
+        refused(&[LEADS, FOLLOWS, "silent"], 2, "  Quorum would be lost: 1 of 3 voters would remain and 2 are needed");
         refused(&[LEADS, FOLLOWS, "silent"], 2, "  Server 3 does not answer. See whether it runs");
-        // A majority would remain, but the last one that was upgraded may not have come back.
+        // A quorum would remain, but the previously upgraded server may have failed to restart.
         refused(&[LEADS, FOLLOWS, FOLLOWS, FOLLOWS, "silent"], 2, "\n  Server 5 does not answer.");
         refused(&[LEADS, FOLLOWS, FOLLOWS, "silent"], 1, "Server 4 does not answer.");
         refused(&[FOLLOWS, FOLLOWS, FOLLOWS], 1, "No server leads");
         refused(&[FOLLOWS, FOLLOWS, "silent"], 3, "No server leads");
-        refused(&[LEADS, FOLLOWS], 2, "Add a server first, or choose a quiet moment");
+        refused(&[LEADS, FOLLOWS], 2, "Add a server first, or stop it during low traffic");
         let full = "Mode: follower\nTrouble: writes are refused: the disk is full; free some space";
         refused(
             &[LEADS, FOLLOWS, full],
@@ -321,7 +322,7 @@ mod tests {
         );
         assert!(verdict(&[LEADS, FOLLOWS, full], 3).is_safe(), "its own trouble is no reason to keep it");
         let changing = "Mode: leader\nMembers: a change is under way";
-        refused(&[changing, FOLLOWS, FOLLOWS], 1, "The members of the ensemble are being changed.");
+        refused(&[changing, FOLLOWS, FOLLOWS], 1, "A membership change is in progress.");
         let warned = "Mode: leader\nWarning: a certificate of this server ends in 12 days; renew it";
         let warned = verdict(&[warned, FOLLOWS, FOLLOWS], 2);
         assert!(warned.is_safe());
@@ -342,7 +343,7 @@ mod tests {
             "{late:?}"
         );
         let before = Verdict::new(lacking(0x50), 1, NEWEST, None);
-        assert!(!before.is_safe() && before.reasons[0].text.contains("the present leader"), "{before:?}");
+        assert!(!before.is_safe() && before.reasons[0].text.contains("the current leader"), "{before:?}");
         assert!(Verdict::new(lacking(0x1_0000_00f0), 2, NEWEST, None).is_safe());
         assert!(
             Verdict::new(lacking(0x1_0000_0200), 1, NEWEST, None).is_safe(),
@@ -354,7 +355,7 @@ mod tests {
     fn a_server_alone_has_nobody_to_wait_for() {
         let alone = verdict(&["Mode: standalone", "silent"], 1);
         assert!(alone.is_safe() && alone.members.len() == 1);
-        assert!(alone.notes[0].starts_with("It has no other servers"), "{alone:?}");
+        assert!(alone.notes[0].starts_with("Standalone server"), "{alone:?}");
     }
 
     #[test]
@@ -371,11 +372,11 @@ mod tests {
         let mixed = releases(["0.10.0", "0.9.1", "0.9.1"], 2);
         assert_eq!(
             mixed[0],
-            "Servers run different releases, which work together: 0.9.1 on 2, 3; 0.10.0 on 1."
+            "Servers run different but compatible releases: 0.9.1 on 2, 3; 0.10.0 on 1."
         );
         assert_eq!(mixed.len(), 2);
         let last = releases(["0.10.0", "0.10.0", "0.9.1"], 3);
-        assert!(last[1].starts_with("It is the last one with release 0.9.1."), "{last:?}");
+        assert!(last[1].starts_with("It is the last server on release 0.9.1."), "{last:?}");
     }
 
     #[test]
@@ -383,9 +384,9 @@ mod tests {
         assert_eq!(backup(Some(7_300)), "The newest backup is 2 hours old.");
         assert_eq!(
             backup(Some(200_000)),
-            "The newest backup is 2 days old. `ostler snapshot save` makes a new one."
+            "The newest backup is 2 days old. Create a new one with `ostler snapshot save`."
         );
-        assert!(backup(None).contains("no backup"));
+        assert!(backup(None).starts_with("No backup found."));
     }
 
     #[test]

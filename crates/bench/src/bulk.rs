@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ostler_types::{ErrorCode, Xid};
 use ostler_wire::{Create, CreateForm, ReplyHeader, Request};
 
-use super::fleet::{Fleet, Handler, PATIENCE};
+use super::fleet::{Fleet, Handler, REPLY_TIMEOUT};
 use super::target::Target;
 use super::{BenchError, Result};
 use ostler_cli::Progress;
@@ -16,7 +16,7 @@ const SESSIONS: usize = 4;
 const WINDOW: u64 = 256;
 const WINDOW_BYTES: usize = 4 << 20;
 /// Minimum number of requests for which a summary line is printed.
-const WORTH_TELLING: u64 = 20_000;
+const MIN_REPORTED_COUNT: u64 = 20_000;
 /// Session timeout in milliseconds. Generous, because the load may saturate the server.
 const TIMEOUT_MS: i32 = 60_000;
 
@@ -74,19 +74,19 @@ pub(super) fn run(job: Job<'_>, count: u64, encode: impl FnMut(u64, &mut Vec<u8>
         })?;
     }
     let mut progress = Progress::new();
-    let (mut deadline, mut seen) = (Instant::now() + PATIENCE, 0);
+    let (mut deadline, mut seen) = (Instant::now() + REPLY_TIMEOUT, 0);
     while work.answered < count {
-        fleet.turn(Duration::from_millis(100), &mut work)?;
+        fleet.poll_once(Duration::from_millis(100), &mut work)?;
         if work.answered > seen {
-            (deadline, seen) = (Instant::now() + PATIENCE, work.answered);
+            (deadline, seen) = (Instant::now() + REPLY_TIMEOUT, work.answered);
         } else if Instant::now() > deadline {
             let unanswered = (work.sent - work.answered) as usize;
-            return Err(BenchError::Unanswered { unanswered, waited_s: PATIENCE.as_secs() });
+            return Err(BenchError::Unanswered { unanswered, waited_s: REPLY_TIMEOUT.as_secs() });
         }
         progress.at(|| format!("{} of {count} {}", work.answered, job.what));
     }
     fleet.close()?;
-    if count >= WORTH_TELLING {
+    if count >= MIN_REPORTED_COUNT {
         progress.done(&format!("{count} {}", job.what));
     }
     Ok(())

@@ -153,12 +153,12 @@ struct Row {
     /// Whether the generator was the bottleneck in any round.
     a_invalid: bool,
     b_invalid: bool,
-    figures: Vec<Figure>,
+    figures: Vec<MetricComparison>,
 }
 
 /// One metric on both servers.
 #[derive(Debug, PartialEq, Serialize)]
-struct Figure {
+struct MetricComparison {
     name: &'static str,
     a: Summary,
     b: Summary,
@@ -183,7 +183,7 @@ const QUANTITIES: [Quantity; 4] = [
 ];
 
 /// Returns the metrics that are available for both servers.
-fn figures(a: &[Measurement], b: &[Measurement]) -> Vec<Figure> {
+fn figures(a: &[Measurement], b: &[Measurement]) -> Vec<MetricComparison> {
     let values = |measurements: &[Measurement], quantity: fn(&Measurement) -> Option<f64>| {
         measurements.iter().map(quantity).collect::<Option<Vec<f64>>>().and_then(Summary::of)
     };
@@ -192,7 +192,7 @@ fn figures(a: &[Measurement], b: &[Measurement]) -> Vec<Figure> {
         .filter_map(|(name, quantity)| {
             let (a, b) = (values(a, quantity)?, values(b, quantity)?);
             let ratio = a.median / b.median;
-            Some(Figure { name, a, b, ratio })
+            Some(MetricComparison { name, a, b, ratio })
         })
         .collect()
 }
@@ -228,7 +228,7 @@ impl Report for Comparison {
                     _ => ("", String::new()),
                 };
                 let [(a, a_range), (b, b_range)] = [&figure.a, &figure.b].map(cell_text);
-                let Figure { name, ratio, .. } = figure;
+                let MetricComparison { name, ratio, .. } = figure;
                 writeln!(
                     out,
                     "{mix:<18} {cell:>7}  {name:<17} {a:>10}{a_mark}{a_range:<21} {b:>10}{b_mark}{b_range:<21} \

@@ -5,7 +5,7 @@
 //! every server: each acknowledged write must be present exactly once and in order, and all servers must agree.
 
 mod args;
-mod judge;
+mod checker;
 mod outcome;
 mod servers;
 mod writer;
@@ -22,7 +22,7 @@ pub use args::{Action, FailoverArgs, PidFile, ServerPid};
 
 use super::random::Random;
 use super::{BenchError, Outcome, Result, report};
-use judge::Judge;
+use checker::Checker;
 use outcome::{Event, Failover, Observed};
 use servers::Servers;
 use writer::{Plan, Writer};
@@ -30,7 +30,7 @@ use writer::{Plan, Writer};
 /// Timeout for the servers to recover after a fault ends.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
 /// Fault-free time before and after each fault.
-const CALM: Duration = Duration::from_millis(500);
+const BASELINE: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent handshakes. Apache ZooKeeper's listen backlog is 50.
 const HANDSHAKES: usize = 32;
 
@@ -40,14 +40,14 @@ pub(super) fn run(args: &FailoverArgs) -> Result<Outcome> {
     let local = LocalSet::new();
     let report = runtime.map_err(BenchError::Poll)?.block_on(local.run_until(measure(args)))?;
     report::print(&report, args.json)?;
-    Ok(Outcome::new(report.total.broken_promises(), "guarantees were violated"))
+    Ok(Outcome::new(report.total.violations(), "guarantees were violated"))
 }
 
 async fn measure(args: &FailoverArgs) -> Result<Failover> {
     let servers = Servers::find(args)?;
     servers.all_serve(RECOVERY_LIMIT).await?;
-    let judge = Judge::new(servers.addresses(), args.access.get(), &args.root);
-    judge.prepare().await?;
+    let checker = Checker::new(servers.addresses(), args.access.get(), &args.root);
+    checker.prepare().await?;
     let plan = Rc::new(Plan {
         addresses: servers.addresses(),
         access: args.access.get(),
@@ -60,17 +60,17 @@ async fn measure(args: &FailoverArgs) -> Result<Failover> {
     for number in 0..servers.len() * args.clients as usize {
         writers.push(Writer::new(plan.clone(), number, number % servers.len()));
     }
-    let mut run = Run { args, servers, judge, writers, random: Random::new(args.seed), events: Vec::new() };
+    let mut run = Run { args, servers, checker, writers, random: Random::new(args.seed), events: Vec::new() };
     for round in 1..=args.rounds {
         run.round(round).await?;
     }
-    let differing = run.judge.whole_trees_differ().await?;
-    let lost_later = run.judge.everything_is_there(&run.writers).await?;
+    let differing = run.checker.whole_trees_differ().await?;
+    let lost_later = run.checker.count_missing_writes(&run.writers).await?;
     for writer in run.writers {
         writer.close().await;
     }
     if !args.keep {
-        run.judge.clean_up().await?;
+        run.checker.clean_up().await?;
     }
     Ok(Failover::new(args, run.events, differing, lost_later))
 }
@@ -78,7 +78,7 @@ async fn measure(args: &FailoverArgs) -> Result<Failover> {
 struct Run<'a> {
     args: &'a FailoverArgs,
     servers: Servers,
-    judge: Judge,
+    checker: Checker,
     /// Empty while the writers run as tasks.
     writers: Vec<Writer>,
     random: Random,
@@ -105,10 +105,10 @@ impl Run<'_> {
     async fn event(&mut self, round: u32, victim: Option<usize>) -> Result<Event> {
         let leader = self.servers.leader(RECOVERY_LIMIT).await?;
         let number = self.events.len();
-        self.judge.make_homes(number, self.writers.len()).await?;
+        self.checker.create_parents(number, self.writers.len()).await?;
         let stop = Rc::new(Cell::new(false));
         let mut running: Vec<JoinHandle<Writer>> = Vec::new();
-        self.all_go_home().await?;
+        self.connect_all_home().await?;
         for mut writer in self.writers.drain(..) {
             let stop = stop.clone();
             running.push(spawn_local(async move {
@@ -116,12 +116,12 @@ impl Run<'_> {
                 writer
             }));
         }
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(BASELINE).await;
         let began = Instant::now();
         self.act(victim).await?;
         let recovered = self.servers.all_serve(RECOVERY_LIMIT).await;
         let recovered_after = began.elapsed();
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(BASELINE).await;
         stop.set(true);
         for writer in running {
             self.writers.push(writer.await.expect("a writer neither panics nor is cancelled"));
@@ -129,7 +129,7 @@ impl Run<'_> {
         // Report the observations even if the servers did not recover.
         let observed = Observed::of(&self.writers, victim, began);
         let verdict = match recovered {
-            Ok(()) => self.judge.verdict(number, &self.writers).await?,
+            Ok(()) => self.checker.verdict(number, &self.writers).await?,
             Err(error) => {
                 eprintln!("round {round}: {observed:?}");
                 return Err(error);
@@ -147,13 +147,13 @@ impl Run<'_> {
     }
 
     /// Connects every client to its home server, with limited concurrency.
-    async fn all_go_home(&mut self) -> Result<()> {
+    async fn connect_all_home(&mut self) -> Result<()> {
         let places = Rc::new(Semaphore::new(HANDSHAKES));
         let on_their_way = self.writers.drain(..).map(|mut writer| {
             let places = places.clone();
             spawn_local(async move {
                 let _place = places.acquire().await.expect("it is never closed");
-                writer.go_home().await.map(|()| writer)
+                writer.connect_home().await.map(|()| writer)
             })
         });
         for writer in on_their_way.collect::<Vec<_>>() {
@@ -172,18 +172,18 @@ impl Run<'_> {
             }
             (Action::RestartEach, Some(victim)) => {
                 servers.signal(victim, Signal::TERM)?;
-                servers.has_ended(victim, RECOVERY_LIMIT).await
+                servers.wait_for_exit(victim, RECOVERY_LIMIT).await
             }
             (_, Some(victim)) => {
                 servers.signal(victim, Signal::KILL)?;
-                servers.has_ended(victim, RECOVERY_LIMIT).await
+                servers.wait_for_exit(victim, RECOVERY_LIMIT).await
             }
             (_, None) => {
                 for victim in 0..servers.len() {
                     servers.signal(victim, Signal::KILL)?;
                 }
                 for victim in 0..servers.len() {
-                    servers.has_ended(victim, RECOVERY_LIMIT).await?;
+                    servers.wait_for_exit(victim, RECOVERY_LIMIT).await?;
                 }
                 Ok(())
             }

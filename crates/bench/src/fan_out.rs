@@ -10,11 +10,11 @@ use ostler_wire::{AclEntry, Create, CreateForm, ReplyHeader, Request};
 use serde::Serialize;
 
 use super::args::TargetArgs;
-use super::fleet::{Fleet, Handler, PATIENCE};
-use super::process::{Moment, ThreadMoment};
+use super::fleet::{Fleet, Handler, REPLY_TIMEOUT};
+use super::process::{ThreadUsageSample, UsageSample};
 use super::random::value;
 use super::report::{Latency, Report, distribution, latency, new_histogram, write_latency};
-use super::verdict::{Generator, Verdict, judge};
+use super::verdict::{Generator, Verdict, find_bottleneck};
 use super::{BenchError, Outcome, Result, paths, report, sessions, znodes};
 use ostler_cli::Progress;
 
@@ -63,7 +63,7 @@ struct FanOutMeasurement {
 pub(super) fn run(args: &WatchArgs) -> Result<Outcome> {
     let measurement = znodes::in_root(&args.target, || measure(args))?;
     report::print(&measurement, args.target.json)?;
-    Ok(Outcome::default().judged(&measurement.verdict))
+    Ok(Outcome::default().with_verdict(&measurement.verdict))
 }
 
 fn measure(args: &WatchArgs) -> Result<FanOutMeasurement> {
@@ -72,7 +72,7 @@ fn measure(args: &WatchArgs) -> Result<FanOutMeasurement> {
     let mut fleet = Fleet::new(&args.target.target(), args.session_timeout_ms)?;
     // The extra session is the writer.
     sessions::open(&mut fleet, args.sessions + 1)?;
-    let mut audience = Audience::new(args);
+    let mut audience = Watchers::new(args);
     let acl = open_acl();
     let create = Create {
         form: CreateForm::Create,
@@ -90,8 +90,8 @@ fn measure(args: &WatchArgs) -> Result<FanOutMeasurement> {
     }
     audience.awaited = watchers;
     audience.settle(&mut fleet)?;
-    let before = Moment::now(&pids)?;
-    let since = ThreadMoment::now();
+    let before = UsageSample::now(&pids)?;
+    let since = ThreadUsageSample::now();
     let mut progress = Progress::new();
     for round in 1..=args.rounds {
         audience.awaited = 2 * watchers + 1;
@@ -101,7 +101,7 @@ fn measure(args: &WatchArgs) -> Result<FanOutMeasurement> {
         progress.at(|| format!("{round} of {} changes", args.rounds));
     }
     let generator = since.until_now();
-    let after = Moment::now(&pids)?;
+    let after = UsageSample::now(&pids)?;
     fleet.close()?;
     let events = audience.delivery.len();
     let delivery_us = latency(&audience.delivery);
@@ -114,7 +114,7 @@ fn measure(args: &WatchArgs) -> Result<FanOutMeasurement> {
         value_bytes: args.value_bytes,
         events,
         events_per_second: events as f64 / before.seconds_until(&after),
-        verdict: judge(&generator, before.server_cores_until(&after), machine, p50, p99, None),
+        verdict: find_bottleneck(&generator, before.server_cores_until(&after), machine, p50, p99, None),
         generator,
         delivery_us,
         distribution: distribution(&audience.delivery),
@@ -124,7 +124,7 @@ fn measure(args: &WatchArgs) -> Result<FanOutMeasurement> {
 }
 
 /// State of the watching sessions and the writer.
-struct Audience {
+struct Watchers {
     path: String,
     read: Vec<u8>,
     change: Vec<u8>,
@@ -135,15 +135,15 @@ struct Audience {
     delivery: Histogram<u64>,
 }
 
-impl Audience {
-    fn new(args: &WatchArgs) -> Audience {
+impl Watchers {
+    fn new(args: &WatchArgs) -> Watchers {
         let (mut read, mut change) = (Vec::new(), Vec::new());
         let path = paths::watched(&args.target.root);
         Request::GetData { path: path.as_str().into(), watch: true }.encode(Xid(1), &mut read);
         let data = value(args.value_bytes);
         Request::SetData { path: path.as_str().into(), data: Some(&data), version: -1 }
             .encode(Xid(2), &mut change);
-        Audience { path, read, change, awaited: 0, changed: Instant::now(), delivery: new_histogram() }
+        Watchers { path, read, change, awaited: 0, changed: Instant::now(), delivery: new_histogram() }
     }
 
     fn watch(&self, out: &mut Vec<u8>) {
@@ -151,12 +151,12 @@ impl Audience {
     }
 
     fn settle(&mut self, fleet: &mut Fleet) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         while self.awaited > 0 {
             if Instant::now() > deadline {
                 return Err(BenchError::Unanswered {
                     unanswered: self.awaited,
-                    waited_s: PATIENCE.as_secs(),
+                    waited_s: REPLY_TIMEOUT.as_secs(),
                 });
             }
             fleet.keep_alive_with(self)?;
@@ -165,7 +165,7 @@ impl Audience {
     }
 }
 
-impl Handler for Audience {
+impl Handler for Watchers {
     fn on_batch(&mut self, _index: usize) {}
 
     fn on_reply(&mut self, index: usize, payload: &[u8], out: &mut Vec<u8>) -> Result<()> {

@@ -25,7 +25,7 @@ const HANDSHAKES: usize = 32;
 /// idle session costs no buffer.
 const SCRATCH: usize = 256 << 10;
 /// Timeout for outstanding replies.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sessions per loopback source address. Finding a free port gets slow when many are in use.
 const SESSIONS_PER_SOURCE: usize = 2000;
@@ -135,11 +135,11 @@ impl Fleet {
 
     /// Opens sessions until there are `count`; those already open are kept alive meanwhile.
     pub(super) fn open(&mut self, count: usize) -> Result<()> {
-        self.open_showing(count, |_| ())
+        self.open_with_progress(count, |_| ())
     }
 
     /// Like [`open`](Self::open), and calls `show` with the number of open sessions.
-    pub(super) fn open_showing(&mut self, count: usize, mut show: impl FnMut(usize)) -> Result<()> {
+    pub(super) fn open_with_progress(&mut self, count: usize, mut show: impl FnMut(usize)) -> Result<()> {
         descriptors::allow(count)?;
         while self.opened < count {
             show(self.opened);
@@ -213,7 +213,7 @@ impl Fleet {
     }
 
     /// Reconnects disconnected sessions all at once, each to the server `further` positions after its previous one.
-    pub(super) fn return_to(&mut self, sessions: std::ops::Range<usize>, further: usize) -> Result<()> {
+    pub(super) fn reconnect(&mut self, sessions: std::ops::Range<usize>, further: usize) -> Result<()> {
         for index in sessions {
             let server = (self.sockets[index].server + further) % self.addresses.len();
             let stream = self.dial(index, server, true)?;
@@ -264,8 +264,8 @@ impl Fleet {
         socket.flush(index)
     }
 
-    /// Like [`turn`](Self::turn), but returns at `due` with sub-millisecond precision.
-    pub(super) fn turn_until(&mut self, due: Instant, handler: &mut impl Handler) -> Result<()> {
+    /// Like [`poll_once`](Self::poll_once), but returns at `due` with sub-millisecond precision.
+    pub(super) fn poll_until(&mut self, due: Instant, handler: &mut impl Handler) -> Result<()> {
         let timeout = due.saturating_duration_since(Instant::now());
         if !timeout.is_zero() {
             let timeout = Timespec {
@@ -277,11 +277,11 @@ impl Fleet {
                 Err(error) => return Err(BenchError::Poll(error.into())),
             }
         }
-        self.turn(Duration::ZERO, handler)
+        self.poll_once(Duration::ZERO, handler)
     }
 
     /// Waits up to `timeout` for socket events and handles them.
-    pub(super) fn turn(&mut self, timeout: Duration, handler: &mut impl Handler) -> Result<()> {
+    pub(super) fn poll_once(&mut self, timeout: Duration, handler: &mut impl Handler) -> Result<()> {
         match self.poll.poll(&mut self.events, Some(timeout)) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
             other => other.map_err(BenchError::Poll)?,
@@ -316,9 +316,11 @@ impl Fleet {
     /// Sends due heartbeats and runs one poll iteration with `handler`.
     pub(super) fn keep_alive_with(&mut self, handler: &mut impl Handler) -> Result<()> {
         self.send_heartbeats()?;
-        let until_next =
-            self.pings.front().map_or(PATIENCE, |&(due, _)| due.saturating_duration_since(Instant::now()));
-        self.turn(until_next.min(Duration::from_millis(100)), handler)
+        let until_next = self
+            .pings
+            .front()
+            .map_or(REPLY_TIMEOUT, |&(due, _)| due.saturating_duration_since(Instant::now()));
+        self.poll_once(until_next.min(Duration::from_millis(100)), handler)
     }
 
     /// Sends the heartbeats that are due.
@@ -345,14 +347,14 @@ impl Fleet {
         for index in open.collect::<Vec<_>>() {
             self.end(index..index + 1)?;
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + REPLY_TIMEOUT;
         let all = 0..self.sockets.len();
         while self.connected(all.clone()) > 0 {
             if Instant::now() > deadline {
                 let unanswered = self.connected(all);
-                return Err(BenchError::Unanswered { unanswered, waited_s: PATIENCE.as_secs() });
+                return Err(BenchError::Unanswered { unanswered, waited_s: REPLY_TIMEOUT.as_secs() });
             }
-            self.turn(Duration::from_millis(100), &mut OnlyPings)?;
+            self.poll_once(Duration::from_millis(100), &mut OnlyPings)?;
         }
         Ok(())
     }
@@ -530,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_there() {
+    fn unreachable_server_is_an_error() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);

@@ -64,7 +64,7 @@ enum BenchError {
     )]
     Descriptors { needed: u64, allowed: u64, sessions: u64 },
     #[error("--victims must be fewer than --sessions")]
-    NobodyInnocent,
+    NoBystanders,
     #[error("--event move needs a second server in --server to move to; see --event reconnect")]
     NowhereToMove,
     #[error(
@@ -76,8 +76,8 @@ enum BenchError {
     TooFewZnodes,
     #[error("timeout: {unanswered} requests had no reply {waited_s} s after the last one was sent")]
     Unanswered { unanswered: usize, waited_s: u64 },
-    #[error("{under_way} requests are outstanding: the server cannot sustain this --rate")]
-    FarBehind { under_way: usize },
+    #[error("{in_flight} requests are outstanding: the server cannot sustain this --rate")]
+    FarBehind { in_flight: usize },
     #[error("cannot prepare or remove the znodes: {0}")]
     Connection(#[from] ostler_client::connection::ConnectError),
     #[error("cannot prepare or remove the znodes: {0}")]
@@ -126,7 +126,7 @@ impl Outcome {
         Outcome { broken, what, invalid: None }
     }
 
-    fn judged(mut self, verdict: &verdict::Verdict) -> Outcome {
+    fn with_verdict(mut self, verdict: &verdict::Verdict) -> Outcome {
         if !verdict.valid {
             self.invalid = Some(verdict.reason.clone());
         }
@@ -135,7 +135,7 @@ impl Outcome {
 }
 
 /// Minimizes this thread's timer slack, which defaults to 50 us.
-fn exact_timers() {
+fn minimize_timer_slack() {
     // On failure, the extra delay is measured and reported as lateness.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));

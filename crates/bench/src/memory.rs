@@ -11,7 +11,7 @@ use ostler_wire::{ReplyHeader, Request};
 use serde::Serialize;
 
 use super::args::{TargetArgs, seconds};
-use super::fleet::{Fleet, Handler, PATIENCE};
+use super::fleet::{Fleet, Handler, REPLY_TIMEOUT};
 use super::process::usage_of;
 use super::report::Report;
 use super::sessions::{grown, open};
@@ -219,10 +219,10 @@ fn watch(fleet: &mut Fleet, args: &MemoryArgs, shape: &Shape) -> Result<()> {
                         .encode(Xid((number - mine.start) as i32 + 1), out);
                 }
             })?;
-            let deadline = Instant::now() + PATIENCE;
+            let deadline = Instant::now() + REPLY_TIMEOUT;
             while answers.missing > 0 {
                 if Instant::now() > deadline {
-                    let (unanswered, waited_s) = (answers.missing as usize, PATIENCE.as_secs());
+                    let (unanswered, waited_s) = (answers.missing as usize, REPLY_TIMEOUT.as_secs());
                     return Err(BenchError::Unanswered { unanswered, waited_s });
                 }
                 fleet.keep_alive_with(&mut answers)?;
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn znodes_sessions_and_watches_come_and_go() {
+    fn znodes_sessions_and_watches_are_created_and_removed() {
         let server = FakeServer::start(Fault::Nothing);
         let pid = std::process::id().to_string();
         for (watch, watched) in [("distinct", 90), ("shared", 9), ("missing", 90)] {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_collector_that_fails_is_told_of() {
+    fn failing_collect_command_is_reported() {
         let line = "bench --collect false";
         let args = Program::parse_from(line.split(' ')).memory;
         let error = resident(&args, &[std::process::id()]).unwrap_err();
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_collector_may_know_better_what_is_used() {
+    fn collect_output_overrides_resident_memory() {
         let said = |collect: &str| {
             let args = Program::parse_from(["bench", "--collect", collect]).memory;
             resident(&args, &[std::process::id()]).unwrap()

@@ -1,11 +1,11 @@
 //! Paths of the benchmark's znodes.
 //!
 //! ```text
-//! ROOT/d0000003/n0003017             the znodes that requests choose from, so many below each parent
+//! ROOT/d0000003/n0003017             targets of requests, `--siblings` per parent
 //! ROOT/d0000003/x00012-000000009     created by session 12 among them
 //! ROOT/s00012/c000000009             created by session 12 below its own parent
-//! ROOT/p/c0000004                    whose names a request for children lists
-//! ROOT/n0000000, ROOT/v0000007       watched by everybody; a storm's victim's ephemeral
+//! ROOT/p/c0000004                    children listed by the `children` operation
+//! ROOT/n0000000, ROOT/v0000007       the watched znode; the ephemeral znode of a storm victim
 //! ```
 
 /// Digits in a znode or parent number, a session number, and the number of a created znode.

@@ -120,21 +120,21 @@ fn parse_machine(stat: &str) -> Option<(u64, u32)> {
 }
 
 /// A sample of the servers' and the machine's resource usage.
-pub(super) struct Moment {
+pub(super) struct UsageSample {
     at: Instant,
     pub(super) servers: Option<Usage>,
     machine: Option<(u64, u32)>,
 }
 
-impl Moment {
+impl UsageSample {
     /// Takes a sample. `pids` are the server processes.
-    pub(super) fn now(pids: &[u32]) -> Result<Moment> {
-        Ok(Moment { at: Instant::now(), servers: usage_of(pids)?, machine: machine_busy() })
+    pub(super) fn now(pids: &[u32]) -> Result<UsageSample> {
+        Ok(UsageSample { at: Instant::now(), servers: usage_of(pids)?, machine: machine_busy() })
     }
 
     /// Returns the machine's CPU usage between this sample and `later`. `other_cores` is `None` if the server pids are
     /// unknown.
-    pub(super) fn machine_until(&self, later: &Moment, generator: &Generator) -> Option<Machine> {
+    pub(super) fn machine_until(&self, later: &UsageSample, generator: &Generator) -> Option<Machine> {
         let ((from, _), (to, cores)) = self.machine.zip(later.machine)?;
         let seconds = self.seconds_until(later);
         let busy_cores = (to.saturating_sub(from)) as f64 / 1e6 / seconds;
@@ -144,36 +144,36 @@ impl Moment {
     }
 
     /// CPU time of the servers until `later`, in microseconds.
-    pub(super) fn server_us_until(&self, later: &Moment) -> Option<u64> {
+    pub(super) fn server_us_until(&self, later: &UsageSample) -> Option<u64> {
         let (from, to) = self.servers.zip(later.servers)?;
         Some(to.cpu_us.saturating_sub(from.cpu_us))
     }
 
-    pub(super) fn server_cores_until(&self, later: &Moment) -> Option<f64> {
+    pub(super) fn server_cores_until(&self, later: &UsageSample) -> Option<f64> {
         Some(self.server_us_until(later)? as f64 / 1e6 / self.seconds_until(later))
     }
 
-    pub(super) fn seconds_until(&self, later: &Moment) -> f64 {
+    pub(super) fn seconds_until(&self, later: &UsageSample) -> f64 {
         (later.at - self.at).as_secs_f64().max(1e-9)
     }
 }
 
 /// A sample of the calling thread's CPU usage.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ThreadMoment {
+pub(super) struct ThreadUsageSample {
     at: Instant,
     cpu: Duration,
     /// Time spent waiting on the run queue.
     waited: Option<Duration>,
 }
 
-impl ThreadMoment {
-    pub(super) fn now() -> ThreadMoment {
+impl ThreadUsageSample {
+    pub(super) fn now() -> ThreadUsageSample {
         let cpu = clock_gettime(ClockId::ThreadCPUTime);
         // Time on the processor, time waiting for one, both in nanoseconds (sched-stats.rst of Linux).
         let schedstat = fs::read_to_string("/proc/thread-self/schedstat").ok();
         let waited = schedstat.and_then(|text| text.split_ascii_whitespace().nth(1)?.parse().ok());
-        ThreadMoment {
+        ThreadUsageSample {
             at: Instant::now(),
             cpu: Duration::new(cpu.tv_sec.unsigned_abs(), cpu.tv_nsec as u32),
             waited: waited.map(Duration::from_nanos),
@@ -182,7 +182,7 @@ impl ThreadMoment {
 
     /// Returns the thread's usage since this sample, as a single-threaded generator.
     pub(super) fn until_now(&self) -> Generator {
-        let now = ThreadMoment::now();
+        let now = ThreadUsageSample::now();
         let share = |time: Duration| time.as_secs_f64() / (now.at - self.at).as_secs_f64().max(1e-9);
         let busy = share(now.cpu.saturating_sub(self.cpu));
         let waited = self.waited.zip(now.waited).map(|(from, to)| share(to.saturating_sub(from)));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_time_is_no_work() {
+    fn idle_time_is_not_counted_as_busy() {
         let stat = "cpu  10 1 20 500 60 3 4 5 0 0\ncpu0 1 2 3\ncpu1 1 2 3\nintr 5\n";
         assert_eq!(parse_machine(stat), Some((43 * TICK_US, 2)));
         assert_eq!(parse_machine("cpu  10 1\n"), None);
@@ -235,12 +235,12 @@ mod tests {
     #[test]
     fn this_process_has_memory_and_its_thread_used_a_processor() {
         assert!(usage(std::process::id()).unwrap().resident_kib > 100);
-        let since = ThreadMoment::now();
+        let since = ThreadUsageSample::now();
         while since.until_now().busiest_thread == 0.0 {}
     }
 
     #[test]
-    fn listeners_are_told_by_address_port_and_state() {
+    fn listeners_match_by_address_port_and_state() {
         let address: SocketAddr = "127.0.0.1:2181".parse().unwrap();
         let line = |ip: &str, state| {
             format!("  0: {ip}:0885 00000000:0000 {state} 00000000:00000000 00:00000000 00000000 0 0 4711 1")

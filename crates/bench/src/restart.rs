@@ -119,7 +119,7 @@ fn measure(args: &RestartArgs) -> Result<RestartMeasurement> {
                 *process = start(command)?;
                 now
             }
-            _ => goes_away(args, &last)?,
+            _ => wait_for_outage(args, &last)?,
         };
         serves(args, process.as_mut(), Some(&last))?;
         let serve_seconds = since.elapsed().as_secs_f64();
@@ -188,7 +188,7 @@ fn serves(args: &RestartArgs, mut process: Option<&mut Process>, path: Option<&s
                 Err(why) => why,
             };
             if let Some(process) = &mut process {
-                process.still_runs()?;
+                process.check_running()?;
             }
             if started.elapsed() > args.limit {
                 return Err(BenchError::NoClient { address: target.servers.clone(), errors: why });
@@ -199,7 +199,7 @@ fn serves(args: &RestartArgs, mut process: Option<&mut Process>, path: Option<&s
 }
 
 /// Reads until the server stops responding. Returns the time of the last successful read.
-fn goes_away(args: &RestartArgs, path: &str) -> Result<Instant> {
+fn wait_for_outage(args: &RestartArgs, path: &str) -> Result<Instant> {
     let mut end = Instant::now();
     let begun = Instant::now();
     znodes::with_client(&args.target.target(), async |client| {

@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use super::args::{TargetArgs, seconds};
 use super::fleet::{Fleet, Handler};
-use super::process::{Moment, ThreadMoment};
+use super::process::{ThreadUsageSample, UsageSample};
 use super::report::Report;
-use super::verdict::{Generator, Machine, Verdict, judge};
+use super::verdict::{Generator, Machine, Verdict, find_bottleneck};
 use super::{BenchError, Outcome, Result, report};
 use ostler_cli::Progress;
 
@@ -76,20 +76,20 @@ struct SessionsServerProcess {
 pub(super) fn run(args: &SessionsArgs) -> Result<Outcome> {
     let measurement = measure(args)?;
     report::print(&measurement, args.target.json)?;
-    Ok(Outcome::new(measurement.lost, "sessions were lost").judged(&measurement.verdict))
+    Ok(Outcome::new(measurement.lost, "sessions were lost").with_verdict(&measurement.verdict))
 }
 
 fn measure(args: &SessionsArgs) -> Result<SessionsMeasurement> {
     let pids = args.target.pids();
     let mut fleet = Fleet::new(&args.target.target(), args.session_timeout_ms)?;
     fleet.handshakes(args.handshakes as usize);
-    let before = Moment::now(&pids)?;
-    let since = ThreadMoment::now();
+    let before = UsageSample::now(&pids)?;
+    let since = ThreadUsageSample::now();
     open(&mut fleet, args.sessions)?;
     let generator = since.until_now();
-    let opened = Moment::now(&pids)?;
+    let opened = UsageSample::now(&pids)?;
 
-    let mut living = Living::default();
+    let mut living = IdleCounters::default();
     let mut progress = Progress::new();
     let begun = Instant::now();
     while begun.elapsed() < args.seconds {
@@ -98,15 +98,16 @@ fn measure(args: &SessionsArgs) -> Result<SessionsMeasurement> {
             format!("idle: {:.0} of {:.0} s", begun.elapsed().as_secs_f64(), args.seconds.as_secs_f64())
         });
     }
-    let idle = Moment::now(&pids)?;
+    let idle = UsageSample::now(&pids)?;
     let granted = fleet.granted();
     fleet.close()?;
-    let closed = Moment::now(&pids)?;
+    let closed = UsageSample::now(&pids)?;
 
     let sessions = f64::from(args.sessions);
     let server_process =
         before.servers.zip(idle.servers).zip(closed.servers).map(|((before_use, open), end)| {
-            let cpu = |from: &Moment, to: &Moment| from.server_us_until(to).unwrap_or_default() as f64;
+            let cpu =
+                |from: &UsageSample, to: &UsageSample| from.server_us_until(to).unwrap_or_default() as f64;
             SessionsServerProcess {
                 resident_kib_before: before_use.resident_kib,
                 resident_kib_open: open.resident_kib,
@@ -125,7 +126,7 @@ fn measure(args: &SessionsArgs) -> Result<SessionsMeasurement> {
         session_timeout_ms: granted.as_millis() as u64,
         opening_seconds,
         opened_per_second: sessions / opening_seconds,
-        verdict: judge(&generator, before.server_cores_until(&opened), machine, 0.0, 0.0, None),
+        verdict: find_bottleneck(&generator, before.server_cores_until(&opened), machine, 0.0, 0.0, None),
         generator,
         machine,
         seconds: opened.seconds_until(&idle),
@@ -139,7 +140,7 @@ fn measure(args: &SessionsArgs) -> Result<SessionsMeasurement> {
 /// Opens sessions and prints progress.
 pub(super) fn open(fleet: &mut Fleet, sessions: u32) -> Result<()> {
     let mut progress = Progress::new();
-    fleet.open_showing(sessions as usize, |open| {
+    fleet.open_with_progress(sessions as usize, |open| {
         progress.at(|| format!("{open} of {sessions} sessions open"));
     })?;
     progress.done(&format!("{sessions} sessions open"));
@@ -153,12 +154,12 @@ pub(super) fn grown(from_kib: u64, to_kib: u64) -> f64 {
 
 /// Counts heartbeats and lost sessions during the idle phase.
 #[derive(Default)]
-struct Living {
+struct IdleCounters {
     heartbeats: u64,
     lost: u64,
 }
 
-impl Handler for Living {
+impl Handler for IdleCounters {
     fn on_batch(&mut self, _index: usize) {}
 
     fn on_reply(&mut self, index: usize, payload: &[u8], _out: &mut Vec<u8>) -> Result<()> {

@@ -18,18 +18,18 @@ use ostler_wire::{AclEntry, Create, CreateForm, ReplyHeader, Request, WatchEvent
 use serde::Serialize;
 
 use super::args::{TargetArgs, seconds};
-use super::fleet::{Fleet, Handler, PATIENCE};
+use super::fleet::{Fleet, Handler, REPLY_TIMEOUT};
 use super::paths::{victim as victim_path, victim_number};
-use super::process::{Moment, ThreadMoment};
+use super::process::{ThreadUsageSample, UsageSample};
 use super::report::{latency, new_histogram, print};
-use super::verdict::{Schedule, judge};
+use super::verdict::{Schedule, find_bottleneck};
 use super::{BenchError, Outcome, Result, descriptors, sessions, znodes};
 use probes::{Probes, Stage};
 use report::StormMeasurement;
 use timeline::timeline;
 
 /// Time that the probes keep measuring after the storm.
-const AFTERMATH: Duration = Duration::from_secs(1);
+const COOL_DOWN: Duration = Duration::from_secs(1);
 
 /// Expire, close or reconnect thousands of sessions at once, and measure the impact on other clients
 #[derive(Args, Clone, Debug)]
@@ -78,7 +78,7 @@ pub enum StormEvent {
 /// reconnect, or an ephemeral znode is deleted too early or never.
 pub(super) fn run(args: &StormArgs) -> Result<Outcome> {
     if args.victims >= args.sessions {
-        return Err(BenchError::NobodyInnocent);
+        return Err(BenchError::NoBystanders);
     }
     if args.event == StormEvent::Move && !args.target.server.contains(',') {
         return Err(BenchError::NowhereToMove);
@@ -92,43 +92,43 @@ pub(super) fn run(args: &StormArgs) -> Result<Outcome> {
     print(&measurement, args.target.json)?;
     let StormMeasurement { innocents_lost, refused, not_over, gone_early, .. } = measurement;
     let broken = innocents_lost + refused + not_over + gone_early;
-    Ok(Outcome::new(broken, "sessions were lost or ended too early").judged(&measurement.verdict))
+    Ok(Outcome::new(broken, "sessions were lost or ended too early").with_verdict(&measurement.verdict))
 }
 
 fn measure(args: &StormArgs) -> Result<StormMeasurement> {
     let pids = args.target.pids();
     descriptors::allow(args.sessions as usize + args.probes as usize)?;
-    let before = Moment::now(&pids)?;
+    let before = UsageSample::now(&pids)?;
     let mut fleet = Fleet::new(&args.target.target(), args.session_timeout_ms)?;
     sessions::open(&mut fleet, args.sessions)?;
-    let opening_seconds = before.seconds_until(&Moment::now(&pids)?);
-    let mut crowd = Crowd::new(args);
+    let opening_seconds = before.seconds_until(&UsageSample::now(&pids)?);
+    let mut crowd = StormSessions::new(args);
     crowd.prepare(&mut fleet, args)?;
 
     let probes = Probes::start(args)?;
     crowd.live(&mut fleet, args.calm, |_| false)?;
-    let opened = Moment::now(&pids)?;
-    let since = ThreadMoment::now();
+    let opened = UsageSample::now(&pids)?;
+    let since = ThreadUsageSample::now();
     probes.stage(Stage::Storm);
     eprintln!("starting the storm");
     let happened = Instant::now();
     let limit = match args.event {
-        StormEvent::Drop => fleet.granted() * 2 + PATIENCE,
-        StormEvent::Close | StormEvent::Reconnect | StormEvent::Move => PATIENCE,
+        StormEvent::Drop => fleet.granted() * 2 + REPLY_TIMEOUT,
+        StormEvent::Close | StormEvent::Reconnect | StormEvent::Move => REPLY_TIMEOUT,
     };
-    strike(args, &mut fleet, &mut crowd)?;
+    trigger_event(args, &mut fleet, &mut crowd)?;
     let over = match args.event {
-        StormEvent::Drop | StormEvent::Close => |crowd: &Crowd| crowd.gone == crowd.ephemerals,
-        StormEvent::Reconnect | StormEvent::Move => |crowd: &Crowd| crowd.returning == 0,
+        StormEvent::Drop | StormEvent::Close => |crowd: &StormSessions| crowd.gone == crowd.ephemerals,
+        StormEvent::Reconnect | StormEvent::Move => |crowd: &StormSessions| crowd.returning == 0,
     };
     let is_over = crowd.live(&mut fleet, limit, over)?;
     let lasted = happened.elapsed();
     if !is_over {
         eprintln!("storm not finished after {:.0} s", lasted.as_secs_f64());
     }
-    let after = Moment::now(&pids)?;
+    let after = UsageSample::now(&pids)?;
     let crowd_cpu = since.until_now();
-    crowd.live(&mut fleet, AFTERMATH, |_| false)?;
+    crowd.live(&mut fleet, COOL_DOWN, |_| false)?;
     let probes = probes.stop()?;
     fleet.close()?;
 
@@ -160,7 +160,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
         lateness_ms: (!crowd.lateness.is_empty()).then(|| latency(&crowd.lateness).in_milliseconds()),
         watch_events: crowd.events,
         reads_idle: latency(&probes.reads[0]),
-        verdict: judge(&probes.generator, None, None, reads.p50, reads.p99, Some(schedule)),
+        verdict: find_bottleneck(&probes.generator, None, None, reads.p50, reads.p99, Some(schedule)),
         reads_storm: reads,
         heartbeats_idle: latency(&probes.heartbeats[0]),
         heartbeats_storm: latency(&probes.heartbeats[1]),
@@ -176,7 +176,7 @@ fn measure(args: &StormArgs) -> Result<StormMeasurement> {
 }
 
 /// Applies the event to the victims.
-fn strike(args: &StormArgs, fleet: &mut Fleet, crowd: &mut Crowd) -> Result<()> {
+fn trigger_event(args: &StormArgs, fleet: &mut Fleet, crowd: &mut StormSessions) -> Result<()> {
     let victims = args.victims as usize;
     match args.event {
         StormEvent::Drop => {
@@ -187,14 +187,14 @@ fn strike(args: &StormArgs, fleet: &mut Fleet, crowd: &mut Crowd) -> Result<()> 
         StormEvent::Reconnect | StormEvent::Move => {
             fleet.cut(0..victims);
             crowd.returning = victims;
-            fleet.return_to(0..victims, usize::from(args.event == StormEvent::Move))?;
+            fleet.reconnect(0..victims, usize::from(args.event == StormEvent::Move))?;
         }
     }
     Ok(())
 }
 
 /// All sessions but the probes.
-struct Crowd {
+struct StormSessions {
     root: String,
     victims: usize,
     granted_ms: u32,
@@ -218,9 +218,9 @@ struct Crowd {
     lost: u64,
 }
 
-impl Crowd {
-    fn new(args: &StormArgs) -> Crowd {
-        Crowd {
+impl StormSessions {
+    fn new(args: &StormArgs) -> StormSessions {
+        StormSessions {
             root: args.target.root.clone(),
             victims: args.victims as usize,
             granted_ms: 0,
@@ -259,20 +259,23 @@ impl Crowd {
         // Sync first, or a lagging server would set the watch before the znode exists there.
         znodes::catch_up(&args.target.target(), &args.target.root)?;
         self.ephemerals = self.victims;
-        let innocents = args.sessions as usize - self.victims;
+        let bystanders = args.sessions as usize - self.victims;
         for index in 0..self.victims {
             let path = victim_path(&self.root, index as u32);
             let watch = Request::Exists { path: path.as_str().into(), watch: true };
-            let watcher = self.victims + index % innocents;
-            fleet.send(watcher, |out| watch.encode(Xid(2 + (index / innocents) as i32), out))?;
+            let watcher = self.victims + index % bystanders;
+            fleet.send(watcher, |out| watch.encode(Xid(2 + (index / bystanders) as i32), out))?;
             self.awaited += 1;
         }
         self.settle(fleet)
     }
 
     fn settle(&mut self, fleet: &mut Fleet) -> Result<()> {
-        if !self.live(fleet, PATIENCE, |crowd| crowd.awaited == 0)? {
-            return Err(BenchError::Unanswered { unanswered: self.awaited, waited_s: PATIENCE.as_secs() });
+        if !self.live(fleet, REPLY_TIMEOUT, |crowd| crowd.awaited == 0)? {
+            return Err(BenchError::Unanswered {
+                unanswered: self.awaited,
+                waited_s: REPLY_TIMEOUT.as_secs(),
+            });
         }
         Ok(())
     }
@@ -282,7 +285,7 @@ impl Crowd {
         &mut self,
         fleet: &mut Fleet,
         time: Duration,
-        mut is_enough: impl FnMut(&Crowd) -> bool,
+        mut is_enough: impl FnMut(&StormSessions) -> bool,
     ) -> Result<bool> {
         let end = Instant::now() + time;
         while Instant::now() < end {
@@ -310,7 +313,7 @@ impl Crowd {
     }
 }
 
-impl Handler for Crowd {
+impl Handler for StormSessions {
     fn on_batch(&mut self, _index: usize) {}
 
     fn on_reply(&mut self, index: usize, payload: &[u8], _out: &mut Vec<u8>) -> Result<()> {

@@ -17,18 +17,18 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::process::Moment;
+use super::process::UsageSample;
 use super::report::{distribution, latency, new_histogram};
-use super::verdict::{self, judge};
+use super::verdict::{self, find_bottleneck};
 use super::{Outcome, Result, report as reports, znodes};
 pub(super) use args::{LoadArgs, ThroughputArgs};
 use mix::Operation;
 use ostler_cli::Progress;
-use report::{Measurement, OperationFigures, ServerProcess};
+use report::{Measurement, OperationStats, ServerProcess};
 use worker::{Counts, Notice, Shared, Stage, Worker};
 
 /// Interval between progress updates.
-const LOOK: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Measures once and prints the result.
 pub(super) fn run(args: &ThroughputArgs) -> Result<Outcome> {
@@ -82,7 +82,7 @@ fn run_load(args: &ThroughputArgs, created: &mut Vec<String>) -> Result<Measurem
     let mut wait = |time: Duration, what: &str| {
         let begun = Instant::now();
         while healthy && begun.elapsed() < time {
-            healthy = notices.recv_timeout(LOOK.min(time - begun.elapsed().min(time))).is_err();
+            healthy = notices.recv_timeout(PROGRESS_INTERVAL.min(time - begun.elapsed().min(time))).is_err();
             let answered = shared.answered.load(Ordering::Relaxed);
             progress.at(|| {
                 let (at, all) = (begun.elapsed().as_secs_f64(), time.as_secs_f64());
@@ -92,11 +92,11 @@ fn run_load(args: &ThroughputArgs, created: &mut Vec<String>) -> Result<Measurem
     };
     shared.set(Stage::WarmUp);
     wait(args.load.warmup, "warming up");
-    let before = Moment::now(&pids);
+    let before = UsageSample::now(&pids);
     shared.set(Stage::Measure);
     wait(args.load.seconds, "measuring");
     shared.set(Stage::Stop);
-    let after = Moment::now(&pids);
+    let after = UsageSample::now(&pids);
 
     let mut total = Counts::new();
     let mut failure = None;
@@ -113,7 +113,12 @@ fn run_load(args: &ThroughputArgs, created: &mut Vec<String>) -> Result<Measurem
     Ok(measurement(args, &total, &before?, &after?))
 }
 
-fn measurement(args: &ThroughputArgs, total: &Counts, before: &Moment, after: &Moment) -> Measurement {
+fn measurement(
+    args: &ThroughputArgs,
+    total: &Counts,
+    before: &UsageSample,
+    after: &UsageSample,
+) -> Measurement {
     let operations = total.operations();
     // Derive the count from the rate, so that it covers the same window as the CPU samples.
     let in_window = total.operations_per_second * before.seconds_until(after);
@@ -132,7 +137,7 @@ fn measurement(args: &ThroughputArgs, total: &Counts, before: &Moment, after: &M
     for (operation, histogram) in Operation::ALL.into_iter().zip(&total.latencies) {
         merged.add(histogram).expect("all histograms have the same bounds");
         if !histogram.is_empty() {
-            let figures = OperationFigures {
+            let figures = OperationStats {
                 operation: operation.name(),
                 operations: histogram.len(),
                 latency_us: latency(histogram),
@@ -164,7 +169,7 @@ fn measurement(args: &ThroughputArgs, total: &Counts, before: &Moment, after: &M
         failed: total.failed,
         first_error: total.first_error,
         unanswered: total.unanswered,
-        verdict: judge(&total.generator, server_cores, machine, p50, p99, schedule),
+        verdict: find_bottleneck(&total.generator, server_cores, machine, p50, p99, schedule),
         latency_us,
         distribution: distribution(&merged),
         by_operation,
@@ -259,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_used_again() {
+    fn kept_znodes_are_reused() {
         let server = FakeServer::start(Fault::Nothing);
         for create_in in ["own", "shared"] {
             let line = format!("--mix set,create --keep --create-in {create_in}");
@@ -276,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_interrupted_run_left_is_removed_and_what_is_not_ours_is_not() {
+    fn leftovers_are_removed_but_foreign_roots_are_not() {
         let server = FakeServer::start(Fault::CloseOnSet);
         server.insert("/ostler-bench", b"someone's data");
         server.insert("/ostler-bench/n0000000", b"someone's data");

@@ -3,13 +3,13 @@
 use serde::Serialize;
 
 /// CPU share at which a thread counts as saturated.
-const BUSY: f64 = 0.9;
+const THREAD_SATURATED: f64 = 0.9;
 /// Share of the machine's cores that server and generator must use together for the machine to count as the limit.
-const MOST: f64 = 0.8;
+const MACHINE_SATURATED: f64 = 0.8;
 /// Send delay that is always tolerated, in microseconds.
 const UNAVOIDABLE_US: f64 = 50.0;
 /// Fraction of the target rate that counts as keeping up.
-const ALL: f64 = 0.99;
+const KEPT_UP: f64 = 0.99;
 
 /// CPU usage of the load generator during the measurement.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -71,7 +71,7 @@ pub(super) struct Verdict {
 
 /// Determines the bottleneck. `server_cores` and `machine` are known for local servers only. Latencies are in
 /// microseconds.
-pub(super) fn judge(
+pub(super) fn find_bottleneck(
     generator: &Generator,
     server_cores: Option<f64>,
     machine: Option<Machine>,
@@ -81,7 +81,7 @@ pub(super) fn judge(
 ) -> Verdict {
     let verdict = |limit, reason| Verdict { valid: limit != Limit::Generator, limit, reason };
     let percent = |share: f64| (share * 100.0).round();
-    if generator.busiest_thread >= BUSY {
+    if generator.busiest_thread >= THREAD_SATURATED {
         let busy = percent(generator.busiest_thread);
         let reason =
             format!("a thread of the generator was busy {busy} % of the time: the server may be faster");
@@ -100,20 +100,21 @@ pub(super) fn judge(
             }
         }
         let (rate, answered) = (schedule.rate, schedule.answered_per_second);
-        return if answered >= rate * ALL {
+        return if answered >= rate * KEPT_UP {
             verdict(Limit::Rate, format!("the server kept up with {rate:.0} requests/s"))
         } else {
             verdict(Limit::Server, format!("the server did not keep up with {rate:.0} requests/s"))
         };
     }
     let wanted = generator.busiest_thread_wanted.unwrap_or(generator.busiest_thread);
-    if wanted < BUSY {
+    if wanted < THREAD_SATURATED {
         let waited = percent(1.0 - wanted);
         return verdict(Limit::Server, format!("the generator waited for the server {waited} % of the time"));
     }
     match (server_cores, machine) {
         (Some(server), Some(machine))
-            if server + generator.cpu_cores >= machine.cores * MOST && server > generator.cpu_cores =>
+            if server + generator.cpu_cores >= machine.cores * MACHINE_SATURATED
+                && server > generator.cpu_cores =>
         {
             let cores = machine.cores;
             verdict(Limit::Machine, format!("the server used {server:.1} of the machine's {cores:.0} cores"))
@@ -132,7 +133,7 @@ mod tests {
 
     fn closed(generator: Generator, server: Option<f64>, busy_cores: f64) -> Limit {
         let machine = Machine { cores: 2.0, busy_cores, other_cores: None };
-        let verdict = judge(&generator, server, server.map(|_| machine), 100.0, 200.0, None);
+        let verdict = find_bottleneck(&generator, server, server.map(|_| machine), 100.0, 200.0, None);
         assert_eq!(verdict.valid, verdict.limit != Limit::Generator);
         verdict.limit
     }
@@ -162,7 +163,7 @@ mod tests {
                 late_p50_us: late.0,
                 late_p99_us: late.1,
             };
-            judge(&generator(busy, busy), None, None, latency.0, latency.1, Some(schedule)).limit
+            find_bottleneck(&generator(busy, busy), None, None, latency.0, latency.1, Some(schedule)).limit
         };
         assert_eq!(limit((10.0, 40.0), (60.0, 90.0), 1000.0, 0.1), Limit::Rate);
         assert_eq!(limit((60.0, 90.0), (70.0, 900.0), 1000.0, 0.1), Limit::Generator);

@@ -12,7 +12,7 @@ use super::{BenchError, Result, paths};
 
 /// Prefix of the root's data. A root without it is never deleted. The [`Shape`] follows if the znodes below the root
 /// match it exactly.
-pub(super) const MARK: &[u8] = b"made and removed by ostler bench";
+pub(super) const ROOT_MARKER: &[u8] = b"made and removed by ostler bench";
 /// Paths that are collected before they are deleted.
 const BATCH: usize = 1_000_000;
 
@@ -43,10 +43,10 @@ impl Shape {
 pub(super) fn prepare(target: &Target, root: &str, shape: &Shape, sessions: u32) -> Result<()> {
     let mut is_there = false;
     with_client(target, async |client| {
-        is_there = look(client, root).await?.is_some_and(|kept| kept.as_ref() == Some(shape));
+        is_there = read_root(client, root).await?.is_some_and(|kept| kept.as_ref() == Some(shape));
         if is_there {
             // Clear the stored shape: the run may add znodes.
-            client.set_data(root, MARK, -1).await?;
+            client.set_data(root, ROOT_MARKER, -1).await?;
         }
         Ok(())
     })?;
@@ -86,7 +86,7 @@ pub(super) fn keep(target: &Target, root: &str, shape: &Shape, created: &[String
     remove_below(target, root, |name| name.starts_with('s'))?;
     with_client(target, async |client| {
         let shape = serde_json::to_string(shape).expect("a shape has a JSON form");
-        client.set_data(root, &[MARK, b"\n", shape.as_bytes()].concat(), -1).await?;
+        client.set_data(root, &[ROOT_MARKER, b"\n", shape.as_bytes()].concat(), -1).await?;
         Ok(())
     })
 }
@@ -105,7 +105,7 @@ pub(super) fn in_root<T>(target: &TargetArgs, measure: impl FnOnce() -> Result<T
 }
 
 async fn make_root(client: &Client, root: &str) -> Result<()> {
-    client.create(root, MARK, &open_acl(), CreateMode::Persistent).await?;
+    client.create(root, ROOT_MARKER, &open_acl(), CreateMode::Persistent).await?;
     Ok(())
 }
 
@@ -118,7 +118,7 @@ pub(super) fn remove(target: &Target, root: &str) -> Result<()> {
     with_client(target, async |client| {
         is_there = is_ours(client, root).await?;
         if is_there {
-            client.set_data(root, MARK, -1).await?;
+            client.set_data(root, ROOT_MARKER, -1).await?;
         }
         Ok(())
     })?;
@@ -180,13 +180,13 @@ pub(super) fn with_client(target: &Target, work: impl AsyncFnOnce(&Client) -> Re
 
 /// Whether the root exists. Fails if it was not created by a benchmark.
 pub(super) async fn is_ours(client: &Client, root: &str) -> Result<bool> {
-    Ok(look(client, root).await?.is_some())
+    Ok(read_root(client, root).await?.is_some())
 }
 
 /// Reads the root. Returns `None` if it does not exist, otherwise its stored shape, if any.
-async fn look(client: &Client, root: &str) -> Result<Option<Option<Shape>>> {
+async fn read_root(client: &Client, root: &str) -> Result<Option<Option<Shape>>> {
     match client.get_data(root, false).await {
-        Ok((data, _)) => match data.as_deref().and_then(|data| data.strip_prefix(MARK)) {
+        Ok((data, _)) => match data.as_deref().and_then(|data| data.strip_prefix(ROOT_MARKER)) {
             Some(shape) => Ok(Some(serde_json::from_slice(shape).ok())),
             None => Err(BenchError::ForeignRoot { root: root.into() }),
         },

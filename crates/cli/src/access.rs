@@ -1,12 +1,12 @@
 //! Connection settings shared by all commands: TLS and SASL, read from a ZooKeeper client configuration file.
 
 mod any;
+mod client_addresses;
 mod client_configuration;
-mod places;
 mod properties;
 
-pub(crate) use any::Lines;
-pub(crate) use places::Place;
+pub(crate) use any::ServerErrors;
+pub(crate) use client_addresses::MemberAddress;
 
 use std::fmt;
 use std::io;
@@ -23,7 +23,7 @@ use ostler_types::ErrorCode;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
 
-/// The option of every command that connects to servers.
+/// Connection options shared by all client commands.
 #[derive(Args, Clone, Debug, Default)]
 pub struct AccessArgs {
     /// ZooKeeper client configuration file for TLS and SASL (zookeeper.client.secure, zookeeper.ssl.trustStore.location

@@ -28,26 +28,26 @@ pub(crate) fn identity(file: Option<&Path>) -> Result<Option<String>, AuthFileEr
 
 /// Reason for a failed super user check. Servers accept any password in `addAuth` and only deny the later request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum NotSuper {
+pub(crate) enum SuperUserDenial {
     NoIdentity,
     OtherIdentity,
 }
 
-impl NotSuper {
+impl SuperUserDenial {
     /// Selects the reason by whether any credentials were supplied.
-    pub(crate) fn with<T>(identities: impl IntoIterator<Item = T>) -> NotSuper {
+    pub(crate) fn with<T>(identities: impl IntoIterator<Item = T>) -> SuperUserDenial {
         match identities.into_iter().next() {
-            Some(_) => NotSuper::OtherIdentity,
-            None => NotSuper::NoIdentity,
+            Some(_) => SuperUserDenial::OtherIdentity,
+            None => SuperUserDenial::NoIdentity,
         }
     }
 }
 
-impl fmt::Display for NotSuper {
+impl fmt::Display for SuperUserDenial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            NotSuper::NoIdentity => "use --auth-file with the super user's USER:PASSWORD. ",
-            NotSuper::OtherIdentity => {
+            SuperUserDenial::NoIdentity => "use --auth-file with the super user's USER:PASSWORD. ",
+            SuperUserDenial::OtherIdentity => {
                 "the credentials are not the super user's (wrong user name or password). "
             }
         })?;
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_is_who_it_is() {
+    fn credentials_come_from_the_first_line() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let with = |text: &str| {
             std::fs::write(file.path(), text).unwrap();

@@ -36,19 +36,19 @@ enum DevError {
         "{} already contains an ensemble of {servers} servers and {observers} observers; use another directory",
         dir.display()
     )]
-    OtherSize { dir: PathBuf, servers: u8, observers: u8 },
+    SizeMismatch { dir: PathBuf, servers: u8, observers: u8 },
     #[error(
         "{} already contains an ensemble with its own ports and settings: edit the servers' zoo.cfg, or use \
          another directory",
         dir.display()
     )]
-    OtherSettings { dir: PathBuf },
+    SettingsMismatch { dir: PathBuf },
     #[error("cannot find {wanted} free ports on 127.0.0.1 between {first} and {last}")]
     NoPorts { wanted: usize, first: u16, last: u16 },
     #[error("cannot listen on 127.0.0.1:{port}: {source}")]
     PortTaken { port: u16, source: io::Error },
     #[error("the port range starting at {base} exceeds 65535")]
-    PortsEnd { base: u16 },
+    PortOverflow { base: u16 },
     #[error(transparent)]
     Certificate(#[from] CertificateError),
     #[error(transparent)]
@@ -56,9 +56,9 @@ enum DevError {
     #[error("cannot start a server: {0}")]
     Start(io::Error),
     #[error("server {id} failed to start ({status}); see {}", log.display())]
-    DidNotStart { id: u8, status: ExitStatus, log: PathBuf },
+    StartFailed { id: u8, status: ExitStatus, log: PathBuf },
     #[error("all servers have exited")]
-    NoneLeft,
+    AllExited,
     #[error("cannot install signal handlers: {0}")]
     Signals(io::Error),
 }

@@ -15,7 +15,7 @@ pub(crate) const NOT_ALLOWED: &str = "is not in the whitelist";
 
 /// Error from a four-letter word request.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AskError {
+pub(crate) enum FourLetterError {
     #[error("timed out")]
     TimedOut,
     #[error("{0}")]
@@ -27,9 +27,9 @@ pub(crate) async fn ask(
     access: &Access,
     address: &str,
     word: &[u8; 4],
-    patience: Duration,
-) -> Result<String, AskError> {
-    let answer = timeout(patience, access.ask(address, word, MAX_ANSWER_BYTES)).await;
-    let answer = answer.map_err(|_| AskError::TimedOut)??;
+    time_limit: Duration,
+) -> Result<String, FourLetterError> {
+    let answer = timeout(time_limit, access.ask(address, word, MAX_ANSWER_BYTES)).await;
+    let answer = answer.map_err(|_| FourLetterError::TimedOut)??;
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }

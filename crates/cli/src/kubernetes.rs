@@ -25,15 +25,15 @@ use pods::{Pod, StatefulSet};
 use servers::{Servers, Step};
 
 /// Interval for polling the replica count.
-const PAUSE: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Interval for retries and for polling whether a server has been removed.
-const SHORT_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for reaching the Kubernetes API. After it, a terminating pod is assumed to be restarting.
-const PATIENCE: Duration = Duration::from_secs(30);
+const API_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Error from reconciling the membership with the pods.
 #[derive(Debug, thiserror::Error)]
-enum Trouble {
+enum ReconcileError {
     #[error("cannot get the replica count from the Kubernetes API: {0}")]
     Kubernetes(#[source] HttpError),
     #[error(
@@ -42,17 +42,15 @@ enum Trouble {
     Refused(String),
     #[error("cannot use {0}: {1}")]
     Credentials(String, String),
-    #[error(
-        "member {0} is configured as {1}, which does not match this pod: fix it with `ostler reconfig`"
-    )]
-    OtherName(i64, String),
+    #[error("member {0} is configured as {1}, which does not match this pod: fix it with `ostler reconfig`")]
+    MemberMismatch(i64, String),
     #[error("membership change failed: {0}")]
-    Unchanged(String),
+    ChangeFailed(String),
     #[error("{0}")]
     AuthFile(#[from] crate::auth_file::AuthFileError),
 }
 
-type Result<T, E = Trouble> = std::result::Result<T, E>;
+type Result<T, E = ReconcileError> = std::result::Result<T, E>;
 
 /// Runs the command.
 ///
@@ -75,7 +73,7 @@ pub fn run(command: &KubernetesCommand) -> ExitCode {
     })
 }
 
-fn tell(text: &str) {
+fn log(text: &str) {
     eprintln!("ostler kubernetes: {text}");
 }
 
@@ -84,7 +82,7 @@ async fn servers(args: &ServersArgs) -> ExitCode {
     match crate::terminal::print(&lines) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tell(&format!("cannot write the result: {error}"));
+            log(&format!("cannot write the result: {error}"));
             ExitCode::FAILURE
         }
     }
@@ -92,13 +90,13 @@ async fn servers(args: &ServersArgs) -> ExitCode {
 
 /// Returns the `server.N` lines for this pod and all desired pods.
 async fn lines(ServersArgs { pod: args, ports, pods, keep }: &ServersArgs) -> String {
-    let mut has_told = false;
+    let mut has_logged = false;
     loop {
         let known = match pods {
             Some(pods) => Ok(Some(0..i64::from(*pods))),
             None => StatefulSet::new(args).pods().await,
         };
-        let trouble = match known {
+        let error = match known {
             Ok(Some(pods)) => {
                 let mut ordinals: BTreeSet<i64> = pods.collect();
                 ordinals.insert(args.pod.ordinal);
@@ -106,22 +104,22 @@ async fn lines(ServersArgs { pod: args, ports, pods, keep }: &ServersArgs) -> St
                 let line = |pod: Pod| format!("server.{}={pod}.{}{ports}\n", pod.server(), args.service);
                 let lines: String = pods.map(line).collect();
                 if let Some(Err(error)) = keep.as_deref().map(|file| replace(file, &lines)) {
-                    tell(&format!("cannot cache the server list for the next start: {error}"));
+                    log(&format!("cannot cache the server list for the next start: {error}"));
                 }
                 return lines;
             }
             Ok(None) => "the StatefulSet is deleted or scaled to zero".to_owned(),
-            Err(trouble) => trouble.to_string(),
+            Err(error) => error.to_string(),
         };
         let kept = keep.as_deref().and_then(|file| std::fs::read_to_string(file).ok());
         if let Some(kept) = kept.filter(|lines| !lines.is_empty()) {
-            tell(&format!("{trouble}. Using the server list of the last start"));
+            log(&format!("{error}. Using the server list of the last start"));
             return kept;
         }
-        if !std::mem::replace(&mut has_told, true) {
-            tell(&format!("{trouble}. Waiting: the server needs the full list of its peers"));
+        if !std::mem::replace(&mut has_logged, true) {
+            log(&format!("{error}. Waiting: the server needs the full list of its peers"));
         }
-        sleep(SHORT_PAUSE).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -134,22 +132,22 @@ fn replace(file: &Path, text: &str) -> std::io::Result<()> {
 
 /// Runs the reconciliation loop forever.
 async fn follow(args: &FollowArgs) -> ExitCode {
-    let mut told = String::new();
+    let mut last_logged = String::new();
     loop {
-        let news = match compare(args).await {
-            Ok(news) => news.unwrap_or_default(),
-            Err(trouble) => trouble.to_string(),
+        let message = match reconcile(args).await {
+            Ok(message) => message.unwrap_or_default(),
+            Err(error) => error.to_string(),
         };
-        if !news.is_empty() && news != told {
-            tell(&news);
+        if !message.is_empty() && message != last_logged {
+            log(&message);
         }
-        told = news;
-        sleep(PAUSE).await;
+        last_logged = message;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Compares members with pods and starts at most one change. Returns a description of that change.
-async fn compare(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<Option<String>> {
+async fn reconcile(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<Option<String>> {
     let here = Servers::new(args);
     if !here.is_leading().await {
         return Ok(None);
@@ -159,7 +157,7 @@ async fn compare(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<Opt
         return Ok(None);
     };
     let Some(pods) = StatefulSet::new(args).pods().await? else { return Ok(None) };
-    let wanted = ensemble.against(&args.pod, &args.service, &pods)?;
+    let wanted = ensemble.diff_with(&args.pod, &args.service, &pods)?;
     let mut step = wanted.removal;
     for (pod, line) in wanted.joining {
         if here.is_up(&pod).await {
@@ -176,18 +174,18 @@ async fn compare(FollowArgs { pod: args, auth_file }: &FollowArgs) -> Result<Opt
 async fn leave(LeaveArgs { pod: args, timeout }: &LeaveArgs) -> ExitCode {
     let Some(pods) = pods_without(args).await else { return ExitCode::SUCCESS };
     let (server, until) = (args.pod.server(), Instant::now() + Duration::from_secs(*timeout));
-    tell(&format!("scale-down: waiting for server {server} to leave the ensemble before stopping"));
+    log(&format!("scale-down: waiting for server {server} to leave the ensemble before stopping"));
     let here = Servers::new(args);
     while Instant::now() < until {
         // A removed server may never receive the new configuration, so query the remaining servers.
         for ordinal in pods.clone() {
-            if here.knows_without(&args.pod.sibling(ordinal), server).await {
+            if here.has_removed(&args.pod.sibling(ordinal), server).await {
                 return ExitCode::SUCCESS;
             }
         }
-        sleep(SHORT_PAUSE).await;
+        sleep(RETRY_INTERVAL).await;
     }
-    tell(&format!(
+    log(&format!(
         "server {server} is still a member after {timeout} s: the remaining servers have no quorum without it. \
          Scale up again to restart it with its data"
     ));
@@ -196,16 +194,16 @@ async fn leave(LeaveArgs { pod: args, timeout }: &LeaveArgs) -> ExitCode {
 
 /// Returns the desired ordinals if they exclude this pod.
 async fn pods_without(args: &PodArgs) -> Option<std::ops::Range<i64>> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + API_TIMEOUT;
     loop {
         match StatefulSet::new(args).pods().await {
             Ok(pods) => return pods.filter(|pods| !pods.contains(&args.pod.ordinal)),
             // During an uninstall the pod may already have lost its permissions.
-            Err(trouble) if matches!(trouble, Trouble::Refused(_)) || Instant::now() >= until => {
-                tell(&format!("{trouble}. Assuming that the pod is restarting"));
+            Err(error) if matches!(error, ReconcileError::Refused(_)) || Instant::now() >= until => {
+                log(&format!("{error}. Assuming that the pod is restarting"));
                 return None;
             }
-            Err(_) => sleep(SHORT_PAUSE).await,
+            Err(_) => sleep(RETRY_INTERVAL).await,
         }
     }
 }

@@ -15,8 +15,8 @@ pub mod kubernetes;
 pub mod membership;
 mod page;
 mod progress;
-pub mod put_back;
 mod random_text;
+pub mod restore_subtree;
 pub mod session;
 pub mod shell;
 pub mod snapshot;
@@ -27,7 +27,7 @@ pub mod tls;
 
 pub use progress::Progress;
 
-/// Returns the timeout for one connection attempt, so that a hanging server does not use up the overall `patience`.
-fn attempt_timeout(patience: std::time::Duration) -> std::time::Duration {
-    (patience / 4).max(std::time::Duration::from_secs(1)).min(patience)
+/// Returns the timeout for one connection attempt, so that a hanging server does not use up the overall `time_limit`.
+fn attempt_timeout(time_limit: std::time::Duration) -> std::time::Duration {
+    (time_limit / 4).max(std::time::Duration::from_secs(1)).min(time_limit)
 }

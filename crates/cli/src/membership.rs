@@ -20,8 +20,8 @@ pub(crate) use args::members_in;
 use args::Change;
 use ensemble::Ensemble;
 
-use crate::access::{Access, Lines, remedy};
-use crate::auth_file::{AuthFileError, NotSuper};
+use crate::access::{Access, ServerErrors, remedy};
+use crate::auth_file::{AuthFileError, SuperUserDenial};
 
 /// The znode that shows the membership.
 const CONFIG_PATH: &str = "/zookeeper/config";
@@ -29,7 +29,7 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 /// Error from `config` or `reconfig`.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MembershipError {
-    #[error("all servers are unreachable:{}", Lines(.0))]
+    #[error("all servers are unreachable:{}", ServerErrors(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error("cannot read {}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
@@ -47,7 +47,7 @@ pub(crate) enum MembershipError {
     #[error("refused: {code}{}", advice(*.code))]
     Refused { code: ErrorCode },
     #[error("permission denied: requires the super user or write access to /zookeeper/config; {0}")]
-    NotSuper(NotSuper),
+    PermissionDenied(SuperUserDenial),
     #[error(
         "{0}; the change may have been applied or still be pending: check `ostler config` before retrying"
     )]
@@ -78,9 +78,7 @@ fn advice(code: ErrorCode) -> &'static str {
         ErrorCode::NewConfigNoQuorum => {
             "; start the servers of the new membership first: a quorum of them must be running"
         }
-        ErrorCode::Unimplemented => {
-            "; the server is standalone: its configuration has no server.N lines"
-        }
+        ErrorCode::Unimplemented => "; the server is standalone: its configuration has no server.N lines",
         ErrorCode::BadArguments => {
             "; each server needs quorum, election and client ports, addresses must be unique, and at least \
              one voter must remain"
@@ -154,7 +152,7 @@ async fn with_all_members(client: &Client, args: &ReconfigArgs) -> Result<(Chang
 
 fn refusal(error: Error, auth: Option<&String>) -> MembershipError {
     match error {
-        Error::Server(ErrorCode::NoAuth) => MembershipError::NotSuper(NotSuper::with(auth)),
+        Error::Server(ErrorCode::NoAuth) => MembershipError::PermissionDenied(SuperUserDenial::with(auth)),
         Error::Server(code) => MembershipError::Refused { code },
         Error::OutcomeUnknown(_) | Error::Reply(_) => MembershipError::Unknown(error),
         Error::ServerCode(_) | Error::Multi { .. } | Error::NotSent(_) => MembershipError::Request(error),

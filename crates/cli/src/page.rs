@@ -33,17 +33,17 @@ pub(crate) fn shorten(text: &str, width: usize) -> String {
     if columns(text) <= width {
         return text.to_owned();
     }
-    fn take(mut room: usize, chars: impl Iterator<Item = char>) -> String {
+    fn take(mut space: usize, chars: impl Iterator<Item = char>) -> String {
         let fits = |c: &char| {
-            let left = room.checked_sub(c.width().unwrap_or(0));
-            room = left.unwrap_or(0);
+            let left = space.checked_sub(c.width().unwrap_or(0));
+            space = left.unwrap_or(0);
             left.is_some()
         };
         chars.take_while(fits).collect()
     }
-    let room = width.saturating_sub(1);
-    let begin = take(room.div_ceil(2), text.chars());
-    let end = take(room / 2, text.chars().rev());
+    let space = width.saturating_sub(1);
+    let begin = take(space.div_ceil(2), text.chars());
+    let end = take(space / 2, text.chars().rev());
     format!("{begin}…{}", end.chars().rev().collect::<String>())
 }
 

@@ -33,7 +33,7 @@ pub use exported::{ExportedZnode, read_export};
 pub use zkcli::with_zkcli_options;
 
 use commands::Line;
-use editor::{Editor, Typed};
+use editor::{Editor, PromptInput};
 use events::Events;
 use failure::{Failure, Result, Status};
 use session::Session;
@@ -68,7 +68,7 @@ impl Shell {
     fn run(&mut self, args: &ShellArgs) -> Status {
         let command = args.command();
         if command.is_empty() && io::stdin().is_terminal() {
-            return self.converse();
+            return self.run_interactive();
         }
         // Reject an invalid command before connecting.
         let line = match command.is_empty() {
@@ -89,7 +89,7 @@ impl Shell {
 
     /// Runs the commands on standard input.
     fn read_script(&mut self, args: &ShellArgs) -> Status {
-        self.runtime.spawn(self.session.events.clone().print(self.session.out.look, to_stdout));
+        self.runtime.spawn(self.session.events.clone().print(self.session.out.format, to_stdout));
         self.runtime.spawn(end_if_idle(self.session.events.clone()));
         let mut status = Status::Success;
         for line in io::stdin().lines() {
@@ -98,15 +98,15 @@ impl Shell {
                     if args.echo && !line.trim().is_empty() {
                         eprintln!("> {line}");
                     }
-                    self.type_in(&line).unwrap_or(status)
+                    self.run_line(&line).unwrap_or(status)
                 }
                 Err(error) => {
-                    self.session.is_over = true;
+                    self.session.should_exit = true;
                     self.report(&Failure::Message(format!("cannot read the commands: {error}")))
                 }
             };
             let is_enough = args.stop_on_error && status != Status::Success;
-            if self.session.is_over || is_enough || status == Status::Interrupted {
+            if self.session.should_exit || is_enough || status == Status::Interrupted {
                 break;
             }
         }
@@ -114,8 +114,8 @@ impl Shell {
     }
 
     /// Runs the interactive prompt.
-    fn converse(&mut self) -> Status {
-        let mut editor = match Editor::new(self.runtime.handle(), self.session.out.look) {
+    fn run_interactive(&mut self) -> Status {
+        let mut editor = match Editor::new(self.runtime.handle(), self.session.out.format) {
             Ok(editor) => editor,
             Err(error) => {
                 return self.report(&Failure::Message(format!("cannot use the terminal: {error}")));
@@ -123,17 +123,17 @@ impl Shell {
         };
         let printer = editor.printer();
         self.session.announce = Some(Arc::new(printer.clone()));
-        self.runtime.spawn(self.session.events.clone().print(self.session.out.look, printer));
+        self.runtime.spawn(self.session.events.clone().print(self.session.out.format, printer));
         eprintln!("Connecting to {}; `help` lists the commands, Ctrl-D exits", self.session.servers);
         if let Err(failure) = self.interruptible(async |session| session.connect().await) {
             self.report(&failure);
         }
         let mut status = Status::Success;
-        while !self.session.is_over {
+        while !self.session.should_exit {
             match editor.read(&self.session.prompt(), self.session.client().ok()) {
-                Ok(Typed::Line(line)) => status = self.type_in(&line).unwrap_or(status),
-                Ok(Typed::Nothing) => {}
-                Ok(Typed::End) => break,
+                Ok(PromptInput::Line(line)) => status = self.run_line(&line).unwrap_or(status),
+                Ok(PromptInput::Nothing) => {}
+                Ok(PromptInput::End) => break,
                 Err(error) => {
                     return self.report(&Failure::Message(format!("cannot read the terminal: {error}")));
                 }
@@ -143,7 +143,7 @@ impl Shell {
     }
 
     /// Parses and runs one line. Returns `None` for an empty line.
-    fn type_in(&mut self, line: &str) -> Option<Status> {
+    fn run_line(&mut self, line: &str) -> Option<Status> {
         let words = match words::split(line) {
             Ok(words) if words.is_empty() => return None,
             words => words,
@@ -155,15 +155,15 @@ impl Shell {
             Ok(line) => self.execute(&line),
             Err(failure) => self.report(&failure),
         };
-        self.session.events.release(self.session.out.look, to_stdout);
+        self.session.events.release(self.session.out.format, to_stdout);
         Some(status)
     }
 
     fn execute(&mut self, line: &Line) -> Status {
-        let json = self.session.out.look.json;
-        self.session.out.look.json |= line.json;
+        let json = self.session.out.format.json;
+        self.session.out.format.json |= line.json;
         let done = self.interruptible(async |session| {
-            let waiting = session.complain_if_disconnected();
+            let waiting = session.report_if_disconnected();
             tokio::select! {
                 done = line.command.run(session) => done,
                 never = waiting => match never {},
@@ -175,7 +175,7 @@ impl Shell {
             Ok(()) => Status::Success,
             Err(failure) => self.report(&failure),
         };
-        self.session.out.look.json = json;
+        self.session.out.format.json = json;
         status
     }
 
@@ -193,11 +193,11 @@ impl Shell {
     fn report(&mut self, failure: &Failure) -> Status {
         // Standard output was closed by its reader.
         if matches!(failure, Failure::Output(error) if error.kind() == ErrorKind::BrokenPipe) {
-            self.session.is_over = true;
+            self.session.should_exit = true;
             return Status::Success;
         }
         // Add advice only on a terminal: scripts get exactly zkCli's messages.
-        report(failure, self.session.out.look.json, io::stderr().is_terminal())
+        report(failure, self.session.out.format.json, io::stderr().is_terminal())
     }
 }
 

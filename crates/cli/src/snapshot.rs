@@ -16,8 +16,8 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::access::{Access, AccessArgs, Lines, remedy};
-use crate::auth_file::{self, AuthFileError, NotSuper};
+use crate::access::{Access, AccessArgs, ServerErrors, remedy};
+use crate::auth_file::{self, AuthFileError, SuperUserDenial};
 use crate::progress::Progress;
 use crate::session::RECORDS;
 
@@ -26,10 +26,10 @@ const SNAPSHOTS: &str = "snapshots";
 /// Highest supported version of the snapshot description.
 const VERSION: u32 = 1;
 /// Timeout for opening a session.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for reconnecting to the server, and the retry interval.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(200);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of parts requested ahead; enough for intercontinental latency.
 const WINDOW: usize = 8;
 
@@ -65,14 +65,14 @@ pub type Verify<'v> = &'v dyn Fn(&Path) -> Result<String, String>;
 /// Error from saving a snapshot.
 #[derive(Debug, thiserror::Error)]
 enum SaveError {
-    #[error("all servers are unreachable:{}", Lines(.0))]
+    #[error("all servers are unreachable:{}", ServerErrors(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),
     #[error("authentication failed: {0}")]
     Auth(Error),
     #[error("permission denied: only the super user may save a snapshot; {0}")]
-    NotSuper(NotSuper),
+    PermissionDenied(SuperUserDenial),
     #[error("{0} does not support snapshots: not an Ostler server, or an older release")]
     NoSnapshots(String),
     #[error("{0} failed to write or read the snapshot: check its log and its free disk space")]
@@ -86,7 +86,7 @@ enum SaveError {
     #[error("invalid snapshot description from the server: {0}")]
     Description(String),
     #[error("the downloaded snapshot is corrupt: {0}")]
-    Damaged(String),
+    Corrupt(String),
     #[error("cannot write {}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },
     /// The complete file is renamed into place, so the target must be a regular file.
@@ -159,7 +159,7 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
     let directory = directory.unwrap_or(Path::new("."));
     // Create the file before the server does any work. Only its owner can read it.
     let mut file = NamedTempFile::new_in(directory).map_err(failed)?;
-    let mut server = Server::first_of(&args.server, access, auth).await?;
+    let mut server = SnapshotSource::first_of(&args.server, access, auth).await?;
     let mut progress = Progress::new();
     let description = server.take_snapshot(&mut progress).await?;
     let Description { bytes, part_bytes, .. } = description;
@@ -168,7 +168,7 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
     while written < bytes {
         let part = parts.next().await?;
         if part.len() as u64 != part_bytes.min(bytes - written) {
-            return Err(SaveError::Damaged("a part has the wrong length".to_owned()));
+            return Err(SaveError::Corrupt("a part has the wrong length".to_owned()));
         }
         file.write_all(&part).map_err(failed)?;
         written += part.len() as u64;
@@ -176,9 +176,9 @@ async fn run(args: &SaveArgs, verify: Verify<'_>) -> Result<()> {
     }
     server.close().await;
     file.as_file().sync_all().map_err(failed)?;
-    let digest = verify(file.path()).map_err(SaveError::Damaged)?;
+    let digest = verify(file.path()).map_err(SaveError::Corrupt)?;
     if digest != description.digest {
-        return Err(SaveError::Damaged(format!("its digest is {digest}, not {}", description.digest)));
+        return Err(SaveError::Corrupt(format!("its digest is {digest}, not {}", description.digest)));
     }
     file.persist(&args.file).map_err(|error| failed(error.error))?;
     std::fs::File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
@@ -204,21 +204,21 @@ fn report(args: &SaveArgs, server: &str, description: &Description) -> Result<()
 }
 
 /// Connection to the server that holds the snapshot. The download can only resume on that server.
-struct Server {
+struct SnapshotSource {
     address: String,
     access: Access,
     auth: Option<String>,
     client: Client,
 }
 
-impl Server {
-    async fn first_of(servers: &[String], access: Access, auth: Option<String>) -> Result<Server> {
+impl SnapshotSource {
+    async fn first_of(servers: &[String], access: Access, auth: Option<String>) -> Result<SnapshotSource> {
         let mut unreachable = Vec::new();
         for address in servers {
             match connect(&access, address).await {
                 Ok(client) => {
                     authenticate(&client, auth.as_deref()).await.map_err(SaveError::Auth)?;
-                    return Ok(Server { address: address.clone(), access, auth, client });
+                    return Ok(SnapshotSource { address: address.clone(), access, auth, client });
                 }
                 Err(error) => unreachable.push((address.clone(), error)),
             }
@@ -229,20 +229,20 @@ impl Server {
     /// Makes the server write a snapshot of everything acknowledged so far by any server.
     async fn take_snapshot(&mut self, progress: &mut Progress) -> Result<Description> {
         loop {
-            let told = async {
+            let reply = async {
                 self.client.sync("/").await?;
-                let mut told = self.client.start(&get(&format!("{RECORDS}/{SNAPSHOTS}/new"))).await;
+                let mut reply = self.client.start(&get(&format!("{RECORDS}/{SNAPSHOTS}/new"))).await;
                 loop {
                     tokio::select! {
-                        told = &mut told => return data(told),
-                        () = tokio::time::sleep(PAUSE) => {
+                        reply = &mut reply => return data(reply),
+                        () = tokio::time::sleep(RETRY_INTERVAL) => {
                             progress.at(|| format!("{} is writing a snapshot", self.address));
                         }
                     }
                 }
             };
-            match told.await {
-                Ok(told) => return describe(&told),
+            match reply.await {
+                Ok(reply) => return describe(&reply),
                 Err(error) => self.recover(error, SaveError::NoSnapshots).await?,
             }
         }
@@ -262,7 +262,7 @@ impl Server {
             _ => {
                 self.close().await;
                 return Err(match error.code() {
-                    Some(ErrorCode::NoAuth) => SaveError::NotSuper(NotSuper::with(&self.auth)),
+                    Some(ErrorCode::NoAuth) => SaveError::PermissionDenied(SuperUserDenial::with(&self.auth)),
                     Some(ErrorCode::NoNode) => no_node(self.address.clone()),
                     Some(ErrorCode::ThrottledOp) => SaveError::NotWritten(self.address.clone()),
                     _ => SaveError::Request(error),
@@ -283,10 +283,10 @@ impl Server {
                 },
                 Err(error) => error.to_string(),
             };
-            if lost.elapsed() > PATIENCE {
+            if lost.elapsed() > RECONNECT_TIMEOUT {
                 return Err(SaveError::Lost { server: self.address.clone(), cause });
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -298,7 +298,7 @@ impl Server {
 
 /// The parts of a file, in order.
 struct Parts<'s> {
-    server: &'s mut Server,
+    server: &'s mut SnapshotSource,
     path: String,
     count: u64,
     /// The next part to arrive.
@@ -331,7 +331,7 @@ impl Parts<'_> {
 }
 
 async fn connect(access: &Access, address: &str) -> Result<Client, ConnectError> {
-    let options = ConnectOptions { connect_timeout: CONNECT_PATIENCE, ..ConnectOptions::default() };
+    let options = ConnectOptions { connect_timeout: CONNECT_TIMEOUT, ..ConnectOptions::default() };
     access.connect(address, &options).await.map(|(client, _events)| client)
 }
 
@@ -353,9 +353,9 @@ fn data(reply: Result<Reply, Error>) -> Result<Vec<u8>, Error> {
     }
 }
 
-fn describe(told: &[u8]) -> Result<Description> {
+fn describe(reply: &[u8]) -> Result<Description> {
     let description: Description =
-        serde_json::from_slice(told).map_err(|error| SaveError::Description(error.to_string()))?;
+        serde_json::from_slice(reply).map_err(|error| SaveError::Description(error.to_string()))?;
     let wrong = if description.version > VERSION {
         "the server runs a newer release; use that release's `ostler`"
     } else if description.part_bytes == 0 {
@@ -371,16 +371,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_descriptions_that_make_sense_are_believed() {
-        let told = |version: u32, part_bytes: u64| {
-            let told = json!({
+    fn invalid_descriptions_are_rejected() {
+        let reply = |version: u32, part_bytes: u64| {
+            let reply = json!({
                 "version": version, "name": "1-2", "index": 1, "zxid": "0x1", "created_ms": 2, "znodes": 3,
                 "digest": "00", "bytes": 4, "part_bytes": part_bytes, "new_field": true,
             });
-            describe(told.to_string().as_bytes())
+            describe(reply.to_string().as_bytes())
         };
-        assert_eq!(told(1, 5).unwrap().part_bytes, 5);
-        for wrong in [told(2, 5), told(1, 0), describe(b"{}"), describe(b"")] {
+        assert_eq!(reply(1, 5).unwrap().part_bytes, 5);
+        for wrong in [reply(2, 5), reply(1, 0), describe(b"{}"), describe(b"")] {
             assert!(matches!(wrong, Err(SaveError::Description(_))), "{wrong:?}");
         }
     }

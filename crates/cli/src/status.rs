@@ -2,10 +2,10 @@
 //! `srvr`, which every ZooKeeper-compatible server allows by default.
 
 mod args;
-mod figures;
 mod health;
 mod members;
 mod paths;
+mod stats;
 mod table;
 mod top;
 mod upgrade;
@@ -24,8 +24,8 @@ use crate::page::Page;
 
 pub use args::{MembersArgs, StatusArgs, TopArgs, UpgradeCheckArgs, WatchesArgs};
 
-use figures::{Figures, Mode};
 use members::Member;
+use stats::{Mode, ServerStats};
 pub(crate) use table::Table;
 
 /// Fatal error of a status command.
@@ -41,7 +41,7 @@ type Result<T, E = StatusError> = std::result::Result<T, E>;
 
 /// A server and its state.
 #[derive(Clone, Debug, Serialize)]
-struct Answer {
+struct ServerStatus {
     #[serde(flatten)]
     member: Member,
     #[serde(flatten)]
@@ -51,7 +51,7 @@ struct Answer {
 #[derive(Clone, Debug, Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 enum State {
-    Serving(Figures),
+    Serving(ServerStats),
     /// The server is running but has no quorum or is not ready.
     NotServing {
         /// The condition that the server is waiting for. Not all servers report one.
@@ -68,16 +68,16 @@ enum State {
 }
 
 impl State {
-    async fn of(access: &Access, address: &str, patience: Duration) -> State {
-        match four_letter::ask(access, address, b"srvr", patience).await {
+    async fn of(access: &Access, address: &str, time_limit: Duration) -> State {
+        match four_letter::ask(access, address, b"srvr", time_limit).await {
             Ok(answer) => State::read(&answer),
             Err(error) => State::Unreachable { error: error.to_string() },
         }
     }
 
     fn read(answer: &str) -> State {
-        match Figures::read(answer) {
-            Some(figures) => State::Serving(figures),
+        match ServerStats::read(answer) {
+            Some(stats) => State::Serving(stats),
             None if answer.contains("not currently serving") => {
                 let reason = answer.lines().find_map(|line| line.strip_prefix("Reason: "));
                 State::NotServing { reason: reason.map(str::to_owned) }
@@ -86,16 +86,16 @@ impl State {
         }
     }
 
-    fn figures(&self) -> Option<&Figures> {
+    fn stats(&self) -> Option<&ServerStats> {
         match self {
-            State::Serving(figures) => Some(figures),
+            State::Serving(stats) => Some(stats),
             State::NotServing { .. } | State::Unclear { .. } | State::Unreachable { .. } => None,
         }
     }
 
     /// Whether it serves reads and writes.
-    fn is_well(&self) -> bool {
-        self.figures().is_some_and(|figures| figures.trouble.is_none())
+    fn is_healthy(&self) -> bool {
+        self.stats().is_some_and(|stats| stats.trouble.is_none())
     }
 
     /// Describes why the server returned no statistics.
@@ -103,12 +103,10 @@ impl State {
         match self {
             State::Serving(_) => None,
             State::NotServing { reason: Some(reason) } => Some(format!("not serving: {reason}")),
-            State::NotServing { reason: None } => {
-                Some("not serving: no quorum, or not ready yet".to_owned())
-            }
-            State::Unclear { answer } if answer.contains("whitelist") => {
-                Some("command not allowed: add srvr to 4lw.commands.whitelist in its configuration".to_owned())
-            }
+            State::NotServing { reason: None } => Some("not serving: no quorum, or not ready yet".to_owned()),
+            State::Unclear { answer } if answer.contains("whitelist") => Some(
+                "command not allowed: add srvr to 4lw.commands.whitelist in its configuration".to_owned(),
+            ),
             State::Unclear { answer } if answer.is_empty() => Some(
                 "connection closed without a response; for a TLS port, use --client-configuration".to_owned(),
             ),
@@ -119,16 +117,16 @@ impl State {
 }
 
 /// Queries all members concurrently.
-async fn ask(access: &Access, members: &[Member], patience: Duration) -> Vec<Answer> {
+async fn ask(access: &Access, members: &[Member], time_limit: Duration) -> Vec<ServerStatus> {
     let mut asking = Vec::with_capacity(members.len());
     for member in members {
         let (access, address) = (access.clone(), member.address.to_string());
-        asking.push(tokio::spawn(async move { State::of(&access, &address, patience).await }));
+        asking.push(tokio::spawn(async move { State::of(&access, &address, time_limit).await }));
     }
     let mut answers = Vec::with_capacity(members.len());
     for (member, state) in members.iter().zip(asking) {
         let state = state.await.unwrap_or_else(|error| State::Unreachable { error: error.to_string() });
-        answers.push(Answer { member: member.clone(), state });
+        answers.push(ServerStatus { member: member.clone(), state });
     }
     answers
 }
@@ -139,9 +137,9 @@ async fn ask(access: &Access, members: &[Member], patience: Duration) -> Vec<Ans
 pub fn status(args: &StatusArgs) -> ExitCode {
     exit(block_on(async {
         let members: Vec<Member> = args.connect.servers.iter().cloned().map(Member::named).collect();
-        let answers = ask(&args.access.get(), &members, args.patience()).await;
+        let answers = ask(&args.access.get(), &members, args.time_limit()).await;
         print(&answers, Scope::Some, args.json)?;
-        Ok(answers.iter().all(|answer| answer.state.is_well()))
+        Ok(answers.iter().all(|answer| answer.state.is_healthy()))
     }))
 }
 
@@ -150,11 +148,11 @@ pub fn status(args: &StatusArgs) -> ExitCode {
 /// Exit status 0: there is a leader, and a quorum of voters accepts writes; 1: otherwise, or the membership is unknown.
 pub fn members(args: &MembersArgs) -> ExitCode {
     exit(block_on(async {
-        let (access, patience) = (args.status.access.get(), args.status.patience());
-        let (members, are_all) = members::of(&access, &args.status.connect, patience).await;
-        let answers = ask(&access, &members, patience).await;
+        let (access, time_limit) = (args.status.access.get(), args.status.time_limit());
+        let (members, are_all) = members::of(&access, &args.status.connect, time_limit).await;
+        let answers = ask(&access, &members, time_limit).await;
         print(&answers, health::scope(are_all), args.status.json)?;
-        Ok(are_all && is_well(&answers))
+        Ok(are_all && is_healthy(&answers))
     }))
 }
 
@@ -179,15 +177,15 @@ pub fn watches(args: &WatchesArgs) -> ExitCode {
     exit(block_on(watches::run(args)))
 }
 
-fn is_well(answers: &[Answer]) -> bool {
+fn is_healthy(answers: &[ServerStatus]) -> bool {
     let voters = || answers.iter().filter(|answer| answer.member.votes());
     let serving =
-        voters().filter(|answer| answer.state.is_well()).filter_map(|answer| answer.state.figures());
-    let leads = |figures: &Figures| matches!(figures.mode, Mode::Leader | Mode::Standalone);
+        voters().filter(|answer| answer.state.is_healthy()).filter_map(|answer| answer.state.stats());
+    let leads = |stats: &ServerStats| matches!(stats.mode, Mode::Leader | Mode::Standalone);
     serving.clone().count() * 2 > voters().count() && serving.into_iter().any(leads)
 }
 
-fn print(answers: &[Answer], scope: Scope, json: bool) -> Result<()> {
+fn print(answers: &[ServerStatus], scope: Scope, json: bool) -> Result<()> {
     let mut text = String::new();
     if json {
         for answer in answers {
@@ -211,8 +209,8 @@ fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     runtime.map_err(StatusError::Runtime)?.block_on(work)
 }
 
-fn exit(is_well: Result<bool>) -> ExitCode {
-    match is_well {
+fn exit(is_healthy: Result<bool>) -> ExitCode {
+    match is_healthy {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -229,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ensemble_is_well_with_a_leader_and_a_majority() {
+    fn healthy_ensemble_needs_a_leader_and_a_quorum() {
         let answer = |id: i64, role: &str, mode: &str| {
             let state = match mode {
                 "" => State::NotServing { reason: None },
@@ -237,32 +235,36 @@ mod tests {
             };
             let role = if role == "observer" { Role::Observer } else { Role::Participant };
             let member = Member { id: Some(id), role: Some(role), address: "h:3".parse().unwrap() };
-            Answer { member, state }
+            ServerStatus { member, state }
         };
         let three = |a, b, c| {
-            is_well(&[answer(1, "participant", a), answer(2, "participant", b), answer(3, "participant", c)])
+            is_healthy(&[
+                answer(1, "participant", a),
+                answer(2, "participant", b),
+                answer(3, "participant", c),
+            ])
         };
         assert!(three("leader", "follower", "follower") && three("", "leader", "follower"));
         assert!(!three("leader", "", "") && !three("follower", "follower", ""));
         let with_observer = [answer(1, "participant", "leader"), answer(2, "observer", "")];
-        assert!(is_well(&with_observer));
-        assert!(!is_well(&[]));
+        assert!(is_healthy(&with_observer));
+        assert!(!is_healthy(&[]));
     }
 
     #[test]
-    fn a_server_that_refuses_writes_is_not_well() {
+    fn server_that_refuses_writes_is_unhealthy() {
         let trouble = "writes are refused: the disk of dataLogDir is full; free some space";
         let serving = "Zookeeper version: 3\nZxid: 0x1\nMode: standalone\n";
-        assert!(State::read(serving).is_well());
+        assert!(State::read(serving).is_healthy());
         let full = State::read(&format!("{serving}Trouble: {trouble}\n"));
-        assert_eq!(full.figures().unwrap().trouble.as_deref(), Some(trouble));
+        assert_eq!(full.stats().unwrap().trouble.as_deref(), Some(trouble));
         let warned = State::read(&format!("{serving}Warning: renew it\n"));
-        assert!(warned.is_well() && warned.figures().unwrap().warning.as_deref() == Some("renew it"));
-        assert!(!full.is_well());
+        assert!(warned.is_healthy() && warned.stats().unwrap().warning.as_deref() == Some("renew it"));
+        assert!(!full.is_healthy());
     }
 
     #[test]
-    fn what_a_server_says_instead_is_explained() {
+    fn unexpected_responses_are_explained() {
         let problem = |answer: &str| State::read(answer).problem().unwrap();
         let not_serving = "This ZooKeeper instance is not currently serving requests\n";
         assert!(problem(not_serving).contains("no quorum"));

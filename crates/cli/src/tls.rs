@@ -2,8 +2,8 @@
 //! `docs/manual/security.md` describes how to enable TLS with them.
 
 mod args;
+pub(crate) mod ca_directory;
 mod check;
-pub(crate) mod folder;
 mod instructions;
 mod names;
 
@@ -20,7 +20,7 @@ pub use args::{CheckArgs, CreateArgs, RenewArgs, TlsCommand};
 pub(crate) use instructions::quoted;
 pub use names::ServerNames;
 
-use folder::{CertificateSet, Folder, Role};
+use ca_directory::{CaDirectory, CertificateSet, Role};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Name of the client certificate that is created by default.
@@ -38,10 +38,10 @@ pub(crate) enum CertificateError {
     #[error("{} already exists: use `ostler tls renew` to replace the certificate", .0.display())]
     Exists(PathBuf),
     #[error("{0} is listed twice: server and client names must be unique")]
-    Twice(String),
+    Duplicate(String),
     #[error(
         "{} has certificates, but their CA file {} is missing: restore it, or start over with another --dir",
-        dir.display(), folder::AUTHORITY
+        dir.display(), ca_directory::AUTHORITY
     )]
     NoAuthority { dir: PathBuf },
     #[error("{} has no certificates: run `ostler tls create`", .0.display())]
@@ -52,7 +52,7 @@ pub(crate) enum CertificateError {
         "the CA in {} expired on {ended} and cannot issue trusted certificates: start over with another --dir",
         dir.display()
     )]
-    AuthorityEnded { dir: PathBuf, ended: String },
+    AuthorityExpired { dir: PathBuf, ended: String },
     #[error("cannot write the output: {0}")]
     Output(io::Error),
 }
@@ -79,7 +79,7 @@ pub fn run(command: &TlsCommand) -> ExitCode {
 }
 
 fn create(args: &CreateArgs) -> Result<()> {
-    let folder = Folder::new(&args.dir)?;
+    let folder = CaDirectory::new(&args.dir)?;
     let mut clients = args.client.clone();
     if clients.is_empty() && folder.sets(Role::Client)?.is_empty() {
         clients.push(DEFAULT_CLIENT.to_owned());
@@ -89,7 +89,7 @@ fn create(args: &CreateArgs) -> Result<()> {
     let mut named = Vec::new();
     for new in servers.chain(clients.iter().map(|name| (Role::Client, name.as_str()))) {
         if named.contains(&new) {
-            return Err(CertificateError::Twice(new.1.to_owned()));
+            return Err(CertificateError::Duplicate(new.1.to_owned()));
         }
         folder.must_be_new(new.0, new.1)?;
         named.push(new);
@@ -111,7 +111,7 @@ fn create(args: &CreateArgs) -> Result<()> {
 }
 
 fn renew(args: &RenewArgs) -> Result<()> {
-    let folder = Folder::new(&args.dir)?;
+    let folder = CaDirectory::new(&args.dir)?;
     let mut all = folder.sets(Role::Server)?;
     all.extend(folder.sets(Role::Client)?);
     if all.is_empty() {
@@ -143,9 +143,9 @@ fn renew(args: &RenewArgs) -> Result<()> {
 }
 
 /// Returns the validity period for new certificates, capped at the CA's expiry.
-fn lifetime(folder: &Folder, ends: SystemTime, days: u32) -> Result<Duration> {
+fn lifetime(folder: &CaDirectory, ends: SystemTime, days: u32) -> Result<Duration> {
     let Ok(left) = ends.duration_since(SystemTime::now()) else {
-        return Err(CertificateError::AuthorityEnded { dir: folder.dir().to_owned(), ended: date(ends) });
+        return Err(CertificateError::AuthorityExpired { dir: folder.dir().to_owned(), ended: date(ends) });
     };
     let asked = DAY * days;
     if left < asked {
@@ -158,7 +158,7 @@ fn lifetime(folder: &Folder, ends: SystemTime, days: u32) -> Result<Duration> {
     Ok(asked.min(left))
 }
 
-fn report(folder: &Folder, sets: &[CertificateSet], authority_ends: SystemTime) -> Value {
+fn report(folder: &CaDirectory, sets: &[CertificateSet], authority_ends: SystemTime) -> Value {
     let certificates = sets.iter().map(|set| {
         json!({
             "role": set.role.name(),

@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn serving_is_what_it_does_without_a_command() {
+    fn serve_is_the_default_command() {
         let bare = Arguments::try_parse_from(["ostler"]).unwrap();
         assert!(bare.command.is_none() && bare.serve.data_dir.is_none());
         let listen = Arguments::try_parse_from(["ostler", "--listen", "*:0"]).unwrap().serve.listen;

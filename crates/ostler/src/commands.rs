@@ -73,10 +73,10 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
     // Re-executing reads the configuration again, which is impossible if it comes from a pipe.
     if settings.len() != 1 || Path::new(&settings[0]).is_file() {
         if let Some((variable, value)) = ostler_server::missing_environment(&loaded.config) {
-            begin_again(variable, &value);
+            re_exec(variable, &value);
         }
         if let Some((variable, value)) = ostler_server::allocator_environment(&loaded.config) {
-            begin_again(variable, value);
+            re_exec(variable, value);
         }
     }
     if let Err(error) = logging::start(options.log_format(), &options.log_level) {
@@ -108,7 +108,7 @@ fn serve(settings: &[String], options: &ServeOptions) -> Exit {
 }
 
 /// Re-executes this program with one more environment variable. Returns if that fails; the server then logs the remedy.
-fn begin_again(variable: &str, value: &str) {
+fn re_exec(variable: &str, value: &str) {
     let mut words = std::env::args_os();
     let (Ok(program), Some(name)) = (std::env::current_exe(), words.next()) else { return };
     let _ = std::process::Command::new(program).arg0(name).args(words).env(variable, value).exec();
@@ -198,11 +198,11 @@ fn is_confirmed() -> bool {
 fn import_zookeeper(import: ImportZookeeper) -> Exit {
     let ImportZookeeper { data_dir, log_dir, into, into_log_dir, ignore_gaps, json } = import;
     let options = ImportOptions { data_dir, log_dir, into, into_log_dir, ignore_gaps };
-    make_data(|tell| {
+    make_data(|on_progress| {
         let report = if options.data_dir.is_file() {
-            import_export(&options, tell)?
+            import_export(&options, on_progress)?
         } else {
-            ostler_server::import_zookeeper(&options, tell)?
+            ostler_server::import_zookeeper(&options, on_progress)?
         };
         let is_the_same = report.tree_digest_matches != Some(false);
         Ok::<_, MigrationError>((if json { report.to_json() } else { report.to_string() }, is_the_same))
@@ -210,17 +210,17 @@ fn import_zookeeper(import: ImportZookeeper) -> Exit {
 }
 
 /// Imports a file written by `ostler shell export --stats`.
-fn import_export(options: &ImportOptions, tell: Tell<'_>) -> Result<ImportReport, MigrationError> {
+fn import_export(options: &ImportOptions, on_progress: Tell<'_>) -> Result<ImportReport, MigrationError> {
     let znodes = ostler_cli::shell::read_export(&options.data_dir).map_err(MigrationError::Export)?;
     let seen = |ExportedZnode { path, data, acl, stat }| SeenZnode { path, data, acl, stat };
-    ostler_server::import_seen(options, znodes.map(|znode| znode.map(seen)), tell)
+    ostler_server::import_seen(options, znodes.map(|znode| znode.map(seen)), on_progress)
 }
 
 fn export_zookeeper(export: &ExportZookeeper) -> Exit {
     let ExportZookeeper { data_dir, log_dir, into, json } = export;
-    make_data(|tell| {
+    make_data(|on_progress| {
         let log_dir = log_dir.as_ref().unwrap_or(data_dir);
-        let report = ostler_server::export_zookeeper(data_dir, log_dir, into, tell)?;
+        let report = ostler_server::export_zookeeper(data_dir, log_dir, into, on_progress)?;
         Ok::<_, MigrationError>((if *json { report.to_json() } else { report.to_string() }, true))
     })
 }

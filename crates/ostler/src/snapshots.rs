@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use ostler_cli::put_back::{OldSubtree, OldZnode, PutBackArgs};
+use ostler_cli::restore_subtree::{BackupSubtree, BackupZnode, RestoreSubtreeArgs};
 use ostler_server::backup::{Listing, StoreSettings};
 use ostler_server::past::{self, GivenTime, Moment, PastError, PastOptions, PastZnode};
 use ostler_server::{RestoreError, RestoreOptions};
@@ -55,7 +55,7 @@ pub(crate) struct List {
 
 /// Selects a point in time in a backup store.
 #[derive(Args, Debug)]
-pub(crate) struct MomentArgs {
+pub(crate) struct PointInTimeArgs {
     /// Use the last state at or before this time, such as 2026-12-20T02:10Z or "2026-12-20 03:10:05+01:00" (UTC if no
     /// zone is given). Without --at or --zxid, the newest state is used
     #[arg(long, value_name = "TIME")]
@@ -74,7 +74,7 @@ pub(crate) struct Restore {
     #[arg(value_name = "FILE|STORE")]
     from: String,
     #[command(flatten)]
-    moment: MomentArgs,
+    moment: PointInTimeArgs,
     /// The new dataDir. It must not hold data yet.
     #[arg(long, value_name = "NEWDIR", required_unless_present = "dry_run")]
     into: Option<PathBuf>,
@@ -102,9 +102,9 @@ pub(crate) struct RestoreSubtree {
     #[arg(long, value_name = "STORE|FILE")]
     from: String,
     #[command(flatten)]
-    moment: MomentArgs,
+    moment: PointInTimeArgs,
     #[command(flatten)]
-    servers: PutBackArgs,
+    servers: RestoreSubtreeArgs,
 }
 
 #[derive(Args, Debug)]
@@ -116,13 +116,13 @@ pub(crate) struct Show {
     #[arg(default_value = "/", value_parser = past::znode_path)]
     path: String,
     #[command(flatten)]
-    moment: MomentArgs,
+    moment: PointInTimeArgs,
     /// Print the result as a line of JSON.
     #[arg(long)]
     json: bool,
 }
 
-impl MomentArgs {
+impl PointInTimeArgs {
     fn of(&self, store: &str) -> PastOptions {
         if let Some(GivenTime { has_zone: false, ms }) = self.at {
             eprintln!("note: without a time zone, --at is in UTC: {}", past::Utc(ms));
@@ -166,17 +166,17 @@ fn restore(restore: Restore) -> Exit {
     let Restore { from, moment, into, into_log_dir, dry_run, keep_sessions, json } = restore;
     let past = moment.of(&from);
     if dry_run {
-        return make_data(|tell| {
-            let told = past::read_past(&past, tell)?.told;
+        return make_data(|on_progress| {
+            let told = past::read_past(&past, on_progress)?.told;
             Ok::<_, PastError>((if json { told.to_json() } else { told.to_string() }, true))
         });
     }
     let into = into.expect("it is required");
     let options = RestoreOptions { file: from.into(), into, into_log_dir, keep_sessions };
-    make_data(|tell| {
+    make_data(|on_progress| {
         let report = match past.is_single_snapshot() && past.moment == Moment::Newest {
-            true => ostler_server::restore_snapshot(&options, tell)?,
-            false => ostler_server::restore_past(&past, &options, tell)?,
+            true => ostler_server::restore_snapshot(&options, on_progress)?,
+            false => ostler_server::restore_past(&past, &options, on_progress)?,
         };
         Ok::<_, RestoreError>((if json { report.to_json() } else { report.to_string() }, true))
     })
@@ -195,26 +195,26 @@ fn restore_subtree(RestoreSubtree { path, from, moment, servers }: &RestoreSubtr
         }
     };
     let subtree = past.subtree(path);
-    let then = OldSubtree {
+    let then = BackupSubtree {
         path: path.clone(),
-        znodes: subtree.znodes.into_iter().map(old_znode).collect(),
+        znodes: subtree.znodes.into_iter().map(backup_znode).collect(),
         ephemerals: subtree.ephemerals,
         moment: past.told.to_string(),
         moment_json: past.told.to_json(),
     };
     // Free the recovered state early: it may occupy most of the memory.
     drop(past);
-    ostler_cli::put_back::put_back(servers, &then)
+    ostler_cli::restore_subtree::restore_subtree(servers, &then)
 }
 
-fn old_znode(PastZnode { path, data, acl, kind, stat, next_number }: PastZnode) -> OldZnode {
-    OldZnode { path, data, acl, kind, stat, next_number }
+fn backup_znode(PastZnode { path, data, acl, kind, stat, next_number }: PastZnode) -> BackupZnode {
+    BackupZnode { path, data, acl, kind, stat, next_number }
 }
 
 fn show(Show { store, path, moment, json }: &Show) -> Exit {
     let options = moment.of(store);
-    make_data(|tell| {
-        let shown = past::show(&options, path, tell)?;
+    make_data(|on_progress| {
+        let shown = past::show(&options, path, on_progress)?;
         Ok::<_, PastError>((if *json { shown.to_json() } else { shown.to_string() }, shown.znode.is_some()))
     })
 }

@@ -80,7 +80,7 @@ fn print_config_shows_the_settings_in_use() {
 }
 
 #[test]
-fn a_server_of_an_ensemble_is_told_which_one_it_is() {
+fn server_id_comes_from_the_option_or_myid() {
     let dir = tempfile::tempdir().unwrap();
     let lines = format!(
         "dataDir={}\nclientPort=2181\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n",
@@ -141,7 +141,7 @@ fn wrong_arguments_are_usage_errors() {
 }
 
 #[test]
-fn a_super_user_is_made_once() {
+fn super_user_file_is_created_once() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("super.txt");
     let print = || ostler(&["super-user", file.to_str().unwrap()]);

@@ -175,7 +175,7 @@ impl Spread {
 
 impl Total {
     /// Counts violations of guarantees that must hold under any fault. Failed operations and disconnects are allowed.
-    pub(super) fn broken_promises(&self) -> u64 {
+    pub(super) fn violations(&self) -> u64 {
         self.sessions_lost
             + self.missing
             + self.repeated

@@ -13,9 +13,9 @@ use crate::process::listening;
 use crate::{BenchError, Result};
 
 /// Polling interval.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for `srvr`.
-const PATIENCE: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum response size. Real responses are a few hundred bytes.
 const MAX_ANSWER_BYTES: usize = 1 << 16;
 
@@ -112,7 +112,7 @@ impl Servers {
                 let states = states.collect::<Vec<_>>().join(", ");
                 return Err(BenchError::NotServing { waited_s: limit.as_secs(), states });
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -142,14 +142,14 @@ impl Servers {
     }
 
     /// Waits for the last signalled process to exit.
-    pub(super) async fn has_ended(&self, index: usize, limit: Duration) -> Result<()> {
+    pub(super) async fn wait_for_exit(&self, index: usize, limit: Duration) -> Result<()> {
         let (started, server) = (Instant::now(), &self.servers[index]);
         while server.signalled.is_some_and(|pid| test_kill_process(pid).is_ok() && !is_zombie(pid)) {
             if started.elapsed() > limit {
                 let states = format!("{} has not exited", server.address);
                 return Err(BenchError::NotServing { waited_s: limit.as_secs(), states });
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -163,7 +163,7 @@ fn is_zombie(pid: Pid) -> bool {
 
 async fn mode(access: &Access, address: &str) -> Mode {
     let ask = access.ask(address, b"srvr", MAX_ANSWER_BYTES);
-    let Ok(Ok(answer)) = tokio::time::timeout(PATIENCE, ask).await else { return Mode::DoesNotServe };
+    let Ok(Ok(answer)) = tokio::time::timeout(QUERY_TIMEOUT, ask).await else { return Mode::DoesNotServe };
     let answer = String::from_utf8_lossy(&answer);
     match answer.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::trim) {
         Some("leader" | "standalone") => Mode::Leads,

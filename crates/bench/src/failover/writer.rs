@@ -47,14 +47,14 @@ pub(super) struct Writer {
     next_write: u64,
     /// Path of this session's ephemeral znode, once created.
     pub(super) ephemeral: Option<String>,
-    pub(super) notes: Notes,
+    pub(super) notes: Observations,
     /// Path and number of every acknowledged write.
     pub(super) acknowledged: Vec<(String, u64)>,
 }
 
 /// A writer's observations during the current event.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
+pub(super) struct Observations {
     /// When writes were acknowledged.
     pub(super) acknowledged_at: Vec<Instant>,
     /// Number of writes acknowledged before this event.
@@ -66,7 +66,7 @@ pub(super) struct Notes {
     pub(super) errors: Vec<String>,
 }
 
-impl Notes {
+impl Observations {
     fn error(&mut self, error: impl ToString) {
         if self.errors.len() < ERRORS_KEPT {
             self.errors.push(error.to_string());
@@ -99,7 +99,7 @@ impl Writer {
             sessions_opened: 0,
             next_write: 1,
             ephemeral: None,
-            notes: Notes::default(),
+            notes: Observations::default(),
             acknowledged: Vec::new(),
         }
     }
@@ -110,9 +110,10 @@ impl Writer {
     }
 
     /// Resets the observations and moves the session to the home server.
-    pub(super) async fn go_home(&mut self) -> Result<()> {
+    pub(super) async fn connect_home(&mut self) -> Result<()> {
         // A session lost between two events counts for the next.
-        let mut notes = Notes { acknowledged_before: self.acknowledged.len(), ..Notes::default() };
+        let mut notes =
+            Observations { acknowledged_before: self.acknowledged.len(), ..Observations::default() };
         std::mem::swap(&mut notes, &mut self.notes);
         if self.at != self.home
             && let Some(client) = self.client.take()
@@ -158,27 +159,27 @@ impl Writer {
         next: &mut tokio::time::Instant,
         stop: &Cell<bool>,
     ) {
-        let mut under_way: VecDeque<(u64, Pending)> = VecDeque::new();
+        let mut in_flight: VecDeque<(u64, Pending)> = VecDeque::new();
         let mut is_connected = true;
-        while is_connected && !stop.get() || !under_way.is_empty() {
-            let may_start = is_connected && !stop.get() && under_way.len() < self.plan.outstanding;
+        while is_connected && !stop.get() || !in_flight.is_empty() {
+            let may_start = is_connected && !stop.get() && in_flight.len() < self.plan.outstanding;
             tokio::select! {
                 biased;
-                reply = async { (&mut under_way.front_mut().expect("there is one").1).await }, if !under_way.is_empty() => {
-                    let (number, _) = under_way.pop_front().expect("there was one");
+                reply = async { (&mut in_flight.front_mut().expect("there is one").1).await }, if !in_flight.is_empty() => {
+                    let (number, _) = in_flight.pop_front().expect("there was one");
                     is_connected &= self.answered(number, reply.map(|reply| reply.response));
                 }
                 () = tokio::time::sleep_until(*next), if may_start => {
                     *next = (*next + self.plan.interval).max(tokio::time::Instant::now() - self.plan.interval);
                     let number = self.next_write;
                     self.next_write += 1;
-                    under_way.push_back((number, start(client, home, number).await));
+                    in_flight.push_back((number, start(client, home, number).await));
                 }
-                cause = client.ended(), if is_connected && under_way.is_empty() => {
+                cause = client.ended(), if is_connected && in_flight.is_empty() => {
                     self.notes.error(&cause);
                     is_connected = false;
                 }
-                () = tokio::time::sleep(PAUSE), if is_connected && under_way.is_empty() && !may_start => {}
+                () = tokio::time::sleep(PAUSE), if is_connected && in_flight.is_empty() && !may_start => {}
             }
         }
         self.last_zxid_seen = client.last_zxid_seen().max(self.last_zxid_seen);

@@ -73,7 +73,7 @@ impl Process {
     }
 
     /// Fails if the server has exited unexpectedly.
-    pub(super) fn still_runs(&mut self) -> Result<()> {
+    pub(super) fn check_running(&mut self) -> Result<()> {
         match self.child.try_wait() {
             Ok(None) => Ok(()),
             ended => {
@@ -89,11 +89,11 @@ impl Process {
 
     /// Stops the server and returns the time that took.
     pub(super) fn stop(&mut self, args: &RestartArgs) -> Result<Duration> {
-        self.still_runs()?;
+        self.check_running()?;
         let begun = Instant::now();
         self.signal(if args.kill { Signal::KILL } else { Signal::TERM });
         // The shell may exit before the server does.
-        while self.group_lives() {
+        while self.is_group_running() {
             if begun.elapsed() > args.limit {
                 let why = format!("did not exit within {} s", args.limit.as_secs());
                 return Err(BenchError::Command { command: self.command.clone(), why });
@@ -109,7 +109,7 @@ impl Process {
         let _ = kill_process_group(Pid::from_child(&self.child), signal);
     }
 
-    fn group_lives(&mut self) -> bool {
+    fn is_group_running(&mut self) -> bool {
         // Reaped, so that it does not count as a member of its group.
         let shell_lives = matches!(self.child.try_wait(), Ok(None));
         shell_lives || rustix::process::test_kill_process_group(Pid::from_child(&self.child)).is_ok()
@@ -118,7 +118,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if self.group_lives() {
+        if self.is_group_running() {
             self.signal(Signal::KILL);
             // Reap the child, ignoring its status.
             let _ = self.child.wait();

@@ -13,10 +13,10 @@ use ostler_wire::{ReplyHeader, Request};
 use super::StormArgs;
 use super::timeline::Sample;
 use crate::fleet::{Fleet, Handler};
-use crate::process::ThreadMoment;
+use crate::process::ThreadUsageSample;
 use crate::report::new_histogram;
 use crate::verdict::Generator;
-use crate::{BenchError, Result, exact_timers};
+use crate::{BenchError, Result, minimize_timer_slack};
 
 /// Nice value of the probes' thread.
 const PRIORITY: i32 = -10;
@@ -33,11 +33,11 @@ pub(super) enum Stage {
 /// Handle to the probe thread.
 pub(super) struct Probes {
     stage: Arc<AtomicU8>,
-    thread: JoinHandle<Result<Probed>>,
+    thread: JoinHandle<Result<ProbeResults>>,
 }
 
 /// Probe results, in nanoseconds. Index 0 is the baseline, index 1 the storm and after.
-pub(super) struct Probed {
+pub(super) struct ProbeResults {
     pub(super) reads: [Histogram<u64>; 2],
     pub(super) heartbeats: [Histogram<u64>; 2],
     pub(super) samples: Vec<Sample>,
@@ -48,7 +48,7 @@ pub(super) struct Probed {
     /// Probes whose connection the server has closed.
     pub(super) lost: u64,
     stage: usize,
-    under_way: Vec<VecDeque<(bool, Instant)>>,
+    in_flight: Vec<VecDeque<(bool, Instant)>>,
 }
 
 impl Probes {
@@ -58,7 +58,7 @@ impl Probes {
         fleet.open(args.probes as usize)?;
         let stage = Arc::new(AtomicU8::new(Stage::Idle as u8));
         let (args, shared) = (args.clone(), stage.clone());
-        let thread = std::thread::spawn(move || Probed::run(&args, fleet, &shared));
+        let thread = std::thread::spawn(move || ProbeResults::run(&args, fleet, &shared));
         Ok(Probes { stage, thread })
     }
 
@@ -68,20 +68,20 @@ impl Probes {
     }
 
     /// Ends the measurement.
-    pub(super) fn stop(self) -> Result<Probed> {
+    pub(super) fn stop(self) -> Result<ProbeResults> {
         self.stage(Stage::Stop);
         self.thread.join().expect("the probes do not panic")
     }
 }
 
-impl Probed {
-    fn run(args: &StormArgs, mut fleet: Fleet, stage: &AtomicU8) -> Result<Probed> {
-        exact_timers();
+impl ProbeResults {
+    fn run(args: &StormArgs, mut fleet: Fleet, stage: &AtomicU8) -> Result<ProbeResults> {
+        minimize_timer_slack();
         // Raise the priority, so that probes are not delayed by the main thread. Without the privilege, any delay is
         // reported as lateness.
         let _ = rustix::process::setpriority_process(None, PRIORITY);
         let count = args.probes as usize;
-        let mut probed = Probed {
+        let mut probed = ProbeResults {
             reads: [(); 2].map(|()| new_histogram()),
             heartbeats: [(); 2].map(|()| new_histogram()),
             samples: Vec::new(),
@@ -89,7 +89,7 @@ impl Probed {
             generator: Generator::default(),
             lost: 0,
             stage: 0,
-            under_way: vec![VecDeque::new(); count],
+            in_flight: vec![VecDeque::new(); count],
         };
         let (mut read, mut heartbeat) = (Vec::new(), Vec::new());
         Request::GetData { path: args.target.root.as_str().into(), watch: false }.encode(Xid(1), &mut read);
@@ -97,13 +97,13 @@ impl Probed {
         let interval = Duration::from_secs(1) / args.probe_rate;
         let mut due = Instant::now();
         let mut number = 0;
-        let mut since = ThreadMoment::now();
+        let mut since = ThreadUsageSample::now();
         loop {
             match stage.load(Ordering::Acquire) {
                 stage if stage == Stage::Stop as u8 => break,
                 stage => {
                     if probed.stage != usize::from(stage) {
-                        since = ThreadMoment::now();
+                        since = ThreadUsageSample::now();
                     }
                     probed.stage = usize::from(stage);
                 }
@@ -117,19 +117,19 @@ impl Probed {
                     if probed.stage == Stage::Storm as usize {
                         probed.late.saturating_record((sent - due).as_nanos() as u64);
                     }
-                    probed.under_way[index].push_back((is_read, sent));
+                    probed.in_flight[index].push_back((is_read, sent));
                     fleet
                         .send(index, |out| out.extend_from_slice(if is_read { &read } else { &heartbeat }))?;
                 }
                 number += 1;
                 due += interval;
             }
-            fleet.turn_until(due, &mut probed)?;
+            fleet.poll_until(due, &mut probed)?;
         }
         probed.generator = since.until_now();
         // Record outstanding requests with their elapsed time as a lower bound.
         for index in 0..count {
-            while let Some((is_read, sent)) = probed.under_way[index].pop_front() {
+            while let Some((is_read, sent)) = probed.in_flight[index].pop_front() {
                 probed.record(is_read, sent);
             }
         }
@@ -145,12 +145,12 @@ impl Probed {
     }
 }
 
-impl Handler for Probed {
+impl Handler for ProbeResults {
     fn on_batch(&mut self, _index: usize) {}
 
     fn on_reply(&mut self, index: usize, payload: &[u8], _out: &mut Vec<u8>) -> Result<()> {
         let is_reply = ReplyHeader::decode(payload).is_ok_and(|(header, _)| header.err == 0);
-        let Some((is_read, sent)) = self.under_way[index].pop_front().filter(|_| is_reply) else {
+        let Some((is_read, sent)) = self.in_flight[index].pop_front().filter(|_| is_reply) else {
             return Err(BenchError::Protocol { index });
         };
         self.record(is_read, sent);
@@ -159,7 +159,7 @@ impl Handler for Probed {
 
     fn on_closed(&mut self, index: usize) -> Result<()> {
         self.lost += 1;
-        self.under_way[index].clear();
+        self.in_flight[index].clear();
         Ok(())
     }
 }

@@ -66,7 +66,9 @@ impl Report for StormMeasurement {
         writeln!(out, "  opened      {:>10.0} sessions/s", self.opened_per_second)?;
         match self.storm_seconds {
             Some(seconds) => writeln!(out, "  storm       {done} after {seconds:.3} s")?,
-            None => writeln!(out, "  storm       NOT finished: {} remaining (expected: {done})", self.not_over)?,
+            None => {
+                writeln!(out, "  storm       NOT finished: {} remaining (expected: {done})", self.not_over)?
+            }
         }
         if let Some(Latency { p50, p99, max, .. }) = self.lateness_ms {
             writeln!(out, "  expiry      p50 {p50:.0}  p99 {p99:.0}  max {max:.0} ms after the deadline")?;

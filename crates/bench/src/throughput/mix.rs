@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_can_be_asked_for() {
+    fn display_and_parse_round_trip() {
         for (text, shown) in [
             ("get=7", "get"),
             ("get=90,set=10", "90/10"),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_input_is_rejected() {
         for bad in [
             "",
             "100",

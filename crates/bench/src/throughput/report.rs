@@ -30,7 +30,7 @@ pub(crate) struct Measurement {
     pub(crate) latency_us: Latency,
     /// Pairs of quantile and latency in microseconds.
     pub(crate) distribution: Vec<(f64, f64)>,
-    pub(crate) by_operation: Vec<OperationFigures>,
+    pub(crate) by_operation: Vec<OperationStats>,
     pub(crate) server_process: Option<ServerProcess>,
     pub(crate) generator: Generator,
     pub(crate) generator_cpu_us_per_operation: f64,
@@ -41,7 +41,7 @@ pub(crate) struct Measurement {
 
 /// One kind of operation out of a mix.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct OperationFigures {
+pub(crate) struct OperationStats {
     pub(crate) operation: &'static str,
     pub(crate) operations: u64,
     pub(crate) latency_us: Latency,
@@ -58,7 +58,7 @@ pub(crate) struct ServerProcess {
 
 impl Measurement {
     pub(crate) fn outcome(&self) -> Outcome {
-        Outcome::new(self.failed, "requests failed").judged(&self.verdict)
+        Outcome::new(self.failed, "requests failed").with_verdict(&self.verdict)
     }
 }
 
@@ -97,10 +97,7 @@ impl Report for Measurement {
             busiest_thread * 100.0
         )?;
         if let Some(Schedule { late_p50_us, late_p99_us, .. }) = self.schedule {
-            writeln!(
-                out,
-                "              send delay  p50 {late_p50_us:.0}  p99 {late_p99_us:.0} us"
-            )?;
+            writeln!(out, "              send delay  p50 {late_p50_us:.0}  p99 {late_p99_us:.0} us")?;
         }
         if let Some(Machine { cores, busy_cores, other_cores: Some(other) }) = self.machine {
             writeln!(

@@ -13,15 +13,15 @@ use super::args::{CreateIn, ThroughputArgs};
 use super::mix::Operation;
 use super::schedule::Schedule;
 use super::workload::Workload;
-use crate::fleet::{Fleet, Handler, PATIENCE};
-use crate::process::ThreadMoment;
+use crate::fleet::{Fleet, Handler, REPLY_TIMEOUT};
+use crate::process::ThreadUsageSample;
 use crate::random::Random;
 use crate::report::new_histogram;
 use crate::verdict::Generator;
-use crate::{BenchError, Result, exact_timers, paths};
+use crate::{BenchError, Result, minimize_timer_slack, paths};
 
 /// Limit on outstanding requests per thread, at which an open loop is aborted.
-const FAR_BEHIND: usize = 2_000_000;
+const MAX_IN_FLIGHT: usize = 2_000_000;
 
 /// The stage that all threads are in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -136,8 +136,8 @@ pub(super) struct Worker<'a> {
     stage: Stage,
     /// Start of the measurement, once this thread has observed it, and the thread's CPU sample at that time.
     begun: Option<Instant>,
-    since: ThreadMoment,
-    under_way: usize,
+    since: ThreadUsageSample,
+    in_flight: usize,
     answered: u64,
     counts: Counts,
 }
@@ -147,10 +147,10 @@ struct Session {
     created: u32,
     deleted: u32,
     /// Oldest first, which is the order of the replies.
-    under_way: VecDeque<UnderWay>,
+    in_flight: VecDeque<InFlightRequest>,
 }
 
-struct UnderWay {
+struct InFlightRequest {
     xid: i32,
     operation: Operation,
     /// Send time, or the scheduled send time in an open loop.
@@ -182,20 +182,20 @@ impl<'a> Worker<'a> {
             first_session: sessions.start,
             sessions: sessions
                 .clone()
-                .map(|_| Session { next_xid: 1, created: 0, deleted: 0, under_way: VecDeque::new() })
+                .map(|_| Session { next_xid: 1, created: 0, deleted: 0, in_flight: VecDeque::new() })
                 .collect(),
             now: Instant::now(),
             stage: Stage::WarmUp,
             begun: None,
-            since: ThreadMoment::now(),
-            under_way: 0,
+            since: ThreadUsageSample::now(),
+            in_flight: 0,
             answered: 0,
             counts: Counts::new(),
         };
         match args.rate {
             None => worker.closed_loop(&mut fleet)?,
             Some(rate) => {
-                exact_timers();
+                minimize_timer_slack();
                 let schedule = Schedule::new(rate, thread, threads);
                 worker.open_loop(&mut fleet, schedule)?;
             }
@@ -214,13 +214,13 @@ impl<'a> Worker<'a> {
             })?;
         }
         while self.stage != Stage::Stop {
-            fleet.turn(Duration::from_millis(20), self)?;
-            self.look();
+            fleet.poll_once(Duration::from_millis(20), self)?;
+            self.check_stage();
         }
         self.finish();
-        let unanswered = self.wait_for_the_rest(fleet)?;
+        let unanswered = self.drain_replies(fleet)?;
         if unanswered > 0 {
-            return Err(BenchError::Unanswered { unanswered, waited_s: PATIENCE.as_secs() });
+            return Err(BenchError::Unanswered { unanswered, waited_s: REPLY_TIMEOUT.as_secs() });
         }
         Ok(())
     }
@@ -239,20 +239,20 @@ impl<'a> Worker<'a> {
                 }
                 fleet.send(index, |out| self.send_next(index, planned, out))?;
             }
-            if self.under_way > FAR_BEHIND {
-                return Err(BenchError::FarBehind { under_way: self.under_way });
+            if self.in_flight > MAX_IN_FLIGHT {
+                return Err(BenchError::FarBehind { in_flight: self.in_flight });
             }
             fleet.send_heartbeats()?;
             // Wake up at least every 20 ms to check for the stop stage.
             let soon = self.now + Duration::from_millis(20);
-            fleet.turn_until(soon.min(start + schedule.due()), self)?;
-            self.look();
+            fleet.poll_until(soon.min(start + schedule.due()), self)?;
+            self.check_stage();
         }
         self.finish();
         // Requests already sent count until their replies, or slow ones would be left out.
-        self.wait_for_the_rest(fleet)?;
+        self.drain_replies(fleet)?;
         for session in &mut self.sessions {
-            for request in session.under_way.drain(..) {
+            for request in session.in_flight.drain(..) {
                 let waited = request.since.elapsed().as_nanos() as u64;
                 self.counts.latencies[request.operation as usize].saturating_record(waited);
                 self.counts.unanswered += 1;
@@ -262,13 +262,13 @@ impl<'a> Worker<'a> {
     }
 
     /// Picks up stage changes and publishes the progress counter.
-    fn look(&mut self) {
+    fn check_stage(&mut self) {
         let stage = self.shared.get();
         if stage != self.stage {
             if self.begun.is_none() && stage >= Stage::Measure {
                 self.counts = Counts::new();
                 self.begun = self.shared.begun.get().copied();
-                self.since = ThreadMoment::now();
+                self.since = ThreadUsageSample::now();
             }
             self.stage = stage;
         }
@@ -283,12 +283,12 @@ impl<'a> Worker<'a> {
     }
 
     /// Waits for the outstanding replies and returns the number that timed out.
-    fn wait_for_the_rest(&mut self, fleet: &mut Fleet) -> Result<usize> {
-        let deadline = Instant::now() + PATIENCE;
-        while self.under_way > 0 && Instant::now() < deadline {
-            fleet.turn(Duration::from_millis(100), self)?;
+    fn drain_replies(&mut self, fleet: &mut Fleet) -> Result<usize> {
+        let deadline = Instant::now() + REPLY_TIMEOUT;
+        while self.in_flight > 0 && Instant::now() < deadline {
+            fleet.poll_once(Duration::from_millis(100), self)?;
         }
-        Ok(self.under_way)
+        Ok(self.in_flight)
     }
 
     fn send_next(&mut self, index: usize, since: Instant, out: &mut Vec<u8>) {
@@ -306,8 +306,8 @@ impl<'a> Worker<'a> {
         let number = *number;
         let xid = session.next_xid;
         session.next_xid = xid.checked_add(1).unwrap_or(1);
-        session.under_way.push_back(UnderWay { xid, operation, since });
-        self.under_way += 1;
+        session.in_flight.push_back(InFlightRequest { xid, operation, since });
+        self.in_flight += 1;
         let session = self.first_session + index as u32;
         self.workload.append(operation, xid, session, number, &mut self.random, out);
     }
@@ -330,7 +330,7 @@ impl<'a> Worker<'a> {
 impl Handler for Worker<'_> {
     fn on_batch(&mut self, _index: usize) {
         self.now = Instant::now();
-        self.look();
+        self.check_stage();
     }
 
     fn on_reply(&mut self, index: usize, payload: &[u8], out: &mut Vec<u8>) -> Result<()> {
@@ -341,11 +341,11 @@ impl Handler for Worker<'_> {
             return Ok(());
         }
         let Some(first) =
-            self.sessions[index].under_way.pop_front().filter(|first| first.xid == header.xid.0)
+            self.sessions[index].in_flight.pop_front().filter(|first| first.xid == header.xid.0)
         else {
             return Err(BenchError::Protocol { index });
         };
-        self.under_way -= 1;
+        self.in_flight -= 1;
         self.answered += 1;
         let is_open_loop = self.args.rate.is_some();
         // In an open loop, a request counts if it was scheduled during the measurement, whenever its reply arrives.

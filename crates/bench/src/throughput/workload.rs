@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_multi_goes_round_where_there_are_few_znodes() {
+    fn multi_wraps_around_with_few_znodes() {
         let path = |number| WriteOp::SetData {
             path: format!("/b00/d0000000/n00000{number:02}").into(),
             data: Some(&[]),

@@ -7,9 +7,9 @@ use ostler_client::connection::{Client, ConnectError, ConnectOptions};
 use super::Access;
 
 /// Formats per-server errors, one per line.
-pub(crate) struct Lines<'a, E>(pub(crate) &'a [(String, E)]);
+pub(crate) struct ServerErrors<'a, E>(pub(crate) &'a [(String, E)]);
 
-impl<E: fmt::Display> fmt::Display for Lines<'_, E> {
+impl<E: fmt::Display> fmt::Display for ServerErrors<'_, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|(server, why)| write!(f, "\n  {server}: {why}"))
     }

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_looked_for_beside_the_one_that_names_them() {
+    fn relative_paths_resolve_against_the_configuration_file() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("client.properties");
         let text = "zookeeper.client.secure=true\nzookeeper.ssl.keyStore.location=keys.pem\n\

@@ -56,7 +56,7 @@ pub struct Setting {
 }
 
 /// Settings that `ostler dev` manages. Entries ending in a dot are prefixes.
-const OWN: [&str; 9] = [
+const MANAGED_KEYS: [&str; 9] = [
     "dataDir",
     "dataLogDir",
     "clientPort",
@@ -82,7 +82,7 @@ impl FromStr for Setting {
             return Err("a value must be a single line".into());
         }
         let bare = bare(key);
-        if OWN.iter().any(|own| bare == *own || (own.ends_with('.') && bare.starts_with(own))) {
+        if MANAGED_KEYS.iter().any(|own| bare == *own || (own.ends_with('.') && bare.starts_with(own))) {
             return Err(format!("{bare} is managed by `ostler dev` and cannot be set"));
         }
         Ok(Setting { key: key.into(), value: value.into() })

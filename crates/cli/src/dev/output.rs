@@ -9,7 +9,7 @@ use super::plan::{Member, Plan};
 use crate::tls::quoted;
 
 /// Number of log lines shown for a server that fails to start.
-const END_LINES: usize = 10;
+const TAIL_LINES: usize = 10;
 
 /// Prints ensemble events.
 #[derive(Clone, Copy, Debug)]
@@ -19,13 +19,13 @@ pub(super) struct Output {
 
 /// Action taken after a server exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Then {
+pub(super) enum ExitAction {
     /// Restart after one second.
-    Again,
+    Restart,
     /// Leave it down (`--no-restart`).
-    Left,
+    LeaveDown,
     /// Leave it down, because it would fail again.
-    Hopeless,
+    Fatal,
 }
 
 impl Output {
@@ -82,36 +82,36 @@ impl Output {
         }
     }
 
-    pub(super) fn started_again(self, id: u8, pid: u32) {
+    pub(super) fn restarted(self, id: u8, pid: u32) {
         match self.json {
             true => print_json(&json!({ "event": "started", "id": id, "pid": pid })),
             false => print(&format!("server {id} restarted (pid {pid})\n")),
         }
     }
 
-    pub(super) fn ended(self, id: u8, pid: u32, status: ExitStatus, then: Then) {
+    pub(super) fn ended(self, id: u8, pid: u32, status: ExitStatus, then: ExitAction) {
         if self.json {
-            let restarts = then == Then::Again;
+            let restarts = then == ExitAction::Restart;
             let event = json!({
                 "event": "ended", "id": id, "pid": pid, "status": status.to_string(), "restarts": restarts,
             });
             return print_json(&event);
         }
         let then = match then {
-            Then::Again => "; restarting in 1 s",
-            Then::Left => "",
-            Then::Hopeless => "; not restarting, see its log",
+            ExitAction::Restart => "; restarting in 1 s",
+            ExitAction::LeaveDown => "",
+            ExitAction::Fatal => "; not restarting, see its log",
         };
         print(&format!("server {id} (pid {pid}) exited: {status}{then}\n"));
     }
 }
 
 /// Prints the tail of the log of a server that failed to start.
-pub(super) fn end_of_log(id: u8, log: &Path) {
+pub(super) fn print_log_tail(id: u8, log: &Path) {
     // If the log is unreadable, the error message still gives its path.
     let text = std::fs::read(log).unwrap_or_default();
     let lines: Vec<&[u8]> = text.split_inclusive(|&byte| byte == b'\n').collect();
-    lines[lines.len().saturating_sub(END_LINES)..].iter().for_each(|line| server_line(id, line));
+    lines[lines.len().saturating_sub(TAIL_LINES)..].iter().for_each(|line| server_line(id, line));
 }
 
 /// Prints one server log line to standard error.

@@ -12,7 +12,7 @@ use super::args::{DevArgs, Setting, bare};
 use super::{DevError, Result, file, ports};
 use crate::access::Access;
 use crate::super_user::{self, SUPER_DIGEST};
-use crate::tls::folder::{self, Folder};
+use crate::tls::ca_directory::{self, CaDirectory};
 
 /// Default number of voters.
 const DEFAULT_SERVERS: u8 = 3;
@@ -66,7 +66,7 @@ impl Plan {
             Ok(bytes) => {
                 let members: Vec<Member> =
                     serde_json::from_slice(&bytes).map_err(|source| DevError::Plan { path: plan, source })?;
-                Plan { dir: dir.to_owned(), members }.must_be(args)
+                Plan { dir: dir.to_owned(), members }.check_matches(args)
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let members = new_members(args)?;
@@ -84,16 +84,16 @@ impl Plan {
     }
 
     /// Returns this plan if it matches the arguments.
-    fn must_be(self, args: &DevArgs) -> Result<Plan> {
+    fn check_matches(self, args: &DevArgs) -> Result<Plan> {
         let observers = self.members.iter().filter(|member| member.observer).count() as u8;
         let servers = self.members.len() as u8 - observers;
         let same = |asked: Option<u8>, is| asked.is_none_or(|asked| asked == is);
         if !same(args.servers, servers) || !same(args.observers, observers) {
-            return Err(DevError::OtherSize { dir: self.dir, servers, observers });
+            return Err(DevError::SizeMismatch { dir: self.dir, servers, observers });
         }
         let is_to_change = args.tls && !self.has_tls();
         if args.base_port.is_some() || !args.settings.is_empty() || is_to_change {
-            return Err(DevError::OtherSettings { dir: self.dir });
+            return Err(DevError::SettingsMismatch { dir: self.dir });
         }
         Ok(self)
     }
@@ -127,7 +127,7 @@ impl Plan {
     /// Path of the client configuration file, if TLS is enabled.
     pub(super) fn client_configuration(&self) -> Option<PathBuf> {
         let client = self.certificates().join("clients").join(CLIENT);
-        self.has_tls().then(|| client.join(folder::CLIENT_CONFIGURATION))
+        self.has_tls().then(|| client.join(ca_directory::CLIENT_CONFIGURATION))
     }
 
     /// Returns the connection settings for clients.
@@ -177,7 +177,7 @@ impl Plan {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(file(&dir, error)),
             _ => {}
         }
-        let folder = Folder::new(&dir)?;
+        let folder = CaDirectory::new(&dir)?;
         let authority = folder.authority_or_new()?;
         for member in &self.members {
             let names = [member.name(), "127.0.0.1".to_owned(), "localhost".to_owned()];
@@ -194,11 +194,11 @@ impl Plan {
         vec![
             ("secureClientPort", member.client_port.to_string()),
             ("secureClientPortAddress", "127.0.0.1".to_owned()),
-            ("ssl.keyStore.location", path(folder::KEYS)),
-            ("ssl.trustStore.location", path(folder::TRUST)),
+            ("ssl.keyStore.location", path(ca_directory::KEYS)),
+            ("ssl.trustStore.location", path(ca_directory::TRUST)),
             ("sslQuorum", "true".to_owned()),
-            ("ssl.quorum.keyStore.location", path(folder::KEYS)),
-            ("ssl.quorum.trustStore.location", path(folder::TRUST)),
+            ("ssl.quorum.keyStore.location", path(ca_directory::KEYS)),
+            ("ssl.quorum.trustStore.location", path(ca_directory::TRUST)),
             ("ssl.quorum.hostnameVerification", "true".to_owned()),
         ]
     }
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn every_server_has_the_same_lines_and_a_place_of_its_own() {
+    fn servers_share_settings_and_have_separate_directories() {
         let dir = tempfile::tempdir().unwrap();
         let settings = ["tickTime=500", "zookeeper.snapCount=9"].map(|text| text.parse().unwrap());
         let args = DevArgs { observers: Some(1), settings: settings.into(), ..args() };
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn with_tls_there_is_no_plain_port_and_everybody_has_a_certificate() {
+    fn tls_disables_the_plain_port_and_issues_all_certificates() {
         let dir = tempfile::tempdir().unwrap();
         let args = DevArgs { servers: Some(1), tls: true, ..args() };
         let plan = Plan::make(dir.path(), &args).unwrap();

@@ -14,7 +14,7 @@ const USUAL_EPHEMERAL: u16 = 32_768;
 /// Returns `count` consecutive ports starting at `base`, if all are free.
 pub(super) fn from_base(base: u16, count: usize) -> Result<Vec<u16>> {
     let last = usize::from(base) + count - 1;
-    let last = u16::try_from(last).map_err(|_| DevError::PortsEnd { base })?;
+    let last = u16::try_from(last).map_err(|_| DevError::PortOverflow { base })?;
     for port in base..=last {
         try_listen(port).map_err(|source| DevError::PortTaken { port, source })?;
     }
@@ -78,6 +78,6 @@ mod tests {
         let port = taken.local_addr().unwrap().port();
         let error = from_base(port, 1).unwrap_err().to_string();
         assert!(error.starts_with(&format!("cannot listen on 127.0.0.1:{port}: ")), "{error}");
-        assert!(matches!(from_base(65_535, 2), Err(DevError::PortsEnd { .. })));
+        assert!(matches!(from_base(65_535, 2), Err(DevError::PortOverflow { .. })));
     }
 }

@@ -18,9 +18,9 @@ use crate::access::Access;
 use crate::four_letter;
 
 /// Interval between readiness probes.
-const PROBE_PAUSE: Duration = Duration::from_millis(50);
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for one readiness probe.
-const PROBE_PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Supervisor events. `run` distinguishes successive processes of the same server.
 #[derive(Debug)]
@@ -28,14 +28,14 @@ pub(super) enum Event {
     /// The supervisor received a signal.
     Signal,
     /// A server process exited. It remains a zombie until reaped.
-    Ended { id: u8, run: u32 },
+    Exited { id: u8, run: u32 },
     /// A server is ready for clients.
     Serving { id: u8, run: u32 },
 }
 
 /// A server's process. Killed when dropped.
 #[derive(Debug)]
-pub(super) struct Server {
+pub(super) struct ServerProcess {
     child: Child,
     /// Thread that copies the process's log output until EOF.
     copier: Option<JoinHandle<()>>,
@@ -43,7 +43,7 @@ pub(super) struct Server {
     _probing: Sender<()>,
 }
 
-impl Server {
+impl ServerProcess {
     /// Starts `program` as server `member`. Its log goes to its file and, with `echo`, to standard error.
     pub(super) fn start(
         program: &Path,
@@ -53,7 +53,7 @@ impl Server {
         run: u32,
         echo: bool,
         events: &Sender<Event>,
-    ) -> Result<Server> {
+    ) -> Result<ServerProcess> {
         let id = member.id;
         let path = plan.log_file(member);
         let open =
@@ -72,9 +72,9 @@ impl Server {
             child.stderr.take().map(|stderr| std::thread::spawn(move || copy_lines(id, stderr, log)));
         let ended = events.clone();
         std::thread::spawn(move || {
-            wait_for_end(pid);
+            wait_for_exit(pid);
             // The receiver is dropped at shutdown.
-            let _ = ended.send(Event::Ended { id, run });
+            let _ = ended.send(Event::Exited { id, run });
         });
         let (probing, stopped) = channel();
         let (serving, access, address) = (events.clone(), access.clone(), member.client_address());
@@ -86,7 +86,7 @@ impl Server {
                 let _ = serving.send(Event::Serving { id, run });
             }
         });
-        Ok(Server { child, copier, _probing: probing })
+        Ok(ServerProcess { child, copier, _probing: probing })
     }
 
     pub(super) fn pid(&self) -> u32 {
@@ -112,7 +112,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
         // Fails if the child was already reaped.
         let _ = self.child.kill();
@@ -121,7 +121,7 @@ impl Drop for Server {
 }
 
 /// Blocks until the process exits, without reaping it, so that its pid cannot be reused yet.
-fn wait_for_end(pid: Pid) {
+fn wait_for_exit(pid: Pid) {
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
     while waitid(WaitId::Pid(pid), options).is_err_and(|error| error == rustix::io::Errno::INTR) {}
 }
@@ -140,7 +140,7 @@ fn copy_lines(id: u8, stderr: ChildStderr, mut log: File) {
 /// Polls until the server is ready. Returns `false` if `stopped` is closed first.
 fn wait_until(serves: impl Fn() -> bool, stopped: &Receiver<()>) -> bool {
     while !serves() {
-        if stopped.recv_timeout(PROBE_PAUSE) == Err(RecvTimeoutError::Disconnected) {
+        if stopped.recv_timeout(PROBE_INTERVAL) == Err(RecvTimeoutError::Disconnected) {
             return false;
         }
     }
@@ -149,7 +149,7 @@ fn wait_until(serves: impl Fn() -> bool, stopped: &Receiver<()>) -> bool {
 
 /// Whether the server is ready. Until then its `srvr` response has no `Mode:` line.
 async fn serves(access: &Access, address: &str) -> bool {
-    four_letter::ask(access, address, b"srvr", PROBE_PATIENCE)
+    four_letter::ask(access, address, b"srvr", PROBE_TIMEOUT)
         .await
         .is_ok_and(|answer| answer.contains("\nMode: "))
 }
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_serves_when_it_says_its_mode() {
+    async fn server_is_ready_once_it_reports_a_mode() {
         for (answer, expected) in [
             ("Zookeeper version: 3\nLatency\nMode: follower\nNode count: 5\n", true),
             ("This ZooKeeper instance is not currently serving requests\n", false),

@@ -8,20 +8,20 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use super::args::DevArgs;
-use super::output::{self, Output, Then};
+use super::output::{self, ExitAction, Output};
 use super::plan::Plan;
-use super::server::{Event, Server};
+use super::server::{Event, ServerProcess};
 use super::{DevError, Result};
 use crate::access::Access;
 
 /// Delay before restarting a server that exited.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Time after which servers that are not ready yet are reported.
-const START_PATIENCE: Duration = Duration::from_secs(10);
+const START_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// Timeout for a graceful stop, after which the server is killed.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Exit codes that a restart cannot fix: invalid configuration, unusable data.
-const HOPELESS: [i32; 2] = [2, 3];
+const FATAL_EXIT_CODES: [i32; 2] = [2, 3];
 
 pub(super) struct Supervisor {
     plan: Plan,
@@ -63,7 +63,7 @@ impl SignalEvents {
 /// Supervision state of one server.
 #[derive(Debug, Default)]
 struct Slot {
-    server: Option<Server>,
+    server: Option<ServerProcess>,
     /// Sequence number of the current process.
     run: u32,
     serves: bool,
@@ -103,7 +103,7 @@ impl Supervisor {
             let pids: Vec<_> =
                 self.slots.iter().filter_map(|slot| Some(slot.server.as_ref()?.pid())).collect();
             self.output.serving(&self.plan, &pids, self.removed);
-            self.look_after()?;
+            self.supervise()?;
         }
         self.stop();
         Ok(())
@@ -114,8 +114,15 @@ impl Supervisor {
         slot.run += 1;
         (slot.serves, slot.restart_at) = (false, None);
         let (member, echo) = (&self.plan.members[index], self.logs);
-        let server =
-            Server::start(&self.program, &self.plan, &self.access, member, slot.run, echo, &self.sender)?;
+        let server = ServerProcess::start(
+            &self.program,
+            &self.plan,
+            &self.access,
+            member,
+            slot.run,
+            echo,
+            &self.sender,
+        )?;
         let pid = server.pid();
         slot.server = Some(server);
         Ok(pid)
@@ -123,11 +130,11 @@ impl Supervisor {
 
     /// Waits until all servers are ready. Returns `false` if a signal arrives first, and an error if a server exits.
     fn wait_until_all_serve(&mut self) -> Result<bool> {
-        let mut patience = Some(Instant::now() + START_PATIENCE);
+        let mut deadline = Some(Instant::now() + START_WARNING_DELAY);
         while !self.slots.iter().all(|slot| slot.serves) {
-            match self.next(patience) {
+            match self.next(deadline) {
                 None => {
-                    patience = None;
+                    deadline = None;
                     let late = self.plan.members.iter().zip(&self.slots).filter(|(_, slot)| !slot.serves);
                     for (member, _) in late {
                         let log = self.plan.log_file(member);
@@ -140,15 +147,15 @@ impl Supervisor {
                         self.slots[index].serves = true;
                     }
                 }
-                Some(Event::Ended { id, run }) => {
+                Some(Event::Exited { id, run }) => {
                     let Some(index) = self.index(id, run) else { continue };
                     let Some(mut server) = self.slots[index].server.take() else { continue };
                     let status = server.wait().map_err(DevError::Start)?;
                     let log = self.plan.log_file(&self.plan.members[index]);
                     if !self.logs {
-                        output::end_of_log(id, &log);
+                        output::print_log_tail(id, &log);
                     }
-                    return Err(DevError::DidNotStart { id, status, log });
+                    return Err(DevError::StartFailed { id, status, log });
                 }
             }
         }
@@ -156,7 +163,7 @@ impl Supervisor {
     }
 
     /// Monitors and restarts servers until a signal arrives.
-    fn look_after(&mut self) -> Result<()> {
+    fn supervise(&mut self) -> Result<()> {
         loop {
             let due = self.slots.iter().filter_map(|slot| slot.restart_at).min();
             match self.next(due) {
@@ -165,7 +172,7 @@ impl Supervisor {
                     for index in 0..self.slots.len() {
                         if self.slots[index].restart_at.is_some_and(|at| at <= now) {
                             let pid = self.start(index)?;
-                            self.output.started_again(self.plan.members[index].id, pid);
+                            self.output.restarted(self.plan.members[index].id, pid);
                         }
                     }
                 }
@@ -177,12 +184,12 @@ impl Supervisor {
                         self.output.serving_again(id, server.pid());
                     }
                 }
-                Some(Event::Ended { id, run }) => {
+                Some(Event::Exited { id, run }) => {
                     if let Some(index) = self.index(id, run) {
                         self.ended(index)?;
                     }
                     if self.slots.iter().all(|slot| slot.server.is_none() && slot.restart_at.is_none()) {
-                        return Err(DevError::NoneLeft);
+                        return Err(DevError::AllExited);
                     }
                 }
             }
@@ -194,22 +201,22 @@ impl Supervisor {
         let Some(mut server) = slot.server.take() else { return Ok(()) };
         let status = server.wait().map_err(DevError::Start)?;
         let then = match status.code() {
-            Some(code) if HOPELESS.contains(&code) => Then::Hopeless,
-            _ if self.restart => Then::Again,
-            _ => Then::Left,
+            Some(code) if FATAL_EXIT_CODES.contains(&code) => ExitAction::Fatal,
+            _ if self.restart => ExitAction::Restart,
+            _ => ExitAction::LeaveDown,
         };
-        slot.restart_at = (then == Then::Again).then(|| Instant::now() + RESTART_PAUSE);
+        slot.restart_at = (then == ExitAction::Restart).then(|| Instant::now() + RESTART_DELAY);
         self.output.ended(self.plan.members[index].id, server.pid(), status, then);
         Ok(())
     }
 
     /// Stops all servers gracefully. Kills them after a second signal or a timeout.
     fn stop(&mut self) {
-        self.slots.iter().filter_map(|slot| slot.server.as_ref()).for_each(Server::stop);
-        let patience = Instant::now() + STOP_PATIENCE;
+        self.slots.iter().filter_map(|slot| slot.server.as_ref()).for_each(ServerProcess::stop);
+        let deadline = Instant::now() + STOP_TIMEOUT;
         while self.slots.iter().any(|slot| slot.server.is_some()) {
-            match self.next(Some(patience)) {
-                Some(Event::Ended { id, run }) => {
+            match self.next(Some(deadline)) {
+                Some(Event::Exited { id, run }) => {
                     if let Some(index) = self.index(id, run) {
                         self.slots[index].server = None;
                     }

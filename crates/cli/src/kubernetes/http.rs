@@ -18,14 +18,14 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// Timeout for a whole request. Servers respond to a membership change within two seconds.
-const PATIENCE: Duration = Duration::from_secs(8);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum size of a response body.
 const MAX_ANSWER_BYTES: usize = 8 << 20;
 
 /// Error from an HTTP request.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HttpError {
-    #[error("timed out after {} s", PATIENCE.as_secs())]
+    #[error("timed out after {} s", REQUEST_TIMEOUT.as_secs())]
     TimedOut,
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -36,13 +36,13 @@ pub(super) enum HttpError {
 }
 
 /// An HTTP endpoint.
-pub(super) struct Server {
+pub(super) struct Endpoint {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) tls: Option<Arc<ClientConfig>>,
 }
 
-impl Server {
+impl Endpoint {
     pub(super) async fn get(
         &self,
         path: &str,
@@ -79,20 +79,20 @@ impl Server {
         }
         let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
         let request = request.body(Full::new(body)).map_err(|error| HttpError::Other(error.to_string()))?;
-        timeout(PATIENCE, self.exchange(request)).await.map_err(|_| HttpError::TimedOut)?
+        timeout(REQUEST_TIMEOUT, self.exchange(request)).await.map_err(|_| HttpError::TimedOut)?
     }
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(StatusCode, Value), HttpError> {
         let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
-        let Some(config) = &self.tls else { return converse(TokioIo::new(socket), request).await };
+        let Some(config) = &self.tls else { return send_request(TokioIo::new(socket), request).await };
         let name =
             ServerName::try_from(self.host.clone()).map_err(|error| HttpError::Other(error.to_string()))?;
         let stream = TlsConnector::from(config.clone()).connect(name, socket).await?;
-        converse(TokioIo::new(stream), request).await
+        send_request(TokioIo::new(stream), request).await
     }
 }
 
-async fn converse(
+async fn send_request(
     stream: impl hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
     request: Request<Full<Bytes>>,
 ) -> Result<(StatusCode, Value), HttpError> {

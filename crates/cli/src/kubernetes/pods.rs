@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::args::PodArgs;
-use super::http::{HttpError, Server};
-use super::{Result, Trouble};
+use super::http::{Endpoint, HttpError};
+use super::{ReconcileError, Result};
 
 /// A pod of a StatefulSet, by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ impl fmt::Display for Pod {
 
 /// The fields of a StatefulSet resource that are used here.
 #[derive(Debug, Deserialize)]
-struct Description {
+struct StatefulSetResource {
     metadata: Metadata,
     spec: Spec,
 }
@@ -75,7 +75,7 @@ struct Ordinals {
     start: i64,
 }
 
-impl Description {
+impl StatefulSetResource {
     /// Returns the desired ordinals. `None` if the set is being deleted or scaled to zero: the ensemble stops and its
     /// membership is kept.
     fn pods(&self) -> Option<Range<i64>> {
@@ -100,21 +100,23 @@ impl<'a> StatefulSet<'a> {
         // Read on every call: Kubernetes rotates these files while the pod runs.
         let read = |name: &str| {
             let text = std::fs::read_to_string(path(name)).map_err(|error| unusable(&path(name), &error))?;
-            Ok::<_, Trouble>(text.trim().to_owned())
+            Ok::<_, ReconcileError>(text.trim().to_owned())
         };
         let (token, namespace) = (read("token")?, read("namespace")?);
         let settings =
             TlsSettings { trust_store: Some(StoreFile::new(path("ca.crt"))), ..TlsSettings::default() };
         let tls = settings.client().map_err(|error| unusable(&path("ca.crt"), &error))?.config;
-        let server = Server { host: args.api_host.clone(), port: args.api_port, tls: Some(tls) };
+        let server = Endpoint { host: args.api_host.clone(), port: args.api_port, tls: Some(tls) };
         let place = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{}", args.pod.set);
         let answer = server.get(&place, Some(&format!("Bearer {token}"))).await;
-        let (status, body) = answer.map_err(Trouble::Kubernetes)?;
+        let (status, body) = answer.map_err(ReconcileError::Kubernetes)?;
         match status {
             StatusCode::NOT_FOUND => Ok(None),
-            StatusCode::OK => match Description::deserialize(&body) {
+            StatusCode::OK => match StatefulSetResource::deserialize(&body) {
                 Ok(description) => Ok(description.pods()),
-                Err(error) => Err(Trouble::Refused(format!("the response is not a StatefulSet ({error})"))),
+                Err(error) => {
+                    Err(ReconcileError::Refused(format!("the response is not a StatefulSet ({error})")))
+                }
             },
             _ => {
                 let why = body.get("message").and_then(Value::as_str).unwrap_or_default();
@@ -125,17 +127,17 @@ impl<'a> StatefulSet<'a> {
 }
 
 /// Classifies an error response as permanent or transient.
-fn refusal(status: StatusCode, why: &str) -> Trouble {
-    let told = format!("{status} {why}").trim().to_owned();
+fn refusal(status: StatusCode, why: &str) -> ReconcileError {
+    let message = format!("{status} {why}").trim().to_owned();
     match status {
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Trouble::Refused(told),
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => ReconcileError::Refused(message),
         // The API server is overloaded or starting.
-        _ => Trouble::Kubernetes(HttpError::Other(told)),
+        _ => ReconcileError::Kubernetes(HttpError::Other(message)),
     }
 }
 
-fn unusable(path: &std::path::Path, error: &dyn fmt::Display) -> Trouble {
-    Trouble::Credentials(path.display().to_string(), error.to_string())
+fn unusable(path: &std::path::Path, error: &dyn fmt::Display) -> ReconcileError {
+    ReconcileError::Credentials(path.display().to_string(), error.to_string())
 }
 
 #[cfg(test)]
@@ -145,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_is_told_by_its_name() {
+    fn pod_names_are_parsed() {
         let pod: Pod = "my-zk-12".parse().unwrap();
         assert_eq!((pod.server(), pod.to_string()), (13, "my-zk-12".to_owned()));
         assert_eq!(pod.sibling(0).to_string(), "my-zk-0");
@@ -155,15 +157,15 @@ mod tests {
     }
 
     #[test]
-    fn only_a_refusal_is_for_good() {
-        assert!(matches!(refusal(StatusCode::FORBIDDEN, "no"), Trouble::Refused(_)));
+    fn only_permission_errors_are_permanent() {
+        assert!(matches!(refusal(StatusCode::FORBIDDEN, "no"), ReconcileError::Refused(_)));
         let busy = refusal(StatusCode::TOO_MANY_REQUESTS, "later");
-        assert!(matches!(busy, Trouble::Kubernetes(_)), "{busy}");
+        assert!(matches!(busy, ReconcileError::Kubernetes(_)), "{busy}");
     }
 
     #[test]
-    fn the_number_of_pods_counts_unless_all_end() {
-        let pods = |json: Value| Description::deserialize(&json).unwrap().pods();
+    fn replica_count_applies_unless_all_pods_terminate() {
+        let pods = |json: Value| StatefulSetResource::deserialize(&json).unwrap().pods();
         assert_eq!(pods(json!({"metadata": {"name": "x"}, "spec": {"replicas": 3}})), Some(0..3));
         assert_eq!(pods(json!({"metadata": {}, "spec": {}})), Some(0..1));
         assert_eq!(

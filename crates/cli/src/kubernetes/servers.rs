@@ -9,9 +9,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::args::PodArgs;
-use super::http::{HttpError, Server};
+use super::http::{Endpoint, HttpError};
 use super::pods::Pod;
-use super::{Result, Trouble};
+use super::{ReconcileError, Result};
 
 const MEMBERS: &str = "/api/v1/members";
 
@@ -55,11 +55,7 @@ impl fmt::Display for Step {
             }
             Step::Remove(servers) => {
                 let numbers: Vec<_> = servers.iter().map(i64::to_string).collect();
-                write!(
-                    f,
-                    "scale-down: removing server {} from the ensemble",
-                    numbers.join(", ")
-                )
+                write!(f, "scale-down: removing server {} from the ensemble", numbers.join(", "))
             }
         }
     }
@@ -81,12 +77,12 @@ impl Ensemble {
 
     /// Compares the members with the desired ordinals. `me` is a pod whose server is a member. Servers outside its
     /// StatefulSet are ignored.
-    pub(super) fn against(&self, me: &Pod, domain: &str, pods: &Range<i64>) -> Result<Difference> {
+    pub(super) fn diff_with(&self, me: &Pod, domain: &str, pods: &Range<i64>) -> Result<Difference> {
         let lines = self.lines();
         let own = lines.get(&me.server()).copied().unwrap_or_default();
         let Some(ports) = own.strip_prefix(&format!("{me}.{domain}")).filter(|rest| rest.starts_with(':'))
         else {
-            return Err(Trouble::OtherName(me.server(), own.to_owned()));
+            return Err(ReconcileError::MemberMismatch(me.server(), own.to_owned()));
         };
         let new = pods.clone().map(|ordinal| me.sibling(ordinal));
         let new = new.filter(|pod| !lines.contains_key(&pod.server()));
@@ -127,12 +123,12 @@ impl<'a> Servers<'a> {
         Servers(args)
     }
 
-    fn own(&self) -> Server {
-        Server { host: "127.0.0.1".to_owned(), port: self.0.admin_port, tls: None }
+    fn own(&self) -> Endpoint {
+        Endpoint { host: "127.0.0.1".to_owned(), port: self.0.admin_port, tls: None }
     }
 
-    fn of(&self, pod: &Pod) -> Server {
-        Server { host: format!("{pod}.{}", self.0.service), port: self.0.admin_port, tls: None }
+    fn of(&self, pod: &Pod) -> Endpoint {
+        Endpoint { host: format!("{pod}.{}", self.0.service), port: self.0.admin_port, tls: None }
     }
 
     /// Whether the server of this pod leads the ensemble.
@@ -152,7 +148,7 @@ impl<'a> Servers<'a> {
     }
 
     /// Whether the pod's server is serving with a membership that excludes `server`.
-    pub(super) async fn knows_without(&self, pod: &Pod, server: i64) -> bool {
+    pub(super) async fn has_removed(&self, pod: &Pod, server: i64) -> bool {
         let view = view(&self.of(pod)).await;
         view.is_ok_and(|ensemble| {
             ensemble.is_served_by(pod.server()) && !ensemble.lines().contains_key(&server)
@@ -162,16 +158,16 @@ impl<'a> Servers<'a> {
     /// Starts a membership change. Fails if another is in progress.
     pub(super) async fn change(&self, identity: &str, wanted: &Value) -> Result<()> {
         let answer = self.own().post(MEMBERS, &format!("digest {identity}"), wanted).await;
-        let (status, body) = answer.map_err(|error| Trouble::Unchanged(error.to_string()))?;
+        let (status, body) = answer.map_err(|error| ReconcileError::ChangeFailed(error.to_string()))?;
         if status.is_success() {
             return Ok(());
         }
         let text = |name: &str| body["error"][name].as_str().unwrap_or_default();
-        Err(Trouble::Unchanged(format!("{} {}", text("message"), text("remedy"))))
+        Err(ReconcileError::ChangeFailed(format!("{} {}", text("message"), text("remedy"))))
     }
 }
 
-async fn view(server: &Server) -> Result<Ensemble, HttpError> {
+async fn view(server: &Endpoint) -> Result<Ensemble, HttpError> {
     let (_, body) = server.get(MEMBERS, None).await?;
     Ensemble::deserialize(&body).map_err(|error| HttpError::Other(error.to_string()))
 }
@@ -192,7 +188,7 @@ mod tests {
     /// Returns the ids of the servers to add and to remove.
     fn difference(servers: &[i64], pods: Range<i64>) -> (Vec<i64>, Vec<i64>) {
         let me = Pod::sibling(&"zk-0".parse().unwrap(), servers[0] - 1);
-        let Difference { joining, removal } = ensemble(servers).against(&me, "pods", &pods).unwrap();
+        let Difference { joining, removal } = ensemble(servers).diff_with(&me, "pods", &pods).unwrap();
         let leaving = match removal {
             Some(Step::Remove(servers)) => servers,
             _ => Vec::new(),
@@ -210,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_with_other_ordinals_come_before_the_old_ones_go() {
+    fn new_ordinals_join_before_old_ones_are_removed() {
         assert_eq!(difference(&[1, 2, 3], 3..6), (vec![4, 5, 6], vec![]));
         assert_eq!(difference(&[1, 2, 3, 4], 3..6), (vec![5, 6], vec![]));
         assert_eq!(difference(&[1, 2, 3, 4, 5, 6], 3..6), (vec![], vec![1, 2, 3]));
@@ -220,7 +216,7 @@ mod tests {
     fn a_request_has_all_members_and_the_version_they_were_read_in() {
         let ensemble = ensemble(&[1, 2]);
         let me: Pod = "zk-1".parse().unwrap();
-        let joining = ensemble.against(&me, "pods", &(0..3)).unwrap().joining;
+        let joining = ensemble.diff_with(&me, "pods", &(0..3)).unwrap().joining;
         let (pod, line) = &joining[0];
         assert_eq!((pod.to_string(), line.clone()), ("zk-2".to_owned(), format!("zk-2.pods{PORTS}")));
         let all = |servers: &[i64]| {
@@ -232,12 +228,12 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_are_no_pods_are_left_alone() {
+    fn servers_outside_the_stateful_set_are_ignored() {
         let mut mixed = ensemble(&[1, 2, 3, 9]);
         mixed.members[3].line = Some(format!("vm1.example.com{PORTS}"));
         let me: Pod = "zk-0".parse().unwrap();
-        assert_eq!(mixed.against(&me, "pods", &(0..3)).unwrap(), Difference::default());
-        let elsewhere = mixed.against(&me, "other", &(0..3)).unwrap_err().to_string();
+        assert_eq!(mixed.diff_with(&me, "pods", &(0..3)).unwrap(), Difference::default());
+        let elsewhere = mixed.diff_with(&me, "other", &(0..3)).unwrap_err().to_string();
         assert!(elsewhere.contains("member 1") && elsewhere.contains("ostler reconfig"), "{elsewhere}");
     }
 }

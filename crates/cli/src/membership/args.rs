@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_or_a_whole() {
+    fn incremental_and_full_changes() {
         let args = parse(
             "reconfig --add 4=d:1:2;3 --add server.1001=e:1:2:observer;h:3 --remove 0,255 --version 0x1f",
         );

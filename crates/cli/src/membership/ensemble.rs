@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_server_shows_is_read_and_printed() {
+    fn configuration_is_parsed_and_printed() {
         let text = "server.1=a:1:2:participant;0.0.0.0:3\nserver.2=b:1:2:observer\nversion=1000000ab";
         let ensemble = Ensemble::read(Some(text.as_bytes())).unwrap();
         assert_eq!(ensemble.to_string(), format!("{text}\n"));

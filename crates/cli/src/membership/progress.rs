@@ -9,12 +9,12 @@ use tokio::time::{Instant, sleep};
 
 use super::args::Change;
 use crate::access::Access;
-use crate::four_letter::{self, AskError};
+use crate::four_letter::{self, FourLetterError};
 
 /// Interval between progress reports.
-const PAUSE: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for querying a joining server.
-const PATIENCE: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Awaits `work` while printing the progress of the joining servers to standard error. `named` is the server that
 /// received the request.
@@ -38,7 +38,7 @@ pub(super) async fn while_waiting<T>(
 
 /// Waits for one interval, then prints a progress line.
 async fn report(access: &Access, joining: &[(String, String)], started: Instant) {
-    sleep(PAUSE).await;
+    sleep(REPORT_INTERVAL).await;
     let mut line = format!("waiting for {} s", started.elapsed().as_secs());
     for (id, address) in joining {
         line += &format!("; server {id} ({address}): {}", state(access, address).await);
@@ -59,9 +59,9 @@ fn joining(access: &Access, change: &Change, named: &ServerAddress) -> Vec<(Stri
 
 /// The state that a server reports.
 async fn state(access: &Access, address: &str) -> String {
-    match four_letter::ask(access, address, b"srvr", PATIENCE).await {
-        Err(AskError::TimedOut) => "timed out".to_owned(),
-        Err(AskError::Io(error)) => format!("unreachable ({error})"),
+    match four_letter::ask(access, address, b"srvr", QUERY_TIMEOUT).await {
+        Err(FourLetterError::TimedOut) => "timed out".to_owned(),
+        Err(FourLetterError::Io(error)) => format!("unreachable ({error})"),
         Ok(answer) => describe(&answer),
     }
 }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn joining_servers_and_what_they_say() {
+    fn joining_servers_and_their_states() {
         let change = Change {
             joining: Some("server.4=d:1:2:participant;0.0.0.0:3,server.5=[::1]:1:2:observer;h:3".to_owned()),
             leaving: Some("1".to_owned()),

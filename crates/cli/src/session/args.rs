@@ -16,24 +16,24 @@ use crate::access::AccessArgs;
 #[derive(Args, Clone, Debug)]
 pub struct SessionArgs {
     #[command(subcommand)]
-    pub(super) question: Question,
+    pub(super) question: SessionCommand,
     #[command(flatten)]
     pub(super) servers: Servers,
 }
 
 /// Session subcommands, shared with the shell.
 #[derive(Clone, Copy, Debug, Subcommand)]
-pub(crate) enum Question {
+pub(crate) enum SessionCommand {
     /// Show the history of an active or ended session, the most likely cause of its end, and the remedy
     Explain(OneSession),
     /// List active sessions, and sessions that recently ended without being closed
-    List(Which),
+    List(ListFilter),
     /// Terminate a session and delete its ephemeral znodes (super user only)
     Kill(OneSession),
 }
 
 #[derive(Args, Clone, Copy, Debug)]
-pub(crate) struct Which {
+pub(crate) struct ListFilter {
     /// Only expired sessions
     #[arg(long, conflicts_with = "closed")]
     pub(super) expired: bool,

@@ -11,18 +11,18 @@ use ostler_types::member::ServerSpec;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use crate::access::{Access, Place, remedy};
-use crate::auth_file::NotSuper;
+use crate::access::{Access, MemberAddress, remedy};
+use crate::auth_file::SuperUserDenial;
 
 /// Timeout for opening a session.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Root of the servers' session records.
 pub(crate) const ROOT: &str = "/zookeeper/ostler";
 const CONFIG: &str = "/zookeeper/config";
 
 /// Connection settings and credentials.
 #[derive(Clone)]
-pub(crate) struct Asker {
+pub(crate) struct Connector {
     pub(crate) access: Access,
     /// USER:PASSWORD of the digest scheme.
     pub(crate) identities: Vec<String>,
@@ -30,7 +30,7 @@ pub(crate) struct Asker {
 
 /// Error from querying one server.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoAnswer {
+pub(crate) enum QueryError {
     #[error("{0}")]
     Unreachable(#[from] ostler_client::connection::ConnectError),
     #[error("authentication failed: {0}")]
@@ -38,9 +38,9 @@ pub(crate) enum NoAnswer {
     #[error("no session records: not an Ostler server, or an older release")]
     NoRecords,
     #[error("Permission denied: use --auth-file, or add your user to ostler.admins.{}", super_user_hint(.0))]
-    NotAuthorised(NotSuper),
+    NotAuthorised(SuperUserDenial),
     #[error("client address unknown because several servers share its host: add it to the server list")]
-    Nowhere,
+    AddressUnknown,
     #[error("{0}{hint}", hint = remedy(.0.code()))]
     Request(Error),
     #[error("invalid response: {0}")]
@@ -48,18 +48,20 @@ pub(crate) enum NoAnswer {
 }
 
 /// Returns a further sentence if credentials were supplied and still denied.
-fn super_user_hint(reason: &NotSuper) -> String {
+fn super_user_hint(reason: &SuperUserDenial) -> String {
     match reason {
-        NotSuper::NoIdentity => String::new(),
-        NotSuper::OtherIdentity => format!(" Note: {reason}"),
+        SuperUserDenial::NoIdentity => String::new(),
+        SuperUserDenial::OtherIdentity => format!(" Note: {reason}"),
     }
 }
 
-impl NoAnswer {
-    fn from_request(error: Error, asker: &Asker) -> NoAnswer {
+impl QueryError {
+    fn from_request(error: Error, connector: &Connector) -> QueryError {
         match error.code() {
-            Some(ErrorCode::NoAuth) => NoAnswer::NotAuthorised(NotSuper::with(&asker.identities)),
-            _ => NoAnswer::Request(error),
+            Some(ErrorCode::NoAuth) => {
+                QueryError::NotAuthorised(SuperUserDenial::with(&connector.identities))
+            }
+            _ => QueryError::Request(error),
         }
     }
 }
@@ -88,10 +90,10 @@ impl Document for List {
 }
 
 /// The result from each server, by address. `Ok(None)` means that the server has no such record.
-pub(super) type Answers<T> = Vec<(String, Result<Option<T>, NoAnswer>)>;
+pub(super) type Answers<T> = Vec<(String, Result<Option<T>, QueryError>)>;
 
 /// Reads the record at `path` on the given servers, and on all others of their ensemble.
-pub(super) async fn ask_all<T: Document>(given: &[String], asker: &Asker, path: &str) -> Answers<T> {
+pub(super) async fn ask_all<T: Document>(given: &[String], connector: &Connector, path: &str) -> Answers<T> {
     let (mut answers, mut others) = (Vec::new(), BTreeMap::new());
     let mut asked: BTreeSet<String> = BTreeSet::new();
     let mut known = BTreeSet::new();
@@ -99,14 +101,14 @@ pub(super) async fn ask_all<T: Document>(given: &[String], asker: &Asker, path: 
     while !next.is_empty() {
         let mut tasks = JoinSet::new();
         for address in next.drain(..).filter(|address| asked.insert(address.clone())) {
-            let (asker, path) = (asker.clone(), path.to_owned());
+            let (connector, path) = (connector.clone(), path.to_owned());
             tasks.spawn(async move {
-                let answer = ask(&address, &asker, &path).await;
+                let answer = ask(&address, &connector, &path).await;
                 (address, answer)
             });
         }
         for (address, answer) in tasks.join_all().await {
-            let answer = answer.map(|Answer { server, members, record }| {
+            let answer = answer.map(|ServerReply { server, members, record }| {
                 known.extend(server);
                 others.extend(members);
                 record
@@ -118,85 +120,91 @@ pub(super) async fn ask_all<T: Document>(given: &[String], asker: &Asker, path: 
         next.retain(|address| !asked.contains(address));
     }
     let nowhere = others.into_iter().filter(|(_, address)| address.is_none());
-    answers.extend(nowhere.map(|(id, _)| (format!("server {id}"), Err(NoAnswer::Nowhere))));
+    answers.extend(nowhere.map(|(id, _)| (format!("server {id}"), Err(QueryError::AddressUnknown))));
     answers.sort_by(|(one, _), (other, _)| one.cmp(other));
     answers
 }
 
-struct Answer<T> {
+struct ServerReply<T> {
     /// The server's id, if known.
     server: Option<i64>,
     /// The other members of the ensemble.
-    members: Vec<Place>,
+    members: Vec<MemberAddress>,
     record: Option<T>,
 }
 
-async fn ask<T: Document>(address: &str, asker: &Asker, path: &str) -> Result<Answer<T>, NoAnswer> {
-    let client = connect(address, asker).await?;
-    let answer = read(&client, asker, path, address).await;
+async fn ask<T: Document>(
+    address: &str,
+    connector: &Connector,
+    path: &str,
+) -> Result<ServerReply<T>, QueryError> {
+    let client = connect(address, connector).await?;
+    let answer = read(&client, connector, path, address).await;
     // If closing fails, the session expires.
     let _ = client.close().await;
     answer
 }
 
 /// Opens an authenticated session on one server.
-pub(super) async fn connect(address: &str, asker: &Asker) -> Result<Client, NoAnswer> {
-    let options = ConnectOptions { connect_timeout: PATIENCE, ..ConnectOptions::default() };
-    let (client, _events) = asker.access.connect(address, &options).await?;
-    for identity in &asker.identities {
-        client.add_auth("digest", identity.as_bytes()).await.map_err(NoAnswer::Auth)?;
+pub(super) async fn connect(address: &str, connector: &Connector) -> Result<Client, QueryError> {
+    let options = ConnectOptions { connect_timeout: CONNECT_TIMEOUT, ..ConnectOptions::default() };
+    let (client, _events) = connector.access.connect(address, &options).await?;
+    for identity in &connector.identities {
+        client.add_auth("digest", identity.as_bytes()).await.map_err(QueryError::Auth)?;
     }
     Ok(client)
 }
 
 async fn read<T: Document>(
     client: &Client,
-    asker: &Asker,
+    connector: &Connector,
     path: &str,
     address: &str,
-) -> Result<Answer<T>, NoAnswer> {
+) -> Result<ServerReply<T>, QueryError> {
     #[derive(serde::Deserialize)]
     struct Own {
         server: i64,
     }
     let (own, _) = client.get_data(ROOT, false).await.map_err(|error| match error.code() {
-        Some(ErrorCode::NoNode) => NoAnswer::NoRecords,
-        _ => NoAnswer::from_request(error, asker),
+        Some(ErrorCode::NoNode) => QueryError::NoRecords,
+        _ => QueryError::from_request(error, connector),
     })?;
     let Own { server } = serde_json::from_slice(&own.unwrap_or_default())?;
     // The configuration is normally world-readable. If it is not, still return this server's record.
     let config = client.get_data(CONFIG, false).await.ok().and_then(|(data, _)| data).unwrap_or_default();
-    let mut record: Option<T> = document(client, asker, path).await?;
+    let mut record: Option<T> = document(client, connector, path).await?;
     if let Some(whole) = &mut record {
         let mut next = whole.take_next();
         let is_in_parts = !next.is_empty();
         while let Some(name) = next.pop() {
-            if let Some(mut part) = document::<T>(client, asker, &format!("{path}/{name}")).await? {
+            if let Some(mut part) = document::<T>(client, connector, &format!("{path}/{name}")).await? {
                 next.extend(part.take_next());
                 whole.add(part);
             }
         }
         // Read the first part again: entries may have moved there from parts that had not been read yet.
-        if is_in_parts && let Some(first) = document(client, asker, path).await? {
+        if is_in_parts && let Some(first) = document(client, connector, path).await? {
             whole.add(first);
         }
     }
     let members = members(&String::from_utf8_lossy(&config));
     // The address parses, since the connection succeeded.
-    let members =
-        address.parse().map(|named: ServerAddress| asker.access.places(&members, &named)).unwrap_or_default();
-    Ok(Answer { server: Some(server), members, record })
+    let members = address
+        .parse()
+        .map(|named: ServerAddress| connector.access.client_addresses(&members, &named))
+        .unwrap_or_default();
+    Ok(ServerReply { server: Some(server), members, record })
 }
 
 async fn document<T: DeserializeOwned>(
     client: &Client,
-    asker: &Asker,
+    connector: &Connector,
     path: &str,
-) -> Result<Option<T>, NoAnswer> {
+) -> Result<Option<T>, QueryError> {
     match client.get_data(path, false).await {
         Ok((data, _)) => Ok(Some(serde_json::from_slice(&data.unwrap_or_default())?)),
         Err(error) if error.code() == Some(ErrorCode::NoNode) => Ok(None),
-        Err(error) => Err(NoAnswer::from_request(error, asker)),
+        Err(error) => Err(QueryError::from_request(error, connector)),
     }
 }
 

@@ -8,9 +8,9 @@ use time::OffsetDateTime;
 use crate::page::{Page, columns};
 
 /// A timestamp, displayed in UTC with milliseconds.
-struct Moment(i64);
+struct Timestamp(i64);
 
-impl fmt::Display for Moment {
+impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(self.0) * 1_000_000) else {
             return write!(f, "{} ms", self.0);
@@ -28,7 +28,7 @@ pub(super) fn explain(life: &Life, diagnosis: &Diagnosis) -> String {
     };
     let mut out = format!("Session {} {state}. Times are UTC.\n\n", life.session);
     for Event { at_ms, text, .. } in timeline(life) {
-        out.push_str(&format!("  {}  {text}\n", Moment(at_ms)));
+        out.push_str(&format!("  {}  {text}\n", Timestamp(at_ms)));
     }
     let known = life.connections.len() as u64;
     if life.attached > known {
@@ -54,7 +54,8 @@ pub(super) fn list(sessions: &[Listed], page: Page) -> String {
             State::Live => "live",
             State::Ended => cause.as_deref().unwrap_or("ended"),
         };
-        let since = ended_ms.or(*opened_ms).map_or_else(|| "-".to_owned(), |at_ms| Moment(at_ms).to_string());
+        let since =
+            ended_ms.or(*opened_ms).map_or_else(|| "-".to_owned(), |at_ms| Timestamp(at_ms).to_string());
         let client =
             [peer.as_deref(), identities.as_deref()].into_iter().flatten().collect::<Vec<_>>().join(" ");
         let timeout = seconds((*timeout_ms).into());
@@ -63,8 +64,8 @@ pub(super) fn list(sessions: &[Listed], page: Page) -> String {
     let fits = |(row, client): &(String, String)| {
         page.width.is_none_or(|width| columns(row) + 1 + columns(client) <= width)
     };
-    let has_room = rows.iter().all(fits);
-    let line = |(row, client): (String, String)| match has_room || client.is_empty() {
+    let all_fit = rows.iter().all(fits);
+    let line = |(row, client): (String, String)| match all_fit || client.is_empty() {
         true => format!("{row} {client}").trim_end().to_owned() + "\n",
         false => format!("{}\n    {client}\n", row.trim_end()),
     };

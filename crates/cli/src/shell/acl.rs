@@ -40,19 +40,19 @@ pub(super) fn typed(acl: &Acl) -> String {
 
 /// Output of `getAcl`.
 #[derive(Debug, Serialize)]
-pub(super) struct ShownAcl {
+pub(super) struct AclOutput {
     acl: Vec<String>,
     #[serde(skip)]
     entries: Vec<Acl>,
 }
 
-impl From<Vec<Acl>> for ShownAcl {
-    fn from(entries: Vec<Acl>) -> ShownAcl {
-        ShownAcl { acl: entries.iter().map(typed).collect(), entries }
+impl From<Vec<Acl>> for AclOutput {
+    fn from(entries: Vec<Acl>) -> AclOutput {
+        AclOutput { acl: entries.iter().map(typed).collect(), entries }
     }
 }
 
-impl Report for ShownAcl {
+impl Report for AclOutput {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         self.entries.iter().try_for_each(|Acl { perms, id }| {
             // The line break matches zkCli's output.
@@ -89,7 +89,10 @@ mod tests {
 
     #[test]
     fn control_characters_in_ids_are_escaped() {
-        let shown = ShownAcl::from(vec![Acl::new(Perms::READ, "digest", "\u{1b}[2J\n:x")]);
-        assert_eq!(super::super::output::Look::default().render(&shown), "'digest,'\\u{1b}[2J\\n:x\n: r\n");
+        let shown = AclOutput::from(vec![Acl::new(Perms::READ, "digest", "\u{1b}[2J\n:x")]);
+        assert_eq!(
+            super::super::output::OutputFormat::default().render(&shown),
+            "'digest,'\\u{1b}[2J\\n:x\n: r\n"
+        );
     }
 }

@@ -99,7 +99,7 @@ impl ShellArgs {
         Duration::from_millis(self.timeout.into())
     }
 
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn time_limit(&self) -> Duration {
         Duration::from_secs(self.wait.into())
     }
 

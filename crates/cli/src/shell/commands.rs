@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_apart() {
+    fn parse_errors_have_distinct_statuses() {
         use super::super::failure::Status;
         let status = |line| parse(line).unwrap_err().status();
         assert_eq!(status("nonsense"), Status::NoSuchCommand);

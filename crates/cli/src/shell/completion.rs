@@ -10,11 +10,11 @@ use tokio::time::timeout;
 use super::commands::Line;
 
 /// Timeout for fetching completions from the server.
-const PATIENCE: Duration = Duration::from_secs(5);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the sorted names of a znode's children, or `None` on an error or timeout.
 pub(super) async fn children(client: &Client, path: &str) -> Option<Vec<String>> {
-    let (mut names, _) = timeout(PATIENCE, client.get_children(path)).await.ok()?.ok()?;
+    let (mut names, _) = timeout(COMPLETION_TIMEOUT, client.get_children(path)).await.ok()?.ok()?;
     names.sort();
     Some(names)
 }

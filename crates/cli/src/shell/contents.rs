@@ -120,9 +120,10 @@ fn ask(client: &Client, path: &str, top: &str) -> impl Future<Output = Result<Co
 }
 
 /// Returns the non-ephemeral znodes and the number of ephemeral znodes skipped.
-pub(super) fn lasting(subtree: &Subtree) -> (Vec<&Znode>, usize) {
-    let (ephemerals, lasting): (Vec<_>, Vec<_>) = subtree.by_level().partition(|znode| znode.is_ephemeral());
-    (lasting, ephemerals.len())
+pub(super) fn non_ephemeral(subtree: &Subtree) -> (Vec<&Znode>, usize) {
+    let (ephemerals, non_ephemeral): (Vec<_>, Vec<_>) =
+        subtree.by_level().partition(|znode| znode.is_ephemeral());
+    (non_ephemeral, ephemerals.len())
 }
 
 /// Rewrites a `NoNode` failure of a create to name the topmost missing ancestor.
@@ -184,7 +185,7 @@ async fn replace(client: &Client, top: &str, contents: &[&Content]) -> Result<()
 }
 
 /// Rejects a destination inside the source subtree.
-pub(super) fn not_into_itself(from: &str, to: &str) -> Result<()> {
+pub(super) fn reject_nested_destination(from: &str, to: &str) -> Result<()> {
     let is_inside = to
         .strip_prefix(from.trim_end_matches('/'))
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));

@@ -14,7 +14,7 @@ use serde_json::de::IoRead;
 use super::acl;
 use super::contents::Content;
 use super::data::{self, JsonData};
-use super::stat::ShownStat;
+use super::stat::StatOutput;
 use crate::text_file;
 
 const VERSION: u32 = 1;
@@ -39,12 +39,12 @@ struct Entry {
     acl: Option<Vec<String>>,
     /// Only with `--stats`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    stat: Option<ShownStat>,
+    stat: Option<StatOutput>,
 }
 
 /// The last line. A file without it is truncated.
 #[derive(Debug, Serialize)]
-struct End {
+struct Trailer {
     /// Number of znodes in the file.
     znodes: usize,
 }
@@ -53,12 +53,12 @@ struct End {
 /// absent.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
+struct RawLine {
     path: Option<String>,
     data: Option<String>,
     data_base64: Option<String>,
     acl: Option<Vec<String>>,
-    stat: Option<ShownStat>,
+    stat: Option<StatOutput>,
     znodes: Option<usize>,
 }
 
@@ -73,12 +73,12 @@ pub(super) fn begin(sink: &mut impl Write, top: &str) -> io::Result<()> {
 
 pub(super) fn znode(sink: &mut impl Write, content: &Content, with_stat: bool) -> io::Result<()> {
     let acl = (content.acl != open_acl()).then(|| content.acl.iter().map(acl::typed).collect());
-    let stat = content.stat.filter(|_| with_stat).map(ShownStat::from);
+    let stat = content.stat.filter(|_| with_stat).map(StatOutput::from);
     line(sink, &Entry { path: content.path.clone(), data: JsonData::from(&content.data[..]), acl, stat })
 }
 
 pub(super) fn end(sink: &mut impl Write, znodes: usize) -> io::Result<()> {
-    line(sink, &End { znodes })
+    line(sink, &Trailer { znodes })
 }
 
 /// Reader for export files. Tolerates changes that editors make: a byte-order mark, UTF-16, other line endings and
@@ -138,9 +138,9 @@ impl<R: Read> Reader<R> {
         if self.is_at_end()? {
             return Err("unexpected end of file: the export is truncated".to_owned());
         }
-        let line = Line::deserialize(&mut self.json).map_err(|error| self.explain(&error))?;
+        let line = RawLine::deserialize(&mut self.json).map_err(|error| self.explain(&error))?;
         match line {
-            Line { path: Some(path), znodes: None, data, data_base64, acl, stat } => {
+            RawLine { path: Some(path), znodes: None, data, data_base64, acl, stat } => {
                 ZnodePath::parse(&path).map_err(|error| format!("{path:?}: {error}"))?;
                 let acl = match acl {
                     None => open_acl(),
@@ -155,18 +155,17 @@ impl<R: Read> Reader<R> {
                     stat: stat.map(Into::into),
                 }))
             }
-            Line { path: None, znodes: Some(znodes), .. } => match (znodes == self.znodes, self.is_at_end()?)
-            {
-                (true, true) => Ok(None),
-                (true, false) => {
-                    Err("unexpected data after the last line of the export".to_owned())
-                }
-                (false, _) => Err(format!(
-                    "expected {znodes} znodes, found {}: the file is incomplete or was edited; if the edit \
+            RawLine { path: None, znodes: Some(znodes), .. } => {
+                match (znodes == self.znodes, self.is_at_end()?) {
+                    (true, true) => Ok(None),
+                    (true, false) => Err("unexpected data after the last line of the export".to_owned()),
+                    (false, _) => Err(format!(
+                        "expected {znodes} znodes, found {}: the file is incomplete or was edited; if the edit \
                      is intentional, correct the count",
-                    self.znodes
-                )),
-            },
+                        self.znodes
+                    )),
+                }
+            }
             _ => Err("expected a znode with its \"path\", or the number of all \"znodes\"".to_owned()),
         }
     }
@@ -233,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_is_written_the_same() {
+    fn export_round_trips() {
         assert_eq!(read(GOLDEN).unwrap()[2].data, b"\xff\x00");
         for (golden, top) in [(GOLDEN, "/app"), (WITH_STAT, "/")] {
             let contents = read(golden).unwrap();
@@ -246,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_whole_is_refused() {
+    fn incomplete_file_is_rejected() {
         let without = |line: usize| {
             let lines = GOLDEN.lines().enumerate().filter(|(at, _)| *at != line);
             read(&lines.map(|(_, line)| format!("{line}\n")).collect::<String>())
@@ -264,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_people_save_it() {
+    fn editor_encodings_are_accepted() {
         let whole = read(GOLDEN).unwrap();
         let utf16 = |text: &str| -> Vec<u8> {
             "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect()
@@ -286,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_field_is_no_empty_znode() {
+    fn misspelt_field_is_rejected() {
         let with = |znode: &str| {
             read(&format!("{{\"ostler_export\":1,\"top\":\"/\"}}\n{znode}\n{{\"znodes\":1}}\n")).unwrap_err()
         };

@@ -14,21 +14,21 @@ use rustyline::validate::Validator;
 use rustyline::{ColorMode, CompletionType, Config, Context, ExternalPrinter, Helper};
 use tokio::runtime::Handle;
 
-use super::output::{FAINT, Look};
+use super::output::{FAINT, OutputFormat};
 use super::{completion, words};
 
 /// Maximum number of history entries.
 const HISTORY: usize = 10_000;
 
 pub(super) struct Editor {
-    editor: rustyline::Editor<Assistant, FileHistory>,
-    look: Look,
+    editor: rustyline::Editor<PromptHelper, FileHistory>,
+    format: OutputFormat,
     /// History file, if enabled.
     file: Option<PathBuf>,
 }
 
 /// Result of reading from the prompt.
-pub(super) enum Typed {
+pub(super) enum PromptInput {
     Line(String),
     /// Ctrl-C: the line is discarded.
     Nothing,
@@ -37,29 +37,29 @@ pub(super) enum Typed {
 }
 
 /// Completion and hint provider for rustyline.
-struct Assistant {
+struct PromptHelper {
     runtime: Handle,
     client: Option<Client>,
     hinter: HistoryHinter,
 }
 
 impl Editor {
-    pub(super) fn new(runtime: &Handle, look: Look) -> rustyline::Result<Editor> {
+    pub(super) fn new(runtime: &Handle, format: OutputFormat) -> rustyline::Result<Editor> {
         let config = Config::builder()
             .max_history_size(HISTORY)?
             .history_ignore_space(true)
             .completion_type(CompletionType::List)
-            .color_mode(if look.colours { ColorMode::Enabled } else { ColorMode::Disabled })
+            .color_mode(if format.colours { ColorMode::Enabled } else { ColorMode::Disabled })
             .build();
         let mut editor = rustyline::Editor::with_config(config)?;
         let hinter = HistoryHinter::new();
-        editor.set_helper(Some(Assistant { runtime: runtime.clone(), client: None, hinter }));
+        editor.set_helper(Some(PromptHelper { runtime: runtime.clone(), client: None, hinter }));
         let file = history_file();
         if let Some(file) = &file {
             // The file does not exist on first use.
             let _ = editor.load_history(file);
         }
-        Ok(Editor { editor, look, file })
+        Ok(Editor { editor, format, file })
     }
 
     /// Returns a function that prints above the prompt during editing. It never blocks: text sent between two prompts
@@ -75,23 +75,24 @@ impl Editor {
         }
     }
 
-    pub(super) fn read(&mut self, prompt: &str, client: Option<Client>) -> rustyline::Result<Typed> {
-        if let Some(assistant) = self.editor.helper_mut() {
-            assistant.client = client;
+    pub(super) fn read(&mut self, prompt: &str, client: Option<Client>) -> rustyline::Result<PromptInput> {
+        if let Some(helper) = self.editor.helper_mut() {
+            helper.client = client;
         }
-        let styled = if self.look.colours { format!("{FAINT}{prompt}{FAINT:#}") } else { prompt.to_owned() };
+        let styled =
+            if self.format.colours { format!("{FAINT}{prompt}{FAINT:#}") } else { prompt.to_owned() };
         let read = self.editor.readline(&(prompt, styled));
-        if let Some(assistant) = self.editor.helper_mut() {
+        if let Some(helper) = self.editor.helper_mut() {
             // Drop the clone, or it would keep the session open.
-            assistant.client = None;
+            helper.client = None;
         }
         match read {
             Ok(line) => {
                 self.remember(&line)?;
-                Ok(Typed::Line(line))
+                Ok(PromptInput::Line(line))
             }
-            Err(ReadlineError::Interrupted) => Ok(Typed::Nothing),
-            Err(ReadlineError::Eof) => Ok(Typed::End),
+            Err(ReadlineError::Interrupted) => Ok(PromptInput::Nothing),
+            Err(ReadlineError::Eof) => Ok(PromptInput::End),
             Err(error) => Err(error),
         }
     }
@@ -123,10 +124,10 @@ fn history_file() -> Option<PathBuf> {
     Some(state.join(Path::new("ostler/history")))
 }
 
-impl Helper for Assistant {}
-impl Validator for Assistant {}
+impl Helper for PromptHelper {}
+impl Validator for PromptHelper {}
 
-impl Hinter for Assistant {
+impl Hinter for PromptHelper {
     type Hint = String;
 
     fn hint(&self, line: &str, position: usize, context: &Context<'_>) -> Option<String> {
@@ -134,13 +135,13 @@ impl Hinter for Assistant {
     }
 }
 
-impl Highlighter for Assistant {
+impl Highlighter for PromptHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         Cow::Owned(format!("{FAINT}{hint}{FAINT:#}"))
     }
 }
 
-impl Completer for Assistant {
+impl Completer for PromptHelper {
     type Candidate = Pair;
 
     fn complete(

@@ -13,11 +13,11 @@ use std::task::{Context, Poll, Waker};
 use ostler_client::{EventType, OneshotWatch, WatchEnded, Watched, WatchedEvent, Watcher};
 use serde::Serialize;
 
-use super::output::{Look, Report, Text};
+use super::output::{OutputFormat, Report, Text};
 use super::stat::Hex;
 
 /// Number of recent events kept for deduplication. Several watches can report the same event.
-const REMEMBERED: usize = 64;
+const DEDUP_WINDOW: usize = 64;
 
 /// Shared by the commands that set watches and the task that waits for them.
 #[derive(Clone, Default)]
@@ -36,7 +36,7 @@ struct Inner {
 
 enum Watch {
     Once { watch: OneshotWatch, path: String, ended: &'static str },
-    Stays { watcher: Watcher, path: String },
+    Persistent { watcher: Watcher, path: String },
 }
 
 /// A watch event to print.
@@ -95,7 +95,7 @@ impl Events {
     }
 
     pub(super) fn on_all(&self, path: &str, watcher: Watcher) {
-        self.add(Watch::Stays { watcher, path: path.to_owned() });
+        self.add(Watch::Persistent { watcher, path: path.to_owned() });
     }
 
     fn add(&self, watch: Watch) {
@@ -127,11 +127,11 @@ impl Events {
     }
 
     /// Prints the held events and resumes immediate printing.
-    pub(super) fn release(&self, look: Look, mut print: impl FnMut(String)) {
+    pub(super) fn release(&self, format: OutputFormat, mut print: impl FnMut(String)) {
         let mut inner = self.lock();
         inner.is_held = false;
         let events = inner.take(&mut Context::from_waker(Waker::noop()));
-        events.iter().for_each(|event| print(look.render(event)));
+        events.iter().for_each(|event| print(format.render(event)));
         // Wake the printing task, so that it registers its waker with all watches, including new ones.
         if let Some(task) = inner.task.take() {
             task.wake();
@@ -139,13 +139,13 @@ impl Events {
     }
 
     /// Prints events as they arrive. Never returns.
-    pub(super) async fn print(self, look: Look, mut print: impl FnMut(String)) {
+    pub(super) async fn print(self, format: OutputFormat, mut print: impl FnMut(String)) {
         poll_fn(|context| {
             let mut inner = self.lock();
             inner.task = Some(context.waker().clone());
             if !inner.is_held {
                 // Printed under the lock, so that no command begins to print meanwhile.
-                inner.take(context).iter().for_each(|event| print(look.render(event)));
+                inner.take(context).iter().for_each(|event| print(format.render(event)));
             }
             Poll::<()>::Pending
         })
@@ -162,7 +162,7 @@ impl Inner {
         events.retain(|event| {
             let is_new = event.zxid.is_none() || !self.printed.contains(event);
             if is_new {
-                if self.printed.len() == REMEMBERED {
+                if self.printed.len() == DEDUP_WINDOW {
                     self.printed.pop_front();
                 }
                 self.printed.push_back(event.clone());
@@ -188,7 +188,7 @@ impl Watch {
                     false
                 }
             },
-            Watch::Stays { watcher, path } => loop {
+            Watch::Persistent { watcher, path } => loop {
                 let next = pin!(watcher.next()).poll(context);
                 match next {
                     Poll::Pending => return true,

@@ -98,9 +98,9 @@ fn refusal(code: ErrorCode, path: &str) -> String {
         ErrorCode::BadArguments => format!("Arguments are not valid : {path}"),
         ErrorCode::BadVersion => format!("version No is not valid : {path}"),
         ErrorCode::QuotaExceeded => format!("Quota has exceeded : {path}"),
-        ErrorCode::ThrottledOp => format!(
-            "Request throttled: the servers are out of disk space or memory, or overloaded : {path}"
-        ),
+        ErrorCode::ThrottledOp => {
+            format!("Request throttled: the servers are out of disk space or memory, or overloaded : {path}")
+        }
         _ => format!("{path}: {code}"),
     }
 }
@@ -141,8 +141,8 @@ impl Failure {
                     _ => Status::No,
                 },
             },
-            Failure::Session(error) if error.is_silence() => Status::NoServer,
-            Failure::Session(error) if error.is_doubt() => Status::Unknown,
+            Failure::Session(error) if error.is_unreachable() => Status::NoServer,
+            Failure::Session(error) if error.is_outcome_unknown() => Status::Unknown,
             Failure::Refused { .. }
             | Failure::Session(_)
             | Failure::AuthFile(_)
@@ -160,9 +160,7 @@ impl Failure {
     pub(super) fn advice(&self) -> Option<&'static str> {
         let code = match self {
             Failure::Refused { code: ErrorCode::NoNode, path } if path == "/" => {
-                return Some(
-                    "the chroot path does not exist: connect without it and create it",
-                );
+                return Some("the chroot path does not exist: connect without it and create it");
             }
             Failure::Refused { code, .. } => *code,
             Failure::Connect { .. } => return Some("check the servers with `ostler status`"),
@@ -239,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_may_have_been_carried_out_has_a_status_of_its_own() {
+    fn unknown_outcome_has_its_own_status() {
         let (cause, request) = (LossCause::ClosedHere, RequestName::default());
         let lost = Error::OutcomeUnknown { cause: cause.clone(), request: request.clone() };
         let failure = Err::<(), _>(lost).at("/a").unwrap_err();

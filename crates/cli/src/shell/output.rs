@@ -23,12 +23,12 @@ pub(super) trait Report: Serialize {
 /// Standard output.
 pub(super) struct Output {
     sink: BufWriter<io::Stdout>,
-    pub(super) look: Look,
+    pub(super) format: OutputFormat,
 }
 
 /// Output format and terminal capabilities.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Look {
+pub(super) struct OutputFormat {
     /// A line of JSON for each result, instead of text.
     pub(super) json: bool,
     pub(super) colours: bool,
@@ -36,16 +36,16 @@ pub(super) struct Look {
     pub(super) is_terminal: bool,
 }
 
-impl Look {
+impl OutputFormat {
     /// Detects the format. Colours are enabled on a terminal unless `NO_COLOR` or similar disables them.
-    pub(super) fn of_stdout(json: bool) -> Look {
+    pub(super) fn of_stdout(json: bool) -> OutputFormat {
         let stdout = io::stdout();
         let colours = AutoStream::choice(&stdout) != ColorChoice::Never;
-        Look { json, colours, is_terminal: stdout.is_terminal() }
+        OutputFormat { json, colours, is_terminal: stdout.is_terminal() }
     }
 
     fn write(self, report: &impl Report, sink: &mut dyn Write) -> io::Result<()> {
-        let mut out = Text { sink, look: self };
+        let mut out = Text { sink, format: self };
         if self.json {
             serde_json::to_writer(&mut out, report)?;
             writeln!(out)
@@ -65,16 +65,16 @@ impl Look {
 
 impl Output {
     pub(super) fn new(json: bool) -> Output {
-        Output { sink: BufWriter::new(io::stdout()), look: Look::of_stdout(json) }
+        Output { sink: BufWriter::new(io::stdout()), format: OutputFormat::of_stdout(json) }
     }
 
     pub(super) fn show(&mut self, report: &impl Report) -> io::Result<()> {
-        self.look.write(report, &mut self.sink)
+        self.format.write(report, &mut self.sink)
     }
 
     /// For output that is not a report.
     pub(super) fn text(&mut self) -> Text<'_> {
-        Text { sink: &mut self.sink, look: self.look }
+        Text { sink: &mut self.sink, format: self.format }
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
@@ -85,20 +85,20 @@ impl Output {
 /// A writer that escapes control characters. Each write must consist of whole characters.
 pub(super) struct Text<'a> {
     sink: &'a mut dyn Write,
-    look: Look,
+    format: OutputFormat,
 }
 
 impl Text<'_> {
     /// Writes `text`, in `style` if colours are enabled.
     pub(super) fn paint(&mut self, style: Style, text: impl Display) -> io::Result<()> {
-        let style = if self.look.colours { style } else { Style::new() };
+        let style = if self.format.colours { style } else { Style::new() };
         write!(self.sink, "{style}{}{style:#}", OneLine(text))
     }
 
     /// Writes a znode's data and a newline. The bytes are unchanged, except that control characters are escaped on a
     /// terminal.
     pub(super) fn data(&mut self, data: &[u8]) -> io::Result<()> {
-        if self.look.is_terminal {
+        if self.format.is_terminal {
             self.write_all(data)?;
             return writeln!(self);
         }
@@ -136,15 +136,15 @@ mod tests {
     #[test]
     fn colours_and_escapes_are_for_terminals() {
         let bell = Found("a\u{7}\tb\u{1b}[2J");
-        assert_eq!(Look::default().render(&bell), "name a\u{7}\tb\u{1b}[2J\n");
-        let terminal = Look { json: false, colours: true, is_terminal: true };
+        assert_eq!(OutputFormat::default().render(&bell), "name a\u{7}\tb\u{1b}[2J\n");
+        let terminal = OutputFormat { json: false, colours: true, is_terminal: true };
         assert_eq!(terminal.render(&bell), "\u{1b}[34mname\u{1b}[0m a\\u{7}\tb\\u{1b}[2J\n");
     }
 
     #[test]
     fn json_keeps_its_meaning_without_control_characters() {
         let text = "\u{1b}\u{7f}\u{9b}é";
-        let json = Look { json: true, ..Look::default() }.render(&Found(text));
+        let json = OutputFormat { json: true, ..OutputFormat::default() }.render(&Found(text));
         assert!(!json.trim_end().contains(char::is_control), "{json:?}");
         assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
     }

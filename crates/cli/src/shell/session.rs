@@ -15,12 +15,12 @@ use super::output::Output;
 use super::subtree::{absolute, relative};
 use crate::access::Access;
 use crate::attempt_timeout;
-use crate::session::{Asker, RECORDS};
+use crate::session::{Connector, RECORDS};
 
 /// Time without a connection after which the shell prints the reason.
-const SILENCE: Duration = Duration::from_secs(2);
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// Timeout for closing a session. Without confirmation, the session expires instead.
-const FAREWELL: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Session {
     pub(super) out: Output,
@@ -30,7 +30,7 @@ pub(super) struct Session {
     /// Lines entered so far, including the running command.
     pub(super) history: Vec<String>,
     /// Set when the shell should exit after this command.
-    pub(super) is_over: bool,
+    pub(super) should_exit: bool,
     /// Prints notifications in interactive mode. When set, an expired session is also replaced automatically.
     pub(super) announce: Option<Arc<dyn Fn(String) + Send + Sync>>,
     /// Absent before the first `connect` and after `close`.
@@ -41,7 +41,7 @@ pub(super) struct Session {
     /// may connect to untrusted servers.
     digests: Vec<String>,
     session_timeout: Duration,
-    patience: Duration,
+    time_limit: Duration,
     read_only: bool,
     access: Access,
 }
@@ -54,13 +54,13 @@ impl Session {
             events: Events::default(),
             servers: args.servers().to_owned(),
             history: Vec::new(),
-            is_over: false,
+            should_exit: false,
             announce: None,
             client: None,
             digests: identity.iter().cloned().collect(),
             identity,
             session_timeout: args.session_timeout(),
-            patience: args.patience(),
+            time_limit: args.time_limit(),
             read_only: args.read_only,
             access: args.access.get(),
         })
@@ -80,13 +80,13 @@ impl Session {
     }
 
     /// Records digest credentials that were added to the current session.
-    pub(super) fn has_digest(&mut self, identity: &str) {
+    pub(super) fn add_digest(&mut self, identity: &str) {
         self.digests.push(identity.to_owned());
     }
 
     /// Returns the settings for commands that open their own connections to the same servers.
-    pub(super) fn asker(&self) -> Asker {
-        Asker { access: self.access.clone(), identities: self.digests.clone() }
+    pub(super) fn connector(&self) -> Connector {
+        Connector { access: self.access.clone(), identities: self.digests.clone() }
     }
 
     /// Opens a session on `servers` with the credentials from `--auth-file`.
@@ -95,7 +95,7 @@ impl Session {
             .access
             .options()
             .session_timeout(self.session_timeout)
-            .attempt_timeout(attempt_timeout(self.patience))
+            .attempt_timeout(attempt_timeout(self.time_limit))
             .read_only(self.read_only);
         if let Some(announce) = self.announce.clone() {
             options = options.successor(true).on_succession(move |succession| {
@@ -110,7 +110,7 @@ impl Session {
             options = options.identity("digest", identity.as_bytes());
         }
         let client = options.start(servers)?;
-        let connected = timeout(self.patience, self.connected(&client, servers)).await;
+        let connected = timeout(self.time_limit, self.connected(&client, servers)).await;
         let status = client.status().borrow().clone();
         let is_refused = status.state == State::AuthFailed;
         if let Some(reason) = status.problem.clone().filter(|_| is_refused) {
@@ -119,7 +119,7 @@ impl Session {
         let error = match (connected, status.ended) {
             (Ok(()), None) => return Ok(client),
             (_, Some(end)) => ConnectError::SessionEnded(end),
-            (Err(_), None) => ConnectError::TimedOut { waited: self.patience, last: status.problem },
+            (Err(_), None) => ConnectError::TimedOut { waited: self.time_limit, last: status.problem },
         };
         Err(Failure::Connect { servers: servers.to_owned(), error })
     }
@@ -129,17 +129,17 @@ impl Session {
         tokio::select! {
             // Cannot fail while the client exists.
             _ = status.wait_for(|status| status.state.is_connected() || status.is_final) => {}
-            never = complain(client.status(), servers.to_owned()) => match never {},
+            never = report_wait(client.status(), servers.to_owned()) => match never {},
         }
     }
 
     /// Returns a future that prints the reason if a command is blocked on the connection.
-    pub(super) fn complain_if_disconnected(&self) -> impl Future<Output = Infallible> + use<> {
+    pub(super) fn report_if_disconnected(&self) -> impl Future<Output = Infallible> + use<> {
         let status = self.client.as_ref().map(Client::status);
         let servers = self.servers.clone();
         async move {
             match status {
-                Some(status) => complain(status, servers).await,
+                Some(status) => report_wait(status, servers).await,
                 None => std::future::pending().await,
             }
         }
@@ -151,7 +151,7 @@ impl Session {
         self.digests = self.identity.iter().cloned().collect();
         if let Some(client) = self.client.take() {
             // If closing fails, the session expires.
-            let _ = timeout(FAREWELL, client.close()).await;
+            let _ = timeout(CLOSE_TIMEOUT, client.close()).await;
         }
     }
 
@@ -198,9 +198,9 @@ impl Session {
 }
 
 /// Prints the reason once if the client stays disconnected.
-async fn complain(status: watch::Receiver<Status>, servers: String) -> Infallible {
+async fn report_wait(status: watch::Receiver<Status>, servers: String) -> Infallible {
     loop {
-        sleep(SILENCE).await;
+        sleep(WAIT_NOTICE_DELAY).await;
         let status = status.borrow().clone();
         if !status.state.is_connected() && !status.is_final {
             let problem = status.problem.map_or_else(String::new, |problem| format!(": {problem}"));

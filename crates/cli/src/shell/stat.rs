@@ -11,7 +11,7 @@ use super::output::{FAINT, Report, Text};
 /// A [`Stat`] to print.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ShownStat {
+pub(super) struct StatOutput {
     czxid: Hex,
     ctime_ms: i64,
     mzxid: Hex,
@@ -40,13 +40,14 @@ impl<'de> Deserialize<'de> for Hex {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Hex, D::Error> {
         let text = String::deserialize(deserializer)?;
         let number = text.strip_prefix("0x").and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        let wrong = || serde::de::Error::custom(format_args!("{text:?} is not a hexadecimal number like 0x1f"));
+        let wrong =
+            || serde::de::Error::custom(format_args!("{text:?} is not a hexadecimal number like 0x1f"));
         number.map(|number| Hex(number.cast_signed())).ok_or_else(wrong)
     }
 }
 
-impl From<ShownStat> for Stat {
-    fn from(shown: ShownStat) -> Stat {
+impl From<StatOutput> for Stat {
+    fn from(shown: StatOutput) -> Stat {
         Stat {
             czxid: Zxid(shown.czxid.0),
             mzxid: Zxid(shown.mzxid.0),
@@ -63,9 +64,9 @@ impl From<ShownStat> for Stat {
     }
 }
 
-impl From<Stat> for ShownStat {
-    fn from(stat: Stat) -> ShownStat {
-        ShownStat {
+impl From<Stat> for StatOutput {
+    fn from(stat: Stat) -> StatOutput {
+        StatOutput {
             czxid: Hex(stat.czxid.0),
             ctime_ms: stat.ctime,
             mzxid: Hex(stat.mzxid.0),
@@ -81,7 +82,7 @@ impl From<Stat> for ShownStat {
     }
 }
 
-impl Report for ShownStat {
+impl Report for StatOutput {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         let owner = self.ephemeral_owner.map_or(0, |owner| owner.0);
         for (name, value) in [
@@ -117,7 +118,7 @@ fn date(unix_ms: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::output::Look;
+    use super::super::output::OutputFormat;
     use super::*;
     use serde_json::json;
 
@@ -130,20 +131,20 @@ mod tests {
             data_length: 3,
             ..Stat::default()
         };
-        let shown = ShownStat::from(stat);
+        let shown = StatOutput::from(stat);
         assert_eq!(
-            Look::default().render(&shown),
+            OutputFormat::default().render(&shown),
             "cZxid = 0x10000000a\nctime = Wed Dec 17 19:33:20 UTC 2025\nmZxid = 0x0\n\
              mtime = Thu Jan 01 00:00:00 UTC 1970\npZxid = 0x0\ncversion = 0\ndataVersion = 0\naclVersion = 0\n\
              ephemeralOwner = 0x1f\ndataLength = 3\nnumChildren = 0\n"
         );
         let value = serde_json::to_value(shown).unwrap();
         assert_eq!((&value["czxid"], &value["ephemeral_owner"]), (&json!("0x10000000a"), &json!("0x1f")));
-        assert_eq!(Stat::from(serde_json::from_value::<ShownStat>(value).unwrap()), stat);
+        assert_eq!(Stat::from(serde_json::from_value::<StatOutput>(value).unwrap()), stat);
     }
 
     #[test]
-    fn a_date_that_is_none_is_shown_all_the_same() {
+    fn out_of_range_date_is_printed_in_ms() {
         assert_eq!(date(i64::MAX), format!("{} ms since 1970", i64::MAX));
     }
 }

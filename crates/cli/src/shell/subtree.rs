@@ -11,9 +11,9 @@ use crate::progress::Progress;
 /// Maximum number of requests in flight.
 const WINDOW: usize = 256;
 /// ZooKeeper's system znodes, which are excluded when copying the whole tree.
-const ZOOKEEPERS: &str = "/zookeeper";
+const ZOOKEEPER_ROOT: &str = "/zookeeper";
 /// ClickHouse Keeper's system znodes. On other servers, clients may use this path.
-const KEEPERS: &str = "/keeper";
+const KEEPER_ROOT: &str = "/keeper";
 
 /// The znodes of a subtree in breadth-first order. Not an atomic snapshot: concurrently deleted znodes are omitted.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl Znode {
 }
 
 /// A request for a znode's children.
-enum Asked {
+enum ChildrenRequest {
     /// No request is needed: the stat is known and there are no children to list.
     Nothing,
     Names(Pending<(Vec<String>, Stat)>),
@@ -63,12 +63,12 @@ enum Asked {
 /// Child names, with stats if the server returned them, and the parent's stat.
 type Children = (Vec<(String, Option<Stat>)>, Stat);
 
-impl Asked {
+impl ChildrenRequest {
     async fn answer(self, client: &Client, znode: &Znode) -> Result<Children, Error> {
         let names = match self {
-            Asked::Nothing => return Ok((Vec::new(), znode.stat)),
-            Asked::Names(names) => names,
-            Asked::Stats(stats) => match stats.await {
+            ChildrenRequest::Nothing => return Ok((Vec::new(), znode.stat)),
+            ChildrenRequest::Names(names) => names,
+            ChildrenRequest::Stats(stats) => match stats.await {
                 // Perhaps only one child is unreadable. List the names, so that the error is reported for that child.
                 Err(Error::Server { code: ErrorCode::NoAuth, .. }) => client.get_children(&znode.path),
                 stats => {
@@ -108,27 +108,27 @@ impl Subtree {
     /// Reads the paths and stats of the subtree at `top`, down to `max_depth`.
     pub(super) async fn read(client: &Client, top: &str, max_depth: usize) -> Result<Subtree> {
         // With this feature one request per parent is enough; otherwise each znode needs one.
-        let tells_stats = client.has_feature(Feature::ListWithStatAndData).await.at(top)?;
+        let lists_stats = client.has_feature(Feature::ListWithStatAndData).await.at(top)?;
         let ask = |znode: &Znode| {
             let is_deepest = znode.depth >= max_depth;
             if znode.is_known && (is_deepest || znode.stat.num_children == 0) {
-                Asked::Nothing
-            } else if tells_stats && !is_deepest {
-                Asked::Stats(client.get_children_with_stats(&znode.path))
+                ChildrenRequest::Nothing
+            } else if lists_stats && !is_deepest {
+                ChildrenRequest::Stats(client.get_children_with_stats(&znode.path))
             } else {
-                Asked::Names(client.get_children(&znode.path))
+                ChildrenRequest::Names(client.get_children(&znode.path))
             }
         };
         let mut progress = Progress::new();
         let mut znodes = vec![Znode::new(top.to_owned(), 0)];
-        let mut under_way = VecDeque::with_capacity(WINDOW);
+        let mut in_flight = VecDeque::with_capacity(WINDOW);
         let (mut asked, mut answered) = (0, 0);
         loop {
-            while under_way.len() < WINDOW && asked < znodes.len() {
-                under_way.push_back(ask(&znodes[asked]));
+            while in_flight.len() < WINDOW && asked < znodes.len() {
+                in_flight.push_back(ask(&znodes[asked]));
                 asked += 1;
             }
-            let Some(request) = under_way.pop_front() else { break };
+            let Some(request) = in_flight.pop_front() else { break };
             let begin = znodes.len();
             let Znode { path, depth, .. } = &znodes[answered];
             let depth = *depth;
@@ -158,7 +158,7 @@ impl Subtree {
     }
 
     /// Excludes the system znodes if the subtree is the whole tree.
-    pub(super) fn without_zookeepers(mut self) -> Subtree {
+    pub(super) fn without_system_znodes(mut self) -> Subtree {
         if self.znodes.first().is_some_and(|top| top.path == "/") {
             for znode in &mut self.znodes {
                 let is_at_or_below = |own: &str| {
@@ -166,8 +166,8 @@ impl Subtree {
                     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
                 };
                 // Keeper's system znodes are not created by a transaction, so their czxid is 0.
-                let is_keepers = znode.stat.czxid == Zxid::ZERO && is_at_or_below(KEEPERS);
-                znode.is_gone |= is_keepers || is_at_or_below(ZOOKEEPERS);
+                let is_keepers = znode.stat.czxid == Zxid::ZERO && is_at_or_below(KEEPER_ROOT);
+                znode.is_gone |= is_keepers || is_at_or_below(ZOOKEEPER_ROOT);
             }
         }
         self
@@ -260,7 +260,7 @@ mod tests {
         let mut znodes: Vec<Znode> = paths.map(|path| Znode::new(path.to_owned(), 0)).into();
         let somebodys = Stat { czxid: Zxid(1), ..Stat::default() };
         znodes.push(Znode { stat: somebodys, ..Znode::new("/keeper/y".to_owned(), 0) });
-        let left = Subtree { znodes }.without_zookeepers();
+        let left = Subtree { znodes }.without_system_znodes();
         assert_eq!(
             left.by_level().map(|znode| &*znode.path).collect::<Vec<_>>(),
             ["/", "/zoo", "/zookeepers", "/keeper/y"]

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_are_found_behind_mistakes() {
+    fn passwords_are_detected_in_mistyped_commands() {
         for line in [
             "addauth digest u:secret",
             " AddAuth other secret",

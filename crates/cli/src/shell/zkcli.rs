@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_a_command_stays() {
+    fn command_options_are_not_translated() {
         for line in [
             "ostler",
             "ostler shell",

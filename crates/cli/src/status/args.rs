@@ -109,7 +109,7 @@ fn znode(path: &str) -> Result<String, String> {
 }
 
 impl StatusArgs {
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn time_limit(&self) -> Duration {
         Duration::from_millis(self.timeout.into())
     }
 }
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_that_no_znode_has_is_a_mistake() {
+    fn invalid_path_is_rejected() {
         assert_eq!(znode("/app").unwrap(), "/app");
         assert_eq!(znode("app").unwrap_err(), "paths must start with \"/\": /app");
         assert!(znode("/app/").is_err() && znode("").is_err());

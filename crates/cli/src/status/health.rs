@@ -2,8 +2,8 @@
 
 use ostler_diagnosis::health::{Health, Name, Notes, Scope, Server, Service};
 
-use super::figures::{Figures, Mode};
-use super::{Answer, State};
+use super::stats::{Mode, ServerStats};
+use super::{ServerStatus, State};
 use crate::page::{Page, wrap};
 
 /// Returns the diagnosis scope, given whether the servers are known to be the whole ensemble.
@@ -12,12 +12,12 @@ pub(super) fn scope(are_all: bool) -> Scope {
 }
 
 /// Returns one line per problem, most severe first, or a single line if all is healthy.
-pub(super) fn text(answers: &[Answer], scope: Scope, page: Page) -> String {
+pub(super) fn text(answers: &[ServerStatus], scope: Scope, page: Page) -> String {
     let is_standalone =
-        |answer: &Answer| answer.state.figures().is_some_and(|told| told.mode == Mode::Standalone);
+        |answer: &ServerStatus| answer.state.stats().is_some_and(|stats| stats.mode == Mode::Standalone);
     // A standalone server is the whole ensemble.
     let scope = if answers.len() == 1 && answers.iter().all(is_standalone) { Scope::Ensemble } else { scope };
-    let servers: Vec<Server> = answers.iter().map(judged).collect();
+    let servers: Vec<Server> = answers.iter().map(to_diagnosis).collect();
     let lines = Health::of(&servers, scope, "this machine").lines();
     lines
         .iter()
@@ -27,10 +27,10 @@ pub(super) fn text(answers: &[Answer], scope: Scope, page: Page) -> String {
 }
 
 /// Returns one line per failure or warning, for scripts. Empty if there are none.
-pub(super) fn notes(answers: &[Answer]) -> String {
+pub(super) fn notes(answers: &[ServerStatus]) -> String {
     let mut text = String::new();
-    for Answer { member, state } in answers {
-        let Some(Figures { notes, .. }) = state.figures() else { continue };
+    for ServerStatus { member, state } in answers {
+        let Some(ServerStats { notes, .. }) = state.stats() else { continue };
         for note in notes.trouble.iter().chain(&notes.warnings) {
             text += &format!("{}: {note}\n", member.address);
         }
@@ -39,24 +39,22 @@ pub(super) fn notes(answers: &[Answer]) -> String {
 }
 
 /// Converts a server's status into the input of `ostler_diagnosis`.
-pub(super) fn judged(Answer { member, state }: &Answer) -> Server {
-    let figures = state.figures();
+pub(super) fn to_diagnosis(ServerStatus { member, state }: &ServerStatus) -> Server {
+    let stats = state.stats();
     Server {
         name: member.id.map_or_else(|| Name::Address(member.address.to_string()), Name::Number),
         votes: member.votes(),
         service: match state {
-            State::Serving(Figures { mode: Mode::ReadOnly, .. }) => Service::ReadOnly,
-            State::Serving(Figures { mode, .. }) => {
+            State::Serving(ServerStats { mode: Mode::ReadOnly, .. }) => Service::ReadOnly,
+            State::Serving(ServerStats { mode, .. }) => {
                 Service::Full { leads: matches!(mode, Mode::Leader | Mode::Standalone) }
             }
             State::NotServing { reason } => Service::No { reason: reason.clone() },
-            State::Unclear { .. } => {
-                Service::Untold { why: state.problem().unwrap_or_default() }
-            }
+            State::Unclear { .. } => Service::Untold { why: state.problem().unwrap_or_default() },
             State::Unreachable { .. } => Service::Silent,
         },
-        zxid: figures.map(|figures| figures.zxid.0),
-        notes: figures.map_or_else(Notes::default, |figures| (*figures.notes).clone()),
+        zxid: stats.map(|stats| stats.zxid.0),
+        notes: stats.map_or_else(Notes::default, |stats| (*stats.notes).clone()),
     }
 }
 
@@ -65,8 +63,8 @@ mod tests {
     use super::super::members::Member;
     use super::*;
 
-    fn read(answers: &[&str]) -> Vec<Answer> {
-        let answer = |(port, answer): (usize, &&str)| Answer {
+    fn read(answers: &[&str]) -> Vec<ServerStatus> {
+        let answer = |(port, answer): (usize, &&str)| ServerStatus {
             member: Member::named(format!("zk:{port}").parse().unwrap()),
             state: State::read(answer),
         };
@@ -86,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_srvr_answers_is_judged() {
+    fn srvr_responses_are_summarized() {
         let [leader, follower, alone, read_only] = ["leader", "follower", "standalone", "read-only"]
             .map(|mode| format!("Zxid: 0x1\nMode: {mode}\n"));
         assert_eq!(summary(&[&leader, &follower], Scope::Ensemble), "All is well: 2 of 2 servers serve.\n");
@@ -102,7 +100,9 @@ mod tests {
         assert_eq!(full, "zk:1: writes are refused: the disk is full. Free some space.\n");
         let closed = summary(&[""], Scope::Some);
         assert!(
-            closed.starts_with("The server has not told whether it serves: connection closed without a response"),
+            closed.starts_with(
+                "The server has not told whether it serves: connection closed without a response"
+            ),
             "{closed}"
         );
     }

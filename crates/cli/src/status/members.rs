@@ -10,7 +10,7 @@ use ostler_types::member::{Role, ServerSpec};
 use serde::{Serialize, Serializer};
 use tokio::time::timeout;
 
-use crate::access::{Access, Place, remedy};
+use crate::access::{Access, MemberAddress, remedy};
 use crate::{attempt_timeout, four_letter};
 
 /// A server to query.
@@ -49,8 +49,12 @@ impl Member {
 ///
 /// The list comes from `/zookeeper/config`. Falls back to the given servers if it is empty (standalone) or unreadable
 /// (no quorum).
-pub(super) async fn of(access: &Access, connect: &ConnectString, patience: Duration) -> (Vec<Member>, bool) {
-    let (members, gap) = find(access, connect, patience).await;
+pub(super) async fn of(
+    access: &Access,
+    connect: &ConnectString,
+    time_limit: Duration,
+) -> (Vec<Member>, bool) {
+    let (members, gap) = find(access, connect, time_limit).await;
     if let Some(gap) = &gap {
         eprintln!("{gap}");
     }
@@ -61,27 +65,27 @@ pub(super) async fn of(access: &Access, connect: &ConnectString, patience: Durat
 pub(super) async fn find(
     access: &Access,
     connect: &ConnectString,
-    patience: Duration,
+    time_limit: Duration,
 ) -> (Vec<Member>, Option<String>) {
     let named = || connect.servers.iter().cloned().map(Member::named).collect();
-    let members = match configured(access, connect, patience).await {
+    let members = match configured(access, connect, time_limit).await {
         Ok(members) if members.is_empty() => return (named(), None),
         Ok(members) => members,
         Err(why) => return (named(), Some(format!("cannot read the ensemble membership: {why}"))),
     };
-    let mut places = access.places(&members, &connect.servers[0]);
+    let mut client_addresses = access.client_addresses(&members, &connect.servers[0]);
     let mut others = Vec::new();
     // The configuration lacks these client addresses, so identify the given servers by their ids.
     if access.is_encrypted() || members.iter().any(|(_, spec)| spec.client.is_none()) {
-        let numbers = numbers(access, &members, &connect.servers, patience).await;
-        for (id, address) in &mut places {
+        let numbers = numbers(access, &members, &connect.servers, time_limit).await;
+        for (id, address) in &mut client_addresses {
             *address = numbers.get(id).cloned().or(address.take());
         }
         let is_placed =
-            |named: &&ServerAddress| places.iter().any(|(_, place)| place.as_ref() == Some(*named));
+            |named: &&ServerAddress| client_addresses.iter().any(|(_, place)| place.as_ref() == Some(*named));
         others = connect.servers.iter().filter(|named| !is_placed(named)).cloned().collect();
     }
-    let (all, nowhere) = put_together(&members, places, others);
+    let (all, nowhere) = assemble(&members, client_addresses, others);
     let gap = (!nowhere.is_empty()).then(|| {
         let ids: Vec<_> = nowhere.iter().map(i64::to_string).collect();
         format!(
@@ -97,31 +101,31 @@ pub(super) async fn position(
     access: &Access,
     members: &[Member],
     named: &ServerAddress,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Option<usize> {
     if let Some(at) = members.iter().position(|member| member.address == *named) {
         return Some(at);
     }
-    let is_in_sessions = members.iter().all(|member| member.id.is_none_or(has_place_in_sessions));
-    let number = number(access, named, is_in_sessions, patience).await?;
+    let is_in_sessions = members.iter().all(|member| member.id.is_none_or(fits_in_session_id));
+    let number = number(access, named, is_in_sessions, time_limit).await?;
     members.iter().position(|member| member.id == Some(number))
 }
 
 /// Whether this server id fits into the first byte of a session id.
-fn has_place_in_sessions(number: i64) -> bool {
+fn fits_in_session_id(number: i64) -> bool {
     (1..=254).contains(&number)
 }
 
 /// Returns the members to query and the ids of members without a known address. `others` are servers from the command
 /// line whose ids are unknown; each stands in for one such member.
-fn put_together(
+fn assemble(
     members: &[(i64, ServerSpec)],
-    places: Vec<Place>,
+    client_addresses: Vec<MemberAddress>,
     others: Vec<ServerAddress>,
 ) -> (Vec<Member>, Vec<i64>) {
     let mut others = others.into_iter();
     let (mut all, mut nowhere) = (Vec::new(), Vec::new());
-    for ((id, spec), (_, address)) in members.iter().zip(places) {
+    for ((id, spec), (_, address)) in members.iter().zip(client_addresses) {
         match address {
             Some(address) => all.push(Member { id: Some(*id), role: Some(spec.role), address }),
             None => match others.next() {
@@ -136,20 +140,18 @@ fn put_together(
 async fn configured(
     access: &Access,
     connect: &ConnectString,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<Vec<(i64, ServerSpec)>, Box<dyn Error>> {
-    let options = access.options().attempt_timeout(attempt_timeout(patience));
+    let options = access.options().attempt_timeout(attempt_timeout(time_limit));
     let options = options.read_only(true);
     let client = options.start_with(connect.servers.clone(), Default::default());
     let mut status = client.status();
     // A timeout is detected by the state check below.
-    let _ = timeout(patience, status.wait_for(|status| status.state.is_connected() || status.is_final)).await;
+    let _ =
+        timeout(time_limit, status.wait_for(|status| status.state.is_connected() || status.is_final)).await;
     let status = client.status().borrow().clone();
     if !status.state.is_connected() {
-        return Err(status
-            .problem
-            .map_or_else(|| "timed out".to_owned(), |why| why.to_string())
-            .into());
+        return Err(status.problem.map_or_else(|| "timed out".to_owned(), |why| why.to_string()).into());
     }
     let config = client.get_config().await;
     // If closing fails, the session expires.
@@ -163,13 +165,13 @@ async fn numbers(
     access: &Access,
     members: &[(i64, ServerSpec)],
     servers: &[ServerAddress],
-    patience: Duration,
+    time_limit: Duration,
 ) -> BTreeMap<i64, ServerAddress> {
-    let is_in_sessions = members.iter().all(|(id, _)| has_place_in_sessions(*id));
+    let is_in_sessions = members.iter().all(|(id, _)| fits_in_session_id(*id));
     let ask = |server: &ServerAddress| {
         let (access, server) = (access.clone(), server.clone());
         tokio::spawn(async move {
-            number(&access, &server, is_in_sessions, patience).await.map(|number| (number, server))
+            number(&access, &server, is_in_sessions, time_limit).await.map(|number| (number, server))
         })
     };
     let asking: Vec<_> = servers.iter().map(ask).collect();
@@ -184,24 +186,24 @@ async fn number(
     access: &Access,
     server: &ServerAddress,
     is_in_sessions: bool,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Option<i64> {
     let address = server.to_string();
-    match told_number(access, &address, patience).await {
-        None if is_in_sessions => number_in_session(access, &address, patience).await,
-        told => told,
+    match reported_id(access, &address, time_limit).await {
+        None if is_in_sessions => id_from_session(access, &address, time_limit).await,
+        reported => reported,
     }
 }
 
 /// Reads the server id from the `conf` command, if that is whitelisted.
-async fn told_number(access: &Access, address: &str, patience: Duration) -> Option<i64> {
-    let told = four_letter::ask(access, address, b"conf", patience).await.ok()?;
-    told.lines().find_map(|line| line.strip_prefix("serverId=")?.trim().parse().ok())
+async fn reported_id(access: &Access, address: &str, time_limit: Duration) -> Option<i64> {
+    let reported = four_letter::ask(access, address, b"conf", time_limit).await.ok()?;
+    reported.lines().find_map(|line| line.strip_prefix("serverId=")?.trim().parse().ok())
 }
 
 /// Derives the server id from the first byte of a new session's id.
-async fn number_in_session(access: &Access, address: &str, patience: Duration) -> Option<i64> {
-    let options = ConnectOptions { connect_timeout: patience, ..ConnectOptions::default() };
+async fn id_from_session(access: &Access, address: &str, time_limit: Duration) -> Option<i64> {
+    let options = ConnectOptions { connect_timeout: time_limit, ..ConnectOptions::default() };
     let (client, _events) = access.connect(address, &options).await.ok()?;
     let [number, ..] = client.session().id.0.to_be_bytes();
     // If closing fails, the session expires.
@@ -225,14 +227,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_with_a_place_and_others() {
+    fn members_with_and_without_addresses() {
         let members = read(
             "server.2=b:1:2:observer;0.0.0.0:4\nserver.1=a:1:2\nserver.3=a:5:6\nserver.4=a:7:8\nversion=0",
         );
         assert!(read("").is_empty());
         let address = |text: &str| text.parse::<ServerAddress>().unwrap();
-        let places = vec![(1, None), (2, Some(address("b:4"))), (3, None), (4, None)];
-        let (all, nowhere) = put_together(&members, places, vec![address("a:9")]);
+        let client_addresses = vec![(1, None), (2, Some(address("b:4"))), (3, None), (4, None)];
+        let (all, nowhere) = assemble(&members, client_addresses, vec![address("a:9")]);
         let shown: Vec<_> =
             all.iter().map(|member| (member.id, member.address.to_string(), member.votes())).collect();
         assert_eq!(shown, [(None, "a:9".to_owned(), true), (Some(2), "b:4".to_owned(), false)]);

@@ -4,8 +4,8 @@ use clap::builder::styling::{AnsiColor, Style};
 use ostler_types::text::OneLine;
 use serde::Serialize;
 
-use super::figures::{Mode, Zxid};
-use super::{Answer, State};
+use super::stats::{Mode, Zxid};
+use super::{ServerStatus, State};
 use crate::page::{Page, columns, shorten, wrap};
 
 const HEADING: Style = Style::new().bold();
@@ -76,7 +76,7 @@ impl Table {
                 // The first table already shows this column in full.
                 part.widths[0] = widths[0].min(page.width.unwrap_or(usize::MAX) / 3);
             }
-            while next < widths.len() && (next == first || part.has_room_for(next)) {
+            while next < widths.len() && (next == first || part.has_space_for(next)) {
                 part.columns.push(next);
                 next += 1;
             }
@@ -159,9 +159,10 @@ impl Table {
         }
         let texts = (0..self.heading.len()).filter(|&column| self.is_left(column));
         if let Some(longest) = texts.max_by_key(|&column| self.width(column)) {
-            let room = self.width(longest).saturating_sub(excess(&self)).max(columns(&self.heading[longest]));
+            let space =
+                self.width(longest).saturating_sub(excess(&self)).max(columns(&self.heading[longest]));
             let cells = self.rows.iter_mut().filter_map(|row| row.cells.get_mut(longest));
-            cells.for_each(|cell| *cell = shorten(cell, room));
+            cells.for_each(|cell| *cell = shorten(cell, space));
         }
         self
     }
@@ -179,7 +180,7 @@ impl Part {
         self.columns.iter().map(|&column| self.widths[column] + GAP).sum()
     }
 
-    fn has_room_for(&self, column: usize) -> bool {
+    fn has_space_for(&self, column: usize) -> bool {
         self.page.width.is_none_or(|width| self.width() + self.widths[column] <= width)
     }
 
@@ -188,7 +189,7 @@ impl Part {
         let beside = columns(&line) + GAP;
         let Some(width) = self.page.width else { return vec![format!("{line}  {text}")] };
         let (mut lines, indent) = match width.saturating_sub(beside) {
-            room if room >= MIN_TEXT || room >= columns(text) => (Vec::new(), beside),
+            space if space >= MIN_TEXT || space >= columns(text) => (Vec::new(), beside),
             _ => (vec![line.clone()], INDENT),
         };
         for part in wrap(text, width.saturating_sub(indent)) {
@@ -210,7 +211,7 @@ pub(super) struct Rate {
 
 /// Builds the server table. `rates` is either empty or has one entry per server, `None` until that server has two
 /// samples.
-pub(super) fn servers(answers: &[Answer], rates: &[Option<Rate>]) -> Table {
+pub(super) fn servers(answers: &[ServerStatus], rates: &[Option<Rate>]) -> Table {
     let has_ids = answers.iter().any(|answer| answer.member.id.is_some());
     let mut heading = if has_ids { vec!["ID"] } else { vec![] };
     heading.extend(["SERVER", "MODE", "ZXID", "LAG"]);
@@ -220,17 +221,13 @@ pub(super) fn servers(answers: &[Answer], rates: &[Option<Rate>]) -> Table {
     heading.extend(["CLIENTS", "WAITING", "AVG MS", "MAX MS", "ZNODES", "VERSION"]);
     let mut table = Table::new(&heading, if has_ids { 3 } else { 2 });
     let newest =
-        answers.iter().filter_map(|answer| Some(answer.state.figures()?.zxid)).max().unwrap_or_default();
-    for (at, Answer { member, state }) in answers.iter().enumerate() {
+        answers.iter().filter_map(|answer| Some(answer.state.stats()?.zxid)).max().unwrap_or_default();
+    for (at, ServerStatus { member, state }) in answers.iter().enumerate() {
         let id = member.id.map_or_else(|| "-".to_owned(), |id| id.to_string());
         let mut row = if has_ids { vec![id] } else { vec![] };
         row.push(member.address.to_string());
-        if let State::Serving(figures) = state {
-            row.extend([
-                figures.mode.to_string(),
-                figures.zxid.to_string(),
-                lag(figures.mode, figures.zxid, newest),
-            ]);
+        if let State::Serving(stats) = state {
+            row.extend([stats.mode.to_string(), stats.zxid.to_string(), lag(stats.mode, stats.zxid, newest)]);
             if !rates.is_empty() {
                 let rate = rates.get(at).copied().flatten();
                 let shown =
@@ -238,12 +235,12 @@ pub(super) fn servers(answers: &[Answer], rates: &[Option<Rate>]) -> Table {
                 row.extend([shown(rate.map(|rate| rate.received)), shown(rate.map(|rate| rate.sent))]);
             }
             row.extend([
-                figures.connections.to_string(),
-                figures.outstanding.to_string(),
-                format!("{:.1}", figures.latency_avg_ms),
-                format!("{:.0}", figures.latency_max_ms),
-                figures.znodes.to_string(),
-                figures.version.clone(),
+                stats.connections.to_string(),
+                stats.outstanding.to_string(),
+                format!("{:.1}", stats.latency_avg_ms),
+                format!("{:.0}", stats.latency_max_ms),
+                stats.znodes.to_string(),
+                stats.version.clone(),
             ]);
         }
         match state.problem() {
@@ -268,8 +265,8 @@ mod tests {
     use super::super::members::Member;
     use super::*;
 
-    fn answer(server: &str, state: State) -> Answer {
-        Answer { member: Member::named(server.parse().unwrap()), state }
+    fn answer(server: &str, state: State) -> ServerStatus {
+        ServerStatus { member: Member::named(server.parse().unwrap()), state }
     }
 
     fn serving(mode: &str, zxid: &str) -> State {
@@ -305,7 +302,7 @@ a-longer-name:2181  not serving: no quorum, or not ready yet
     }
 
     #[test]
-    fn what_is_too_wide_follows_below() {
+    fn excess_columns_continue_below() {
         let answers = [
             answer("zookeeper-0.zookeeper.prod.svc.cluster.local:2181", serving("leader", "0x100000005")),
             answer("[2001:db8:85a3:8d3:1319:8a2e:370:7348]:2181", State::NotServing { reason: None }),

@@ -11,12 +11,12 @@ use crossterm::terminal::{
 use crossterm::{cursor, execute, queue};
 use serde::Serialize;
 
-use super::figures::{Connection, Figures};
 use super::health;
 use super::members::{self, Member};
-use super::paths::{self, PathFigures};
+use super::paths::{self, PathStats};
+use super::stats::{Connection, ServerStats};
 use super::table::{self, Rate, Table};
-use super::{Answer, Result, TopArgs, ask};
+use super::{Result, ServerStatus, TopArgs, ask};
 use crate::access::Access;
 use crate::four_letter;
 use crate::page::Page;
@@ -28,9 +28,9 @@ const BUSIEST: usize = 10;
 const SPARE: [&str; 8] = ["VERSION", "ZNODES", "ZXID", "MAX MS", "WAITING", "OUT/S", "LAG", "CLIENTS"];
 
 /// One sample of all servers.
-struct Look {
+struct Sample {
     at: Instant,
-    answers: Vec<Answer>,
+    answers: Vec<ServerStatus>,
     /// Connections and paths, per server.
     details: Vec<Details>,
 }
@@ -39,26 +39,26 @@ struct Look {
 struct Details {
     connections: Vec<Connection>,
     /// Reported by Ostler only.
-    paths: Vec<PathFigures>,
+    paths: Vec<PathStats>,
     /// Four-letter words that are not whitelisted on this server.
     refused: Vec<&'static str>,
 }
 
 /// A line of JSON.
 #[derive(Serialize)]
-struct Line<'a> {
+struct JsonLine<'a> {
     #[serde(flatten)]
-    answer: &'a Answer,
+    answer: &'a ServerStatus,
     #[serde(flatten)]
     rate: Option<Rate>,
-    busiest_connections: Vec<&'a Busy<'a>>,
+    busiest_connections: Vec<&'a ConnectionRate<'a>>,
     /// The busiest first.
-    paths: &'a [PathFigures],
+    paths: &'a [PathStats],
 }
 
 /// A connection and its request rate.
 #[derive(Serialize)]
-struct Busy<'a> {
+struct ConnectionRate<'a> {
     #[serde(flatten)]
     connection: &'a Connection,
     #[serde(skip)]
@@ -67,18 +67,18 @@ struct Busy<'a> {
 }
 
 pub(super) async fn run(args: &TopArgs) -> Result<()> {
-    let patience = args.status.patience();
+    let time_limit = args.status.time_limit();
     let access = args.status.access.get();
-    let (members, are_all) = members::of(&access, &args.status.connect, patience).await;
+    let (members, are_all) = members::of(&access, &args.status.connect, time_limit).await;
     let interval = Duration::from_secs(args.interval.into());
     let mut screen = match io::stdout().is_terminal() && !args.status.json {
         true => Some(Screen::enter()?),
         false => None,
     };
     let mut before = None;
-    let mut looks = 0;
+    let mut samples = 0;
     loop {
-        let now = look(&access, &members, patience).await;
+        let now = sample(&access, &members, time_limit).await;
         let rates = rates(before.as_ref(), &now);
         let busiest = busiest(before.as_ref(), &now);
         let text = match args.status.json {
@@ -99,12 +99,12 @@ pub(super) async fn run(args: &TopArgs) -> Result<()> {
                 parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
             }
         };
-        looks += 1;
-        let is_last = args.count.is_some_and(|count| looks >= count);
+        samples += 1;
+        let is_last = args.count.is_some_and(|count| samples >= count);
         match &mut screen {
             Some(screen) => {
                 screen.draw(&text)?;
-                if is_last || screen.is_left_within(interval)? {
+                if is_last || screen.wait_for_quit(interval)? {
                     return Ok(());
                 }
             }
@@ -120,27 +120,27 @@ pub(super) async fn run(args: &TopArgs) -> Result<()> {
     }
 }
 
-async fn look(access: &Access, members: &[Member], patience: Duration) -> Look {
+async fn sample(access: &Access, members: &[Member], time_limit: Duration) -> Sample {
     let at = Instant::now();
-    let answers = ask(access, members, patience).await;
+    let answers = ask(access, members, time_limit).await;
     let mut details = Vec::with_capacity(members.len());
     for answer in &answers {
         // Skip further queries if `srvr` failed.
-        details.push(match answer.state.figures() {
-            Some(figures) => Details::of(access, &answer.member, figures.is_ostler(), patience).await,
+        details.push(match answer.state.stats() {
+            Some(stats) => Details::of(access, &answer.member, stats.is_ostler(), time_limit).await,
             None => Details::default(),
         });
     }
-    Look { at, answers, details }
+    Sample { at, answers, details }
 }
 
 impl Details {
-    async fn of(access: &Access, member: &Member, is_ostler: bool, patience: Duration) -> Details {
+    async fn of(access: &Access, member: &Member, is_ostler: bool, time_limit: Duration) -> Details {
         let mut refused = Vec::new();
         let address = member.address.to_string();
         let mut ask = async |word: &'static str| {
             let bytes = word.as_bytes().first_chunk().expect("four letters");
-            let answer = four_letter::ask(access, &address, bytes, patience).await.unwrap_or_default();
+            let answer = four_letter::ask(access, &address, bytes, time_limit).await.unwrap_or_default();
             if answer.contains(four_letter::NOT_ALLOWED) {
                 refused.push(word);
             }
@@ -148,17 +148,18 @@ impl Details {
         };
         let connections = ask("cons").await.lines().filter_map(Connection::read).collect();
         let paths = if is_ostler { ask("path").await } else { String::new() };
-        let paths = paths.lines().filter_map(PathFigures::read).collect();
+        let paths = paths.lines().filter_map(PathStats::read).collect();
         Details { connections, paths, refused }
     }
 }
 
 /// Returns each server's packet rates since the previous sample. `None` if its counters were reset.
-fn rates(before: Option<&Look>, now: &Look) -> Vec<Option<Rate>> {
-    let rate = |(at, answer): (usize, &Answer)| {
+fn rates(before: Option<&Sample>, now: &Sample) -> Vec<Option<Rate>> {
+    let rate = |(at, answer): (usize, &ServerStatus)| {
         let before = before?;
         let seconds = now.at.duration_since(before.at).as_secs_f64();
-        let (old, new): (&Figures, &Figures) = (before.answers[at].state.figures()?, answer.state.figures()?);
+        let (old, new): (&ServerStats, &ServerStats) =
+            (before.answers[at].state.stats()?, answer.state.stats()?);
         let per_second = |old: u64, new: u64| Some(new.checked_sub(old)? as f64 / seconds);
         Some(Rate {
             received: per_second(old.received, new.received)?,
@@ -168,7 +169,7 @@ fn rates(before: Option<&Look>, now: &Look) -> Vec<Option<Rate>> {
     now.answers.iter().enumerate().map(rate).collect()
 }
 
-fn busiest<'a>(before: Option<&Look>, now: &'a Look) -> Vec<Busy<'a>> {
+fn busiest<'a>(before: Option<&Sample>, now: &'a Sample) -> Vec<ConnectionRate<'a>> {
     let Some(before) = before else { return Vec::new() };
     let seconds = now.at.duration_since(before.at).as_secs_f64();
     let mut busy = Vec::new();
@@ -184,19 +185,19 @@ fn busiest<'a>(before: Option<&Look>, now: &'a Look) -> Vec<Busy<'a>> {
             // For a new connection, all requests fall into this interval.
             let old = old.get(&*connection.address).copied().unwrap_or(0);
             let received_per_s = connection.received.saturating_sub(old) as f64 / seconds;
-            Busy { connection, server: &now.answers[at].member, received_per_s }
+            ConnectionRate { connection, server: &now.answers[at].member, received_per_s }
         }));
     }
     busy.sort_by(|a, b| b.received_per_s.total_cmp(&a.received_per_s));
     busy
 }
 
-fn clients(busiest: &[Busy<'_>], page: Page) -> String {
+fn clients(busiest: &[ConnectionRate<'_>], page: Page) -> String {
     if busiest.is_empty() {
         return String::new();
     }
     let mut table = Table::new(&["CLIENT", "SESSION", "SERVER", "LAST", "IN/S", "WAITING"], 4);
-    for Busy { connection, server, received_per_s } in busiest.iter().take(BUSIEST) {
+    for ConnectionRate { connection, server, received_per_s } in busiest.iter().take(BUSIEST) {
         table.row(vec![
             connection.address.clone(),
             connection.session.clone().unwrap_or_else(|| "-".to_owned()),
@@ -223,11 +224,11 @@ fn refused(details: &[Details]) -> String {
     }
 }
 
-fn json(now: &Look, rates: &[Option<Rate>], busiest: &[Busy<'_>]) -> Result<String> {
+fn json(now: &Sample, rates: &[Option<Rate>], busiest: &[ConnectionRate<'_>]) -> Result<String> {
     let mut text = String::new();
     for ((answer, rate), details) in now.answers.iter().zip(rates).zip(&now.details) {
         let here = busiest.iter().filter(|busy| busy.server == &answer.member);
-        let line = Line {
+        let line = JsonLine {
             answer,
             rate: *rate,
             busiest_connections: here.take(BUSIEST).collect(),
@@ -264,7 +265,7 @@ impl Screen {
     }
 
     /// Waits up to `interval` for a quit key. Returns whether one was pressed.
-    fn is_left_within(&mut self, interval: Duration) -> Result<bool> {
+    fn wait_for_quit(&mut self, interval: Duration) -> Result<bool> {
         let until = Instant::now() + interval;
         loop {
             if !event::poll(until.saturating_duration_since(Instant::now()))? {
@@ -296,15 +297,15 @@ mod tests {
     use super::super::State;
     use super::*;
 
-    fn look(at: Instant, received: u64, by_client: &[(&str, u64)]) -> Look {
+    fn sample(at: Instant, received: u64, by_client: &[(&str, u64)]) -> Sample {
         let text = format!("Mode: leader\nZxid: 0x1\nReceived: {received}\nSent: {received}\n");
         let member = Member::named("h:1".parse().unwrap());
         let connection = |(address, received): &(&str, u64)| {
             Connection::read(&format!(" /{address}[1](queued=0,recved={received},sent=0,sid=0x1)")).unwrap()
         };
-        Look {
+        Sample {
             at,
-            answers: vec![Answer { member, state: State::read(&text) }],
+            answers: vec![ServerStatus { member, state: State::read(&text) }],
             details: vec![Details {
                 connections: by_client.iter().map(connection).collect(),
                 ..Details::default()
@@ -315,12 +316,12 @@ mod tests {
     #[test]
     fn rates_are_differences_in_time() {
         let begin = Instant::now();
-        let before = look(begin, 100, &[("a:1", 50), ("b:1", 5)]);
-        let now = look(begin + Duration::from_secs(2), 300, &[("a:1", 60), ("b:1", 105), ("c:1", 2)]);
+        let before = sample(begin, 100, &[("a:1", 50), ("b:1", 5)]);
+        let now = sample(begin + Duration::from_secs(2), 300, &[("a:1", 60), ("b:1", 105), ("c:1", 2)]);
         assert_eq!(rates(None, &before), [None]);
         assert_eq!(rates(Some(&before), &now), [Some(Rate { received: 100.0, sent: 100.0 })]);
         // `srst`, or a restart.
-        assert_eq!(rates(Some(&now), &look(now.at + Duration::from_secs(1), 3, &[])), [None]);
+        assert_eq!(rates(Some(&now), &sample(now.at + Duration::from_secs(1), 3, &[])), [None]);
         let busiest = busiest(Some(&before), &now);
         let shown: Vec<_> =
             busiest.iter().map(|busy| (&*busy.connection.address, busy.received_per_s)).collect();

@@ -8,8 +8,8 @@ use std::time::Duration;
 use ostler_client::ConnectString;
 use tokio::time::{Instant, sleep};
 
-use super::figures::{Figures, Zxid};
-use super::{Answer, Result, State, UpgradeCheckArgs, ask, members};
+use super::stats::{ServerStats, Zxid};
+use super::{Result, ServerStatus, State, UpgradeCheckArgs, ask, members};
 use crate::access::Access;
 use crate::page::Page;
 use crate::{Progress, four_letter};
@@ -17,23 +17,23 @@ use crate::{Progress, four_letter};
 use verdict::Verdict;
 
 /// Interval between checks with `--wait`.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval for polling lagging servers. Healthy servers catch up within milliseconds.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(20);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns whether the server can be stopped.
 pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
-    let (access, patience) = (args.access.get(), Duration::from_millis(args.timeout.into()));
+    let (access, time_limit) = (args.access.get(), Duration::from_millis(args.timeout.into()));
     let until = Instant::now() + Duration::from_secs(args.wait.into());
     let mut progress = Progress::new();
     let verdict = loop {
-        let verdict = look(&access, &args.server, patience).await;
+        let verdict = check(&access, &args.server, time_limit).await;
         let left = until.saturating_duration_since(Instant::now());
         if verdict.is_safe() || left.is_zero() {
             break verdict;
         }
         progress.at(|| format!("waiting: {}", verdict.reasons[0].text));
-        sleep(PAUSE.min(left)).await;
+        sleep(RETRY_INTERVAL.min(left)).await;
     };
     drop(progress);
     let text = match args.json {
@@ -45,42 +45,42 @@ pub(super) async fn run(args: &UpgradeCheckArgs) -> Result<bool> {
 }
 
 /// Queries the whole ensemble and decides whether the first of `servers` can be stopped.
-async fn look(access: &Access, servers: &ConnectString, patience: Duration) -> Verdict {
+async fn check(access: &Access, servers: &ConnectString, time_limit: Duration) -> Verdict {
     let named = &servers.servers[0];
-    let (members, gap) = members::find(access, servers, patience).await;
+    let (members, gap) = members::find(access, servers, time_limit).await;
     if let Some(gap) = gap {
-        let remedy =
-            if servers.servers.len() == 1 { "Append other members, comma-separated." } else { "" };
+        let remedy = if servers.servers.len() == 1 { "Append other members, comma-separated." } else { "" };
         return Verdict::unknown(named, &gap, remedy);
     }
-    let Some(server) = members::position(access, &members, named, patience).await else {
+    let Some(server) = members::position(access, &members, named, time_limit).await else {
         let gap = "the server is unreachable and its address matches no ensemble member";
         return Verdict::unknown(named, gap, "Use the address that `ostler members` shows.");
     };
-    let mut answers = ask(access, &members, patience).await;
+    let mut answers = ask(access, &members, time_limit).await;
     let newest = answers.iter().filter_map(zxid).max().unwrap_or_default();
     let is_late =
-        |(at, answer): (usize, &Answer)| at != server && zxid(answer).is_some_and(|zxid| zxid < newest);
+        |(at, answer): (usize, &ServerStatus)| at != server && zxid(answer).is_some_and(|zxid| zxid < newest);
     // A server has caught up once it reaches the newest zxid of the first sample, regardless of later writes.
-    let until = Instant::now() + patience;
+    let until = Instant::now() + time_limit;
     while Instant::now() < until && answers.iter().enumerate().any(is_late) {
-        sleep(CATCH_UP_PAUSE).await;
+        sleep(CATCH_UP_INTERVAL).await;
         for (at, answer) in answers.iter_mut().enumerate() {
             if is_late((at, &*answer)) {
                 let address = answer.member.address.to_string();
-                answer.state = State::of(access, &address, patience).await;
+                answer.state = State::of(access, &address, time_limit).await;
             }
         }
     }
-    let backup = backup_age(access, &answers, patience).await;
+    let backup = backup_age(access, &answers, time_limit).await;
     Verdict::new(answers, server, newest, backup)
 }
 
 /// Returns the age in seconds of the newest scheduled backup, if any server reports one.
-async fn backup_age(access: &Access, answers: &[Answer], patience: Duration) -> Option<u64> {
-    for answer in answers.iter().filter(|answer| answer.state.figures().is_some_and(Figures::is_ostler)) {
-        let told = four_letter::ask(access, &answer.member.address.to_string(), b"mntr", patience).await;
-        if let Some(age) = backup_age_in(&told.unwrap_or_default()) {
+async fn backup_age(access: &Access, answers: &[ServerStatus], time_limit: Duration) -> Option<u64> {
+    for answer in answers.iter().filter(|answer| answer.state.stats().is_some_and(ServerStats::is_ostler)) {
+        let response =
+            four_letter::ask(access, &answer.member.address.to_string(), b"mntr", time_limit).await;
+        if let Some(age) = backup_age_in(&response.unwrap_or_default()) {
             return Some(age);
         }
     }
@@ -97,8 +97,8 @@ fn backup_age_in(metrics: &str) -> Option<u64> {
     metric("zk_ostler_backup_age_seconds\t")
 }
 
-fn zxid(answer: &Answer) -> Option<Zxid> {
-    Some(answer.state.figures()?.zxid)
+fn zxid(answer: &ServerStatus) -> Option<Zxid> {
+    Some(answer.state.stats()?.zxid)
 }
 
 #[cfg(test)]

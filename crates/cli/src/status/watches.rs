@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::members::{self, Member};
 use super::table::Table;
-use super::{Answer, Result, State, WatchesArgs, ask};
+use super::{Result, ServerStatus, State, WatchesArgs, ask};
 use crate::access::Access;
-use crate::four_letter::{self, AskError};
+use crate::four_letter::{self, FourLetterError};
 use crate::page::Page;
 
 /// The sessions that watch one path.
@@ -47,7 +47,7 @@ impl Watched {
 
 /// The watches of one server.
 #[derive(Serialize)]
-struct Report<'a> {
+struct ServerWatches<'a> {
     #[serde(flatten)]
     member: &'a Member,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,21 +57,21 @@ struct Report<'a> {
 
 /// Returns whether every server has answered.
 pub(super) async fn run(args: &WatchesArgs) -> Result<bool> {
-    let patience = args.status.patience();
+    let time_limit = args.status.time_limit();
     let access = args.status.access.get();
-    let (members, are_all) = members::of(&access, &args.status.connect, patience).await;
-    let answers = ask(&access, &members, patience).await;
+    let (members, are_all) = members::of(&access, &args.status.connect, time_limit).await;
+    let answers = ask(&access, &members, time_limit).await;
     let mut reports = Vec::with_capacity(answers.len());
     for answer in &answers {
-        let told = watches(&access, answer, patience).await;
-        let (problem, mut watched) = match told {
+        let result = watches(&access, answer, time_limit).await;
+        let (problem, mut watched) = match result {
             Ok(watched) => (None, watched),
             Err(problem) => (Some(problem), Vec::new()),
         };
         if let Some(path) = &args.path {
             watched.retain_mut(|watched| watched.reduce_to(path));
         }
-        reports.push(Report { member: &answer.member, problem, watched });
+        reports.push(ServerWatches { member: &answer.member, problem, watched });
     }
     let mut text = String::new();
     if args.status.json {
@@ -86,13 +86,17 @@ pub(super) async fn run(args: &WatchesArgs) -> Result<bool> {
     Ok(are_all && reports.iter().all(|report| report.problem.is_none()))
 }
 
-async fn watches(access: &Access, answer: &Answer, patience: Duration) -> Result<Vec<Watched>, String> {
-    let State::Serving(figures) = &answer.state else {
+async fn watches(
+    access: &Access,
+    answer: &ServerStatus,
+    time_limit: Duration,
+) -> Result<Vec<Watched>, String> {
+    let State::Serving(stats) = &answer.state else {
         return Err(answer.state.problem().unwrap_or_default());
     };
-    let word = if figures.is_ostler() { "wcha" } else { "wchp" };
+    let word = if stats.is_ostler() { "wcha" } else { "wchp" };
     let bytes = word.as_bytes().first_chunk().expect("four letters");
-    let text = four_letter::ask(access, &answer.member.address.to_string(), bytes, patience).await;
+    let text = four_letter::ask(access, &answer.member.address.to_string(), bytes, time_limit).await;
     match text {
         Ok(text) if text.contains(four_letter::NOT_ALLOWED) => {
             Err(format!("command not allowed: add {word} to 4lw.commands.whitelist in its configuration"))
@@ -100,8 +104,8 @@ async fn watches(access: &Access, answer: &Answer, patience: Duration) -> Result
         // An empty line ends the list.
         Ok(text) if text.ends_with("\n\n") || text == "\n" => Ok(read(&text)),
         Ok(_) => Err("too many watches: the response exceeds the size limit".to_owned()),
-        Err(AskError::TimedOut) => Err("timed out: increase --timeout".to_owned()),
-        Err(AskError::Io(error)) => Err(error.to_string()),
+        Err(FourLetterError::TimedOut) => Err("timed out: increase --timeout".to_owned()),
+        Err(FourLetterError::Io(error)) => Err(error.to_string()),
     }
 }
 
@@ -122,12 +126,12 @@ fn read(text: &str) -> Vec<Watched> {
 }
 
 /// Formats the per-server totals, then the top paths and sessions or, with `--path`, all watchers of that path.
-fn tables(reports: &[Report<'_>], args: &WatchesArgs, page: Page) -> String {
+fn tables(reports: &[ServerWatches<'_>], args: &WatchesArgs, page: Page) -> String {
     let mut servers = Table::new(&["SERVER", "SESSIONS", "PATHS", "WATCHES"], 1);
     let mut by_path: BTreeMap<&str, usize> = BTreeMap::new();
     let mut by_session: BTreeMap<&str, usize> = BTreeMap::new();
     let mut watchers = Table::new(&["SESSION", "SERVER", "WATCHES", "PATH"], 4);
-    for Report { member, problem, watched } in reports {
+    for ServerWatches { member, problem, watched } in reports {
         let server = member.address.to_string();
         if let Some(problem) = problem {
             servers.problem(vec![server], problem.clone());
@@ -194,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn who_watches_what_is_above_hears_of_it_too() {
+    fn recursive_watches_on_ancestors_match() {
         let of = |path: &str| {
             let mut all =
                 read("/\n\t0x1\trecursive\n/a\n\t0x2\tdata,recursive\n\t0x3\tdata\n/ab\n\t0x4\tdata\n\n");

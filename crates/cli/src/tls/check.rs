@@ -16,18 +16,18 @@ use crate::status::Table;
 const DEPTH: usize = 8;
 
 /// The certificates in one file, or the error from reading it.
-struct Looked {
+struct CheckedFile {
     file: PathBuf,
     found: Result<Vec<CertificateInfo>, String>,
 }
 
 /// Returns whether every certificate is valid for the requested number of days.
 pub(super) fn run(args: &CheckArgs) -> Result<bool> {
-    let looked = look(args)?;
+    let checked = read_files(args)?;
     let now = SystemTime::now();
     let mut table = Table::new(&["CERTIFICATE", "EXPIRES", "DAYS", "FILE"], 2).last_left();
     let (mut lines, mut all_good) = (String::new(), true);
-    for Looked { file, found } in &looked {
+    for CheckedFile { file, found } in &checked {
         let infos = match found {
             Ok(infos) => infos,
             Err(error) => {
@@ -50,7 +50,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<bool> {
             table.row(vec![subject, date(info.ends), days.to_string(), file.display().to_string()]);
         }
     }
-    if looked.iter().all(|looked| looked.found.as_ref().is_ok_and(Vec::is_empty)) {
+    if checked.iter().all(|checked| checked.found.as_ref().is_ok_and(Vec::is_empty)) {
         return Err(CertificateError::Empty(args.files[0].clone()));
     }
     print(&if args.json { lines } else { table.lines(Page::of_stdout()).join("\n") + "\n" })?;
@@ -64,7 +64,7 @@ fn days(info: &CertificateInfo, now: SystemTime) -> i64 {
 }
 
 /// Reads all files. A certificate found in several files, such as the CA's, is listed only for the first.
-fn look(args: &CheckArgs) -> Result<Vec<Looked>> {
+fn read_files(args: &CheckArgs) -> Result<Vec<CheckedFile>> {
     let password = args.password_file.clone().map_or(Password::Empty, Password::File);
     let mut files = Vec::new();
     for path in &args.files {
@@ -75,16 +75,16 @@ fn look(args: &CheckArgs) -> Result<Vec<Looked>> {
         }
     }
     let mut seen = HashSet::new();
-    let mut looked = Vec::with_capacity(files.len());
+    let mut checked = Vec::with_capacity(files.len());
     for file in files {
         let found = StoreFile::new(&file).with_password(password.clone()).certificates();
         let found = found.map_err(|error| error.to_string()).map(|mut infos| {
             infos.retain(|info| seen.insert((info.subject.clone(), info.begins, info.ends)));
             infos
         });
-        looked.push(Looked { file, found });
+        checked.push(CheckedFile { file, found });
     }
-    Ok(looked)
+    Ok(checked)
 }
 
 /// The .pem files below `dir`, in order.
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_are_whole_and_below_zero_after_the_end() {
+    fn days_are_whole_and_negative_after_expiry() {
         let now = SystemTime::UNIX_EPOCH + 100 * DAY;
         let ending = |ends| CertificateInfo { subject: String::new(), names: vec![], begins: now, ends };
         for (ends, expected) in [

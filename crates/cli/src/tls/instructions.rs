@@ -5,16 +5,18 @@ use std::time::SystemTime;
 
 use ostler_client::ServerAddress;
 
-use super::folder::{CLIENT_CONFIGURATION, CertificateSet, Folder, JAVA_PASSWORD, KEYS, Role, TRUST};
+use super::ca_directory::{
+    CLIENT_CONFIGURATION, CaDirectory, CertificateSet, JAVA_PASSWORD, KEYS, Role, TRUST,
+};
 use super::{Result, date};
 
 /// Certificate directory on the servers, as used in the instructions.
-const PLACE: &str = "/etc/zookeeper/tls";
+const SERVER_TLS_DIR: &str = "/etc/zookeeper/tls";
 const SECURE_PORT: u16 = 2281;
 
 /// Returns the instructions after `create`. `made` are the new certificates.
 pub(super) fn after_create(
-    folder: &Folder,
+    folder: &CaDirectory,
     made: &[CertificateSet],
     authority_ends: SystemTime,
 ) -> Result<String> {
@@ -41,15 +43,15 @@ pub(super) fn after_create(
                 text,
                 "  scp -rp {} {}",
                 quoted(&set.dir.to_string_lossy()),
-                remote(&set.name, PLACE)
+                remote(&set.name, SERVER_TLS_DIR)
             );
         }
         let _ = write!(
             text,
             "\nAdd these lines to every server's configuration. Remove clientPort to disable plaintext connections.\n\n  \
              secureClientPort={SECURE_PORT}\n  \
-             ssl.keyStore.location={PLACE}/{KEYS}\n  \
-             ssl.trustStore.location={PLACE}/{TRUST}\n"
+             ssl.keyStore.location={SERVER_TLS_DIR}/{KEYS}\n  \
+             ssl.trustStore.location={SERVER_TLS_DIR}/{TRUST}\n"
         );
         if folder.sets(Role::Server)?.len() > 1 {
             let _ = write!(
@@ -57,8 +59,8 @@ pub(super) fn after_create(
                 "\nThese lines encrypt traffic between servers in a new ensemble. For a running ensemble, follow the \
                  steps in docs/manual/security.md.\n\n  \
                  sslQuorum=true\n  \
-                 ssl.quorum.keyStore.location={PLACE}/{KEYS}\n  \
-                 ssl.quorum.trustStore.location={PLACE}/{TRUST}\n  \
+                 ssl.quorum.keyStore.location={SERVER_TLS_DIR}/{KEYS}\n  \
+                 ssl.quorum.trustStore.location={SERVER_TLS_DIR}/{TRUST}\n  \
                  ssl.quorum.hostnameVerification=true\n"
             );
         }
@@ -101,13 +103,8 @@ fn connecting(client: &CertificateSet, servers: &[CertificateSet]) -> String {
 pub(super) fn after_renew(renewed: &[CertificateSet], others: &[CertificateSet], within: u32) -> String {
     let mut text = String::new();
     for set in renewed {
-        let _ = writeln!(
-            text,
-            "{} {} renewed, valid until {}",
-            set.role.name(),
-            set.name,
-            date(set.info.ends)
-        );
+        let _ =
+            writeln!(text, "{} {} renewed, valid until {}", set.role.name(), set.name, date(set.info.ends));
     }
     if renewed.is_empty() {
         let next = others.iter().map(|set| set.info.ends).min();
@@ -117,7 +114,7 @@ pub(super) fn after_renew(renewed: &[CertificateSet], others: &[CertificateSet],
     text += "\nCopy the new keys over the old ones. Servers reload them without a restart.\n\n";
     for set in renewed.iter().filter(|set| set.role == Role::Server) {
         let keys = set.dir.join(KEYS);
-        let place = remote(&set.name, &format!("{PLACE}/"));
+        let place = remote(&set.name, &format!("{SERVER_TLS_DIR}/"));
         let _ = writeln!(text, "  scp -p {} {place}", quoted(&keys.to_string_lossy()));
     }
     for set in renewed.iter().filter(|set| set.role == Role::Client) {
@@ -143,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_printed_can_be_pasted() {
+    fn printed_paths_are_shell_quoted() {
         assert_eq!(quoted("/tmp/tls/zk1.example.com"), "/tmp/tls/zk1.example.com");
         assert_eq!(quoted("/tmp/Ann's files"), r"'/tmp/Ann'\''s files'");
         assert_eq!(remote("zk1", "/etc"), "zk1:/etc");

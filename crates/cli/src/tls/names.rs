@@ -33,7 +33,9 @@ impl FromStr for ServerNames {
             match name.parse::<IpAddr>() {
                 Ok(address) => Ok(address.to_string()),
                 Err(_) if is_host(name) => Ok(name.to_owned()),
-                Err(_) => Err(format!("{name:?} is not a valid host name or IP address (do not include a port)")),
+                Err(_) => {
+                    Err(format!("{name:?} is not a valid host name or IP address (do not include a port)"))
+                }
             }
         });
         names.collect::<Result<_, _>>().map(ServerNames)
@@ -55,7 +57,9 @@ fn is_host(name: &str) -> bool {
 pub(super) fn client_name(name: &str) -> Result<String, String> {
     let is_plain = |c: char| !c.is_control() && c != '/';
     if name.is_empty() || name.trim() != name || name.starts_with('.') || !name.chars().all(is_plain) {
-        return Err("a client name must be one line, without slashes, outer spaces or a leading dot".to_owned());
+        return Err(
+            "a client name must be one line, without slashes, outer spaces or a leading dot".to_owned()
+        );
     }
     match name.chars().count() {
         ..=MAX_COMMON_NAME => Ok(name.to_owned()),

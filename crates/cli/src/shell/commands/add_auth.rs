@@ -19,10 +19,13 @@ impl AddAuth {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let added = session.client()?.add_auth(&self.scheme, self.auth.as_bytes()).await;
         added.map_err(|_| {
-            Failure::Message(format!("{} authentication failed; the server closed the connection", self.scheme))
+            Failure::Message(format!(
+                "{} authentication failed; the server closed the connection",
+                self.scheme
+            ))
         })?;
         if self.scheme == "digest" {
-            session.has_digest(&self.auth);
+            session.add_digest(&self.auth);
         }
         Ok(())
     }

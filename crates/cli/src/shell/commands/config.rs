@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::shell::failure::{At, Result};
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
-use crate::shell::stat::ShownStat;
+use crate::shell::stat::StatOutput;
 
 /// Print the ensemble configuration
 #[derive(Args, Debug)]
@@ -26,10 +26,10 @@ pub(crate) struct Config {
 }
 
 #[derive(Serialize)]
-pub(super) struct Shown {
+pub(super) struct ConfigOutput {
     config: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    stat: Option<ShownStat>,
+    stat: Option<StatOutput>,
 }
 
 impl Config {
@@ -45,17 +45,17 @@ impl Config {
         };
         let config = String::from_utf8_lossy(&data).into_owned();
         let config = if self.clients { clients(&config) } else { config };
-        Ok(session.out.show(&Shown::new(config, self.stat.then_some(stat.into())))?)
+        Ok(session.out.show(&ConfigOutput::new(config, self.stat.then_some(stat.into())))?)
     }
 }
 
-impl Shown {
-    pub(super) fn new(config: String, stat: Option<ShownStat>) -> Shown {
-        Shown { config, stat }
+impl ConfigOutput {
+    pub(super) fn new(config: String, stat: Option<StatOutput>) -> ConfigOutput {
+        ConfigOutput { config, stat }
     }
 }
 
-impl Report for Shown {
+impl Report for ConfigOutput {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         writeln!(out, "{}", self.config)?;
         self.stat.map_or(Ok(()), |stat| stat.text(out))
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_clients_need() {
+    fn prints_version_and_client_addresses() {
         let config = "server.1=a:1:2:participant;0.0.0.0:3\nserver.2=b:1:2:observer;b:4\nversion=1f";
         assert_eq!(clients(config), "1f 0.0.0.0:3,b:4");
         assert_eq!(clients(""), " ");

@@ -24,13 +24,13 @@ pub(crate) struct Cp {
 
 impl Cp {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        contents::not_into_itself(&self.from, &self.to)?;
+        contents::reject_nested_destination(&self.from, &self.to)?;
         let client = session.client()?;
         if !self.recursive && client.get_children(&self.from).await.at(&self.from)?.1.num_children > 0 {
             return Err(Failure::Usage(format!("{} has children: use cp -r", self.from)));
         }
-        let subtree = Subtree::read(&client, &self.from, usize::MAX).await?.without_zookeepers();
-        let (znodes, ephemerals) = contents::lasting(&subtree);
+        let subtree = Subtree::read(&client, &self.from, usize::MAX).await?.without_system_znodes();
+        let (znodes, ephemerals) = contents::non_ephemeral(&subtree);
         let mut progress = Progress::new();
         let mut copied = 0;
         for part in znodes.chunks(WINDOW) {

@@ -36,7 +36,7 @@ enum Difference {
 }
 
 #[derive(Serialize)]
-struct Found<'a> {
+struct DiffLine<'a> {
     path: &'a str,
     difference: Difference,
 }
@@ -58,7 +58,7 @@ impl Diff {
         let mut differs = false;
         let mut show = |path: &str, difference| {
             differs = true;
-            out.show(&Found { path, difference })
+            out.show(&DiffLine { path, difference })
         };
         for path in ours.keys().filter(|path| !theirs.contains_key(*path)) {
             show(path, Difference::OnlyHere)?;
@@ -86,15 +86,15 @@ impl Diff {
     }
 
     async fn read(&self, client: &Client) -> Result<Subtree> {
-        Ok(Subtree::read(client, &self.path, usize::MAX).await?.without_zookeepers())
+        Ok(Subtree::read(client, &self.path, usize::MAX).await?.without_system_znodes())
     }
 }
 
 fn by_path(subtree: &Subtree) -> BTreeMap<&str, &Znode> {
-    contents::lasting(subtree).0.into_iter().map(|znode| (&*znode.path, znode)).collect()
+    contents::non_ephemeral(subtree).0.into_iter().map(|znode| (&*znode.path, znode)).collect()
 }
 
-impl Report for Found<'_> {
+impl Report for DiffLine<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         let (style, difference) = match self.difference {
             Difference::OnlyHere => (BAD, "only here "),

@@ -35,11 +35,11 @@ impl Export {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         // Fail early. The check is repeated when the file is renamed into place.
         if let Some(file) = self.file.as_ref().filter(|file| !self.overwrite && is_regular(file)) {
-            return Err(already_there(file));
+            return Err(already_exists(file));
         }
         let client = session.client()?;
-        let subtree = Subtree::read(&client, &self.path, usize::MAX).await?.without_zookeepers();
-        let (znodes, ephemerals) = contents::lasting(&subtree);
+        let subtree = Subtree::read(&client, &self.path, usize::MAX).await?.without_system_znodes();
+        let (znodes, ephemerals) = contents::non_ephemeral(&subtree);
         match &self.file {
             None => self.write(&client, &znodes, &mut session.out.text()).await?,
             // A pipe or a device is written to, not replaced.
@@ -68,7 +68,7 @@ impl Export {
         written.as_file().sync_all().map_err(failed)?;
         let kept = if self.overwrite { written.persist(file) } else { written.persist_noclobber(file) };
         kept.map(drop).map_err(|error| match error.error.kind() {
-            ErrorKind::AlreadyExists => already_there(file),
+            ErrorKind::AlreadyExists => already_exists(file),
             _ => failed(error.error),
         })
     }
@@ -92,6 +92,6 @@ fn is_regular(file: &Path) -> bool {
     file.metadata().is_ok_and(|metadata| metadata.is_file())
 }
 
-fn already_there(file: &Path) -> Failure {
+fn already_exists(file: &Path) -> Failure {
     Failure::Message(format!("{} already exists: use --overwrite to replace it", file.display()))
 }

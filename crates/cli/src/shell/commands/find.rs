@@ -32,7 +32,7 @@ pub(crate) struct Find {
 }
 
 #[derive(Serialize)]
-struct Found<'a> {
+struct Match<'a> {
     path: &'a str,
 }
 
@@ -43,13 +43,13 @@ impl Find {
         let fitting = subtree.depth_first().map(|(znode, _)| znode).filter(|znode| self.fits(znode));
         let Some(text) = &self.data else {
             return Ok(fitting
-                .map(|znode| Found { path: &znode.path })
+                .map(|znode| Match { path: &znode.path })
                 .try_for_each(|f| session.out.show(&f))?);
         };
         let with_data = fitting.filter(|znode| znode.stat.data_length > 0);
         contents::each_data(&client, with_data, |znode, data, _| {
             if contains(&data, text.as_bytes()) {
-                session.out.show(&Found { path: &znode.path })?;
+                session.out.show(&Match { path: &znode.path })?;
             }
             Ok(())
         })
@@ -68,7 +68,7 @@ fn contains(data: &[u8], text: &[u8]) -> bool {
     text.is_empty() || data.windows(text.len()).any(|window| window == text)
 }
 
-impl Report for Found<'_> {
+impl Report for Match<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         writeln!(out, "{}", self.path)
     }

@@ -9,7 +9,7 @@ use crate::shell::data::{JsonData, encode_base64};
 use crate::shell::failure::{At, Result};
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
-use crate::shell::stat::ShownStat;
+use crate::shell::stat::StatOutput;
 
 /// Print the data of a znode
 #[derive(Args, Debug)]
@@ -30,12 +30,12 @@ pub(crate) struct Get {
 }
 
 #[derive(Serialize)]
-struct Shown<'a> {
+struct GetOutput<'a> {
     path: &'a str,
     #[serde(flatten)]
     json: JsonData,
     #[serde(skip_serializing_if = "Option::is_none")]
-    stat: Option<ShownStat>,
+    stat: Option<StatOutput>,
     #[serde(skip)]
     data: Vec<u8>,
 }
@@ -57,11 +57,11 @@ impl Get {
             _ => data,
         };
         let stat = self.stat.then_some(stat.into());
-        Ok(session.out.show(&Shown { path, json, stat, data })?)
+        Ok(session.out.show(&GetOutput { path, json, stat, data })?)
     }
 }
 
-impl Report for Shown<'_> {
+impl Report for GetOutput<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         out.data(&self.data)?;
         self.stat.map_or(Ok(()), |stat| stat.text(out))

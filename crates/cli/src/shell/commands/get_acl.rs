@@ -5,11 +5,11 @@ use std::io;
 use clap::Args;
 use serde::Serialize;
 
-use crate::shell::acl::ShownAcl;
+use crate::shell::acl::AclOutput;
 use crate::shell::failure::{At, Result};
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
-use crate::shell::stat::ShownStat;
+use crate::shell::stat::StatOutput;
 
 /// Print the ACL of a znode
 #[derive(Args, Debug)]
@@ -21,12 +21,12 @@ pub(crate) struct GetAcl {
 }
 
 #[derive(Serialize)]
-struct Shown<'a> {
+struct GetAclOutput<'a> {
     path: &'a str,
     #[serde(flatten)]
-    acl: ShownAcl,
+    acl: AclOutput,
     #[serde(skip_serializing_if = "Option::is_none")]
-    stat: Option<ShownStat>,
+    stat: Option<StatOutput>,
 }
 
 impl GetAcl {
@@ -34,11 +34,11 @@ impl GetAcl {
         let path = self.path.as_str();
         let (acl, stat) = session.client()?.get_acl(path).await.at(path)?;
         let stat = self.stat.then_some(stat.into());
-        Ok(session.out.show(&Shown { path, acl: acl.into(), stat })?)
+        Ok(session.out.show(&GetAclOutput { path, acl: acl.into(), stat })?)
     }
 }
 
-impl Report for Shown<'_> {
+impl Report for GetAclOutput<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         self.acl.text(out)?;
         self.stat.map_or(Ok(()), |stat| stat.text(out))

@@ -17,7 +17,7 @@ const LISTED: usize = 10;
 pub(crate) struct History {}
 
 #[derive(Serialize)]
-struct Typed<'a> {
+struct HistoryEntry<'a> {
     number: usize,
     line: &'a str,
 }
@@ -26,13 +26,13 @@ impl History {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let first = session.history.len().saturating_sub(LISTED + 1);
         for (number, line) in session.history.iter().enumerate().skip(first) {
-            session.out.show(&Typed { number, line })?;
+            session.out.show(&HistoryEntry { number, line })?;
         }
         Ok(())
     }
 }
 
-impl Report for Typed<'_> {
+impl Report for HistoryEntry<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         writeln!(out, "{} - {}", self.number, self.line)
     }

@@ -17,7 +17,7 @@ pub(crate) struct ListQuota {
 }
 
 #[derive(Serialize)]
-struct Shown<'a> {
+struct QuotaOutput<'a> {
     path: &'a str,
     limits: Quota,
     usage: Quota,
@@ -28,11 +28,11 @@ impl ListQuota {
         let (client, path) = (quota::client(session)?, self.path.as_str());
         let limits = quota::read_limits(&client, path).await?.ok_or_else(|| quota::none(path))?;
         let (usage, _) = client.get_data(&quota::stats(path)).await.at(path)?;
-        Ok(session.out.show(&Shown { path, limits, usage: Quota::read(&usage) })?)
+        Ok(session.out.show(&QuotaOutput { path, limits, usage: Quota::read(&usage) })?)
     }
 }
 
-impl Report for Shown<'_> {
+impl Report for QuotaOutput<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         writeln!(out, "Output quota for {} {}", self.path, self.limits)?;
         writeln!(out, "Output stat for {} {}", self.path, self.usage)

@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::shell::failure::{At, Result};
 use crate::shell::output::{PATH, Report, Text};
 use crate::shell::session::Session;
-use crate::shell::stat::ShownStat;
+use crate::shell::stat::StatOutput;
 use crate::shell::subtree::Subtree;
 
 /// List the children of a znode
@@ -31,11 +31,11 @@ struct Children<'a> {
     path: &'a str,
     children: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    stat: Option<ShownStat>,
+    stat: Option<StatOutput>,
 }
 
 #[derive(Serialize)]
-struct Found<'a> {
+struct PathLine<'a> {
     path: &'a str,
 }
 
@@ -49,7 +49,7 @@ impl Ls {
                     let (.., watch) = client.get_children_and_watch(&znode.path).await.at(&znode.path)?;
                     session.events.on_children(&znode.path, watch);
                 }
-                session.out.show(&Found { path: &znode.path })?;
+                session.out.show(&PathLine { path: &znode.path })?;
             }
             return Ok(());
         }
@@ -78,7 +78,7 @@ impl Report for Children<'_> {
     }
 }
 
-impl Report for Found<'_> {
+impl Report for PathLine<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         writeln!(out, "{}", self.path)
     }

@@ -26,7 +26,7 @@ pub(crate) struct Mv {
 impl Mv {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let (from, to) = (self.from.as_str(), self.to.as_str());
-        contents::not_into_itself(from, to)?;
+        contents::reject_nested_destination(from, to)?;
         session.refuse_records(from)?;
         let client = session.client()?;
         let subtree = Subtree::read(&client, from, usize::MAX).await?;

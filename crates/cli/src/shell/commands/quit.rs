@@ -11,7 +11,7 @@ pub(crate) struct Quit {}
 
 impl Quit {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
-        session.is_over = true;
+        session.should_exit = true;
         Ok(())
     }
 }

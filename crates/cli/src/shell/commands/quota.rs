@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn places() {
+    fn quota_paths() {
         assert_eq!(limits("/a/b"), "/zookeeper/quota/a/b/zookeeper_limits");
         assert_eq!(limits("/"), "/zookeeper/quota/zookeeper_limits");
         assert_eq!((owner(&place("/a/b")), owner(&place("/"))), ("/a/b", "/"));

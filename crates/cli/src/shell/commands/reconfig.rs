@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use ostler_client::Members;
 
-use super::config::Shown;
+use super::config::ConfigOutput;
 use crate::membership;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
@@ -39,7 +39,7 @@ pub(crate) struct Reconfig {
 impl Reconfig {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         const PATH: &str = "/zookeeper/config";
-        let has_tls = session.asker().access.is_encrypted();
+        let has_tls = session.connector().access.is_encrypted();
         let from_file = self.file.as_ref().map(|file| membership::members_in(file, has_tls));
         let from_file = from_file.transpose().map_err(|error| Failure::Message(error.to_string()))?;
         let members = match from_file.as_deref().or(self.members.as_deref()) {
@@ -49,9 +49,9 @@ impl Reconfig {
         let change = ostler_client::Reconfig { members, config_version: self.version };
         let (data, stat) = session.client()?.reconfig(&change).await.at(PATH)?;
         let config = String::from_utf8_lossy(&data).into_owned();
-        if !session.out.look.json {
+        if !session.out.format.json {
             eprintln!("Committed new configuration:");
         }
-        Ok(session.out.show(&Shown::new(config, self.stat.then_some(stat.into())))?)
+        Ok(session.out.show(&ConfigOutput::new(config, self.stat.then_some(stat.into())))?)
     }
 }

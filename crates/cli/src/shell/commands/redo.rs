@@ -25,7 +25,7 @@ impl Redo {
         }
         session.history.pop();
         session.history.push(line);
-        session.out.look.json |= json;
+        session.out.format.json |= json;
         Box::pin(command.run(session)).await
     }
 }

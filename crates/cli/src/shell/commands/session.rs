@@ -7,7 +7,7 @@ use ostler_client::ConnectString;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::session::{self, Answer, Question};
+use crate::session::{self, SessionCommand, SessionReport};
 use crate::shell::failure::Result;
 use crate::shell::output::{Report, Text};
 use crate::shell::session::Session;
@@ -19,16 +19,16 @@ use crate::shell::session::Session;
 #[derive(Args, Debug)]
 pub(crate) struct Sessions {
     #[command(subcommand)]
-    question: Question,
+    question: SessionCommand,
 }
 
 impl Sessions {
     pub(crate) async fn run(&self, session: &mut Session) -> Result<()> {
         let ConnectString { servers, .. } = session.servers.parse()?;
         let servers: Vec<_> = servers.iter().map(ToString::to_string).collect();
-        let answer = session::ask(self.question, &servers, &session.asker()).await?;
-        session.out.show(&Shown(&answer))?;
-        if !session.out.look.json && !answer.remarks.is_empty() {
+        let answer = session::ask(self.question, &servers, &session.connector()).await?;
+        session.out.show(&SessionOutput(&answer))?;
+        if !session.out.format.json && !answer.remarks.is_empty() {
             session.out.flush()?;
             eprint!("{}", answer.remarks);
         }
@@ -36,15 +36,15 @@ impl Sessions {
     }
 }
 
-struct Shown<'a>(&'a Answer);
+struct SessionOutput<'a>(&'a SessionReport);
 
-impl Serialize for Shown<'_> {
+impl Serialize for SessionOutput<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
         Value::serialize(&self.0.json, serializer)
     }
 }
 
-impl Report for Shown<'_> {
+impl Report for SessionOutput<'_> {
     fn text(&self, out: &mut Text<'_>) -> io::Result<()> {
         out.write_all(self.0.text.as_bytes())
     }

@@ -6,7 +6,7 @@ use super::delete::version;
 use crate::shell::data::decode_base64;
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
-use crate::shell::stat::ShownStat;
+use crate::shell::stat::StatOutput;
 
 /// Replace the data of a znode
 #[derive(Args, Debug)]
@@ -34,7 +34,7 @@ impl Set {
         let stat =
             session.client()?.set_data(&self.path, &data, version(self.version)).await.at(&self.path)?;
         if self.stat {
-            session.out.show(&ShownStat::from(stat))?;
+            session.out.show(&StatOutput::from(stat))?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use super::delete::version;
 use crate::shell::acl::AclList;
 use crate::shell::failure::{At, Result};
 use crate::shell::session::Session;
-use crate::shell::stat::ShownStat;
+use crate::shell::stat::StatOutput;
 use crate::shell::subtree::Subtree;
 
 /// Set the ACL of a znode
@@ -42,7 +42,7 @@ impl SetAcl {
         let set = |path: &String| client.set_acl(path, acl, version);
         pipeline::each(paths, set, |path, stat| -> Result<()> {
             let stat = stat.at(&path)?;
-            shown.get_or_insert(ShownStat::from(stat));
+            shown.get_or_insert(StatOutput::from(stat));
             Ok(())
         })
         .await?;

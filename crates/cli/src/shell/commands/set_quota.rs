@@ -34,7 +34,7 @@ impl SetQuota {
         if client.exists(path).await.at(path)?.is_none() {
             return Err(Failure::Message(format!("{path} does not exist.")));
         }
-        no_other(&client, path).await?;
+        reject_nested_quota(&client, path).await?;
         let before = quota::read_limits(&client, path).await?;
         let old = before.unwrap_or_default();
         let limits = Quota {
@@ -60,7 +60,7 @@ impl SetQuota {
 }
 
 /// Rejects nested quotas: servers track only one quota on the path from a znode to the root.
-async fn no_other(client: &Client, path: &str) -> Result<()> {
+async fn reject_nested_quota(client: &Client, path: &str) -> Result<()> {
     let ends = path.match_indices('/').map(|(at, _)| at).skip(1);
     for parent in std::iter::once("/").chain(ends.map(|end| &path[..end])).filter(|parent| *parent != path) {
         if quota::read_limits(client, parent).await?.is_some() {

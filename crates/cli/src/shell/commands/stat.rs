@@ -5,7 +5,7 @@ use ostler_client::ErrorCode;
 
 use crate::shell::failure::{At, Failure, Result};
 use crate::shell::session::Session;
-use crate::shell::stat::ShownStat;
+use crate::shell::stat::StatOutput;
 
 /// Print the stat of a znode
 #[derive(Args, Debug)]
@@ -27,6 +27,6 @@ impl StatOf {
             client.exists(path).await.at(path)?
         };
         let stat = stat.ok_or_else(|| Failure::Refused { code: ErrorCode::NoNode, path: path.to_owned() })?;
-        Ok(session.out.show(&ShownStat::from(stat))?)
+        Ok(session.out.show(&StatOutput::from(stat))?)
     }
 }

@@ -7,9 +7,9 @@ use ostler_diagnosis::counted;
 use ostler_diagnosis::health::{Level, Notes, Problem, Server, Service, leaderless};
 use serde::Serialize;
 
-use super::super::figures::{Mode, Zxid};
-use super::super::health::judged;
-use super::super::{Answer, State};
+use super::super::health::to_diagnosis;
+use super::super::stats::{Mode, Zxid};
+use super::super::{ServerStatus, State};
 use crate::page::{Page, wrap};
 
 /// Indentation of reasons and notes.
@@ -36,7 +36,7 @@ pub(super) struct Verdict {
     /// Age of the newest backup in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     backup_age_s: Option<u64>,
-    members: Vec<Answer>,
+    members: Vec<ServerStatus>,
 }
 
 impl Verdict {
@@ -56,7 +56,7 @@ impl Verdict {
     /// Decides on the server at index `stopped` of `answers`, which cover the whole ensemble. `newest` is the highest
     /// zxid in the first sample.
     pub(super) fn new(
-        mut answers: Vec<Answer>,
+        mut answers: Vec<ServerStatus>,
         stopped: usize,
         newest: Zxid,
         backup_age_s: Option<u64>,
@@ -111,30 +111,32 @@ fn problem(text: impl Into<String>, remedy: impl Into<String>) -> Problem {
     Problem { level: Level::Critical, server: None, text: text.into(), remedy: remedy.into() }
 }
 
-fn mode(answer: &Answer) -> Option<Mode> {
-    Some(answer.state.figures()?.mode)
+fn mode(answer: &ServerStatus) -> Option<Mode> {
+    Some(answer.state.stats()?.mode)
 }
 
 /// Returns the reasons not to stop a member of a multi-server ensemble.
-fn reasons(answers: &[Answer], stopped: usize, newest: Zxid) -> Vec<Problem> {
+fn reasons(answers: &[ServerStatus], stopped: usize, newest: Zxid) -> Vec<Problem> {
     let others = || answers.iter().enumerate().filter(|(at, _)| *at != stopped).map(|(_, answer)| answer);
     let mut reasons = Vec::new();
 
     let voters = answers.iter().filter(|answer| answer.member.votes()).count();
-    let left = others().filter(|answer| answer.member.votes() && answer.state.is_well()).count();
+    let left = others().filter(|answer| answer.member.votes() && answer.state.is_healthy()).count();
     let needed = voters / 2 + 1;
     if left < needed {
         let text = format!(
             "Quorum would be lost: {left} of {voters} voters would remain and {needed} are needed. Writes would block until it restarts."
         );
-        let remedy = match others().all(|answer| answer.state.is_well()) {
-            true => "Add a server first, or stop it during low traffic: clients wait and keep their sessions.",
+        let remedy = match others().all(|answer| answer.state.is_healthy()) {
+            true => {
+                "Add a server first, or stop it during low traffic: clients wait and keep their sessions."
+            }
             false => "",
         };
         reasons.push(problem(text, remedy));
     }
 
-    let servers: Vec<Server> = answers.iter().map(judged).collect();
+    let servers: Vec<Server> = answers.iter().map(to_diagnosis).collect();
     let serving = servers
         .iter()
         .filter(|server| matches!(server.service, Service::Full { .. } | Service::Untold { .. }));
@@ -172,7 +174,7 @@ fn behind(server: &Server, newest: Zxid) -> Option<Problem> {
 }
 
 /// Returns the informational notes.
-fn notes(answers: &[Answer], stopped: usize) -> Vec<String> {
+fn notes(answers: &[ServerStatus], stopped: usize) -> Vec<String> {
     let server = &answers[stopped];
     let mut notes = Vec::new();
     if answers.len() == 1 {
@@ -187,11 +189,11 @@ fn notes(answers: &[Answer], stopped: usize) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if let Service::No { .. } | Service::Silent = judged(server).service {
+    if let Service::No { .. } | Service::Silent = to_diagnosis(server).service {
         notes.push("It is not currently serving.".to_owned());
     }
     notes.extend(releases(answers, stopped));
-    for server in answers.iter().map(judged) {
+    for server in answers.iter().map(to_diagnosis) {
         let warnings = Notes { warnings: server.notes.warnings.clone(), ..Notes::default() };
         let warned = Server { notes: warnings, ..server };
         notes.extend(warned.notes().map(|Problem { text, remedy, .. }| format!("{text} {remedy}")));
@@ -214,9 +216,9 @@ fn backup(age_s: Option<u64>) -> String {
 }
 
 /// Returns notes on mixed releases, if the servers run more than one.
-fn releases(answers: &[Answer], stopped: usize) -> Vec<String> {
-    let release = |answer: &Answer| match &answer.state {
-        State::Serving(figures) => figures.release.clone(),
+fn releases(answers: &[ServerStatus], stopped: usize) -> Vec<String> {
+    let release = |answer: &ServerStatus| match &answer.state {
+        State::Serving(stats) => stats.release.clone(),
         State::NotServing { .. } | State::Unclear { .. } | State::Unreachable { .. } => None,
     };
     let mut servers: BTreeMap<(Vec<u64>, String), Vec<String>> = BTreeMap::new();
@@ -260,7 +262,7 @@ mod tests {
     const NEWEST: Zxid = Zxid(0x1_0000_0100);
 
     /// Builds the status of servers 1, 2 and so on from the trailing lines of their `srvr` responses.
-    fn answers(lines: &[&str]) -> Vec<Answer> {
+    fn answers(lines: &[&str]) -> Vec<ServerStatus> {
         let answer = |(id, lines): (i64, &&str)| {
             let role = if lines.contains("observer") { Role::Observer } else { Role::Participant };
             let state = match *lines {
@@ -270,7 +272,7 @@ mod tests {
                 )),
             };
             let address = format!("zk{id}:2181").parse().unwrap();
-            Answer { member: Member { id: Some(id), role: Some(role), address }, state }
+            ServerStatus { member: Member { id: Some(id), role: Some(role), address }, state }
         };
         (1..).zip(lines).map(answer).collect()
     }
@@ -305,8 +307,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_the_others_is_mended_first() {
-        refused(&[LEADS, FOLLOWS, "silent"], 2, "  Quorum would be lost: 1 of 3 voters would remain and 2 are needed");
+    fn problems_of_other_servers_block_the_stop() {
+        refused(
+            &[LEADS, FOLLOWS, "silent"],
+            2,
+            "  Quorum would be lost: 1 of 3 voters would remain and 2 are needed",
+        );
         refused(&[LEADS, FOLLOWS, "silent"], 2, "  Server 3 does not answer. See whether it runs");
         // A quorum would remain, but the previously upgraded server may have failed to restart.
         refused(&[LEADS, FOLLOWS, FOLLOWS, FOLLOWS, "silent"], 2, "\n  Server 5 does not answer.");
@@ -330,11 +336,11 @@ mod tests {
     }
 
     #[test]
-    fn who_lacks_a_transaction_is_waited_for() {
+    fn lagging_servers_block_the_stop() {
         let lacking = |zxid: u64| {
             let mut answers = answers(&[LEADS, FOLLOWS, FOLLOWS]);
-            let State::Serving(figures) = &mut answers[2].state else { unreachable!("it serves") };
-            figures.zxid = Zxid(zxid);
+            let State::Serving(stats) = &mut answers[2].state else { unreachable!("it serves") };
+            stats.zxid = Zxid(zxid);
             answers
         };
         let late = Verdict::new(lacking(0x1_0000_00f0), 1, NEWEST, None);
@@ -352,35 +358,32 @@ mod tests {
     }
 
     #[test]
-    fn a_server_alone_has_nobody_to_wait_for() {
+    fn standalone_server_can_always_be_stopped() {
         let alone = verdict(&["Mode: standalone", "silent"], 1);
         assert!(alone.is_safe() && alone.members.len() == 1);
         assert!(alone.notes[0].starts_with("Standalone server"), "{alone:?}");
     }
 
     #[test]
-    fn the_last_server_of_an_old_release_is_the_way_back() {
+    fn last_server_on_an_old_release_gets_a_downgrade_note() {
         let releases = |releases: [&str; 3], stopped: usize| {
             let mut answers = answers(&[LEADS, FOLLOWS, FOLLOWS]);
             for (answer, release) in answers.iter_mut().zip(releases) {
-                let State::Serving(figures) = &mut answer.state else { unreachable!("it serves") };
-                figures.release = Some(release.to_owned());
+                let State::Serving(stats) = &mut answer.state else { unreachable!("it serves") };
+                stats.release = Some(release.to_owned());
             }
             Verdict::new(answers, stopped - 1, NEWEST, Some(600)).notes
         };
         assert_eq!(releases(["0.2.0"; 3], 2).len(), 1, "only of the backup");
         let mixed = releases(["0.10.0", "0.9.1", "0.9.1"], 2);
-        assert_eq!(
-            mixed[0],
-            "Servers run different but compatible releases: 0.9.1 on 2, 3; 0.10.0 on 1."
-        );
+        assert_eq!(mixed[0], "Servers run different but compatible releases: 0.9.1 on 2, 3; 0.10.0 on 1.");
         assert_eq!(mixed.len(), 2);
         let last = releases(["0.10.0", "0.10.0", "0.9.1"], 3);
         assert!(last[1].starts_with("It is the last server on release 0.9.1."), "{last:?}");
     }
 
     #[test]
-    fn an_old_backup_is_no_way_back() {
+    fn old_or_missing_backups_are_noted() {
         assert_eq!(backup(Some(7_300)), "The newest backup is 2 hours old.");
         assert_eq!(
             backup(Some(200_000)),

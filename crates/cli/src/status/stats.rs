@@ -32,7 +32,7 @@ impl fmt::Display for Mode {
 
 /// Statistics from the `srvr` response of a serving server.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct Figures {
+pub(super) struct ServerStats {
     pub(super) mode: Mode,
     pub(super) version: String,
     /// Ostler's release version. `None` for other servers.
@@ -82,14 +82,14 @@ impl Zxid {
     }
 }
 
-impl Figures {
+impl ServerStats {
     /// Whether the server supports Ostler's extra four-letter words. Other servers would log them as errors.
     pub(super) fn is_ostler(&self) -> bool {
         self.release.is_some()
     }
 
     /// Parses a `srvr` response. Returns `None` unless the server is serving.
-    pub(super) fn read(answer: &str) -> Option<Figures> {
+    pub(super) fn read(answer: &str) -> Option<ServerStats> {
         let line = |name: &str| answer.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
         // A missing or malformed number is 0: some versions omit fields.
         let number = |name| line(name).and_then(|value| value.parse().ok()).unwrap_or(0);
@@ -106,7 +106,7 @@ impl Figures {
             .unwrap_or_default();
         let version = line("Zookeeper version:").unwrap_or_default();
         let notes = Notes::read(answer);
-        Some(Figures {
+        Some(ServerStats {
             mode,
             version: version.split([',', '-']).next().unwrap_or_default().to_owned(),
             release: version
@@ -169,14 +169,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_servers_answer_is_read() {
+    fn srvr_responses_are_parsed() {
         let answer = "Zookeeper version: 3.9.5-293c895a8d, built on 2026-02-11 20:18 UTC\n\
                       Latency min/avg/max: 0/0.4375/12\nReceived: 50\nSent: 49\nConnections: 3\nOutstanding: 1\n\
                       Zxid: 0x10000000a\nMode: leader\nNode count: 7\nProposal sizes last/min/max: 32/32/48\n";
-        let figures = Figures::read(answer).unwrap();
+        let stats = ServerStats::read(answer).unwrap();
         assert_eq!(
-            figures,
-            Figures {
+            stats,
+            ServerStats {
                 mode: Mode::Leader,
                 version: "3.9.5".to_owned(),
                 release: None,
@@ -194,11 +194,11 @@ mod tests {
             }
         );
         for other in ["", "srvr is not executed because it is not in the whitelist.", "Mode: x\nZxid: 0x1"] {
-            assert_eq!(Figures::read(other), None);
+            assert_eq!(ServerStats::read(other), None);
         }
-        assert!(Figures::read("Mode: follower\nZxid: 0x1\nSent: many\nLatency min/avg/max: ?").is_some());
+        assert!(ServerStats::read("Mode: follower\nZxid: 0x1\nSent: many\nLatency min/avg/max: ?").is_some());
         let ours = "Zookeeper version: 3.9.5-ostler-0.2.0-rc.1, built on 2026-11-20 00:00 UTC\nZxid: 0x1\nMode: follower\n";
-        assert_eq!(Figures::read(ours).unwrap().release.as_deref(), Some("0.2.0-rc.1"));
+        assert_eq!(ServerStats::read(ours).unwrap().release.as_deref(), Some("0.2.0-rc.1"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use ostler_types::{CreateMode, SessionId, Stat, Zxid, open_acl};
 
 use super::outcome::Verdict;
 use super::writer::{Plan, Writer};
-use crate::znodes::{MARK, is_ours};
+use crate::znodes::{ROOT_MARKER, is_ours};
 use crate::{BenchError, Result};
 
 /// Timeout for connecting to a server.
@@ -38,15 +38,15 @@ const NO_STAT: Stat = Stat {
 
 /// Reads back the writers' znodes and counts violations.
 #[derive(Debug)]
-pub(super) struct Judge {
+pub(super) struct Checker {
     addresses: Vec<String>,
     access: Access,
     root: String,
 }
 
-impl Judge {
-    pub(super) fn new(addresses: Vec<String>, access: Access, root: &str) -> Judge {
-        Judge { addresses, access, root: root.to_owned() }
+impl Checker {
+    pub(super) fn new(addresses: Vec<String>, access: Access, root: &str) -> Checker {
+        Checker { addresses, access, root: root.to_owned() }
     }
 
     /// Creates the root, after deleting leftovers of an earlier run.
@@ -54,7 +54,7 @@ impl Judge {
         self.clean_up().await?;
         let client = self.connect(0).await?;
         let acl = open_acl();
-        client.create(&self.root, MARK, &acl, CreateMode::Persistent).await?;
+        client.create(&self.root, ROOT_MARKER, &acl, CreateMode::Persistent).await?;
         client.create(&Plan::ephemerals(&self.root), b"", &acl, CreateMode::Persistent).await?;
         Ok(client.close().await?)
     }
@@ -69,7 +69,7 @@ impl Judge {
     }
 
     /// Creates a parent znode for each writer.
-    pub(super) async fn make_homes(&self, event: usize, writers: usize) -> Result<()> {
+    pub(super) async fn create_parents(&self, event: usize, writers: usize) -> Result<()> {
         let client = self.connect(0).await?;
         let acl = open_acl();
         client.create(&self.event_root(event), b"", &acl, CreateMode::Persistent).await?;
@@ -98,7 +98,7 @@ impl Judge {
             let ephemerals = self.tree(index, &Plan::ephemerals(&self.root)).await?;
             let mut here = Verdict::default();
             for writer in writers {
-                judge_writer(&mut here, &Plan::home(&self.root, event, writer.number), writer, &of_event);
+                check_writer(&mut here, &Plan::home(&self.root, event, writer.number), writer, &of_event);
                 let is_there =
                     writer.ephemeral.as_ref().zip(writer.session()).is_none_or(|(path, session)| {
                         ephemerals.get(path).is_some_and(|(_, stat)| stat.ephemeral_owner == session.id)
@@ -121,7 +121,7 @@ impl Judge {
     }
 
     /// Returns the number of acknowledged writes missing on the worst server.
-    pub(super) async fn everything_is_there(&self, writers: &[Writer]) -> Result<u64> {
+    pub(super) async fn count_missing_writes(&self, writers: &[Writer]) -> Result<u64> {
         let mut missing = 0;
         for index in 0..self.addresses.len() {
             let tree = self.tree(index, &self.root).await?;
@@ -180,7 +180,7 @@ impl Judge {
 }
 
 /// Counts the missing, duplicated and reordered writes of one writer.
-fn judge_writer(verdict: &mut Verdict, home: &str, writer: &Writer, tree: &Subtree) {
+fn check_writer(verdict: &mut Verdict, home: &str, writer: &Writer, tree: &Subtree) {
     let acknowledged = &writer.acknowledged[writer.notes.acknowledged_before..];
     verdict.missing +=
         acknowledged.iter().filter(|(path, number)| !holds(tree, path, *number)).count() as u64;

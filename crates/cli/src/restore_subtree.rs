@@ -15,14 +15,14 @@ use ostler_client::connection::{Client, ConnectError, Error};
 use ostler_types::{Acl, ErrorCode};
 use ostler_wire::put_back::{MOST_BYTES, MOST_STEPS, PATH};
 
-use crate::access::{AccessArgs, Lines, remedy};
-use crate::auth_file::{self, AuthFileError, NotSuper};
+use crate::access::{AccessArgs, ServerErrors, remedy};
+use crate::auth_file::{self, AuthFileError, SuperUserDenial};
 use crate::progress::Progress;
 
-pub use difference::OldZnode;
+pub use difference::BackupZnode;
 
 use difference::{Difference, between, parent};
-use report::Report;
+use report::DiffReport;
 
 /// Maximum number of attempts when other clients modify the subtree concurrently.
 const ATTEMPTS: usize = 5;
@@ -31,7 +31,7 @@ const WINDOW: usize = 256;
 
 /// Options for applying a subtree restore to the running ensemble.
 #[derive(Args, Clone, Debug)]
-pub struct PutBackArgs {
+pub struct RestoreSubtreeArgs {
     /// Show the diff without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -59,11 +59,11 @@ pub struct PutBackArgs {
 
 /// A subtree read from a backup.
 #[derive(Clone, Debug, Default)]
-pub struct OldSubtree {
+pub struct BackupSubtree {
     /// Root of the subtree.
     pub path: String,
     /// Parents before their children.
-    pub znodes: Vec<OldZnode>,
+    pub znodes: Vec<BackupZnode>,
     /// Number of ephemeral znodes in the backup, which are omitted.
     pub ephemerals: usize,
     /// Description of the backup's point in time.
@@ -74,41 +74,45 @@ pub struct OldSubtree {
 
 /// Error from restoring a subtree.
 #[derive(Debug, thiserror::Error)]
-enum PutBackError {
-    #[error("all servers are unreachable:{}", Lines(.0))]
+enum RestoreError {
+    #[error("all servers are unreachable:{}", ServerErrors(.0))]
     Unreachable(Vec<(String, ConnectError)>),
     #[error(transparent)]
     AuthFile(#[from] AuthFileError),
     #[error("authentication failed: {0}")]
     Auth(Error),
     #[error("permission denied: only the super user may restore a subtree; {0}")]
-    NotSuper(NotSuper),
+    PermissionDenied(SuperUserDenial),
     #[error(
         "the ensemble does not support subtree restore: upgrade all servers to this Ostler release or later"
     )]
-    NotKnown,
-    #[error("{0} not found in the backup at that time: `ostler snapshot show STORE {0}` shows when it last existed")]
-    NotThen(String),
-    #[error("cannot restore {path}: its ancestor {missing} does not exist. Restore {missing}, or create it first")]
-    NoParent { path: String, missing: String },
+    Unsupported,
     #[error(
-        "{0} is now ephemeral but has children in the backup: kill its session, or delete the znode"
+        "{0} not found in the backup at that time: `ostler snapshot show STORE {0}` shows when it last existed"
     )]
+    NotInBackup(String),
+    #[error(
+        "cannot restore {path}: its ancestor {missing} does not exist. Restore {missing}, or create it first"
+    )]
+    NoParent { path: String, missing: String },
+    #[error("{0} is now ephemeral but has children in the backup: kill its session, or delete the znode")]
     InUse(String),
     #[error(
         "the restore needs {steps} steps and exceeds the limit for one transaction ({MOST_STEPS} steps, {} MiB): use \
          --in-parts to split it, parents first. Clients then see the intermediate states",
         MOST_BYTES >> 20
     )]
-    TooMuch { steps: usize },
+    TooLarge { steps: usize },
     #[error(
         "the subtree was modified concurrently after {done} of {all} transactions: run the command again to finish"
     )]
-    Partly { done: usize, all: usize },
+    Partial { done: usize, all: usize },
     #[error("the diff has changed ({0}): review it again with --dry-run")]
-    Other(String),
-    #[error("concurrent writes conflicted with every attempt; nothing was changed. Stop the writers, or retry")]
-    Busy,
+    DiffChanged(String),
+    #[error(
+        "concurrent writes conflicted with every attempt; nothing was changed. Stop the writers, or retry"
+    )]
+    Conflict,
     #[error("quota exceeded; nothing was changed. `listquota` in the shell shows the limits")]
     Quota,
     #[error(
@@ -125,14 +129,14 @@ enum PutBackError {
     Output(std::io::Error),
 }
 
-type Result<T, E = PutBackError> = std::result::Result<T, E>;
+type Result<T, E = RestoreError> = std::result::Result<T, E>;
 
 /// Restores the subtree, or prints the diff with `--dry-run`.
 ///
 /// Exit status 0: success; 1: failure, with the reason on standard error.
-pub fn put_back(args: &PutBackArgs, then: &OldSubtree) -> ExitCode {
+pub fn restore_subtree(args: &RestoreSubtreeArgs, then: &BackupSubtree) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.map_err(PutBackError::Runtime).and_then(|runtime| runtime.block_on(run(args, then))) {
+    match runtime.map_err(RestoreError::Runtime).and_then(|runtime| runtime.block_on(run(args, then))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
@@ -141,19 +145,19 @@ pub fn put_back(args: &PutBackArgs, then: &OldSubtree) -> ExitCode {
     }
 }
 
-async fn run(args: &PutBackArgs, then: &OldSubtree) -> Result<()> {
+async fn run(args: &RestoreSubtreeArgs, then: &BackupSubtree) -> Result<()> {
     if then.znodes.is_empty() {
-        return Err(PutBackError::NotThen(then.path.clone()));
+        return Err(RestoreError::NotInBackup(then.path.clone()));
     }
     let auth = auth_file::identity(args.auth_file.as_deref())?;
     let reached = args.access.get().connect_any(&args.server).await;
-    let (client, _) = reached.map_err(PutBackError::Unreachable)?;
+    let (client, _) = reached.map_err(RestoreError::Unreachable)?;
     if let Some(auth) = &auth {
-        client.add_auth("digest", auth.as_bytes()).await.map_err(PutBackError::Auth)?;
+        client.add_auth("digest", auth.as_bytes()).await.map_err(RestoreError::Auth)?;
     }
     let done = compare_and_change(args, then, &client).await.map_err(|error| match error {
-        PutBackError::Request(error) if error.code() == Some(ErrorCode::NoAuth) => {
-            PutBackError::NotSuper(NotSuper::with(&auth))
+        RestoreError::Request(error) if error.code() == Some(ErrorCode::NoAuth) => {
+            RestoreError::PermissionDenied(SuperUserDenial::with(&auth))
         }
         error => error,
     });
@@ -162,18 +166,18 @@ async fn run(args: &PutBackArgs, then: &OldSubtree) -> Result<()> {
     done
 }
 
-async fn compare_and_change(args: &PutBackArgs, then: &OldSubtree, client: &Client) -> Result<()> {
-    if client.exists(PATH, false).await.map_err(PutBackError::Request)?.is_none() {
-        return Err(PutBackError::NotKnown);
+async fn compare_and_change(args: &RestoreSubtreeArgs, then: &BackupSubtree, client: &Client) -> Result<()> {
+    if client.exists(PATH, false).await.map_err(RestoreError::Request)?.is_none() {
+        return Err(RestoreError::Unsupported);
     }
     for _ in 0..ATTEMPTS {
-        let now = look(client, &then.path).await?;
+        let now = read_current(client, &then.path).await?;
         let acls = present_acls(client, &then.znodes, &now).await?;
         let difference = between(&then.znodes, &now, &acls, args.delete_newer);
         let (id, parts) = (change::id(&difference.steps), change::parts(&difference.steps));
-        let mut report = Report::new(then, &difference, id.clone());
+        let mut report = DiffReport::new(then, &difference, id.clone());
         let obstacle = match parts.len() {
-            2.. if !args.in_parts => Err(PutBackError::TooMuch { steps: difference.steps.len() }),
+            2.. if !args.in_parts => Err(RestoreError::TooLarge { steps: difference.steps.len() }),
             _ => check(client, then, &now, &difference).await,
         };
         if args.dry_run {
@@ -183,13 +187,13 @@ async fn compare_and_change(args: &PutBackArgs, then: &OldSubtree, client: &Clie
             return report.print(args.json);
         }
         if let Some(expected) = args.expect.as_ref().filter(|expected| **expected != id) {
-            return Err(PutBackError::Other(format!("{id}, not {expected}")));
+            return Err(RestoreError::DiffChanged(format!("{id}, not {expected}")));
         }
         obstacle?;
         if difference.steps.is_empty() {
             return report.print(args.json);
         }
-        match change::carry_out(client, &parts).await? {
+        match change::apply(client, &parts).await? {
             Some(zxid) => {
                 report.done(zxid, parts.len());
                 return report.print(args.json);
@@ -198,34 +202,39 @@ async fn compare_and_change(args: &PutBackArgs, then: &OldSubtree, client: &Clie
             None => {}
         }
     }
-    Err(PutBackError::Busy)
+    Err(RestoreError::Conflict)
 }
 
 /// Detects conditions that would make the servers reject the change, to report them with a clear message.
-async fn check(client: &Client, then: &OldSubtree, now: &Subtree, difference: &Difference<'_>) -> Result<()> {
+async fn check(
+    client: &Client,
+    then: &BackupSubtree,
+    now: &Subtree,
+    difference: &Difference<'_>,
+) -> Result<()> {
     let in_the_way = |path: &&str| now.get(*path).is_some_and(|(_, stat)| stat.ephemeral_owner.0 != 0);
     if let Some(path) = difference.steps.iter().filter_map(|step| parent(&step.path)).find(in_the_way) {
-        return Err(PutBackError::InUse(path.to_owned()));
+        return Err(RestoreError::InUse(path.to_owned()));
     }
     let above = if now.is_empty() { parent(&then.path) } else { None };
     let mut missing = None;
     for ancestor in std::iter::successors(above, |path| parent(path)) {
-        if client.exists(ancestor, false).await.map_err(PutBackError::Request)?.is_some() {
+        if client.exists(ancestor, false).await.map_err(RestoreError::Request)?.is_some() {
             break;
         }
         missing = Some(ancestor);
     }
     match missing {
-        Some(missing) => Err(PutBackError::NoParent { path: then.path.clone(), missing: missing.to_owned() }),
+        Some(missing) => Err(RestoreError::NoParent { path: then.path.clone(), missing: missing.to_owned() }),
         None => Ok(()),
     }
 }
 
 /// Reads the current subtree, excluding `/zookeeper`.
-async fn look(client: &Client, top: &str) -> Result<Subtree> {
+async fn read_current(client: &Client, top: &str) -> Result<Subtree> {
     // Sync first: a lagging server would return stale data.
-    client.sync("/").await.map_err(PutBackError::Request)?;
-    let mut now = subtree::read(client, top).await.map_err(PutBackError::Request)?;
+    client.sync("/").await.map_err(RestoreError::Request)?;
+    let mut now = subtree::read(client, top).await.map_err(RestoreError::Request)?;
     now.retain(|path, _| path != "/zookeeper" && !path.starts_with("/zookeeper/"));
     Ok(now)
 }
@@ -234,19 +243,19 @@ async fn look(client: &Client, top: &str) -> Result<Subtree> {
 /// another cluster, the same version can belong to a different ACL.
 async fn present_acls<'a>(
     client: &Client,
-    then: &'a [OldZnode],
+    then: &'a [BackupZnode],
     now: &Subtree,
 ) -> Result<BTreeMap<&'a str, Vec<Acl>>> {
     let mut acls = BTreeMap::new();
-    let present: Vec<&OldZnode> = then.iter().filter(|old| now.contains_key(&old.path)).collect();
+    let present: Vec<&BackupZnode> = then.iter().filter(|old| now.contains_key(&old.path)).collect();
     let mut progress = Progress::new();
     for group in present.chunks(WINDOW) {
-        let mut under_way = Vec::with_capacity(group.len());
+        let mut in_flight = Vec::with_capacity(group.len());
         for znode in group {
             let request = ostler_wire::Request::GetAcl { path: znode.path.as_str().into() };
-            under_way.push((znode, client.start(&request).await));
+            in_flight.push((znode, client.start(&request).await));
         }
-        for (znode, reply) in under_way {
+        for (znode, reply) in in_flight {
             match reply.await {
                 Ok(reply) => {
                     let ostler_wire::Response::AclAndStat { acl, .. } = reply.response else { continue };
@@ -254,7 +263,7 @@ async fn present_acls<'a>(
                 }
                 // Deleted concurrently. The servers detect the conflict.
                 Err(Error::Server(ErrorCode::NoNode)) => {}
-                Err(error) => return Err(PutBackError::Request(error)),
+                Err(error) => return Err(RestoreError::Request(error)),
             }
         }
         progress.at(|| format!("{} of {} ACLs read", acls.len(), present.len()));

@@ -7,14 +7,14 @@ use ostler_wire::put_back::{self, MOST_BYTES, MOST_STEPS, PATH, PIECES, Step};
 use ostler_wire::{AclEntry, Create, CreateForm};
 use sha1::{Digest, Sha1};
 
-use super::{PutBackError, Result};
+use super::{RestoreError, Result};
 use crate::random_text::random_text;
 
 /// Size of one staged piece; below any server's `jute.maxbuffer`.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// An ACL that grants nothing, so only the super user has access. An empty ACL is invalid.
-fn closed() -> [Acl; 1] {
+fn deny_all_acl() -> [Acl; 1] {
     [Acl::new(Perms(0), "world", "anyone")]
 }
 
@@ -44,12 +44,12 @@ fn parts_of<'s, 'a>(steps: &'s [Step<'a>], most_steps: usize, most_bytes: usize)
 
 /// Applies the transactions and returns the zxid of the last. Returns `None`, with nothing changed, if the znodes were
 /// modified after they were read.
-pub(super) async fn carry_out(client: &Client, parts: &[&[Step<'_>]]) -> Result<Option<Zxid>> {
+pub(super) async fn apply(client: &Client, parts: &[&[Step<'_>]]) -> Result<Option<Zxid>> {
     let mut newest = None;
     for (done, part) in parts.iter().enumerate() {
-        newest = carry_out_part(client, part).await?;
+        newest = apply_part(client, part).await?;
         if newest.is_none() && done > 0 {
-            return Err(PutBackError::Partly { done, all: parts.len() });
+            return Err(RestoreError::Partial { done, all: parts.len() });
         }
     }
     Ok(newest)
@@ -61,8 +61,8 @@ pub(super) async fn carry_out(client: &Client, parts: &[&[Step<'_>]]) -> Result<
 /// as the super user. So the container has a random name, and is created together with the first piece: it cannot be deleted and
 /// replaced while it has a child.
 async fn stage(client: &Client, pieces: &[&[u8]]) -> Result<(String, String)> {
-    let container = format!("{PIECES}-{}", random_text().map_err(PutBackError::Runtime)?);
-    let (begin, acl) = (format!("{container}/"), closed());
+    let container = format!("{PIECES}-{}", random_text().map_err(RestoreError::Runtime)?);
+    let (begin, acl) = (format!("{container}/"), deny_all_acl());
     let create = |form, path: String, data, mode: CreateMode| {
         let acl = Some(acl.iter().map(AclEntry::from).collect());
         WriteOp::Create(Create { form, path: path.into(), data, acl, flags: mode as i32 })
@@ -75,12 +75,12 @@ async fn stage(client: &Client, pieces: &[&[u8]]) -> Result<(String, String)> {
             Some(piece),
             CreateMode::Ephemeral,
         ));
-        client.multi(std::mem::take(&mut writes)).await.map_err(PutBackError::Request)?;
+        client.multi(std::mem::take(&mut writes)).await.map_err(RestoreError::Request)?;
     }
     Ok((container, begin))
 }
 
-async fn carry_out_part(client: &Client, steps: &[Step<'_>]) -> Result<Option<Zxid>> {
+async fn apply_part(client: &Client, steps: &[Step<'_>]) -> Result<Option<Zxid>> {
     let bytes = put_back::encode(steps);
     let pieces: Vec<&[u8]> = bytes.chunks(PIECE_BYTES).collect();
     let (container, begin) = stage(client, &pieces).await?;
@@ -93,10 +93,10 @@ async fn carry_out_part(client: &Client, steps: &[Step<'_>]) -> Result<Option<Zx
             | ErrorCode::NotEmpty
             | ErrorCode::NoChildrenForEphemerals,
         )) => None,
-        Err(Error::Server(ErrorCode::QuotaExceeded)) => return Err(PutBackError::Quota),
-        Err(Error::Server(ErrorCode::Unimplemented)) => return Err(PutBackError::NoTtl),
-        Err(error @ Error::OutcomeUnknown(_)) => return Err(PutBackError::Unknown(error)),
-        Err(error) => return Err(PutBackError::Request(error)),
+        Err(Error::Server(ErrorCode::QuotaExceeded)) => return Err(RestoreError::Quota),
+        Err(Error::Server(ErrorCode::Unimplemented)) => return Err(RestoreError::NoTtl),
+        Err(error @ Error::OutcomeUnknown(_)) => return Err(RestoreError::Unknown(error)),
+        Err(error) => return Err(RestoreError::Request(error)),
     };
     for path in (0..pieces.len()).map(|number| put_back::piece(&begin, number)).chain([container]) {
         // Leftover pieces are deleted with the session, and the servers then delete the container.

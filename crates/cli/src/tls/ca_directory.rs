@@ -1,7 +1,7 @@
 //! The directory that holds a CA and the certificates it has issued:
 //!
 //! ```text
-//! authority.pem                   its key and certificate
+//! authority.pem                   CA key and certificate
 //! servers/NAME/                   to be copied to that server
 //!     keys.pem  trust.pem
 //! clients/NAME/                   to be given to that client
@@ -76,16 +76,16 @@ pub(crate) struct CertificateSet {
 
 /// A directory with a CA and its certificates.
 #[derive(Clone, Debug)]
-pub(crate) struct Folder {
+pub(crate) struct CaDirectory {
     /// Absolute, because it appears in printed commands.
     dir: PathBuf,
 }
 
-impl Folder {
-    pub(crate) fn new(dir: &Path) -> Result<Folder> {
+impl CaDirectory {
+    pub(crate) fn new(dir: &Path) -> Result<CaDirectory> {
         let absolute = std::path::absolute(dir);
         let dir = absolute.map_err(|source| CertificateError::Read { path: dir.to_owned(), source })?;
-        Ok(Folder { dir })
+        Ok(CaDirectory { dir })
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -291,8 +291,8 @@ mod tests {
         path.metadata().unwrap().permissions().mode() & 0o777
     }
 
-    fn folder(dir: &tempfile::TempDir) -> (Folder, Authority) {
-        let folder = Folder::new(&dir.path().join("tls")).unwrap();
+    fn folder(dir: &tempfile::TempDir) -> (CaDirectory, Authority) {
+        let folder = CaDirectory::new(&dir.path().join("tls")).unwrap();
         let authority = folder.authority_or_new().unwrap();
         (folder, authority)
     }
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn what_exists_stays_and_a_renewal_keeps_the_names() {
+    fn existing_files_are_kept_and_renewal_keeps_the_names() {
         let dir = tempfile::tempdir().unwrap();
         let (folder, authority) = folder(&dir);
         let names = ["zk1.example.com".to_owned(), "10.0.0.1".to_owned()];

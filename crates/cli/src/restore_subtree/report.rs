@@ -4,10 +4,10 @@ use ostler_types::Zxid;
 use serde_json::{Value, json};
 
 use super::difference::{Difference, Kind};
-use super::{OldSubtree, PutBackError, Result};
+use super::{BackupSubtree, RestoreError, Result};
 
-pub(super) struct Report<'a> {
-    then: &'a OldSubtree,
+pub(super) struct DiffReport<'a> {
+    then: &'a BackupSubtree,
     difference: &'a Difference<'a>,
     id: String,
     /// The last transaction, and how many there were.
@@ -15,7 +15,7 @@ pub(super) struct Report<'a> {
 }
 
 /// Returns the label for a path line and the description for the summary count.
-fn words(kind: Kind) -> (&'static str, &'static str) {
+fn labels(kind: Kind) -> (&'static str, &'static str) {
     match kind {
         Kind::Created => ("created  ", "created"),
         Kind::Data => ("data     ", "with data restored"),
@@ -30,9 +30,9 @@ fn words(kind: Kind) -> (&'static str, &'static str) {
 const KINDS: [Kind; 7] =
     [Kind::Created, Kind::Data, Kind::Acl, Kind::Counter, Kind::Deleted, Kind::Newer, Kind::Ephemeral];
 
-impl<'a> Report<'a> {
-    pub(super) fn new(then: &'a OldSubtree, difference: &'a Difference<'a>, id: String) -> Report<'a> {
-        Report { then, difference, id, done: None }
+impl<'a> DiffReport<'a> {
+    pub(super) fn new(then: &'a BackupSubtree, difference: &'a Difference<'a>, id: String) -> DiffReport<'a> {
+        DiffReport { then, difference, id, done: None }
     }
 
     /// Records that the restore was applied.
@@ -42,11 +42,11 @@ impl<'a> Report<'a> {
 
     pub(super) fn print(&self, as_json: bool) -> Result<()> {
         let text = if as_json { self.json().to_string() + "\n" } else { self.text() };
-        crate::terminal::print(&text).map_err(PutBackError::Output)
+        crate::terminal::print(&text).map_err(RestoreError::Output)
     }
 
     fn json(&self) -> Value {
-        let Report { then, difference, id, done } = self;
+        let DiffReport { then, difference, id, done } = self;
         let count = |kind| difference.count(kind);
         json!({
             "path": then.path,
@@ -68,12 +68,12 @@ impl<'a> Report<'a> {
 
     /// Counts first, then paths.
     fn text(&self) -> String {
-        let Report { then, difference, id, done } = self;
+        let DiffReport { then, difference, id, done } = self;
         let mut text = format!("{}: {}\n", then.path, then.moment);
         for kind in KINDS {
             let count = difference.count(kind);
             if count > 0 {
-                text += &format!("  {count} {}\n", words(kind).1);
+                text += &format!("  {count} {}\n", labels(kind).1);
             }
         }
         if then.ephemerals > 0 {
@@ -89,7 +89,7 @@ impl<'a> Report<'a> {
             None => format!("Dry run: nothing changed. Use --expect {id} to apply exactly this diff\n"),
         };
         for different in &difference.found {
-            text += &format!("{} {}\n", words(different.difference).0, different.path);
+            text += &format!("{} {}\n", labels(different.difference).0, different.path);
         }
         text
     }

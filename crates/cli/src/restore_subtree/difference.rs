@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// A znode as stored in a backup.
 #[derive(Clone, Debug, PartialEq)]
-pub struct OldZnode {
+pub struct BackupZnode {
     pub path: String,
     /// Null is not the same as empty.
     pub data: Option<Vec<u8>>,
@@ -42,7 +42,7 @@ pub(super) enum Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Different<'a> {
+pub(super) struct DiffEntry<'a> {
     pub(super) path: &'a str,
     pub(super) difference: Kind,
 }
@@ -50,14 +50,14 @@ pub(super) struct Different<'a> {
 /// All differences, and the steps to be taken, in order.
 #[derive(Debug, Default)]
 pub(super) struct Difference<'a> {
-    pub(super) found: Vec<Different<'a>>,
+    pub(super) found: Vec<DiffEntry<'a>>,
     pub(super) steps: Vec<Step<'a>>,
 }
 
 /// Computes the diff. `acls` holds the current ACLs of the znodes that still exist. With `delete_newer`, znodes missing
 /// from the backup are deleted, except for ephemerals and their ancestors.
 pub(super) fn between<'a>(
-    then: &'a [OldZnode],
+    then: &'a [BackupZnode],
     now: &'a Subtree,
     acls: &BTreeMap<&str, Vec<Acl>>,
     delete_newer: bool,
@@ -74,14 +74,14 @@ pub(super) fn between<'a>(
         if delete_newer && !in_use.contains(path.as_str()) {
             difference.add(path, Kind::Deleted, Act::Delete { seen: stat.mzxid });
         } else {
-            difference.found.push(Different { path, difference: Kind::Newer });
+            difference.found.push(DiffEntry { path, difference: Kind::Newer });
         }
     }
     for znode in then {
         match now.get(&znode.path) {
             None => difference.add(&znode.path, Kind::Created, create(znode)),
             Some((_, stat)) if stat.ephemeral_owner != SessionId::NONE => {
-                difference.found.push(Different { path: &znode.path, difference: Kind::Ephemeral });
+                difference.found.push(DiffEntry { path: &znode.path, difference: Kind::Ephemeral });
             }
             Some((data, stat)) => {
                 if *data != znode.data {
@@ -118,7 +118,7 @@ pub(super) fn between<'a>(
 
 impl<'a> Difference<'a> {
     fn add(&mut self, path: &'a str, kind: Kind, act: Act<'a>) {
-        self.found.push(Different { path, difference: kind });
+        self.found.push(DiffEntry { path, difference: kind });
         self.steps.push(step(path, act));
     }
 
@@ -131,7 +131,7 @@ fn step<'a>(path: &'a str, act: Act<'a>) -> Step<'a> {
     Step { path: path.into(), act }
 }
 
-fn create(znode: &OldZnode) -> Act<'_> {
+fn create(znode: &BackupZnode) -> Act<'_> {
     let Stat { version, aversion, ctime, mtime, .. } = znode.stat;
     let (data, acl, kind) = (znode.data.as_deref(), entries(&znode.acl), znode.kind);
     Act::Create { data, acl, kind, version, aversion, ctime, mtime }
@@ -165,10 +165,10 @@ mod tests {
 
     use super::*;
 
-    fn old(path: &str, data: &str, next_number: i32) -> OldZnode {
+    fn old(path: &str, data: &str, next_number: i32) -> BackupZnode {
         let stat = Stat { czxid: Zxid(1), mzxid: Zxid(1), version: 5, ..Stat::default() };
         let (data, kind) = (Some(data.into()), NodeKind::Plain);
-        OldZnode { path: path.to_owned(), data, acl: open_acl(), kind, stat, next_number }
+        BackupZnode { path: path.to_owned(), data, acl: open_acl(), kind, stat, next_number }
     }
 
     fn now(znodes: &[(&str, &str, Stat)]) -> Subtree {
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_as_it_was_needs_no_step() {
+    fn unchanged_znodes_need_no_step() {
         let then = [old("/t", "top", 1), old("/t/a", "", 0)];
         let top = Stat { cversion: 1, num_children: 1, ..stat(1) };
         let now = now(&[("/t", "top", top), ("/t/a", "", stat(1))]);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_znodes_stay_unless_they_are_to_go_and_nobody_uses_them() {
+    fn newer_znodes_are_deleted_only_on_request_and_if_unused() {
         let then = [old("/t", "", 9)];
         let session = Stat { ephemeral_owner: SessionId(7), ..stat(1) };
         let now = now(&[
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_done_with_what_belongs_to_a_session_now() {
+    fn znodes_that_are_now_ephemeral_are_skipped() {
         let then = [old("/t", "then", 0)];
         let now = now(&[("/t", "now", Stat { ephemeral_owner: SessionId(7), ..stat(1) })]);
         let difference = between(&then, &now, &BTreeMap::new(), true);

@@ -9,13 +9,17 @@ use ostler_types::member::ServerSpec;
 use super::Access;
 
 /// A member's id and its client address, if known.
-pub(crate) type Place = (i64, Option<ServerAddress>);
+pub(crate) type MemberAddress = (i64, Option<ServerAddress>);
 
 impl Access {
     /// Returns the client address of each member. A port missing from the configuration is assumed to equal that of
     /// `named`, a known member, unless several members share a host.
-    pub(crate) fn places(&self, members: &[(i64, ServerSpec)], named: &ServerAddress) -> Vec<Place> {
-        places(members, named, self.is_encrypted())
+    pub(crate) fn client_addresses(
+        &self,
+        members: &[(i64, ServerSpec)],
+        named: &ServerAddress,
+    ) -> Vec<MemberAddress> {
+        client_addresses(members, named, self.is_encrypted())
     }
 
     /// Returns the client address of a server that is joining the ensemble of `named`.
@@ -25,7 +29,11 @@ impl Access {
     }
 }
 
-fn places(members: &[(i64, ServerSpec)], named: &ServerAddress, is_encrypted: bool) -> Vec<Place> {
+fn client_addresses(
+    members: &[(i64, ServerSpec)],
+    named: &ServerAddress,
+    is_encrypted: bool,
+) -> Vec<MemberAddress> {
     let is_alone = |spec: &ServerSpec| {
         members.iter().filter(|(_, other)| is_same_host(host(other), host(spec))).count() == 1
     };
@@ -69,9 +77,10 @@ mod tests {
         let lines = ["a:1:2:participant;0.0.0.0:3", "b:1:2:observer;[::1]:4", "c:1:2", "A:5:6"];
         let members: Vec<_> = (1..).zip(lines.map(spec)).collect();
         let shown = |is_encrypted: bool| {
-            let places = places(&members, &"c:7".parse().unwrap(), is_encrypted).into_iter();
+            let client_addresses =
+                client_addresses(&members, &"c:7".parse().unwrap(), is_encrypted).into_iter();
             let text = |address: Option<ServerAddress>| address.map_or("?".to_owned(), |it| it.to_string());
-            places.map(|(_, address)| text(address)).collect::<Vec<_>>()
+            client_addresses.map(|(_, address)| text(address)).collect::<Vec<_>>()
         };
         assert_eq!(shown(false), ["a:3", "[::1]:4", "c:7", "?"]);
         assert_eq!(shown(true), ["?", "[::1]:7", "c:7", "?"], "two are on one host");

@@ -77,7 +77,7 @@ pub(crate) enum Command {
     /// Benchmark any ZooKeeper-compatible server.
     Bench(Box<ostler_bench::BenchArgs>),
     Dev(ostler_cli::dev::DevArgs),
-    /// Start a new cluster from one server's data after losing a majority of the disks.
+    /// Start a new cluster from one server's data after most disks are lost.
     ///
     /// The server must be stopped. Reports the directory's contents and the possible data loss, asks for confirmation,
     /// and makes it the only member of a new cluster, with all entries on this disk. The old data is kept next to it.
@@ -151,7 +151,7 @@ pub(crate) struct ServeOptions {
     /// Defaults to the `myid` file in the data directory. If both are present, they must match.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     pub(crate) id: Option<ServerId>,
-    /// Import Apache ZooKeeper's data at startup if there is no Ostler data yet.
+    /// Import ZooKeeper's data at startup if Ostler has none yet.
     ///
     /// Reads it from the same data directory. ZooKeeper's files are kept, and fenced so that ZooKeeper cannot start on
     /// them.

@@ -1,9 +1,8 @@
 //! File descriptors: each client takes one, and the log must never be without.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-use crate::config::ServerConfig;
-use crate::{archive, http, peers};
+use ostler_admin::http;
+use ostler_config::ServerConfig;
+use ostler_runtime::disk::snapshot_download;
 
 /// Standard streams, listeners, pollers and wake-ups of the threads that are always there, locks of the directories.
 const OWN: usize = 32;
@@ -17,24 +16,12 @@ const SNAPSHOTS: usize = 5;
 const PER_SERVER: usize = 4;
 /// As many servers as an ensemble may grow to without a restart of this one.
 const SERVERS: usize = 9;
-/// Connections kept at a time while the server is not ready.
-const VISITORS: usize = 1_000;
 /// With room for fewer clients than this, the start logs a warning.
 const FEW: usize = 1_000;
 
-/// Raises the soft limit of this process to the hard one, as a JVM does. The soft one is 1,024 under systemd and in many
-/// containers, for programs that cannot handle more; the hard one is the operator's limit.
-pub fn raise_descriptor_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        // If that is refused, the old limit stays.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
-    }
-}
-
 /// How many clients may be connected while descriptors are left for everything else; `None` if there is no limit.
 pub(crate) fn for_clients(config: &ServerConfig, workers: usize) -> Option<usize> {
-    let limit = usize::try_from(getrlimit(Resource::Nofile).current?).unwrap_or(usize::MAX);
+    let limit = usize::try_from(ostler_platform::open_files::limit()?).unwrap_or(usize::MAX);
     let places = places(limit, reserve(config, workers));
     if places < FEW || config.listen.max_connections.is_some_and(|max| places < max.get() as usize) {
         tracing::warn!(
@@ -47,26 +34,16 @@ pub(crate) fn for_clients(config: &ServerConfig, workers: usize) -> Option<usize
     Some(places)
 }
 
-/// How many connections may be kept while the server reads its data or waits for its ensemble.
-pub(crate) fn for_visitors() -> usize {
-    getrlimit(Resource::Nofile).current.map_or(VISITORS, visitors)
-}
-
-/// Of a low limit a quarter: clients that all come back at once must not keep the server from opening its files.
-fn visitors(limit: u64) -> usize {
-    usize::try_from(limit / 4).unwrap_or(usize::MAX).min(VISITORS)
-}
-
 /// Descriptors reserved for everything but clients.
 fn reserve(config: &ServerConfig, workers: usize) -> usize {
     let scrapers = config.metrics.prometheus.as_ref().map_or(0, |_| http::SCRAPERS);
     let http = scrapers + config.admin.as_ref().map_or(0, |_| http::ADMIN_CONNECTIONS);
     let servers = config.ensemble.as_ref().map_or(0, |ensemble| {
-        peers::STRANGERS
-            + 2 * (peers::TRANSFERS + peers::QUESTIONS)
+        ostler_peers::STRANGERS
+            + 2 * (ostler_peers::TRANSFERS + ostler_peers::QUESTIONS)
             + PER_SERVER * ensemble.servers.len().max(SERVERS)
     });
-    OWN + PER_WORKER * workers + LOG + SNAPSHOTS + archive::OPEN_FILES + http + servers
+    OWN + PER_WORKER * workers + LOG + SNAPSHOTS + snapshot_download::OPEN_FILES + http + servers
 }
 
 /// Of a very low limit a part is for clients all the same: the reserve is rarely needed as a whole.
@@ -76,8 +53,9 @@ fn places(limit: usize, reserve: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use ostler_config::{Overrides, standalone_default};
+
     use super::*;
-    use crate::config::{Overrides, standalone_default};
 
     #[test]
     fn clients_leave_what_the_log_and_other_servers_need() {
@@ -86,10 +64,5 @@ mod tests {
         assert!((OWN + LOG..128).contains(&reserve), "{reserve}");
         assert_eq!(places(1_024, reserve), 1_024 - reserve);
         assert_eq!(places(64, reserve), 16);
-    }
-
-    #[test]
-    fn who_comes_too_early_leaves_descriptors_for_the_start() {
-        assert_eq!([64, 1_024, 1 << 20, u64::MAX].map(visitors), [16, 256, VISITORS, VISITORS]);
     }
 }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::Sender;
 
+use ostler_config::{EnsembleConfig, Loaded, QuorumSecurity, ServerConfig};
+use ostler_platform::log_rate_limit;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use crate::config::{EnsembleConfig, Loaded, QuorumSecurity, ServerConfig};
-use crate::repeats;
 use crate::server::{Server, StartError};
 
 /// Runs a server until SIGTERM or SIGINT, then stops it gracefully; a second signal, or one before it serves, ends
@@ -57,7 +57,7 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
     if watcher.join().is_err() {
         tracing::error!("the thread that watches for signals had panicked");
     }
-    repeats::finish();
+    log_rate_limit::finish();
     tracing::info!("stopped");
     Ok(())
 }
@@ -81,7 +81,10 @@ pub fn stop_when_input_ends() {
         if let Err(error) =
             rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)
         {
-            crate::die(crate::EXIT_FAILURE, format_args!("cannot stop gracefully: {error}"));
+            ostler_platform::process::die(
+                ostler_platform::process::EXIT_FAILURE,
+                format_args!("cannot stop gracefully: {error}"),
+            );
         }
     });
 }
@@ -96,7 +99,7 @@ fn on_signal(signal: i32, phase: &AtomicU8, first: &Sender<i32>) {
     match phase.load(Ordering::Relaxed) {
         STARTING => {
             tracing::info!(signal, "stopped before it served; the data is as it was");
-            crate::exit(crate::EXIT_SUCCESS);
+            ostler_platform::process::exit(ostler_platform::process::EXIT_SUCCESS);
         }
         SERVING => {
             phase.store(STOPPING, Ordering::Relaxed);
@@ -105,7 +108,7 @@ fn on_signal(signal: i32, phase: &AtomicU8, first: &Sender<i32>) {
         }
         STOPPING => {
             tracing::warn!(signal, "second signal: stopping at once; acknowledged writes are safe");
-            crate::exit(crate::EXIT_FAILURE);
+            ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
         }
         _ => {}
     }
@@ -201,8 +204,9 @@ fn member(ensemble: &EnsembleConfig, security: &QuorumSecurity) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ostler_config::{Overrides, parse};
+
     use super::*;
-    use crate::config::{Overrides, parse};
 
     #[test]
     fn the_start_message_says_how_servers_talk_to_each_other() {

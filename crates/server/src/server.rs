@@ -11,6 +11,8 @@
 //!  http: answers operators and Prometheus, from what the others count and tell
 //! ```
 
+#[cfg(test)]
+mod access_tests;
 mod core;
 mod disk;
 mod ports;
@@ -28,8 +30,32 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel, sync_channel}
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ostler_admin::api;
+use ostler_admin::metrics::Metrics;
+use ostler_admin::not_serving::TurnAway;
+use ostler_config::ServerConfig;
+use ostler_datadir::lost_data;
+use ostler_datadir::recovery::{Recovered, RecoveryError};
 use ostler_engine::Millis;
 use ostler_node::DataError;
+use ostler_peers::{Peers, SecretError};
+use ostler_platform::bandwidth_limit::Pace;
+use ostler_platform::clock;
+use ostler_platform::listen::ListenError;
+use ostler_platform::side_task::{self, SideThread};
+use ostler_runtime::audit::{AuditError, AuditLog, AuditThread};
+use ostler_runtime::backups;
+use ostler_runtime::bootstrap::ensemble::{self, BootstrapError, Opened};
+use ostler_runtime::bootstrap::quorum_logins::QuorumLoginsError;
+use ostler_runtime::client_io::acceptor::{Acceptor, AcceptorHandle, SecureDoor};
+use ostler_runtime::client_io::logins::{self, LoginsError, SlowLogins};
+use ostler_runtime::client_io::tls::{Handshakes, NameLookup};
+use ostler_runtime::client_io::worker::{self, Dealer, StandIn, Worker, WorkerHandle, WorkerMessage};
+use ostler_runtime::core::combiner::CoreSender;
+use ostler_runtime::core::core_thread::CoreEvent;
+use ostler_runtime::disk::snapshot_download::{Archive, ArchiveEvent};
+use ostler_runtime::limits::memory::{MemoryWatch, Sizes};
+use ostler_runtime::session_log::ReplayProgress;
 use ostler_storage::{Identity, Obstacle};
 use parking_lot::Mutex;
 
@@ -41,31 +67,7 @@ use self::secure::Secure;
 use self::shared::{Access, Shared};
 use self::web::Web;
 use self::workers::Workers;
-use crate::acceptor::{Acceptor, AcceptorHandle, SecureDoor};
-use crate::api;
-use crate::archive::{Archive, ArchiveEvent};
-use crate::audit::{AuditError, AuditLog, AuditThread};
-use crate::backup;
-use crate::clock;
-use crate::config::ServerConfig;
-use crate::core_desk::CoreSender;
-use crate::core_thread::CoreEvent;
-use crate::ensemble::{self, Opened};
-use crate::events::ReplayProgress;
-use crate::listen::ListenError;
-use crate::logins::{self, LoginsError, SlowLogins};
-use crate::lost_data;
-use crate::memory::{MemoryWatch, Sizes};
-use crate::metrics::Metrics;
-use crate::pace::Pace;
-use crate::peers::{Peers, SecretError};
-use crate::quorum_logins::QuorumLoginsError;
-use crate::recovery::{Recovered, RecoveryError};
-use crate::side_task::{self, SideThread};
 use crate::super_user;
-use crate::tls::{Handshakes, NameLookup};
-use crate::turn_away::TurnAway;
-use crate::worker::{self, Dealer, StandIn, Worker, WorkerHandle, WorkerMessage};
 
 /// How often it is looked whether waiting for a majority is to be given up.
 const SERVING_POLL: Duration = Duration::from_millis(50);
@@ -100,6 +102,19 @@ pub enum StartError {
     /// The operating system refused a thread or a descriptor.
     #[error("cannot start: {0}")]
     System(#[from] std::io::Error),
+}
+
+impl From<BootstrapError> for StartError {
+    fn from(error: BootstrapError) -> StartError {
+        match error {
+            BootstrapError::Listen(error) => StartError::Listen(error),
+            BootstrapError::Recovery(error) => StartError::Recovery(error),
+            BootstrapError::Secret(error) => StartError::Secret(error),
+            BootstrapError::QuorumLogins(error) => StartError::QuorumLogins(error),
+            BootstrapError::PeerTls(error) => StartError::PeerTls(error),
+            BootstrapError::System(error) => StartError::System(error),
+        }
+    }
 }
 
 impl StartError {
@@ -193,7 +208,7 @@ impl Server {
         let started = clock::now();
         // A start has whole segments in memory.
         config.data.segment_bytes = Sizes::new(&config).segment(config.data.segment_bytes);
-        config.data.segment_bytes = crate::disk_budget::segment_bytes(&config.data);
+        config.data.segment_bytes = ostler_runtime::disk::disk_budget::segment_bytes(&config.data);
         let (core, events) = CoreSender::new();
         let in_ensemble = config.ensemble.as_ref().is_some_and(|ensemble| ensemble.servers.len() > 1);
         let early_keys = secure.as_ref().and_then(Secure::early_keys);
@@ -221,7 +236,7 @@ impl Server {
 
     /// The facts behind the HTTP port, for tests that call its routes without a socket.
     #[cfg(test)]
-    pub(crate) fn http_facts(&self) -> crate::http::LateFacts {
+    pub(crate) fn http_facts(&self) -> ostler_admin::http::LateFacts {
         self.web.as_ref().expect("the server has an HTTP port").facts()
     }
 
@@ -279,7 +294,7 @@ impl Server {
         let drops_early = secure.as_ref().is_some_and(|secure| secure.drops_early);
         let door = SecureDoor {
             handshakes: handshakes.clone(),
-            only_while_serving: drops_early.then(|| reporting.metrics.clone()),
+            only_while_serving: drops_early.then(|| reporting.metrics.clone() as _),
         };
         let dealer = Dealer::new(workers.handles.clone());
         let (acceptor, acceptor_handle) = Acceptor::new(ports.clients, shared.gate.clone(), dealer, door)?;
@@ -345,7 +360,8 @@ impl Server {
             // Four-letter words are answered, and clients turned away, until there is a majority.
             *self.serving.get_mut() = Some((serving, metrics));
         }
-        self.backups = backup::start(&reporter.facts, identity)?;
+        self.backups =
+            backups::start(backup_sources(&reporter.facts), identity, reporter.facts.metrics.backups())?;
         let questions = workers.questions;
         self.side.push(side_task::spawn("report", move || reporter.run(&questions))?);
         if let Some(logins) = workers.logins {
@@ -501,6 +517,19 @@ impl Server {
         drop(self.web);
         // Last: the others have told it everything.
         drop(self.audit);
+    }
+}
+
+fn backup_sources(facts: &ostler_admin::facts::Facts) -> backups::BackupSources {
+    backups::BackupSources {
+        config: facts.config.clone(),
+        id: facts.recorder.server(),
+        state: facts.state.clone(),
+        status: facts.metrics.clone(),
+        gate: facts.gate.clone(),
+        peers: facts.peers.get().cloned().unwrap_or_default(),
+        archive: facts.archive.clone(),
+        snapshots: facts.snapshots.clone(),
     }
 }
 

@@ -6,9 +6,8 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use ostler_config::{ServerConfig, SuperDigest};
 use ostler_tree::acl::digest_auth_id;
-
-use crate::config::{ServerConfig, SuperDigest};
 
 /// In `dataDir`; its first line is what `--auth-file` takes.
 const FILE: &str = "super.txt";
@@ -74,8 +73,9 @@ fn make(file: &Path) -> io::Result<String> {
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
+    use ostler_config::{Overrides, parse, standalone_default};
+
     use super::*;
-    use crate::config::{Overrides, parse, standalone_default};
 
     fn config(dir: &Path) -> ServerConfig {
         let overrides = Overrides { data_dir: Some(dir.to_owned()), ..Overrides::default() };

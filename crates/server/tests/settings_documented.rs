@@ -119,8 +119,9 @@ fn generated() -> String {
 fn the_documentation_lists_every_setting() {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/settings.md");
     let document = fs::read_to_string(&path).expect("docs/reference/settings.md is part of the repository");
-    let (before, rest) =
-        document.split_once(BEGIN).expect("docs/reference/settings.md has the line that begins the generated part");
+    let (before, rest) = document
+        .split_once(BEGIN)
+        .expect("docs/reference/settings.md has the line that begins the generated part");
     let (_, after) =
         rest.split_once(END).expect("docs/reference/settings.md has the line that ends the generated part");
     let expected = format!("{before}{}{after}", generated());

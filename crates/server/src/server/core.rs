@@ -3,8 +3,21 @@
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, sync_channel};
 
+use ostler_config::ServerConfig;
+use ostler_datadir::recovery::RecoveryError;
 use ostler_engine::{Core, CoreStatus, Replica};
+use ostler_peers::Peers;
+use ostler_platform::clock;
 use ostler_replication::{Nodes, Recovered as LogTail, Replicator, Settings as ConsensusSettings};
+use ostler_runtime::core::core_thread::{CoreEvent, CoreParts, CoreThread};
+use ostler_runtime::core::peer_addresses::Roster;
+use ostler_runtime::core::rejoin::Rejoin;
+use ostler_runtime::disk::log_writer::LogWriterHandle;
+use ostler_runtime::disk::membership_writer::{self, MembershipWriter};
+use ostler_runtime::disk::snapshot_download::ArchiveEvent;
+use ostler_runtime::disk::snapshots::SnapshotJob;
+use ostler_runtime::limits::memory::Sizes;
+use ostler_runtime::stats::CoreStats;
 use ostler_storage::{Identity, SnapshotInfo, SnapshotStore};
 use ostler_types::NodeId;
 use parking_lot::Mutex;
@@ -12,19 +25,6 @@ use parking_lot::Mutex;
 use super::settings::{core_settings, replica_settings, server_id};
 use super::shared::Shared;
 use super::workers::Workers;
-use crate::archive::ArchiveEvent;
-use crate::clock;
-use crate::config::ServerConfig;
-use crate::core_thread::{CoreEvent, CoreParts, CoreThread};
-use crate::log_writer::LogWriterHandle;
-use crate::membership_writer::{self, MembershipWriter};
-use crate::memory::Sizes;
-use crate::metrics::CoreStats;
-use crate::peers::Peers;
-use crate::recovery::{self, RecoveryError};
-use crate::rejoin::Rejoin;
-use crate::roster::Roster;
-use crate::snapshots::SnapshotJob;
 
 /// Not yet running.
 pub(super) struct Consensus {
@@ -108,7 +108,7 @@ fn replicator(
     let settings = ConsensusSettings {
         election_ticks: config.elections.election_ticks.get() as usize,
         heartbeat_ticks: config.elections.heartbeat_ticks.get() as usize,
-        seed: recovery::random_id(),
+        seed: ostler_platform::random::random_id(),
         keep_bytes: sizes.entries,
         message_bytes: sizes.message,
         ..ConsensusSettings::new(NodeId(identity.node_id))

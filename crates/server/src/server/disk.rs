@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
+use ostler_config::ServerConfig;
+use ostler_datadir::snapshot_purge::RoomMaker;
+use ostler_peers::Peers;
+use ostler_runtime::disk::disk_budget::{self, DiskBudget};
+use ostler_runtime::disk::log_writer::{LogStats, LogWriter, LogWriterHandle};
+use ostler_runtime::disk::session_records::SessionRecords;
+use ostler_runtime::disk::snapshots::{SnapshotJob, SnapshotStats, SnapshotWriter};
+use ostler_runtime::stats::DiskSpace;
 use ostler_storage::{Identity, Log, SnapshotInfo, SnapshotStore, SpareMaker};
 
 use super::shared::Shared;
-use crate::config::ServerConfig;
-use crate::disk_budget::{self, DiskBudget};
-use crate::log_writer::{LogStats, LogWriter, LogWriterHandle};
-use crate::metrics::DiskSpace;
-use crate::peers::Peers;
-use crate::room::RoomMaker;
-use crate::session_records::SessionRecords;
-use crate::snapshots::{SnapshotJob, SnapshotStats, SnapshotWriter};
 
 /// Not yet running.
 pub(super) struct Disk {

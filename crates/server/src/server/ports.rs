@@ -3,10 +3,11 @@
 use std::net::{SocketAddr, TcpListener};
 use std::num::NonZeroU32;
 
+use ostler_config::{AdminConfig, ListenAddress, ServerConfig};
+use ostler_platform::listen::{self, PortUse};
+use ostler_runtime::client_io::acceptor::Listener;
+
 use super::StartError;
-use crate::acceptor::Listener;
-use crate::config::{AdminConfig, ListenAddress, ServerConfig};
-use crate::listen::{self, PortUse};
 
 /// Connections for HTTP that the kernel keeps waiting.
 const HTTP_BACKLOG: i32 = 128;

@@ -5,7 +5,17 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
 
+use ostler_admin::api::{Api, Policy};
+use ostler_admin::facts::{ASKED_AT_ONCE, Facts, TRACE_MASK};
+use ostler_admin::http::{Authenticator, Guesses};
+use ostler_admin::metrics::{Metrics, Sources};
+use ostler_admin::reports::Reporter;
+use ostler_config::ServerConfig;
+use ostler_datadir::lost_data;
 use ostler_engine::{AuthSettings, Millis};
+use ostler_runtime::backups::BackupStats;
+use ostler_runtime::client_io::tls::TlsStats;
+use ostler_runtime::disk::snapshot_download::ArchiveEvent;
 use ostler_storage::SnapshotStore;
 use tokio::sync::Semaphore;
 
@@ -15,16 +25,6 @@ use super::ports::Addresses;
 use super::settings::auth_settings;
 use super::shared::Shared;
 use super::workers::Workers;
-use crate::api::{Api, Policy};
-use crate::archive::ArchiveEvent;
-use crate::backup::BackupStats;
-use crate::config::ServerConfig;
-use crate::facts::{ASKED_AT_ONCE, Facts, TRACE_MASK};
-use crate::http::{Authenticator, Guesses};
-use crate::lost_data;
-use crate::metrics::{Metrics, Sources};
-use crate::reports::Reporter;
-use crate::tls::TlsStats;
 
 /// Not yet running.
 pub(super) struct Reporting {

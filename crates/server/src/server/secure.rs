@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use ostler_config::ServerConfig;
+use ostler_runtime::client_io::tls::{HandshakeThread, Handshakes, KeyWatch, Keys, NameLookup};
+
 use super::StartError;
 use super::shared::Access;
-use crate::config::ServerConfig;
-use crate::tls::{HandshakeThread, Handshakes, KeyWatch, Keys, NameLookup};
 
 /// Not yet running.
 pub(super) struct Secure {

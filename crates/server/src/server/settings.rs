@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use ostler_config::ServerConfig;
 use ostler_engine::{
     AuthSettings, CHILDREN_AT_ONCE, CleanerSettings, CoreSettings, DigestAlgorithm, ExpirySettings,
     FrontendSettings, RecorderSettings, ReplicaSettings,
 };
+use ostler_runtime::limits::memory::Sizes;
 use ostler_tree::{Member, Settings};
 use ostler_types::{NodeId, ServerId};
 use ostler_wire::Limits;
 
 use super::shared::Shared;
-use crate::config::{self, ServerConfig};
-use crate::memory::Sizes;
-use crate::recovery;
 
 /// A standalone server's number, as in ZooKeeper: the top byte of its session ids.
 const STANDALONE_ID: u8 = 1;
@@ -59,7 +58,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
     }
 }
 
-pub(super) fn auth_settings(config: &config::AuthConfig) -> AuthSettings {
+pub(super) fn auth_settings(config: &ostler_config::AuthConfig) -> AuthSettings {
     let common = AuthSettings { required: config.required.clone(), ..AuthSettings::default() };
     let Some(digest) = &config.digest else {
         return AuthSettings { digest_enabled: false, ..common };
@@ -67,11 +66,11 @@ pub(super) fn auth_settings(config: &config::AuthConfig) -> AuthSettings {
     AuthSettings {
         digest_enabled: true,
         digest_algorithm: match digest.algorithm {
-            config::DigestAlgorithm::Sha1 => DigestAlgorithm::Sha1,
-            config::DigestAlgorithm::Sha224 => DigestAlgorithm::Sha224,
-            config::DigestAlgorithm::Sha256 => DigestAlgorithm::Sha256,
-            config::DigestAlgorithm::Sha384 => DigestAlgorithm::Sha384,
-            config::DigestAlgorithm::Sha512 => DigestAlgorithm::Sha512,
+            ostler_config::DigestAlgorithm::Sha1 => DigestAlgorithm::Sha1,
+            ostler_config::DigestAlgorithm::Sha224 => DigestAlgorithm::Sha224,
+            ostler_config::DigestAlgorithm::Sha256 => DigestAlgorithm::Sha256,
+            ostler_config::DigestAlgorithm::Sha384 => DigestAlgorithm::Sha384,
+            ostler_config::DigestAlgorithm::Sha512 => DigestAlgorithm::Sha512,
         },
         super_digest: digest.super_digest.as_ref().map(|digest| digest.as_str().to_owned()),
         ..common
@@ -90,7 +89,7 @@ pub(super) fn recorder_settings(config: &ServerConfig) -> RecorderSettings {
 pub(super) fn replica_settings(config: &ServerConfig, shared: &Shared) -> ReplicaSettings {
     ReplicaSettings {
         server: server_id(config),
-        nonce: recovery::random_id(),
+        nonce: ostler_platform::random::random_id(),
         snap_count: config.data.snapshot_after_transactions.get().into(),
         snap_bytes: config.data.snapshot_after_log_bytes.map(|bytes| bytes.get()),
         recorder: shared.recorder.clone(),

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use ostler_config::ServerConfig;
 use ostler_engine::{Audit, Lease, ReadMemory, Recorder, SaslSettings, SharedState};
+use ostler_platform::clock;
+use ostler_platform::tls::CertificateEnds;
+use ostler_runtime::audit::AuditLog;
+use ostler_runtime::core::combiner::CoreSender;
+use ostler_runtime::limits::admission::Gate;
+use ostler_runtime::limits::memory::Sizes;
 use ostler_tree::State;
 use parking_lot::RwLock;
 
 use super::settings;
-use crate::admission::Gate;
-use crate::audit::AuditLog;
-use crate::clock;
-use crate::config::ServerConfig;
-use crate::core_desk::CoreSender;
 use crate::descriptors;
-use crate::memory::Sizes;
-use crate::tls::CertificateEnds;
 
 /// What is about who may do what.
 pub(super) struct Access {

@@ -4,12 +4,13 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
+use ostler_admin::facts::Facts;
+use ostler_admin::http::{self, HttpServer, Https, LateFacts};
+use ostler_config::ServerConfig;
+use ostler_platform::tls::CertificateEnds;
+use ostler_runtime::limits::memory::Sizes;
+
 use super::ports::Ports;
-use crate::config::ServerConfig;
-use crate::facts::Facts;
-use crate::http::{self, HttpServer, Https, LateFacts};
-use crate::memory::Sizes;
-use crate::tls::CertificateEnds;
 
 pub(super) struct Web {
     server: HttpServer,
@@ -54,7 +55,7 @@ impl Web {
             let (sender, stop) = channel();
             let facts = facts.clone();
             let remember = move || facts.api.pulse.run(&facts.metrics, &stop);
-            crate::side_task::spawn("pulse", remember)?;
+            ostler_platform::side_task::spawn("pulse", remember)?;
             self.pulse = Some(sender);
         }
         let process = facts.config.metrics.prometheus.as_ref().is_some_and(|endpoint| endpoint.process);

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
+use ostler_config::ServerConfig;
 use ostler_engine::{Frontend, FrontendId, FrontendStats, Inbox};
+use ostler_runtime::client_io::logins::SlowLogins;
+use ostler_runtime::client_io::tls::Handshakes;
+use ostler_runtime::client_io::worker::{Question, Worker, WorkerHandle};
+use ostler_runtime::disk::log_writer::LogSharer;
+use ostler_runtime::disk::snapshot_download::ArchiveEvent;
+use ostler_runtime::limits::memory::Sizes;
 
 use super::settings::frontend_settings;
 use super::shared::Shared;
-use crate::archive::ArchiveEvent;
-use crate::config::ServerConfig;
-use crate::log_writer::LogSharer;
-use crate::logins::SlowLogins;
-use crate::memory::Sizes;
-use crate::reports::Question;
-use crate::tls::Handshakes;
-use crate::worker::{Worker, WorkerHandle};
 
 /// Most I/O workers: past this the core, not the sockets, is what is busy.
 const MAX_WORKERS: usize = 8;

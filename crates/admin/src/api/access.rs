@@ -1,0 +1,262 @@
+//! Access control for the HTTP port: a peer gets nothing over HTTP that the client ports would refuse it (docs/manual/security.md,
+//! "The HTTP port").
+//!
+//! Each route declares a [`Need`], and [`Routes`](crate::http::Routes) calls [`admit`] before the route's handler. Handlers check
+//! only the ACLs of znodes.
+
+use std::io;
+use std::net::{IpAddr, TcpListener};
+
+use hyper::body::Bytes;
+use ostler_config::{ServerConfig, Whitelist, Word};
+use ostler_engine::{AuditEntry, AuthSettings};
+use ostler_storage::Identity;
+use ostler_tls::ClientAuth;
+use ostler_types::AuthId;
+
+use super::Call;
+use super::error::{ApiError, Result};
+use super::who::Who;
+use crate::facts::Facts;
+use crate::http::{Client, Request};
+
+/// The access that a route requires. All but `Nothing` require that a client port would accept the peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// Health and statistics, which probes and monitoring read without credentials.
+    Nothing,
+    /// A command that shows the server's state or settings, with its four-letter word if it has one.
+    Report(Option<Word>),
+    /// A command that lists sessions, lists paths regardless of their ACLs, or changes the server's statistics or logging.
+    Restricted(Word),
+    /// Reading or changing znodes, subject to their ACLs.
+    Znodes,
+    /// The super user or a user in `ostler.admins`.
+    Admin,
+    /// The super user.
+    Super,
+}
+
+/// The reason for a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Denial {
+    Unreachable,
+    NoCertificate,
+    WrongScheme,
+    Unverified,
+    Remote,
+    NotWhitelisted,
+    NotAdmin,
+    NotSuper,
+}
+
+/// The conditions under which the client ports accept a peer.
+#[derive(Debug)]
+pub struct Policy {
+    /// Addresses of the client ports that accept plain text.
+    plain: Vec<IpAddr>,
+    /// Addresses of the TLS-only client port.
+    secure: Vec<IpAddr>,
+    /// `ssl.clientAuth=need`.
+    needs_certificate: bool,
+    words: Whitelist,
+    /// `ostler.http.anonymousZnodes`, or the cluster's default.
+    allows_anonymous: bool,
+}
+
+/// Identifies the sender of a request, and refuses it unless it meets `need`. This can wait for the state's lock.
+pub(crate) fn admit(need: Need, request: &Request, facts: &Facts) -> Result<Who> {
+    let call = Call { parts: request.parts.clone(), client: request.client.clone(), body: Bytes::new() };
+    let anonymous = Who::anonymous(&call, facts);
+    // As in ZooKeeper, commands ignore credentials that they do not need. These may be meant for a proxy.
+    if matches!(need, Need::Report(_) | Need::Restricted(_)) && anonymous.check(need, facts).is_ok() {
+        return Ok(anonymous);
+    }
+    let who = anonymous.with_login(&call, facts)?;
+    let Err(denial) = who.check(need, facts) else { return Ok(who) };
+    if let Some(audit) = facts.audit.as_ref().filter(|_| need == Need::Super) {
+        let reason = format!("over HTTP: {} needs the super user", request.path());
+        let address = facts.authenticator.address(&call.parts.headers, &call.client);
+        audit.record(AuditEntry::of_stranger(address, reason));
+    }
+    Err(denial.error(&who, facts))
+}
+
+impl Policy {
+    /// `ports` are the open client ports, each with a flag that says whether it is TLS-only. Logs a warning if the default of an
+    /// old cluster leaves znodes open to other machines.
+    pub fn new(
+        config: &ServerConfig,
+        ports: &[(TcpListener, bool)],
+        identity: Identity,
+    ) -> io::Result<Policy> {
+        let addresses = |is_secure: bool| {
+            let ports = ports.iter().filter(|port| port.1 == is_secure);
+            ports.map(|(port, _)| Ok(port.local_addr()?.ip().to_canonical())).collect::<io::Result<Vec<_>>>()
+        };
+        let setting = config.admin.as_ref().and_then(|admin| admin.anonymous_znodes);
+        let policy = Policy {
+            plain: addresses(false)?,
+            secure: addresses(true)?,
+            needs_certificate: config
+                .tls
+                .as_ref()
+                .is_some_and(|tls| tls.settings.client_auth == ClientAuth::Need),
+            words: config.words,
+            allows_anonymous: setting.unwrap_or(!identity.restricts_http()),
+        };
+        let is_exposed = config.admin.as_ref().is_some_and(|admin| !admin.is_local())
+            && policy.plain.iter().any(|address| !address.is_loopback())
+            && config.auth.required.is_empty();
+        if is_exposed && policy.allows_anonymous && setting.is_none() {
+            tracing::warn!(
+                "other machines can read and change znodes on the HTTP port without a login, because this ensemble was founded \
+                 before release 0.3.0; set ostler.http.anonymousZnodes=false to require a login, or true to keep this behaviour"
+            );
+        }
+        Ok(policy)
+    }
+
+    /// Checks that a client port would accept a connection from this peer, before any login.
+    pub(super) fn check_connection(&self, client: &Client) -> Result<(), Denial> {
+        if reaches(client, &self.plain) {
+            Ok(())
+        } else if !reaches(client, &self.secure) {
+            Err(Denial::Unreachable)
+        } else if self.needs_certificate && client.identities.is_empty() {
+            Err(Denial::NoCertificate)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn check(&self, need: Need, who: &Who, auth: &AuthSettings) -> Result<(), Denial> {
+        if need == Need::Nothing {
+            return Ok(());
+        }
+        self.check_connection(&who.client)?;
+        // Client ports answer four-letter words without a login.
+        if matches!(need, Need::Report(Some(word)) | Need::Restricted(word) if self.words.allows(word)) {
+            return Ok(());
+        }
+        let require = |is_met: bool, denial| if is_met { Ok(()) } else { Err(denial) };
+        let is_required = |id: &AuthId| auth.required.contains(&id.scheme);
+        require(auth.required.is_empty() || who.identities.iter().any(is_required), Denial::WrongScheme)?;
+        let is_near = self.allows_anonymous || (who.client.is_local() && !who.is_proxied);
+        match need {
+            Need::Nothing | Need::Report(_) => Ok(()),
+            Need::Restricted(_) if self.allows_anonymous || (is_near && who.is_direct) => Ok(()),
+            // A verified identity is not enough: any client can name itself in the ACL of a znode of its own.
+            Need::Restricted(_) => require(auth.is_admin(&who.identities), Denial::NotWhitelisted),
+            Need::Znodes if who.is_verified => Ok(()),
+            Need::Znodes => {
+                let is_open = auth.required.is_empty() && reaches(&who.client, &self.plain);
+                require(is_open && who.is_direct, Denial::Unverified)?;
+                require(is_near, Denial::Remote)
+            }
+            Need::Admin => require(auth.is_admin(&who.identities), Denial::NotAdmin),
+            Need::Super => require(who.is_super(), Denial::NotSuper),
+        }
+    }
+}
+
+/// Whether a port that listens on `bound` is reachable at the address to which the peer has connected for HTTP.
+fn reaches(client: &Client, bound: &[IpAddr]) -> bool {
+    let local = client.local.to_canonical();
+    // A socket on `::` also accepts IPv4.
+    let is_wildcard = |address: &IpAddr| address.is_unspecified() && (address.is_ipv6() || local.is_ipv4());
+    bound.iter().any(|address| client.is_local() || *address == local || is_wildcard(address))
+}
+
+impl Denial {
+    pub(super) fn error(self, who: &Who, facts: &Facts) -> ApiError {
+        match self {
+            Denial::Unreachable => ApiError::not_allowed(
+                "No client port listens on the address that this request came to, so it offers only health checks and statistics.",
+                "Connect to the address in clientPortAddress, or to localhost on the server's machine.",
+            ),
+            Denial::NoCertificate => ApiError::not_allowed(
+                "Clients of this server need a certificate that ssl.trustStore trusts, and this request has none.",
+                "Use HTTPS with such a certificate (admin.portUnification and admin.needClientAuth), or the ostler command.",
+            ),
+            Denial::WrongScheme => {
+                let schemes = facts.authenticator.settings.required.join(" or ");
+                who.refusal(&format!("Clients of this server must authenticate by {schemes}."))
+            }
+            Denial::Unverified => who.refusal(
+                "This request needs a certificate, or a user that an ACL or a setting names: clients need TLS or a login, or the \
+                 request came through a proxy or under another host name.",
+            ),
+            Denial::Remote => who.refusal(
+                "From another machine, znodes need a certificate, or a user that an ACL or a setting names. \
+                 ostler.http.anonymousZnodes=true lifts this.",
+            ),
+            Denial::NotWhitelisted => who.refusal(
+                "Except at localhost, this command needs the super user, a user in ostler.admins, or its word in 4lw.commands.whitelist.",
+            ),
+            Denial::NotAdmin => {
+                who.refusal("Only the super user and those in the server's setting ostler.admins may see this.")
+            }
+            Denial::NotSuper => who.refusal("Only the super user may do this."),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_config::{Overrides, parse};
+    use ostler_platform::testing::Log;
+
+    use super::*;
+
+    fn client(peer: &str, local: &str) -> Client {
+        let address = (peer.parse::<IpAddr>().unwrap(), 50_000).into();
+        Client { address, local: local.parse().unwrap(), is_encrypted: false, identities: [].into() }
+    }
+
+    #[test]
+    fn a_port_is_reachable_at_its_address_and_from_its_machine() {
+        for (peer, local, bound, expected) in [
+            ("192.0.2.7", "192.0.2.1", "192.0.2.1", true),
+            ("::ffff:192.0.2.7", "::ffff:192.0.2.1", "192.0.2.1", true),
+            ("192.0.2.7", "192.0.2.1", "10.0.0.1", false),
+            ("192.0.2.7", "192.0.2.1", "127.0.0.1", false),
+            ("192.0.2.7", "192.0.2.1", "0.0.0.0", true),
+            ("192.0.2.7", "192.0.2.1", "::", true),
+            ("2001:db8::7", "2001:db8::1", "0.0.0.0", false),
+            ("::ffff:127.0.0.1", "::ffff:127.0.0.1", "10.0.0.1", true),
+            // A service mesh forwards remote peers from a loopback address.
+            ("127.0.0.6", "192.0.2.1", "127.0.0.1", false),
+        ] {
+            assert_eq!(
+                reaches(&client(peer, local), &[bound.parse().unwrap()]),
+                expected,
+                "{peer} {local} {bound}"
+            );
+        }
+    }
+
+    #[test]
+    fn old_clusters_allow_anonymous_access_and_warn_unless_the_setting_decides() {
+        let (new, old) = (Identity::founding(1, 1), Identity { cluster_id: 1, node_id: 1 });
+        let ports = [(TcpListener::bind("0.0.0.0:0").unwrap(), false)];
+        for (identity, line, expected) in [
+            (new, "", (false, 0)),
+            (new, "ostler.http.anonymousZnodes=true", (true, 0)),
+            (old, "", (true, 1)),
+            (old, "admin.serverAddress=127.0.0.1", (true, 0)),
+            (old, "ostler.http.anonymousZnodes=true", (true, 0)),
+            (old, "ostler.http.anonymousZnodes=false", (false, 0)),
+        ] {
+            let text = format!("dataDir=/d\nclientPort=2181\n{line}");
+            let config = parse("zoo.cfg", text.as_bytes(), &Overrides::default()).unwrap().config;
+            let log = Log::start();
+            let policy = Policy::new(&config, &ports, identity).unwrap();
+            assert_eq!(
+                (policy.allows_anonymous, log.count("without a login")),
+                expected,
+                "{identity} {line}"
+            );
+        }
+    }
+}

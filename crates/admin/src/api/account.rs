@@ -1,0 +1,114 @@
+//! How a server is, by its own account.
+
+use ostler_diagnosis::health::{Name, Notes, Server, Service};
+use ostler_engine::CoreStatus;
+use ostler_replication::PeerProgress;
+use ostler_runtime::backups::BackupState;
+use ostler_types::{ServerId, Zxid};
+use serde::{Deserialize, Serialize};
+
+use super::pulse::rounded;
+use crate::facts::Facts;
+
+/// Facts that a server tells the others. The first ones are members' fields of `overview`.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub(super) struct Account {
+    pub(super) server: i64,
+    /// `None` if it does not serve.
+    pub(super) mode: Option<String>,
+    pub(super) version: String,
+    pub(super) up_since_ms: i64,
+    pub(super) zxid: i64,
+    pub(super) connections: u64,
+    pub(super) outstanding: u64,
+    pub(super) received_per_s: f64,
+    pub(super) sent_per_s: f64,
+    pub(super) transactions_per_s: f64,
+    pub(super) latency_avg_ms: f64,
+    pub(super) latency_max_ms: u64,
+    pub(super) fsync_p99_ms: Option<f64>,
+    pub(super) memory_used_bytes: Option<u64>,
+    pub(super) memory_limit_bytes: Option<u64>,
+    pub(super) watches: u64,
+    /// The [notes](Notes), as lines of `srvr`.
+    pub(super) notes: String,
+    /// Servers that it is in touch with.
+    pub(super) connected: Vec<i64>,
+    /// How far the other servers are, known to the leader.
+    pub(super) progress: Vec<(i64, String)>,
+    /// Sessions that are about to expire, known to the leader.
+    pub(super) about_to_expire: usize,
+    pub(super) is_removed: bool,
+    /// None without `ostler.backup.to`.
+    pub(super) backup: Option<BackupState>,
+}
+
+impl Account {
+    pub(super) fn own(facts: &Facts) -> Account {
+        let metrics = &facts.metrics;
+        let (status, rates) = (metrics.status(), facts.api.pulse.rates());
+        let report = metrics.server();
+        let room = facts.gate.memory().room();
+        let connected = facts.peers().map(|peers| peers.connected()).unwrap_or_default();
+        Account {
+            server: facts.server_id(),
+            mode: metrics.mode().map(|mode| mode.to_string()),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            up_since_ms: metrics.started_ms(),
+            zxid: report.zxid.0,
+            connections: report.connections,
+            outstanding: report.outstanding,
+            received_per_s: rounded(rates.received_per_s),
+            sent_per_s: rounded(rates.sent_per_s),
+            transactions_per_s: rounded(rates.transactions_per_s),
+            latency_avg_ms: rounded(rates.latency_avg_ms.unwrap_or(0.0)),
+            latency_max_ms: report.latency_ms.max,
+            fsync_p99_ms: metrics.fsync_p99_ms().map(rounded),
+            memory_used_bytes: room.map(|room| room.used),
+            memory_limit_bytes: room.map(|room| room.limit),
+            watches: metrics.watches(),
+            notes: report.notes.to_string(),
+            connected: connected.into_iter().map(ServerId::get).collect(),
+            progress: progress(&status, facts),
+            about_to_expire: status.expiry.about_to_expire,
+            is_removed: status.removed,
+            backup: metrics.backups().map(|backups| backups.state()),
+        }
+    }
+
+    pub(super) fn zxid(&self) -> Zxid {
+        Zxid(self.zxid)
+    }
+
+    /// As health judges it.
+    pub(super) fn judged(&self, votes: bool) -> Server {
+        let service = match self.mode.as_deref() {
+            None if self.is_removed => {
+                Service::No { reason: Some("it has been removed from the ensemble".into()) }
+            }
+            None => Service::No { reason: None },
+            Some("read-only") => Service::ReadOnly,
+            Some(mode) => Service::Full { leads: matches!(mode, "leader" | "standalone") },
+        };
+        let zxid = Some(self.zxid as u64);
+        Server { name: Name::Number(self.server), votes, service, zxid, notes: Notes::read(&self.notes) }
+    }
+}
+
+/// For people who wait for a server to join.
+fn progress(status: &CoreStatus, facts: &Facts) -> Vec<(i64, String)> {
+    let state = facts.state.read();
+    let membership = state.membership();
+    let told = |peer: &PeerProgress| {
+        let id = membership.id_of(membership.server_of(peer.node)?).get();
+        let behind = status.last.0.saturating_sub(peer.matched.0);
+        let text = match (peer.active, peer.in_snapshot) {
+            (false, _) => "it cannot be reached".to_owned(),
+            (true, true) => "it fetches a snapshot".to_owned(),
+            (true, false) => format!("it is {behind} log entries behind"),
+        };
+        Some((id, text))
+    };
+    status.peers.iter().filter_map(told).collect()
+}

@@ -1,0 +1,156 @@
+//! A session as any client has it, for changes that come over HTTP. So a change is checked, logged and answered on the one
+//! path that all changes take. The connection is a pair of sockets inside this process, which a worker serves like others.
+
+use std::io::{ErrorKind, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+
+use ostler_runtime::client_io::worker::{Arrival, Dealer};
+use ostler_runtime::limits::admission::Door;
+use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
+use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
+
+use super::error::{ApiError, Result};
+use super::who::Who;
+use crate::facts::Facts;
+
+/// Asked for; a server may grant more.
+const TIMEOUT_MS: i32 = 10_000;
+/// How long a server without a majority is waited for.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a change may take.
+pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+/// Pause between two heartbeats while an answer is awaited.
+const HEARTBEAT: Duration = Duration::from_secs(1);
+/// Longest reply: that of a multi is the longest.
+const LONGEST: usize = 64 << 20;
+
+/// See the module's documentation. It ends when this is dropped.
+pub(super) struct Session {
+    stream: UnixStream,
+    xid: i32,
+}
+
+impl Session {
+    /// A new session with the identities of `who`.
+    pub(super) fn open(who: &Who, facts: &Facts) -> Result<Session> {
+        let refused = |why: &str| ApiError::not_serving(format!("The server takes no changes now: {why}."));
+        let system = |error: std::io::Error| refused(&error.to_string());
+        let (ours, theirs) = UnixStream::pair().map_err(system)?;
+        theirs.set_nonblocking(true).map_err(system)?;
+        ours.set_write_timeout(Some(PATIENCE)).map_err(system)?;
+        let place = facts
+            .gate
+            .admit(Door::Http, who.address().ip())
+            .map_err(|_| refused("it has too many connections"))?;
+        let mut dealer = Dealer::new(facts.workers.clone());
+        dealer.give(Arrival {
+            stream: OwnedFd::from(theirs).into(),
+            peer: who.address(),
+            place,
+            is_linearizable: false,
+            secured: None,
+            identities: who.identities.clone(),
+        });
+        dealer.wake();
+        let mut session = Session { stream: ours, xid: 0 };
+        let mut request = Vec::new();
+        ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: Zxid(0),
+            timeout_ms: TIMEOUT_MS,
+            session: SessionId::NONE,
+            password: Some(&[0; 16]),
+            read_only: Some(false),
+        }
+        .encode(&mut request);
+        session.stream.write_all(&request).map_err(system)?;
+        let deadline = Instant::now() + CONNECT_PATIENCE;
+        let no_majority =
+            |_| refused("it has no contact to a majority, or too many sessions are being opened");
+        let answer = session.frame(deadline).map_err(no_majority)?;
+        match ConnectResponse::decode(&answer) {
+            Ok(answer) if !answer.is_expired() => Ok(session),
+            Ok(_) | Err(_) => Err(refused("it has refused a session")),
+        }
+    }
+
+    /// Has a change of the znode at `path` made. Of a multi the results tell whether it was.
+    pub(super) fn change(&mut self, request: &Request<'_>, path: &str) -> Result<Response> {
+        let answer = self.call(request, Instant::now() + PATIENCE).map_err(ApiError::unknown)?;
+        answer.map_err(|code| ApiError::refused(code, path))
+    }
+
+    /// The answer to a request, or why there is none.
+    pub(super) fn call(
+        &mut self,
+        request: &Request<'_>,
+        deadline: Instant,
+    ) -> Result<Result<Response, ErrorCode>, std::io::Error> {
+        self.xid += 1;
+        self.send(request, Xid(self.xid))?;
+        let broken = |why: &str| std::io::Error::new(ErrorKind::InvalidData, why.to_owned());
+        loop {
+            let frame = self.frame(deadline)?;
+            let (header, body) = ReplyHeader::decode(&frame).map_err(|error| broken(&error.to_string()))?;
+            // Answers to heartbeats come in between.
+            if header.xid != Xid(self.xid) {
+                continue;
+            }
+            if header.err != 0 {
+                return Ok(Err(ErrorCode::from_code(header.err).ok_or_else(|| broken("unknown error"))?));
+            }
+            let response =
+                Response::decode(request.op(), body).map_err(|error| broken(&error.to_string()))?;
+            return Ok(Ok(response));
+        }
+    }
+
+    /// The next frame without its length. Sends heartbeats while there is none.
+    fn frame(&mut self, deadline: Instant) -> std::io::Result<Vec<u8>> {
+        let mut length = [0; 4];
+        self.read(&mut length, deadline)?;
+        let length = usize::try_from(i32::from_be_bytes(length)).ok().filter(|&length| length <= LONGEST);
+        let mut frame = vec![0; length.ok_or(ErrorKind::InvalidData)?];
+        self.read(&mut frame, deadline)?;
+        Ok(frame)
+    }
+
+    fn read(&mut self, mut into: &mut [u8], deadline: Instant) -> std::io::Result<()> {
+        while !into.is_empty() {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if left.is_zero() {
+                return Err(std::io::Error::new(ErrorKind::TimedOut, "the server has not answered in time"));
+            }
+            self.stream.set_read_timeout(Some(left.min(HEARTBEAT)))?;
+            match self.stream.read(into) {
+                Ok(0) => {
+                    return Err(std::io::Error::new(ErrorKind::UnexpectedEof, "the connection was closed"));
+                }
+                Ok(count) => into = &mut into[count..],
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                    // Before the session begins a server takes it as early input.
+                    self.send(&Request::Ping, Xid::PING)?;
+                }
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, request: &Request<'_>, xid: Xid) -> std::io::Result<()> {
+        let mut frame = Vec::new();
+        request.encode(xid, &mut frame);
+        self.stream.write_all(&frame)
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        // One that cannot be closed expires.
+        let _ = self.send(&Request::CloseSession, Xid(self.xid + 1));
+        let _ = self.stream.shutdown(std::net::Shutdown::Write);
+    }
+}

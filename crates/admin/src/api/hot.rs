@@ -1,0 +1,224 @@
+//! Where the load comes from and where it goes: busy paths and clients, watched znodes, large subtrees.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Instant;
+
+use ostler_engine::{ConnectionFacts, PathFacts};
+use ostler_platform::clock;
+use ostler_runtime::client_io::worker::WorkerMessage;
+use ostler_types::SessionId;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::others::{NoAnswer, Question, Told, ask_all};
+use super::pulse::rounded;
+use super::sizes::Sizes;
+use super::{Answer, Call, Result};
+use crate::facts::{Facts, last_operation};
+use crate::four_letter::paths::{rate, sum};
+
+/// What each server tells of each kind: more than are shown, because the others' are added.
+const TOLD: usize = 500;
+
+/// As it is shown. `ostler top --json` has the same names.
+fn shown(path: PathFacts) -> PathFacts {
+    PathFacts {
+        reads_per_s: rounded(path.reads_per_s),
+        writes_per_s: rounded(path.writes_per_s),
+        latency_avg_ms: rounded(path.latency_avg_ms),
+        ..path
+    }
+}
+
+/// A client's connection.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+struct BusyClient {
+    session: String,
+    server: i64,
+    address: String,
+    received_per_s: f64,
+    queued: usize,
+    last_operation: String,
+}
+
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub(super) struct Watched {
+    path: String,
+    watchers: usize,
+}
+
+/// What one server tells.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub(super) struct Own {
+    paths: Vec<PathFacts>,
+    clients: Vec<BusyClient>,
+    watched: Vec<Watched>,
+}
+
+/// How many requests each session had sent at the last look.
+#[derive(Default)]
+pub(super) struct Counts(Mutex<Option<(Instant, HashMap<SessionId, u64>)>>);
+
+impl Counts {
+    /// Requests per second of these connections since the last look, or since they were opened.
+    fn rates(&self, connections: &[ConnectionFacts]) -> Vec<f64> {
+        let now = Instant::now();
+        let mut last = self.0.lock();
+        let rate = |connection: &ConnectionFacts| {
+            let before =
+                last.as_ref().and_then(|(at, counts)| Some((*at, *counts.get(&connection.session)?)));
+            let before = before.filter(|(_, received)| *received <= connection.received);
+            let (seconds, received) = match before {
+                Some((at, received)) => ((now - at).as_secs_f64(), connection.received - received),
+                None => (connection.age_ms as f64 / 1_000.0, connection.received),
+            };
+            received as f64 / seconds.max(1.0)
+        };
+        let rates = connections.iter().map(rate).collect();
+        let counts = connections.iter().map(|connection| (connection.session, connection.received));
+        *last = Some((now, counts.collect()));
+        rates
+    }
+}
+
+impl Own {
+    pub(super) fn gather(facts: &Facts) -> Own {
+        let mut paths = sum(facts.ask_workers(WorkerMessage::Paths).into_iter().flatten());
+        // The slowest paths are listed too, however few their requests are.
+        paths.sort_by(|a, b| rate(b).total_cmp(&rate(a)));
+        let mut slow = paths.split_off(paths.len().min(TOLD / 2));
+        slow.sort_by_key(|path| std::cmp::Reverse(path.latency_max_ms));
+        paths.extend(slow.into_iter().take(TOLD / 2));
+        Own { paths, clients: clients(facts), watched: facts.api.watched.get(|| watched(facts)).to_vec() }
+    }
+}
+
+fn clients(facts: &Facts) -> Vec<BusyClient> {
+    let told = facts.ask_workers(WorkerMessage::Connections).into_iter().flatten();
+    let connections: Vec<ConnectionFacts> = told.filter(|told| told.session != SessionId::NONE).collect();
+    let mut rates: Vec<(f64, &ConnectionFacts)> =
+        facts.api.counts.rates(&connections).into_iter().zip(&connections).collect();
+    rates.sort_by(|(one, _), (other, _)| other.total_cmp(one));
+    let client = |(rate, connection): (f64, &ConnectionFacts)| BusyClient {
+        session: connection.session.to_string(),
+        server: facts.server_id(),
+        address: connection.peer.to_string(),
+        received_per_s: rounded(rate),
+        queued: connection.outstanding,
+        last_operation: connection.last_op.map(|op| last_operation(op).to_string()).unwrap_or_default(),
+    };
+    rates.into_iter().take(TOLD).map(client).collect()
+}
+
+/// The znodes that most clients of this server watch.
+fn watched(facts: &Facts) -> Vec<Watched> {
+    let mut sums: HashMap<String, usize> = HashMap::new();
+    for worker in &facts.workers {
+        let (mut top, mut cursor): (Vec<(String, usize)>, _) = (Vec::new(), Some(0));
+        while let Some(from) = cursor {
+            // Only what would be among the first is worth its text.
+            let least = if top.len() < TOLD { 1 } else { top.last().map_or(1, |(_, watchers)| watchers + 1) };
+            let Some((more, next)) =
+                facts.ask_worker(worker, |answer| WorkerMessage::WatchedMost(from, least, answer))
+            else {
+                break;
+            };
+            top.extend(more);
+            top.sort_by_key(|(_, watchers)| std::cmp::Reverse(*watchers));
+            top.truncate(TOLD);
+            cursor = next;
+        }
+        top.into_iter().for_each(|(path, watchers)| *sums.entry(path).or_default() += watchers);
+    }
+    most_watched(sums.into_iter().map(|(path, watchers)| Watched { path, watchers }), TOLD)
+}
+
+fn most_watched(all: impl Iterator<Item = Watched>, most: usize) -> Vec<Watched> {
+    let mut sums: BTreeMap<String, usize> = BTreeMap::new();
+    all.for_each(|watched| *sums.entry(watched.path).or_default() += watched.watchers);
+    let mut watched: Vec<Watched> =
+        sums.into_iter().map(|(path, watchers)| Watched { path, watchers }).collect();
+    watched.sort_by_key(|watched| std::cmp::Reverse(watched.watchers));
+    watched.truncate(most);
+    watched
+}
+
+/// What all servers tell.
+pub(super) struct All {
+    now_ms: i64,
+    paths: Vec<PathFacts>,
+    clients: Vec<BusyClient>,
+    watched: Vec<Watched>,
+    no_answer: Vec<NoAnswer>,
+}
+
+impl All {
+    fn gather(facts: &Facts) -> All {
+        let Told { answers, no_answer } = ask_all(facts, &Question::Hot, Own::gather(facts));
+        let (mut paths, mut clients, mut watched) = (Vec::new(), Vec::new(), Vec::new());
+        for answer in answers {
+            paths.extend(answer.paths);
+            clients.extend(answer.clients);
+            watched.extend(answer.watched);
+        }
+        clients.sort_by(|one, other| other.received_per_s.total_cmp(&one.received_per_s));
+        let watched = most_watched(watched.into_iter(), TOLD);
+        All { now_ms: clock::wall_ms(), paths: sum(paths), clients, watched, no_answer }
+    }
+
+    fn top(&self, most: usize, by: impl Fn(&PathFacts) -> f64) -> Vec<PathFacts> {
+        let mut paths: Vec<&PathFacts> = self.paths.iter().filter(|path| by(path) > 0.0).collect();
+        paths.sort_by(|a, b| by(b).total_cmp(&by(a)).then_with(|| a.path.cmp(&b.path)));
+        paths.into_iter().take(most).cloned().map(shown).collect()
+    }
+}
+
+#[derive(Serialize)]
+struct Page<'a> {
+    now_ms: i64,
+    busiest_paths: Vec<PathFacts>,
+    slowest_paths: Vec<PathFacts>,
+    busiest_clients: Vec<&'a BusyClient>,
+    most_watched: Vec<&'a Watched>,
+    largest_subtrees: Sizes,
+    no_answer: &'a [NoAnswer],
+}
+
+pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
+    let mut query = call.query();
+    let most = query.limit()?;
+    query.finish()?;
+    let all = facts.api.hot.get(|| All::gather(facts));
+    let sizes = facts.api.sizes.get(|| Sizes::measure(facts));
+    Answer::json(&Page {
+        now_ms: all.now_ms,
+        busiest_paths: all.top(most, rate),
+        slowest_paths: all.top(most, |path| path.latency_max_ms as f64),
+        busiest_clients: all.clients.iter().take(most).collect(),
+        most_watched: all.watched.iter().take(most).collect(),
+        largest_subtrees: sizes.first(most),
+        no_answer: &all.no_answer,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_path_of_several_servers_is_one() {
+        let path = |path: &str, reads_per_s, latency_avg_ms, latency_max_ms| PathFacts {
+            path: path.to_owned(),
+            reads_per_s,
+            writes_per_s: 0.0,
+            latency_avg_ms,
+            latency_max_ms,
+        };
+        let all = [path("/a", 3.0, 1.0, 5), path("/b", 2.0, 0.0, 0), path("/a", 1.0, 5.0, 2)];
+        let paths = sum(all);
+        assert_eq!(paths, [path("/a", 4.0, 2.0, 5), path("/b", 2.0, 0.0, 0)]);
+        let all = All { now_ms: 0, paths, clients: vec![], watched: vec![], no_answer: vec![] };
+        assert_eq!(all.top(1, rate)[0].path, "/a");
+        assert_eq!(all.top(9, |path| path.latency_max_ms as f64).len(), 1, "what never waits is not slow");
+    }
+}

@@ -1,0 +1,200 @@
+//! Sessions that ended although nobody closed them: when, why, and how many together.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::SocketAddr;
+
+use ostler_diagnosis::{Cause, Loss, MassLoss, mass_losses};
+use ostler_platform::clock;
+use ostler_types::SessionId;
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use super::error::{ApiError, Result};
+use super::others::{NoAnswer, Question, Told, ask_all};
+use super::{Answer, Call, sessions};
+use crate::facts::Facts;
+
+/// What is shown unless something else is asked for.
+const DAY_MS: i64 = 24 * 3_600_000;
+/// Points of the timeline, at most.
+const POINTS: i64 = 288;
+/// Lengths of a point: a minute, 5, 10, 30 minutes, hours, a day.
+const STEPS_MS: [i64; 7] = [60_000, 300_000, 600_000, 1_800_000, 3_600_000, 21_600_000, 86_400_000];
+/// Groups in an answer.
+const MOST_EVENTS: usize = 50;
+/// A record may still change for so long: its client comes back, or the server that had it tells more.
+const FRESH_MS: i64 = 300_000;
+
+/// What this server knows of lost sessions. A record is read once, and again while it is young.
+#[derive(Default)]
+pub(super) struct Known(Mutex<HashMap<SessionId, Loss>>);
+
+impl Known {
+    pub(super) fn look(&self, facts: &Facts) -> Vec<Loss> {
+        let [_, lost] = facts.recorder.past();
+        let now_ms = clock::wall_ms();
+        let mut known = self.0.lock();
+        let still: HashSet<SessionId> = lost.iter().copied().collect();
+        known.retain(|session, loss| still.contains(session) && now_ms - loss.at_ms > FRESH_MS);
+        for session in lost {
+            if !known.contains_key(&session)
+                && let Some(loss) = loss(session, facts)
+            {
+                known.insert(session, loss);
+            }
+        }
+        known.values().cloned().collect()
+    }
+}
+
+fn loss(session: SessionId, facts: &Facts) -> Option<Loss> {
+    let (life, cause) = sessions::cause(session, sessions::record(session, facts)?)?;
+    let end = life.end.as_ref()?;
+    let peer = life.connections.last().and_then(|last| last.peer.parse::<SocketAddr>().ok());
+    Some(Loss {
+        session: life.session.clone(),
+        at_ms: end.at_ms,
+        cause,
+        server: life.owner,
+        address: peer.map(|peer| peer.ip()),
+        ephemerals: end.ephemerals,
+        has_returned: end.came_back.is_some(),
+    })
+}
+
+/// The losses that any server knows, each once.
+pub(super) struct All {
+    /// The oldest first.
+    losses: Vec<Loss>,
+    no_answer: Vec<NoAnswer>,
+}
+
+impl All {
+    pub(super) fn gather(facts: &Facts) -> All {
+        let own = (facts.server_id(), facts.api.lost.look(facts));
+        let Told { answers, no_answer } = ask_all(facts, &Question::Losses, own);
+        All { losses: merge(answers), no_answer }
+    }
+
+    /// The losses between two moments. They are side by side.
+    pub(super) fn between(&self, from_ms: i64, until_ms: i64) -> &[Loss] {
+        let begin = self.losses.partition_point(|loss| loss.at_ms < from_ms);
+        let end = self.losses.partition_point(|loss| loss.at_ms <= until_ms);
+        &self.losses[begin..end]
+    }
+}
+
+/// The server that had a session knows best how its connection ended; any server may have told its client.
+fn merge(answers: Vec<(i64, Vec<Loss>)>) -> Vec<Loss> {
+    let mut merged: HashMap<String, (bool, Loss)> = HashMap::new();
+    for (server, losses) in answers {
+        for loss in losses {
+            let is_owner = loss.server == server;
+            match merged.get_mut(&loss.session) {
+                Some((knows, known)) => {
+                    let has_returned = known.has_returned || loss.has_returned;
+                    if is_owner && !*knows {
+                        (*knows, *known) = (true, loss);
+                    }
+                    known.has_returned = has_returned;
+                }
+                None => {
+                    merged.insert(loss.session.clone(), (is_owner, loss));
+                }
+            }
+        }
+    }
+    let mut losses: Vec<Loss> = merged.into_values().map(|(_, loss)| loss).collect();
+    losses.sort_by(|one, other| (one.at_ms, &one.session).cmp(&(other.at_ms, &other.session)));
+    losses
+}
+
+#[derive(Serialize)]
+struct Timeline<'a> {
+    from_ms: i64,
+    until_ms: i64,
+    every_ms: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    known_since_ms: Option<i64>,
+    total: usize,
+    points: Vec<Point>,
+    events: Vec<MassLoss>,
+    no_answer: &'a [NoAnswer],
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct Point {
+    at_ms: i64,
+    causes: BTreeMap<Cause, usize>,
+}
+
+fn points(losses: &[Loss], every_ms: i64) -> Vec<Point> {
+    let mut points: BTreeMap<i64, BTreeMap<Cause, usize>> = BTreeMap::new();
+    for loss in losses {
+        let at_ms = loss.at_ms - loss.at_ms.rem_euclid(every_ms);
+        *points.entry(at_ms).or_default().entry(loss.cause).or_default() += 1;
+    }
+    points.into_iter().map(|(at_ms, causes)| Point { at_ms, causes }).collect()
+}
+
+pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
+    let mut query = call.query();
+    let now_ms = clock::wall_ms();
+    let until_ms = query.number("until_ms")?.unwrap_or(now_ms);
+    let from_ms = query.number("from_ms")?.unwrap_or(until_ms.saturating_sub(DAY_MS));
+    query.finish()?;
+    if from_ms >= until_ms {
+        return Err(ApiError::bad_request("from_ms must be before until_ms"));
+    }
+    let all = facts.api.losses.get(|| All::gather(facts));
+    let losses = all.between(from_ms, until_ms);
+    let length = until_ms.saturating_sub(from_ms) / POINTS;
+    let every_ms = STEPS_MS.into_iter().find(|&step| step >= length).unwrap_or(STEPS_MS[6]);
+    let mut events = mass_losses(losses, now_ms);
+    if events.len() > MOST_EVENTS {
+        events.sort_by_key(|event| std::cmp::Reverse(event.sessions));
+        events.truncate(MOST_EVENTS);
+        events.sort_by_key(|event| std::cmp::Reverse(event.until_ms));
+    }
+    let kept_ms = facts.config.sessions.records.ended_for.as_millis() as i64;
+    let is_full = all.losses.len() >= facts.config.sessions.records.ended / 2;
+    let oldest_ms = all.losses.first().filter(|_| is_full).map(|loss| loss.at_ms);
+    Answer::json(&Timeline {
+        from_ms,
+        until_ms,
+        every_ms,
+        known_since_ms: Some(oldest_ms.unwrap_or(now_ms - kept_ms).max(now_ms - kept_ms)),
+        total: losses.len(),
+        points: points(losses, every_ms),
+        events,
+        no_answer: &all.no_answer,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn loss(session: &str, server: i64, at_ms: i64, cause: Cause, has_returned: bool) -> Loss {
+        Loss { session: session.into(), at_ms, cause, server, address: None, ephemerals: 0, has_returned }
+    }
+
+    #[test]
+    fn the_server_that_had_a_session_knows_its_cause() {
+        let silent = loss("0x1", 2, 5, Cause::ClientSilent, false);
+        let stopped = loss("0x1", 2, 5, Cause::ServerStopped, true);
+        let other = loss("0x2", 3, 1, Cause::Unknown, false);
+        let expected = vec![other.clone(), Loss { has_returned: true, ..silent.clone() }];
+        let answers = [(1, vec![stopped, other]), (2, vec![silent])];
+        assert_eq!(merge(answers.to_vec()), expected);
+        assert_eq!(merge(answers.into_iter().rev().collect()), expected);
+    }
+
+    #[test]
+    fn points_count_causes() {
+        let losses = [(61_000, Cause::ClientGone), (119_999, Cause::ClientGone), (119_999, Cause::Unknown)];
+        let losses = losses.map(|(at_ms, cause)| loss("", 1, at_ms, cause, false));
+        let causes = BTreeMap::from([(Cause::ClientGone, 2), (Cause::Unknown, 1)]);
+        assert_eq!(points(&losses, 60_000), [Point { at_ms: 60_000, causes }]);
+    }
+}

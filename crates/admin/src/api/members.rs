@@ -1,0 +1,388 @@
+//! The servers of the ensemble, and changing them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
+
+use hyper::StatusCode;
+use ostler_platform::clock;
+use ostler_tree::{Membership, PendingChange};
+use ostler_types::member::ServerSpec;
+use ostler_types::{ErrorCode, LogIndex, Perms, ServerId};
+use ostler_wire::Request;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::access::Need;
+use super::client::Session;
+use super::error::{ApiError, Result};
+use super::overview::{Member, Overview};
+use super::who::Who;
+use super::{Answer, Call};
+use crate::facts::Facts;
+
+const CONFIG: &str = "/zookeeper/config";
+/// How long a request waits for the change that it has begun. Most refusals come at once.
+const AT_ONCE: Duration = Duration::from_secs(2);
+/// A new server may have to fetch much.
+const LONGEST: Duration = Duration::from_secs(24 * 3_600);
+
+/// Changes that were begun over HTTP on this server.
+#[derive(Clone, Default)]
+pub(super) struct Changes(Arc<Mutex<Past>>);
+
+#[derive(Default)]
+struct Past {
+    last: Option<Ended>,
+    /// The change under way, and when it was first seen here.
+    seen: Option<(LogIndex, i64)>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct Ended {
+    ended_ms: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<serde_json::Value>,
+}
+
+#[derive(Serialize)]
+struct Page<'a> {
+    version: String,
+    members: Vec<Shown<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    change: Option<Change>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_change: Option<Ended>,
+    may_change: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why_not: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    member: &'a Member,
+    /// What follows `server.N=`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    line: Option<String>,
+}
+
+/// A change under way.
+#[derive(Debug, PartialEq, Serialize)]
+struct Change {
+    since_ms: i64,
+    text: String,
+    joining: Vec<i64>,
+    leaving: Vec<i64>,
+}
+
+/// Why `who` cannot change the members.
+pub(super) fn why_not(who: &Who, facts: &Facts) -> Option<String> {
+    let state = facts.state.read();
+    if state.membership().members.is_empty() {
+        let text = "The server runs alone: its configuration has no server.N lines, or a single one and reconfigEnabled=false.";
+        return Some(text.to_owned());
+    }
+    if !state.settings().reconfig_enabled {
+        return Some("Set reconfigEnabled=true in the configuration of every server.".to_owned());
+    }
+    let may_write = who.check(Need::Znodes, facts).is_ok()
+        && state
+            .lookup(CONFIG)
+            .is_some_and(|config| state.is_allowed(&config, Perms::WRITE, &who.identities));
+    (!may_write)
+        .then(|| format!("Only the super user and those who may write {CONFIG} may change the members."))
+}
+
+/// What is left to be done, as far as the leader tells.
+fn change(membership: &Membership, since_ms: i64, behind: impl Fn(i64) -> Option<String>) -> Option<Change> {
+    let pending = membership.pending.as_ref()?;
+    let ids = |ids: Vec<ServerId>| ids.into_iter().map(ServerId::get).collect::<Vec<i64>>();
+    let (joining, leaving) = match &pending.change {
+        PendingChange::Reconfig { target, .. } => {
+            let (now, then) = (membership.by_id(&membership.members), membership.by_id(target));
+            let is_new = |id: &ServerId| now.get(id).is_none_or(|member| member.spec != then[id].spec);
+            let joining = then.keys().copied().filter(is_new).collect();
+            (ids(joining), ids(now.keys().copied().filter(|id| !then.contains_key(id)).collect()))
+        }
+        PendingChange::Replace { server, .. } => (ids(vec![membership.id_of(*server)]), Vec::new()),
+    };
+    let joins = joining.iter().map(|&id| {
+        let how = behind(id).unwrap_or_else(|| "it has not been started, or cannot be reached".to_owned());
+        format!("server {id} joins: {how}")
+    });
+    let leaves = leaving.iter().map(|id| format!("server {id} leaves"));
+    let text = joins.chain(leaves).collect::<Vec<_>>().join("; ");
+    Some(Change { since_ms, text, joining, leaving })
+}
+
+impl Changes {
+    /// When the change under way was first seen.
+    fn since_ms(&self, begun: Option<LogIndex>) -> i64 {
+        let (mut past, now_ms) = (self.0.lock(), clock::wall_ms());
+        match (begun, past.seen) {
+            (Some(begun), Some((seen, since_ms))) if seen == begun => since_ms,
+            (begun, _) => {
+                past.seen = begun.map(|begun| (begun, now_ms));
+                now_ms
+            }
+        }
+    }
+
+    fn ended(&self, error: Option<&ApiError>) {
+        let error = error.map(ApiError::json);
+        self.0.lock().last = Some(Ended { ended_ms: clock::wall_ms(), error });
+    }
+}
+
+pub(super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+    call.query().finish()?;
+    show(StatusCode::OK, who, facts)
+}
+
+fn show(status: StatusCode, who: &Who, facts: &Facts) -> Result<Answer> {
+    let overview = facts.api.overview.get(|| Overview::gather(facts));
+    let why_not = why_not(who, facts);
+    let last_change = facts.api.changes.0.lock().last.clone();
+    let state = facts.state.read();
+    let membership = state.membership();
+    let since_ms = facts.api.changes.since_ms(membership.pending.as_ref().map(|pending| pending.begun));
+    let lines = membership.by_id(&membership.members);
+    let line = |id: i64| {
+        lines.iter().find(|(known, _)| known.get() == id).map(|(_, member)| member.spec.to_string())
+    };
+    let page = Page {
+        version: format!("{:x}", membership.version.0),
+        members: overview.members.iter().map(|member| Shown { member, line: line(member.id) }).collect(),
+        change: change(membership, since_ms, |id| overview.progress.get(&id).cloned()),
+        last_change,
+        may_change: why_not.is_none(),
+        why_not,
+    };
+    Answer::with_status(status, &page)
+}
+
+/// What `ostler reconfig` takes.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Wanted {
+    #[serde(default)]
+    joining: Vec<String>,
+    #[serde(default)]
+    leaving: Vec<i64>,
+    members: Option<Vec<String>>,
+    version: Option<String>,
+}
+
+/// The members as a request for a change has them: joining, leaving, all.
+type Lists = (Option<String>, Option<String>, Option<String>);
+
+impl Wanted {
+    fn lists(&self) -> Result<Lists> {
+        let list = |items: Vec<String>| (!items.is_empty()).then(|| items.join(","));
+        let lines = self.joining.iter().chain(self.members.iter().flatten());
+        if let Some(line) = lines.clone().find(|line| !line.starts_with("server.") || line.contains(',')) {
+            return Err(ApiError::bad_request(format!("{line:?}: expected server.N=host:2888:3888;2181")));
+        }
+        match &self.members {
+            Some(members) if self.joining.is_empty() && self.leaving.is_empty() => {
+                Ok((None, None, list(members.clone())))
+            }
+            Some(_) => Err(ApiError::bad_request("members excludes joining and leaving")),
+            None if self.joining.is_empty() && self.leaving.is_empty() => {
+                Err(ApiError::bad_request("nothing to change: give joining, leaving or members"))
+            }
+            None => {
+                let leaving = self.leaving.iter().map(i64::to_string).collect();
+                Ok((list(self.joining.clone()), list(leaving), None))
+            }
+        }
+    }
+
+    /// Whether a server joins that clients reach with TLS alone. ZooKeeper's protocol has a place for it only in a list of all members.
+    fn needs_all_members(&self) -> bool {
+        self.joining.iter().filter_map(|line| member(line)).any(|(_, spec)| spec.client.is_none())
+    }
+
+    /// All members when these have left and joined.
+    fn all_members(&self, membership: &Membership) -> Result<String> {
+        let now = membership.by_id(&membership.members).into_iter();
+        let mut specs: BTreeMap<ServerId, ServerSpec> =
+            now.map(|(id, member)| (id, member.spec.clone())).collect();
+        specs.retain(|id, _| !self.leaving.contains(&id.get()));
+        for line in &self.joining {
+            let wrong =
+                || ApiError::bad_request(format!("{line:?}: expected server.N={}", ServerSpec::EXPECTED));
+            specs.extend([member(line).ok_or_else(wrong)?]);
+        }
+        Ok(specs.iter().map(|(id, spec)| format!("server.{id}={spec}")).collect::<Vec<_>>().join(","))
+    }
+
+    fn version(&self) -> Result<i64> {
+        let Some(version) = &self.version else { return Ok(-1) };
+        let wrong =
+            |_| ApiError::bad_request(format!("version {version:?}: expected the text that GET shows"));
+        i64::from_str_radix(version, 16).map_err(wrong)
+    }
+}
+
+/// Reads a server's line.
+fn member(line: &str) -> Option<(ServerId, ServerSpec)> {
+    let (id, spec) = line.strip_prefix("server.")?.split_once('=')?;
+    Some((id.trim().parse().ok()?, ServerSpec::parse(spec.trim())?))
+}
+
+fn refused(code: ErrorCode) -> ApiError {
+    let error = |status, word: &'static str, remedy: &str| {
+        ApiError::new(status, word, format!("The change was refused: {code}."), remedy)
+    };
+    match code {
+        ErrorCode::NoAuth => ApiError::refused(code, CONFIG),
+        ErrorCode::BadVersion => error(
+            StatusCode::CONFLICT,
+            "bad_version",
+            "Look at the members again: somebody has changed them.",
+        ),
+        ErrorCode::ReconfigInProgress => {
+            error(StatusCode::CONFLICT, "change_in_progress", "Wait until the other change is done.")
+        }
+        ErrorCode::NewConfigNoQuorum => error(
+            StatusCode::CONFLICT,
+            "no_quorum",
+            "Start the servers of the new membership first: more than half of them must be up.",
+        ),
+        ErrorCode::ReconfigDisabled => {
+            let remedy = "Set reconfigEnabled=true in the configuration of every server.";
+            error(StatusCode::FORBIDDEN, "not_allowed", remedy)
+        }
+        _ => error(
+            StatusCode::BAD_REQUEST,
+            "bad_request",
+            "A server's line must have both ports and a client port, no address may occur twice, and somebody must be left to vote.",
+        ),
+    }
+}
+
+/// Begins a change. Its end may come much later, and is told by `last_change`.
+pub(super) fn set(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+    let wanted: Wanted = call.body()?;
+    let ((mut joining, mut leaving, mut members), mut config_id) = (wanted.lists()?, wanted.version()?);
+    if let Some(why) = why_not(who, facts) {
+        return Err(who.refusal(&why));
+    }
+    if wanted.needs_all_members() {
+        if facts.secure_port.is_none() {
+            let text = "a joining server has no client port: add ;CLIENTPORT to its line. Only where clients connect with TLS \
+                        (secureClientPort) can it do without";
+            return Err(ApiError::bad_request(text));
+        }
+        let state = facts.state.read();
+        let membership = state.membership();
+        (joining, leaving, members) = (None, None, Some(wanted.all_members(membership)?));
+        // If somebody else changes the members meanwhile, this list is wrong.
+        config_id = if config_id == -1 { membership.version.0 } else { config_id };
+    }
+    let mut session = Session::open(who, facts)?;
+    let changes = facts.api.changes.clone();
+    let (sender, end) = channel();
+    let work = move || {
+        let request = Request::Reconfig {
+            joining: joining.as_deref().map(Into::into),
+            leaving: leaving.as_deref().map(Into::into),
+            new_members: members.as_deref().map(Into::into),
+            config_id,
+        };
+        let error = match session.call(&request, Instant::now() + LONGEST) {
+            Ok(Ok(_)) => None,
+            Ok(Err(code)) => Some(refused(code)),
+            Err(error) => Some(ApiError::unknown(error)),
+        };
+        changes.ended(error.as_ref());
+        // The request that began the change may have ended.
+        let _ = sender.send(error);
+    };
+    let isolated = move || ostler_platform::side_task::catch(work);
+    let spawned = std::thread::Builder::new().name("ostler-reconfig".to_owned()).spawn(isolated);
+    spawned
+        .map_err(|error| ApiError::not_serving(format!("The server cannot begin the change: {error}.")))?;
+    let ended = end.recv_timeout(AT_ONCE);
+    facts.api.overview.forget();
+    match ended {
+        Ok(Some(error)) => Err(error),
+        Ok(None) => show(StatusCode::OK, who, facts),
+        Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
+            show(StatusCode::ACCEPTED, who, facts)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_tree::{Member as TreeMember, PendingReconfig};
+    use ostler_types::{Generation, Sequence, SessionId, Slot, WriteId, Zxid};
+
+    use super::*;
+
+    fn members(all: &[(u8, &str)]) -> BTreeMap<Slot, TreeMember> {
+        let spec = |host: &str| ServerSpec::parse(&format!("{host}:1:2;3")).unwrap();
+        all.iter().map(|&(slot, host)| (Slot(slot), TreeMember { node: None, spec: spec(host) })).collect()
+    }
+
+    #[test]
+    fn a_change_tells_who_comes_and_who_goes() {
+        let id = WriteId { session: SessionId(1), generation: Generation(1), sequence: Sequence(1) };
+        let target = members(&[(1, "a"), (3, "other"), (4, "d"), (5, "e")]);
+        let membership = Membership {
+            version: Zxid(1),
+            members: members(&[(1, "a"), (2, "b"), (3, "c")]),
+            pending: Some(PendingReconfig {
+                begun: LogIndex(9),
+                change: PendingChange::Reconfig { id, target },
+            }),
+            ..Membership::default()
+        };
+        let behind = |id| (id == 4).then(|| "it is 60 log entries behind".to_owned());
+        let change = change(&membership, 7, behind).unwrap();
+        assert_eq!((change.joining, change.leaving, change.since_ms), (vec![3, 4, 5], vec![2], 7));
+        assert!(
+            change.text.contains("server 4 joins: it is 60 log entries behind; server 5"),
+            "{}",
+            change.text
+        );
+        assert!(change.text.ends_with("; server 2 leaves"), "{}", change.text);
+    }
+
+    #[test]
+    fn a_request_names_a_difference_or_everybody() {
+        let lists =
+            |json: &str| serde_json::from_str::<Wanted>(json).unwrap().lists().map_err(|error| error.code);
+        let line = "server.4=d:1:2;3";
+        assert_eq!(
+            lists(&format!(r#"{{"joining": ["{line}"], "leaving": [1, 2]}}"#)),
+            Ok((Some(line.to_owned()), Some("1,2".to_owned()), None))
+        );
+        assert_eq!(lists(&format!(r#"{{"members": ["{line}"]}}"#)), Ok((None, None, Some(line.to_owned()))));
+        for wrong in ["{}", r#"{"members": [], "leaving": [1]}"#, r#"{"joining": ["4=d:1:2;3"]}"#] {
+            assert_eq!(lists(wrong), Err("bad_request"), "{wrong}");
+        }
+        let version = |text: &str| {
+            Wanted { version: Some(text.into()), ..serde_json::from_str("{}").unwrap() }.version()
+        };
+        assert_eq!(version("1000000ab"), Ok(0x1_0000_00ab));
+        assert!(version("x").is_err());
+    }
+
+    #[test]
+    fn a_server_without_a_client_port_joins_with_a_list_of_all() {
+        let membership = Membership { members: members(&[(1, "a"), (2, "b")]), ..Membership::default() };
+        let wanted = |json: &str| serde_json::from_str::<Wanted>(json).unwrap();
+        let with_tls = wanted(r#"{"joining": ["server.3=c:1:2:observer"], "leaving": [1]}"#);
+        assert!(with_tls.needs_all_members());
+        let all = "server.2=b:1:2:participant;0.0.0.0:3,server.3=c:1:2:observer";
+        assert_eq!(with_tls.all_members(&membership).unwrap(), all);
+        assert!(!wanted(r#"{"joining": ["server.3=c:1:2;3"]}"#).needs_all_members());
+        let wrong = wanted(r#"{"joining": ["server.3=c:1:2", "server.4=d"]}"#);
+        assert_eq!(wrong.all_members(&membership).unwrap_err().code, "bad_request");
+    }
+}

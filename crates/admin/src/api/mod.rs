@@ -1,0 +1,258 @@
+//! `/api/v1`: what the console and other programs see of an ensemble and change in it (docs/reference/http-api.md).
+//!
+//! ```text
+//!  request --> access (identities, rights) --> guard (no pages of other sites) --> a resource --> JSON
+//!                                                     reads: the state and the other threads
+//!                                                     changes: client, a session as any client has it
+//! ```
+//!
+//! Answers may wait for other threads, so they are made on those of `Facts::ask`. No resource holds the state's lock for
+//! longer than it takes to look at some thousand znodes or some hundred sessions. `fresh` keeps what many ask for.
+
+mod access;
+mod account;
+mod client;
+mod error;
+mod fresh;
+mod guard;
+mod hot;
+mod logins;
+mod losses;
+mod members;
+mod others;
+mod overview;
+mod pulse;
+mod query;
+mod sessions;
+mod sizes;
+mod tree;
+mod who;
+
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::body::Bytes;
+use hyper::header::{CONTENT_TYPE, HeaderValue, SET_COOKIE};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::Semaphore;
+
+pub(crate) use self::access::admit;
+pub use self::access::{Need, Policy};
+pub(crate) use self::error::ApiError;
+use self::error::Result;
+use self::fresh::Fresh;
+use self::logins::Logins;
+use self::pulse::Pulse;
+use self::query::Query;
+pub(crate) use self::who::Who;
+use ostler_peers::Peers;
+
+use crate::facts::{ASKED_AT_ONCE, Facts};
+use crate::http::{Client, Request, Response, Routes, reply, starting};
+
+const ROOT: &str = "/api/v1/";
+const JSON: &str = "application/json";
+/// What a request needs besides the data of a znode.
+const SMALL_BODY: usize = 64 << 10;
+
+type Handler = fn(&Call, &Who, &Facts) -> Result<Answer>;
+
+/// Every resource below [`ROOT`], with the access that it requires. The rows of one resource are adjacent.
+static RESOURCES: &[(&str, Method, Need, Handler)] = &[
+    ("history", Method::GET, Need::Nothing, |call, _, facts| pulse::get(call, facts)),
+    ("hot", Method::GET, Need::Admin, |call, _, facts| hot::get(call, facts)),
+    ("login", Method::POST, Need::Nothing, who::login),
+    ("logout", Method::POST, Need::Nothing, who::logout),
+    ("losses", Method::GET, Need::Admin, |call, _, facts| losses::get(call, facts)),
+    // The pods of the chart read this from each other without credentials.
+    ("members", Method::GET, Need::Nothing, members::get),
+    ("members", Method::POST, Need::Znodes, members::set),
+    ("overview", Method::GET, Need::Nothing, |call, _, facts| overview::get(call, facts)),
+    ("search", Method::GET, Need::Znodes, tree::search::get),
+    ("sessions", Method::GET, Need::Admin, |call, _, facts| sessions::list(call, facts)),
+    ("sessions/*", Method::GET, Need::Admin, |call, who, facts| {
+        sessions::explain(call.id(), call, who, facts)
+    }),
+    ("sessions/*", Method::DELETE, Need::Super, |call, who, facts| sessions::end(call.id(), who, facts)),
+    ("whoami", Method::GET, Need::Nothing, who::whoami),
+    ("znode", Method::GET, Need::Znodes, tree::znode::get),
+    ("znode", Method::POST, Need::Znodes, tree::changes::create),
+    ("znode", Method::PUT, Need::Znodes, tree::changes::set),
+    ("znode", Method::DELETE, Need::Znodes, tree::changes::delete),
+    ("znode/acl", Method::PUT, Need::Znodes, tree::changes::set_acl),
+    ("znode/children", Method::GET, Need::Znodes, tree::children::get),
+    ("znode/data", Method::GET, Need::Znodes, tree::znode::download),
+    ("znode/subtree", Method::GET, Need::Znodes, tree::subtree::get),
+    ("znode/watchers", Method::GET, Need::Admin, |call, _, facts| tree::watchers::get(call, facts)),
+];
+
+/// Adds the API to what a port serves.
+pub(crate) fn add(routes: &mut Routes) {
+    for rows in RESOURCES.chunk_by(|one, other| one.0 == other.0) {
+        let path = format!("{ROOT}{}", rows[0].0);
+        for &(_, ref method, need, handler) in rows {
+            let refuse =
+                |_: &Request, error: Option<ApiError>| error.map_or_else(starting, |error| error.response());
+            let handler = move |facts, who, request| serve(handler, facts, who, request);
+            routes.add_guarded(method.clone(), &path, need, refuse, handler);
+        }
+        let methods = rows.iter().map(|row| row.1.as_str()).collect::<Vec<_>>().join(", ");
+        routes.add(None, &path, move |request| {
+            ready(ApiError::bad_method(resource(request.path()), &methods).response())
+        });
+    }
+    routes.add(None, &format!("{ROOT}*"), |request| {
+        let message = format!("There is no {}.", request.path());
+        let remedy = "docs/reference/http-api.md lists what there is.";
+        ready(ApiError::new(StatusCode::NOT_FOUND, "not_found", message, remedy).response())
+    });
+}
+
+fn resource(path: &str) -> &str {
+    path.strip_prefix(ROOT).unwrap_or_default()
+}
+
+async fn serve(handler: Handler, facts: Arc<Facts>, who: Who, mut request: Request) -> Response {
+    // In base64 a znode's data are longer by a third, and escaped text may be several times as long.
+    let most = facts.config.requests.max_frame_bytes.get() as usize * 2 + SMALL_BODY;
+    let body = request.body(most).await.map_err(|refusal| no_body(&refusal, most));
+    let turn = facts.api.turns.clone().acquire_owned().await.expect("it is never closed");
+    let work = move |facts: &Facts| {
+        let (_turn, Request { parts, client, .. }) = (turn, request);
+        let call = Call { parts, client, body: body? };
+        guard::refuse_foreign_pages(&call.parts.headers)?;
+        if ![Method::GET, Method::HEAD].contains(&call.parts.method) {
+            call.must_be_json()?;
+        }
+        handler(&call, &who, facts)
+    };
+    facts.ask(work).await.map_or_else(|error| error.response(), |Answer(response)| response)
+}
+
+/// Lets this server ask the others of its ensemble, and answer them.
+pub fn join(peers: &Arc<Peers>, facts: &Arc<Facts>) {
+    // It is told once.
+    let _ = facts.peers.set(Arc::downgrade(peers));
+    let facts = Arc::downgrade(facts);
+    peers.answer_with(Arc::new(move |question: Bytes| {
+        facts.upgrade().map(|facts| others::answer(&question, &facts)).unwrap_or_default()
+    }));
+}
+
+fn no_body(refusal: &Response, most: usize) -> ApiError {
+    match refusal.status() {
+        StatusCode::PAYLOAD_TOO_LARGE => ApiError::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too_large",
+            format!("The body has more than {most} bytes."),
+            "Split the data, or raise jute.maxbuffer on all servers and clients.",
+        ),
+        StatusCode::SERVICE_UNAVAILABLE => {
+            ApiError::not_serving("Too many large requests are on their way to this server.")
+        }
+        status => {
+            ApiError::new(status, "bad_request", "The body is broken or came too slowly.", "Send it again.")
+        }
+    }
+}
+
+/// What is kept between requests.
+pub struct Api {
+    /// Consoles may wait for servers that do not answer, and must not keep metrics and health checks waiting meanwhile.
+    turns: Arc<Semaphore>,
+    /// The last minutes in figures. Somebody must [run](Pulse::run) it.
+    pub pulse: Pulse,
+    logins: Logins,
+    changes: members::Changes,
+    lost: losses::Known,
+    counts: hot::Counts,
+    overview: Fresh<overview::Overview>,
+    history: Fresh<pulse::Histories>,
+    sessions: Fresh<sessions::All>,
+    losses: Fresh<losses::All>,
+    hot: Fresh<hot::All>,
+    watched: Fresh<Vec<hot::Watched>>,
+    sizes: Fresh<sizes::Sizes>,
+}
+
+impl Default for Api {
+    fn default() -> Api {
+        let seconds = Duration::from_secs;
+        Api {
+            turns: Arc::new(Semaphore::new(ASKED_AT_ONCE / 2)),
+            pulse: Pulse::default(),
+            logins: Logins::default(),
+            changes: members::Changes::default(),
+            lost: losses::Known::default(),
+            counts: hot::Counts::default(),
+            overview: Fresh::new(seconds(1)),
+            history: Fresh::new(seconds(2)),
+            sessions: Fresh::new(seconds(1)),
+            losses: Fresh::new(seconds(2)),
+            hot: Fresh::new(seconds(2)),
+            watched: Fresh::new(seconds(30)),
+            sizes: Fresh::new(seconds(60)),
+        }
+    }
+}
+
+/// A request with its whole body.
+pub(crate) struct Call {
+    parts: Parts,
+    client: Client,
+    body: Bytes,
+}
+
+/// A reply that is no error.
+pub(crate) struct Answer(Response);
+
+impl Answer {
+    fn json(value: &impl Serialize) -> Result<Answer> {
+        Answer::with_status(StatusCode::OK, value)
+    }
+
+    fn with_status(status: StatusCode, value: &impl Serialize) -> Result<Answer> {
+        let body = serde_json::to_vec(value).expect("nothing in an answer can fail");
+        Ok(Answer(reply(status, JSON, body)))
+    }
+
+    fn with_cookie(mut self, cookie: String) -> Answer {
+        let cookie = HeaderValue::from_str(&cookie).expect("a cookie is made of plain text");
+        self.0.headers_mut().append(SET_COOKIE, cookie);
+        self
+    }
+}
+
+impl Call {
+    fn query(&self) -> Query {
+        Query::parse(self.parts.uri.query().unwrap_or_default())
+    }
+
+    /// The body as JSON.
+    fn body<T: DeserializeOwned>(&self) -> Result<T> {
+        serde_json::from_slice(&self.body)
+            .map_err(|error| ApiError::bad_request(format!("the body: {error}")))
+    }
+
+    /// The `ID` in a path such as `sessions/ID`.
+    fn id(&self) -> &str {
+        resource(self.parts.uri.path()).split_once('/').map_or("", |(_, id)| id)
+    }
+
+    /// Changes need a type that no plain form of another site can have.
+    fn must_be_json(&self) -> Result<()> {
+        let given =
+            self.parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let media_type = given.split(';').next().unwrap_or_default().trim();
+        if media_type.eq_ignore_ascii_case(JSON) {
+            return Ok(());
+        }
+        let message = "A change needs the header Content-Type: application/json.";
+        let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+        Err(ApiError::new(status, "not_json", message, "Send JSON with this header, also without a body."))
+    }
+}

@@ -1,0 +1,384 @@
+//! The sessions of the ensemble: a list of all, filtered, sorted and cut into pages here, and one in full.
+
+use std::cmp::Ordering;
+use std::net::SocketAddr;
+
+use hyper::StatusCode;
+use ostler_diagnosis::{Cause, Diagnosis, Event, Life, Listed, Record, State, diagnose, merge, timeline};
+use ostler_engine::{ListedSession, parse_session};
+use ostler_platform::clock;
+use ostler_tree::acl::Network;
+use ostler_types::SessionId;
+use ostler_wire::Request;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::client::Session;
+use super::error::{ApiError, Result};
+use super::others::{NoAnswer, Question, Told, ask_all};
+use super::query::Query;
+use super::who::Who;
+use super::{Answer, Call};
+use crate::facts::Facts;
+
+/// Sessions looked at under one hold of the locks.
+const AT_ONCE: usize = 250;
+/// Paths of ephemerals in the record of a live session.
+const PATHS: usize = 10;
+const RECORDS: &str = "/zookeeper/ostler/sessions";
+
+/// Every session that the servers know.
+pub(super) struct All {
+    now_ms: i64,
+    sessions: Vec<Listed>,
+    no_answer: Vec<NoAnswer>,
+}
+
+/// What this server knows of all sessions.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Own(Vec<Listed>);
+
+impl Own {
+    pub(super) fn gather(facts: &Facts) -> Own {
+        let mut sessions = Vec::new();
+        let mut add = |listed: ListedSession<'_>| sessions.push(owned(&listed));
+        let mut next = Some(SessionId(i64::MIN));
+        while let Some(first) = next {
+            next = facts.recorder.live(&facts.state.read(), first, AT_ONCE, &mut add);
+        }
+        for past in facts.recorder.past() {
+            for part in past.chunks(AT_ONCE) {
+                facts.recorder.ended_among(&facts.state.read(), part, &mut add);
+            }
+        }
+        Own(sessions)
+    }
+}
+
+fn owned(listed: &ListedSession<'_>) -> Listed {
+    Listed {
+        session: listed.session.clone(),
+        state: if listed.ended_ms.is_some() { State::Ended } else { State::Live },
+        owner: listed.owner,
+        timeout_ms: listed.timeout_ms,
+        peer: listed.peer.clone(),
+        identities: listed.identities.map(str::to_owned),
+        opened_ms: listed.opened_ms,
+        cause: listed.cause.map(str::to_owned),
+        ended_ms: listed.ended_ms,
+        ephemerals: Some(listed.ephemerals),
+    }
+}
+
+impl All {
+    fn gather(facts: &Facts) -> All {
+        let Told { answers, no_answer } = ask_all(facts, &Question::Sessions, Own::gather(facts));
+        let sessions = merge(answers.into_iter().flat_map(|Own(sessions)| sessions));
+        All { now_ms: clock::wall_ms(), sessions, no_answer }
+    }
+}
+
+/// What is wanted of a list of sessions.
+#[derive(Debug)]
+struct Filter {
+    state: Option<State>,
+    causes: Vec<String>,
+    text: Option<String>,
+    server: Option<i64>,
+    network: Option<Network>,
+    from_ms: i64,
+    until_ms: i64,
+}
+
+impl Filter {
+    fn read(query: &mut Query) -> Result<Filter> {
+        let states = [("live", Some(State::Live)), ("ended", Some(State::Ended)), ("all", None)];
+        let network = query.text("network").map(|text| {
+            let wrong = || ApiError::bad_request(format!("network={text}: expected one such as 10.1.7.0/24"));
+            Network::parse(&text).ok_or_else(wrong)
+        });
+        let causes = query.text("cause").unwrap_or_default();
+        let causes: Vec<String> =
+            causes.split(',').filter(|cause| !cause.is_empty()).map(str::to_owned).collect();
+        if let Some(cause) = causes.iter().find(|cause| !CAUSES.contains(&&***cause)) {
+            let known = CAUSES.join(", ");
+            return Err(ApiError::bad_request(format!("cause={cause}: expected some of {known}")));
+        }
+        Ok(Filter {
+            state: query.word("state", &states)?,
+            causes,
+            text: query.text("text").filter(|text| !text.is_empty()).map(|text| text.to_lowercase()),
+            server: query.number("server")?,
+            network: network.transpose()?,
+            from_ms: query.number("from_ms")?.unwrap_or(i64::MIN),
+            until_ms: query.number("until_ms")?.unwrap_or(i64::MAX),
+        })
+    }
+
+    fn takes(&self, listed: &Listed) -> bool {
+        let is_address = |network: Network| {
+            let peer: Option<SocketAddr> = listed.peer.as_ref().and_then(|peer| peer.parse().ok());
+            peer.is_some_and(|peer| network.has(peer.ip()))
+        };
+        let is_text = |text: &String| {
+            let texts = [Some(&listed.session), listed.peer.as_ref(), listed.identities.as_ref()];
+            texts.into_iter().flatten().any(|given| given.to_lowercase().contains(&**text))
+        };
+        let has_time = self.from_ms != i64::MIN || self.until_ms != i64::MAX;
+        let is_time = |at_ms: i64| (self.from_ms..=self.until_ms).contains(&at_ms);
+        self.state.is_none_or(|state| state == listed.state)
+            && (self.causes.is_empty()
+                || listed.cause.as_ref().is_some_and(|cause| self.causes.contains(cause)))
+            && self.server.is_none_or(|server| server == listed.owner)
+            && (!has_time || listed.ended_ms.is_some_and(is_time))
+            && self.network.is_none_or(is_address)
+            && self.text.as_ref().is_none_or(is_text)
+    }
+}
+
+const CAUSES: [&str; 5] = ["expired", "closed", "killed", "replaced", "unknown"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Column {
+    Since,
+    Session,
+    Peer,
+    Server,
+    Timeout,
+    Cause,
+    Ephemerals,
+}
+
+/// What rows are compared by. A row without it comes last, whatever the direction.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Number(i64),
+    Text(String),
+    Address(SocketAddr),
+}
+
+impl Column {
+    fn key(self, listed: &Listed) -> Option<Key> {
+        match self {
+            Column::Since => listed.ended_ms.or(listed.opened_ms).map(Key::Number),
+            Column::Session => Some(Key::Text(format!("{:>20}", listed.session))),
+            Column::Peer => listed.peer.as_ref()?.parse().ok().map(Key::Address),
+            Column::Server => Some(Key::Number(listed.owner)),
+            Column::Timeout => Some(Key::Number(listed.timeout_ms.into())),
+            Column::Cause => listed.cause.clone().map(Key::Text),
+            Column::Ephemerals => listed.ephemerals.map(|count| Key::Number(count.into())),
+        }
+    }
+}
+
+/// By a column, the newest first unless something else is asked for.
+fn order(query: &mut Query) -> Result<(Column, bool)> {
+    let columns = [
+        ("since", Column::Since),
+        ("session", Column::Session),
+        ("peer", Column::Peer),
+        ("server", Column::Server),
+        ("timeout", Column::Timeout),
+        ("cause", Column::Cause),
+        ("ephemerals", Column::Ephemerals),
+    ];
+    let text = query.text("sort").unwrap_or_else(|| "-since".to_owned());
+    let (name, is_descending) = text.strip_prefix('-').map_or((&*text, false), |name| (name, true));
+    let column = columns.iter().find(|(known, _)| *known == name).map(|&(_, column)| column);
+    let known = columns.map(|(known, _)| known).join(", ");
+    let wrong = || ApiError::bad_request(format!("sort={text}: expected {known}, perhaps with - in front"));
+    Ok((column.ok_or_else(wrong)?, is_descending))
+}
+
+fn sort(rows: &mut Vec<&Listed>, (column, is_descending): (Column, bool)) {
+    let mut keyed: Vec<(Option<Key>, &Listed)> = rows.iter().map(|row| (column.key(row), *row)).collect();
+    keyed.sort_by(|(one, a), (other, b)| {
+        let order = match (one, other) {
+            (Some(one), Some(other)) if is_descending => other.cmp(one),
+            (Some(one), Some(other)) => one.cmp(other),
+            (None, None) => Ordering::Equal,
+            (one, _) => {
+                if one.is_none() {
+                    Ordering::Greater
+                } else {
+                    Ordering::Less
+                }
+            }
+        };
+        order.then_with(|| a.session.cmp(&b.session))
+    });
+    *rows = keyed.into_iter().map(|(_, row)| row).collect();
+}
+
+#[derive(Serialize)]
+struct Page<'a> {
+    now_ms: i64,
+    total: usize,
+    offset: usize,
+    sessions: &'a [&'a Listed],
+    no_answer: &'a [NoAnswer],
+}
+
+pub(super) fn list(call: &Call, facts: &Facts) -> Result<Answer> {
+    let mut query = call.query();
+    let filter = Filter::read(&mut query)?;
+    let order = order(&mut query)?;
+    let (most, offset) = (query.limit()?, query.number("offset")?.unwrap_or(0));
+    query.finish()?;
+    let all = facts.api.sessions.get(|| All::gather(facts));
+    let mut rows: Vec<&Listed> = all.sessions.iter().filter(|listed| filter.takes(listed)).collect();
+    sort(&mut rows, order);
+    let total = rows.len();
+    let page = &rows[offset.min(total)..offset.saturating_add(most).min(total)];
+    Answer::json(&Page { now_ms: all.now_ms, total, offset, sessions: page, no_answer: &all.no_answer })
+}
+
+/// Everything about one session.
+#[derive(Serialize)]
+struct Story {
+    life: Life,
+    diagnosis: Diagnosis,
+    events: Vec<Event>,
+    /// Ephemerals of a live session. The life of an ended one has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ephemerals: Option<usize>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ephemeral_paths: Vec<String>,
+    may_end: bool,
+    no_answer: Vec<NoAnswer>,
+}
+
+fn parse(id: &str) -> Result<SessionId> {
+    let wrong =
+        || ApiError::bad_request(format!("{id:?} is no session id: expected one such as 0x10000003a0b0001"));
+    parse_session(id).ok_or_else(wrong)
+}
+
+/// What this server has recorded of a session.
+pub(super) fn record(session: SessionId, facts: &Facts) -> Option<Record> {
+    let told = facts.recorder.describe(session, &facts.state.read(), clock::now())?;
+    serde_json::from_slice(&told).ok()
+}
+
+/// The same for another server.
+pub(super) fn record_of(session: &str, facts: &Facts) -> Option<serde_json::Value> {
+    let told = facts.recorder.describe(parse(session).ok()?, &facts.state.read(), clock::now())?;
+    serde_json::from_slice(&told).ok()
+}
+
+pub(super) fn explain(id: &str, call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+    call.query().finish()?;
+    let session = parse(id)?;
+    let Told { answers, no_answer } =
+        ask_all(facts, &Question::Session(session.to_string()), record(session, facts));
+    let records: Vec<Record> = answers.into_iter().flatten().collect();
+    let life = Life::of(session.to_string(), records).ok_or_else(|| no_session(session))?;
+    let (ephemerals, ephemeral_paths) = match life.state {
+        State::Live => {
+            let mut paths = facts.state.read().ephemerals_of(session);
+            let count = paths.len();
+            paths.truncate(PATHS);
+            (Some(count), paths)
+        }
+        State::Ended => (None, Vec::new()),
+    };
+    let diagnosis = diagnose(&life);
+    let may_end = who.is_super() && life.state == State::Live;
+    let events = timeline(&life);
+    Answer::json(&Story { life, diagnosis, events, ephemerals, ephemeral_paths, may_end, no_answer })
+}
+
+fn no_session(session: SessionId) -> ApiError {
+    let message = format!("No server that answered knows session {session}.");
+    let remedy = "It never was, or it ended so long ago that it is forgotten (ostler.endedSessionsKept, \
+                  ostler.endedSessionsKeptHours).";
+    ApiError::new(StatusCode::NOT_FOUND, "no_session", message, remedy)
+}
+
+/// Ends a session, as `ostler session kill` does.
+pub(super) fn end(id: &str, who: &Who, facts: &Facts) -> Result<Answer> {
+    let session = parse(id)?;
+    let path = format!("{RECORDS}/{session}");
+    let request = Request::Delete { path: (&*path).into(), version: -1 };
+    match Session::open(who, facts)?.change(&request, &path) {
+        Err(error) if error.code == "no_node" => {
+            let remedy = "Look at its record: it may have ended meanwhile.";
+            let message = format!("There is no live session {session}.");
+            Err(ApiError::new(StatusCode::NOT_FOUND, "no_session", message, remedy))
+        }
+        ended => {
+            ended?;
+            facts.api.sessions.forget();
+            Answer::json(&json!({ "ended": session.to_string() }))
+        }
+    }
+}
+
+/// The cause of a session's end as this server's record alone tells it.
+pub(super) fn cause(session: SessionId, record: Record) -> Option<(Life, Cause)> {
+    let life = Life::of(session.to_string(), vec![record])?;
+    let cause = diagnose(&life).cause;
+    Some((life, cause))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listed(number: i64) -> Listed {
+        serde_json::from_value(json!({
+            "session": format!("{number:#x}"), "state": if number % 2 == 0 { "live" } else { "ended" },
+            "owner": 1 + number % 3, "timeout_ms": 1_000 * number, "peer": format!("10.0.{number}.1:99"),
+            "identities": if number == 7 { "digest:Alice" } else { "" }, "opened_ms": 100 - number,
+            "cause": if number % 2 == 0 { None } else { Some("expired") },
+            "ended_ms": if number % 2 == 0 { None } else { Some(1_000 + number) },
+        }))
+        .unwrap()
+    }
+
+    fn chosen(text: &str) -> Result<Vec<String>> {
+        let all: Vec<Listed> = (1..=16).map(listed).collect();
+        let mut query = Query::parse(text);
+        let (filter, order) = (Filter::read(&mut query)?, order(&mut query)?);
+        query.finish()?;
+        let mut rows: Vec<&Listed> = all.iter().filter(|listed| filter.takes(listed)).collect();
+        sort(&mut rows, order);
+        Ok(rows.into_iter().map(|row| row.session.clone()).collect())
+    }
+
+    #[test]
+    fn sessions_are_chosen_and_sorted() {
+        for (query, expected) in [
+            ("", &["0x2", "0x4", "0x6", "0x8", "0xa", "0xc", "0xe", "0x10"][..]),
+            ("state=ended&until_ms=1003", &["0x3", "0x1"]),
+            ("state=all&from_ms=1002&until_ms=1003", &["0x3"]),
+            ("state=all&text=aLiCe", &["0x7"]),
+            ("state=all&text=0.16.1", &["0x10"]),
+            ("state=all&network=10.0.4.0/23&sort=session", &["0x4", "0x5"]),
+            ("network=10.0.8.1", &["0x8"]),
+            ("server=2&sort=-timeout", &["0x10", "0xa", "0x4"]),
+            ("state=all&cause=expired,killed&server=1&sort=peer", &["0x3", "0x9", "0xf"]),
+            ("cause=closed", &[]),
+        ] {
+            assert_eq!(chosen(query).unwrap(), expected, "{query}");
+        }
+        // The one that lacks what is sorted by comes last both ways.
+        for query in ["state=all&server=2&sort=cause", "state=all&server=2&sort=-cause"] {
+            assert_eq!(chosen(query).unwrap().last().unwrap(), "0xa", "{query}");
+        }
+        for wrong in
+            ["state=dead", "cause=x", "network=10.0.0.0/33", "network=x", "sort=x", "server=x", "x=1"]
+        {
+            assert_eq!(chosen(wrong).unwrap_err().code, "bad_request", "{wrong}");
+        }
+    }
+
+    #[test]
+    fn ids_are_hexadecimal() {
+        assert_eq!(parse("0x1ff"), Ok(SessionId(0x1ff)));
+        assert_eq!(parse("ffffffffffffffff"), Ok(SessionId(-1)));
+        for wrong in ["", "0x", "+1", "0x12345678901234567", "x"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The largest subtrees: where the znodes and the bytes are.
+
+use std::collections::HashMap;
+
+use ostler_platform::clock;
+use ostler_tree::SurveyCursor;
+use serde::Serialize;
+
+use crate::facts::Facts;
+
+/// Places looked at under one hold of the state's lock.
+const AT_ONCE: u32 = 4_096;
+/// A znode is left out if one of its children has so many hundredths of what it has: the child says more.
+const NEARLY_ALL_PERCENT: u64 = 90;
+const MOST: usize = 500;
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Sizes {
+    at_ms: i64,
+    subtrees: Vec<Subtree>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+struct Subtree {
+    path: String,
+    znodes: u64,
+    bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Sum {
+    znodes: u64,
+    bytes: u64,
+}
+
+impl Sum {
+    fn add(&mut self, other: Sum) {
+        self.znodes += other.znodes;
+        self.bytes += other.bytes;
+    }
+
+    fn is_nearly(self, all: Sum) -> bool {
+        let nearly = |part: u64, all: u64| part * 100 >= all * NEARLY_ALL_PERCENT;
+        nearly(self.znodes, all.znodes) && nearly(self.bytes, all.bytes)
+    }
+}
+
+/// A znode with children: its parent, and what it and its childless children have.
+#[derive(Clone, Copy, Debug, Default)]
+struct Inner {
+    parent: Option<u32>,
+    own: Sum,
+}
+
+impl Sizes {
+    pub(super) fn measure(facts: &Facts) -> Sizes {
+        let mut inner: HashMap<u32, Inner> = HashMap::new();
+        let mut next = Some(SurveyCursor::default());
+        while let Some(cursor) = next {
+            next = facts.state.read().survey(cursor, AT_ONCE, |znode| {
+                let own = Sum { znodes: 1, bytes: znode.data().unwrap_or_default().len() as u64 };
+                let parent = znode.parent().map(|parent| parent.place());
+                // A leaf counts for its parent: there are far more of them.
+                if znode.children().len() > 0 {
+                    let known = inner.entry(znode.place()).or_default();
+                    known.parent = parent;
+                    known.own.add(own);
+                } else if let Some(parent) = parent {
+                    inner.entry(parent).or_default().own.add(own);
+                }
+                true
+            });
+        }
+        let mut largest = largest(&inner);
+        largest.truncate(MOST);
+        let state = facts.state.read();
+        // A znode may have gone meanwhile.
+        let path = |place: u32| state.znode_at(place).map(|znode| znode.path());
+        let subtree = |(place, Sum { znodes, bytes })| Some(Subtree { path: path(place)?, znodes, bytes });
+        Sizes { at_ms: clock::wall_ms(), subtrees: largest.into_iter().filter_map(subtree).collect() }
+    }
+
+    pub(super) fn first(&self, most: usize) -> Sizes {
+        Sizes { at_ms: self.at_ms, subtrees: self.subtrees.iter().take(most).cloned().collect() }
+    }
+}
+
+/// Each znode with children and what is in its subtree, the largest first.
+fn largest(inner: &HashMap<u32, Inner>) -> Vec<(u32, Sum)> {
+    let mut sums: HashMap<u32, Sum> = HashMap::with_capacity(inner.len());
+    let mut largest_child: HashMap<u32, Sum> = HashMap::new();
+    for (&place, Inner { own, .. }) in inner {
+        let above = std::iter::successors(Some(place), |place| inner.get(place)?.parent);
+        // The tree may have changed during the survey, and a circle must not hold us up.
+        above.take(inner.len()).for_each(|place| sums.entry(place).or_default().add(*own));
+    }
+    for (place, sum) in &sums {
+        if let Some(parent) = inner.get(place).and_then(|inner| inner.parent) {
+            let largest = largest_child.entry(parent).or_default();
+            if sum.znodes + sum.bytes > largest.znodes + largest.bytes {
+                *largest = *sum;
+            }
+        }
+    }
+    let says_more =
+        |place: &u32, sum: Sum| largest_child.get(place).is_some_and(|child| child.is_nearly(sum));
+    let mut all: Vec<(u32, Sum)> = sums.into_iter().filter(|(place, sum)| !says_more(place, *sum)).collect();
+    all.sort_by_key(|&(place, sum)| (std::cmp::Reverse((sum.znodes, sum.bytes)), place));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_znode_is_named_below_which_things_are() {
+        // /0 has /0/1 with a thousand znodes, and /0/2 with ten and many bytes.
+        let inner = |parent, znodes, bytes| Inner { parent, own: Sum { znodes, bytes } };
+        let all = HashMap::from([
+            (0, inner(None, 1, 0)),
+            (1, inner(Some(0), 1_000, 1_000)),
+            (2, inner(Some(0), 10, 900_000)),
+            (3, inner(Some(1), 9_990, 99_000)),
+        ]);
+        let found = largest(&all);
+        let places: Vec<u32> = found.iter().map(|(place, _)| *place).collect();
+        assert_eq!(places, [0, 3, 2], "nearly all of 1 is in 3");
+        assert_eq!(found[0].1, Sum { znodes: 11_001, bytes: 1_000_000 });
+        let circle = HashMap::from([(1, inner(Some(2), 1, 1)), (2, inner(Some(1), 1, 1))]);
+        assert_eq!(largest(&circle).len(), 0);
+    }
+}

@@ -1,0 +1,53 @@
+//! The clients that watch a znode.
+
+use ostler_engine::WatchFacts;
+use ostler_runtime::client_io::worker::WorkerMessage;
+use serde::{Deserialize, Serialize};
+
+use super::super::error::Result;
+use super::super::others::{NoAnswer, Question, Told, ask_all};
+use super::super::{Answer, Call};
+use crate::facts::Facts;
+
+/// A session that hears of changes.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(in super::super) struct Watcher {
+    session: String,
+    server: i64,
+    /// What it watches: the znode, or one above it.
+    path: String,
+    kinds: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Page<'a> {
+    path: &'a str,
+    total: usize,
+    watchers: Vec<Watcher>,
+    no_answer: Vec<NoAnswer>,
+}
+
+/// The watchers that are connected to this server.
+pub(in super::super) fn here(path: &str, facts: &Facts) -> Vec<Watcher> {
+    let server = facts.server_id();
+    let watcher = |WatchFacts { path, session, modes }| Watcher {
+        session: session.to_string(),
+        server,
+        path,
+        kinds: modes.to_string().split(',').map(str::to_owned).collect(),
+    };
+    let told = facts.ask_workers(|answer| WorkerMessage::WatchersOf(path.to_owned(), answer));
+    told.into_iter().flatten().map(watcher).collect()
+}
+
+pub(in super::super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
+    let mut query = call.query();
+    let (path, most) = (query.path(None)?, query.limit()?);
+    query.finish()?;
+    let Told { answers, no_answer } = ask_all(facts, &Question::Watchers(path.clone()), here(&path, facts));
+    let mut watchers: Vec<Watcher> = answers.into_iter().flatten().collect();
+    watchers.sort();
+    let total = watchers.len();
+    watchers.truncate(most);
+    Answer::json(&Page { path: &path, total, watchers, no_answer })
+}

@@ -1,0 +1,337 @@
+//! The identities behind a request, and their rights.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Instant;
+
+use hyper::StatusCode;
+use hyper::header::{AUTHORIZATION, COOKIE, HOST};
+use ostler_engine::{AuthSettings, address_identity};
+use ostler_sasl::Failure;
+use ostler_types::AuthId;
+use serde::{Deserialize, Serialize};
+
+use super::access::{Denial, Need};
+use super::error::{ApiError, Result};
+use super::logins::{Login, Logins};
+use super::{Answer, Call, guard};
+use crate::facts::Facts;
+use crate::http::Client;
+
+/// Access control lists looked at under one hold of the lock.
+const LISTS_AT_ONCE: u32 = 2_000;
+
+/// The sender of a request.
+#[derive(Clone, Debug)]
+pub(crate) struct Who {
+    pub(super) client: Client,
+    /// The identities that a client of the ensemble would have.
+    pub identities: Vec<AuthId>,
+    /// Whether the request names this server in `Host` and has passed no proxy. Only then it has an `ip` identity.
+    pub(super) is_direct: bool,
+    pub(super) is_proxied: bool,
+    /// Whether it has a trusted certificate, or the password of a user that an ACL or a setting names.
+    pub(super) is_verified: bool,
+    is_logged_in: bool,
+}
+
+impl Who {
+    /// The sender as far as its connection identifies it.
+    pub(super) fn anonymous(call: &Call, facts: &Facts) -> Who {
+        let (headers, client) = (&call.parts.headers, &call.client);
+        let is_direct = guard::is_direct(headers, || guard::own_names(facts));
+        let address = address_identity(client.address.ip()).filter(|_| is_direct);
+        Who {
+            client: client.clone(),
+            identities: address.into_iter().chain(client.identities.iter().cloned()).collect(),
+            is_direct,
+            is_proxied: guard::is_proxied(headers),
+            is_verified: !client.identities.is_empty(),
+            is_logged_in: false,
+        }
+    }
+
+    /// Adds the login of the request. It is ignored for a peer that no client port accepts, which must not test passwords.
+    pub(super) fn with_login(mut self, call: &Call, facts: &Facts) -> Result<Who> {
+        if facts.policy.check_connection(&self.client).is_ok()
+            && let Some(login) = login_of(call, &facts.api.logins, facts)?
+        {
+            self.add(login);
+        }
+        Ok(self)
+    }
+
+    fn add(&mut self, login: Login) {
+        self.identities.extend(login.identities);
+        self.is_verified |= login.is_known;
+        self.is_logged_in = true;
+    }
+
+    /// The peer address for a session. It is unspecified, and gives no identity, unless the request is direct.
+    pub(super) fn address(&self) -> SocketAddr {
+        if self.is_direct { self.client.address } else { (Ipv4Addr::UNSPECIFIED, 0).into() }
+    }
+
+    pub(super) fn is_super(&self) -> bool {
+        self.identities.iter().any(|id| id.scheme == "super")
+    }
+
+    pub(super) fn check(&self, need: Need, facts: &Facts) -> Result<(), Denial> {
+        facts.policy.check(need, self, &facts.authenticator.settings)
+    }
+
+    /// 401 if a login may help, otherwise 403.
+    pub(super) fn refusal(&self, why: &str) -> ApiError {
+        if self.is_logged_in {
+            return ApiError::not_allowed(why, "Log in as somebody else.");
+        }
+        ApiError::new(StatusCode::UNAUTHORIZED, "login_needed", why, "Log in.")
+    }
+}
+
+/// The login that a request shows: a cookie, or a header with user and password.
+fn login_of(call: &Call, logins: &Logins, facts: &Facts) -> Result<Option<Login>> {
+    if let Some(header) = call.parts.headers.get(AUTHORIZATION) {
+        let expected = || {
+            ApiError::bad_request("Authorization: expected `digest USER:PASSWORD` or `sasl USER:PASSWORD`")
+        };
+        // Passwords may have any bytes, blanks included.
+        let mut parts = header.as_bytes().splitn(2, |&byte| byte == b' ');
+        let scheme = parts.next().unwrap_or_default().to_ascii_lowercase();
+        let (schemes, credentials) = match (&scheme[..], parts.next()) {
+            (b"digest", Some(credentials)) => (Schemes { digest: true, sasl: false }, credentials),
+            (b"sasl", Some(credentials)) => (Schemes { digest: false, sasl: true }, credentials),
+            // ZooKeeper's tools send these for identities that the connection has already.
+            (b"ip" | b"x509", _) => return Ok(None),
+            _ => return Err(expected()),
+        };
+        return log_in(credentials, schemes, call, facts).map(Some);
+    }
+    Ok(token_of(call).and_then(|token| logins.find(&token, Instant::now())))
+}
+
+/// The schemes by which a password is checked.
+#[derive(Clone, Copy, Debug)]
+struct Schemes {
+    digest: bool,
+    /// The users of the JAAS file.
+    sasl: bool,
+}
+
+/// Checks `USER:PASSWORD`.
+fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, facts: &Facts) -> Result<Login> {
+    let (authenticator, now) = (&facts.authenticator, Instant::now());
+    let address = authenticator.address(&call.parts.headers, &call.client);
+    if let Some(seconds) = authenticator.guesses.seconds_to_wait(address, now) {
+        let message = "Too many logins from this address have failed.";
+        let remedy = format!("Wait {seconds} s, then try again.");
+        let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message, remedy);
+        return Err(error.retry_after(seconds));
+    }
+    let sasl = schemes.sasl.then(|| authenticator.log_in(credentials)).flatten();
+    let digest =
+        schemes.digest.then(|| authenticator.settings.authenticate("digest", credentials, address)).flatten();
+    if sasl.is_none() && digest.is_none() {
+        let message =
+            "The servers take no such passwords (DigestAuthenticationProvider.enabled, ostler.jaasFile).";
+        return Err(ApiError::not_allowed(message, "Use a certificate, or let the servers take passwords."));
+    }
+    match judge(sasl, digest.map(|ids| (standing(&ids, facts), ids))) {
+        Ok(login) => {
+            // A new user says nothing about the passwords that were tried before.
+            if login.is_known {
+                authenticator.guesses.succeeded(address);
+            }
+            Ok(login)
+        }
+        Err(reason) => {
+            authenticator.guesses.failed(address, now, reason);
+            let message = "The password is wrong, or nobody knows this user.";
+            let remedy = "Check the user's name and password.";
+            Err(ApiError::new(StatusCode::UNAUTHORIZED, "login_failed", message, remedy))
+        }
+    }
+}
+
+/// What the answers of both schemes are worth together, or why they are worth nothing.
+fn judge(
+    sasl: Option<Result<Vec<AuthId>, Failure>>,
+    digest: Option<(Standing, Vec<AuthId>)>,
+) -> Result<Login, String> {
+    let known = |identities| Ok(Login { identities, is_known: true });
+    match (sasl, digest) {
+        // An identity of the scheme `digest` that nobody knows would only put a hash of the password into new ACLs.
+        (Some(Ok(mut identities)), digest) => {
+            identities.extend(
+                digest.filter(|(standing, _)| *standing == Standing::Known).into_iter().flat_map(|it| it.1),
+            );
+            known(identities)
+        }
+        (_, Some((Standing::Known, identities))) => known(identities),
+        (_, Some((Standing::WrongPassword, identities))) => {
+            let user = identities.last().map(|id| user_of(&id.id)).unwrap_or_default();
+            Err(format!("access control lists or settings know user {user:?} with another password"))
+        }
+        // Anybody may be a new user whom the JAAS file does not know either.
+        (None | Some(Err(Failure::UnknownUser { .. })), Some((Standing::New, identities))) => {
+            Ok(Login { identities, is_known: false })
+        }
+        (Some(Err(failure)), _) => Err(failure.to_string()),
+        (None, None) => Err("no passwords are taken".to_owned()),
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    /// An access control list or a setting names this user with this password.
+    Known,
+    /// They name the user with other passwords only.
+    WrongPassword,
+    /// Nobody names the user. Anybody may be a new one, as for every client.
+    New,
+}
+
+/// The user of an identity of the scheme `digest`. What follows is a hash of the password.
+fn user_of(id: &str) -> &str {
+    id.split(':').next().unwrap_or_default()
+}
+
+fn standing(identities: &[AuthId], facts: &Facts) -> Standing {
+    let settings = &facts.authenticator.settings;
+    let mine: Vec<&str> = identities.iter().filter(|id| id.scheme == "digest").map(|id| &*id.id).collect();
+    let name = mine.first().map(|id| user_of(id)).unwrap_or_default();
+    let look = |standing: Standing, other: &str| {
+        if standing == Standing::Known || mine.contains(&other) {
+            Standing::Known
+        } else if user_of(other) == name {
+            Standing::WrongPassword
+        } else {
+            standing
+        }
+    };
+    let admins = settings.admins.iter().filter(|entry| entry.id.scheme == "digest").map(|entry| &entry.id.id);
+    let named = settings.super_digest.iter().chain(admins);
+    let mut standing = named.fold(Standing::New, |standing, id| look(standing, id));
+    let mut cursor = Some(0);
+    while let Some(from) = cursor
+        && standing != Standing::Known
+    {
+        cursor = facts.state.read().digest_users(from, LISTS_AT_ONCE, |id| standing = look(standing, &id.id));
+    }
+    standing
+}
+
+/// The cookie's name has the port, because browsers send a host's cookies to all of its ports.
+fn cookie_name(call: &Call) -> String {
+    let host = call.parts.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let port =
+        host.rsplit_once(':').map(|(_, port)| port).filter(|port| port.bytes().all(|b| b.is_ascii_digit()));
+    format!("ostler-login-{}", port.unwrap_or("0"))
+}
+
+fn token_of(call: &Call) -> Option<String> {
+    let name = cookie_name(call);
+    let headers = call.parts.headers.get_all(COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
+    let mut cookies =
+        headers.flat_map(|cookies| cookies.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
+    cookies.find(|(given, _)| *given == name).map(|(_, token)| token.to_owned())
+}
+
+fn cookie(call: &Call, token: &str, more: &str) -> String {
+    let secure = if call.client.is_encrypted { "; Secure" } else { "" };
+    format!("{}={token}; Path=/api/; HttpOnly; SameSite=Strict{secure}{more}", cookie_name(call))
+}
+
+#[derive(Serialize)]
+struct Portrait {
+    server: i64,
+    identities: Vec<Identity>,
+    is_logged_in: bool,
+    is_super: bool,
+    may: Rights,
+    logins: Vec<&'static str>,
+}
+
+#[derive(Serialize)]
+struct Identity {
+    scheme: String,
+    id: String,
+}
+
+#[derive(Serialize)]
+struct Rights {
+    sessions: bool,
+    end_sessions: bool,
+    change_members: bool,
+}
+
+impl Who {
+    fn portrait(&self, facts: &Facts) -> Portrait {
+        let shown = |id: &AuthId| Identity {
+            scheme: id.scheme.clone(),
+            id: match &*id.scheme {
+                "digest" => user_of(&id.id).to_owned(),
+                _ => id.id.clone(),
+            },
+        };
+        let mut identities: Vec<Identity> = self.identities.iter().map(shown).collect();
+        identities.dedup_by(|one, other| (&one.scheme, &one.id) == (&other.scheme, &other.id));
+        Portrait {
+            server: facts.server_id(),
+            identities,
+            is_logged_in: self.is_logged_in,
+            is_super: self.is_super(),
+            may: Rights {
+                sessions: self.check(Need::Admin, facts).is_ok(),
+                end_sessions: self.check(Need::Super, facts).is_ok(),
+                change_members: super::members::why_not(self, facts).is_none(),
+            },
+            logins: schemes(facts),
+        }
+    }
+}
+
+/// The schemes by which users can log in here.
+fn schemes(facts: &Facts) -> Vec<&'static str> {
+    let AuthSettings { digest_enabled, sasl, .. } = &facts.authenticator.settings;
+    let has_passwords = sasl.as_ref().is_some_and(|sasl| !sasl.mechanism.may_wait());
+    [("digest", *digest_enabled), ("sasl", has_passwords)]
+        .into_iter()
+        .filter_map(|(scheme, is_there)| is_there.then_some(scheme))
+        .collect()
+}
+
+pub(super) fn whoami(_: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+    Answer::json(&who.portrait(facts))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Credentials {
+    user: String,
+    password: String,
+}
+
+pub(super) fn login(call: &Call, _: &Who, facts: &Facts) -> Result<Answer> {
+    let (logins, mut who) = (&facts.api.logins, Who::anonymous(call, facts));
+    facts.policy.check_connection(&call.client).map_err(|denial| denial.error(&who, facts))?;
+    let Credentials { user, password } = call.body()?;
+    if user.is_empty() || user.contains(':') {
+        return Err(ApiError::bad_request("user: a name without a colon is expected"));
+    }
+    let schemes = Schemes { digest: true, sasl: true };
+    let login = log_in(format!("{user}:{password}").as_bytes(), schemes, call, facts)?;
+    if let Some(old) = token_of(call) {
+        logins.end(&old);
+    }
+    let token = logins.begin(login.clone(), Instant::now());
+    who.add(login);
+    Ok(Answer::json(&who.portrait(facts))?.with_cookie(cookie(call, &token, "")))
+}
+
+pub(super) fn logout(call: &Call, _: &Who, facts: &Facts) -> Result<Answer> {
+    if let Some(token) = token_of(call) {
+        facts.api.logins.end(&token);
+    }
+    let who = Who::anonymous(call, facts);
+    Ok(Answer::json(&who.portrait(facts))?.with_cookie(cookie(call, "", "; Max-Age=0")))
+}

@@ -1,0 +1,318 @@
+//! The facts that reports are made of, and how they are gathered from the threads that know them: for four-letter words, and
+//! for the admin HTTP server.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::atomic::AtomicI64;
+use std::sync::mpsc::{Sender, SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use ostler_config::ServerConfig;
+use ostler_engine::{Audit, ConnectionFacts, Millis, Recorder, SharedState, WatchFacts};
+use ostler_peers::Peers;
+use ostler_platform::clock;
+use ostler_runtime::client_io::worker::{WorkerHandle, WorkerMessage};
+use ostler_runtime::core::combiner::CoreSender;
+use ostler_runtime::core::core_thread::CoreEvent;
+use ostler_runtime::disk::snapshot_download::ArchiveEvent;
+use ostler_runtime::limits::admission::Gate;
+use ostler_runtime::stats::Mode;
+use ostler_storage::{SnapshotInfo, SnapshotStore};
+use ostler_types::SessionId;
+use ostler_wire::OpCode;
+use tokio::sync::Semaphore;
+
+use crate::api::{Api, Policy};
+use crate::four_letter::{
+    ConnectionDeadline, ConnectionReport, DataSizes, DigestReport, DumpReport, LastOperation,
+    SessionDeadline, SessionReport, Sessions, Summary, WatchTotals,
+};
+use crate::http::Authenticator;
+use crate::metrics::Metrics;
+
+/// Limit for a thread's answer. After it the report goes out without that thread.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Questions of HTTP clients that are worked on at a time. Others wait for their turn.
+pub const ASKED_AT_ONCE: usize = 8;
+/// ZooKeeper's trace mask at its start.
+pub const TRACE_MASK: i64 = 306;
+
+/// Everything a report may speak of. Asking may take as long as the threads that are asked.
+pub struct Facts {
+    pub config: ServerConfig,
+    pub client_port: Option<u16>,
+    pub secure_port: Option<u16>,
+    pub state: SharedState,
+    pub workers: Vec<WorkerHandle>,
+    pub core: CoreSender,
+    pub metrics: Arc<Metrics>,
+    /// Limits for connections, and the room in the log.
+    pub gate: Arc<Gate>,
+    pub recorder: Arc<Recorder>,
+    /// The links to the other servers, if there can be any.
+    pub peers: OnceLock<Weak<Peers>>,
+    pub api: Api,
+    /// Has snapshots written, and reads their files.
+    pub archive: Sender<ArchiveEvent>,
+    pub snapshots: SnapshotStore,
+    pub authenticator: Authenticator,
+    pub policy: Policy,
+    pub audit: Option<Arc<dyn Audit>>,
+    /// Shown and set for tools that ask; nothing depends on it.
+    pub trace_mask: AtomicI64,
+    pub asking: Arc<Semaphore>,
+}
+
+impl Facts {
+    /// The answer to a question that may take long, from a thread on which that holds up nobody else. For the tasks of the
+    /// HTTP server.
+    pub async fn ask<T: Send + 'static>(
+        self: &Arc<Self>,
+        question: impl FnOnce(&Facts) -> T + Send + 'static,
+    ) -> T {
+        // A client that goes away while its question waits here leaves nothing behind.
+        let turn = self.asking.clone().acquire_owned().await.expect("it is never closed");
+        let facts = self.clone();
+        let work = move || {
+            let _turn = turn;
+            question(&facts)
+        };
+        match tokio::task::spawn_blocking(work).await {
+            Ok(answer) => answer,
+            // The runtime ends, and this task with it, before it could hear of a question that was given up.
+            Err(error) => std::panic::resume_unwind(error.into_panic()),
+        }
+    }
+
+    /// What `crst` does.
+    pub(crate) fn reset_connections(&self) {
+        self.ask_workers(WorkerMessage::ResetConnections);
+    }
+
+    /// What `srst` does.
+    pub(crate) fn reset_server(&self) {
+        self.metrics.reset();
+        // It ends with the server.
+        let _ = self.core.send(CoreEvent::ResetProposals);
+    }
+
+    /// Puts a question to every worker at once and collects the answers.
+    pub(crate) fn ask_workers<T>(&self, question: impl Fn(SyncSender<T>) -> WorkerMessage) -> Vec<T> {
+        let asked: Vec<_> = self
+            .workers
+            .iter()
+            .map(|worker| {
+                let (sender, answer) = sync_channel(1);
+                worker.send(question(sender));
+                answer
+            })
+            .collect();
+        asked.into_iter().filter_map(|answer| answer.recv_timeout(PATIENCE).ok()).collect()
+    }
+
+    /// Puts a question to one worker.
+    pub(crate) fn ask_worker<T>(
+        &self,
+        worker: &WorkerHandle,
+        question: impl FnOnce(SyncSender<T>) -> WorkerMessage,
+    ) -> Option<T> {
+        let (sender, answer) = sync_channel(1);
+        worker.send(question(sender));
+        answer.recv_timeout(PATIENCE).ok()
+    }
+
+    /// The links to the other servers.
+    pub fn peers(&self) -> Option<Arc<Peers>> {
+        self.peers.get()?.upgrade()
+    }
+
+    /// What users call this server.
+    pub fn server_id(&self) -> i64 {
+        self.recorder.server().get()
+    }
+
+    fn facts(&self) -> Vec<ConnectionFacts> {
+        self.ask_workers(WorkerMessage::Connections).into_iter().flatten().collect()
+    }
+
+    pub(crate) fn watches(&self) -> impl Iterator<Item = WatchFacts> {
+        self.ask_workers(WorkerMessage::Watches).into_iter().flatten()
+    }
+
+    /// The watches that ZooKeeper reports too.
+    pub(crate) fn data_watches(&self) -> Vec<(SessionId, String)> {
+        let data = self.watches().filter(|watch| watch.modes.is_data());
+        let mut watches: Vec<_> = data.map(|watch| (watch.session, watch.path)).collect();
+        watches.sort_unstable();
+        watches
+    }
+
+    /// Where the clients are that speak TLS.
+    pub(crate) fn encrypted_peers(&self) -> BTreeSet<SocketAddr> {
+        self.ask_workers(WorkerMessage::Encrypted).into_iter().flatten().collect()
+    }
+
+    /// `None` if there is none that can be read.
+    pub(crate) fn newest_snapshot(&self) -> Option<SnapshotInfo> {
+        self.snapshots.list().ok()?.into_iter().flatten().next()
+    }
+
+    pub(crate) fn watch_totals(&self) -> WatchTotals {
+        let watches = self.data_watches();
+        let paths: BTreeSet<&str> = watches.iter().map(|(_, path)| &**path).collect();
+        let sessions: BTreeSet<SessionId> = watches.iter().map(|(session, _)| *session).collect();
+        WatchTotals {
+            connections: sessions.len() as u64,
+            paths: paths.len() as u64,
+            watches: watches.len() as u64,
+        }
+    }
+
+    pub(crate) fn connections(&self) -> Vec<ConnectionReport> {
+        let (now, wall_ms) = (clock::now(), clock::wall_ms());
+        self.facts().iter().map(|facts| connection_report(facts, now, wall_ms)).collect()
+    }
+
+    pub(crate) fn digests(&self) -> Vec<DigestReport> {
+        let state = self.state.read();
+        state
+            .tree_digest_history()
+            .map(|entry| DigestReport { zxid: entry.zxid, digest: entry.digest as i64 })
+            .collect()
+    }
+
+    pub(crate) fn dump(&self) -> DumpReport {
+        let (now, wall_ms) = (clock::now(), clock::wall_ms() as u64);
+        let sessions = match self.metrics.mode() {
+            Some(Mode::Leader | Mode::Standalone) => Sessions::Deadlines(self.deadlines(wall_ms)),
+            Some(Mode::Follower | Mode::Observer | Mode::ReadOnly) | None => {
+                let state = self.state.read();
+                Sessions::Timeouts(state.sessions().map(|(session, row)| (session, row.timeout_ms)).collect())
+            }
+        };
+        let connections = self
+            .facts()
+            .iter()
+            .map(|facts| ConnectionDeadline {
+                expires_unix_ms: connection_deadline(facts, now, wall_ms),
+                peer: facts.peer,
+                session: facts.session,
+            })
+            .collect();
+        // One session per hold of the lock: with millions of ephemerals writers must get in between.
+        let owners: Vec<SessionId> = self.state.read().ephemeral_owners().collect();
+        let of_owner = |session| (session, self.state.read().ephemerals_of(session));
+        let ephemerals = owners.into_iter().map(of_owner).filter(|(_, paths)| !paths.is_empty()).collect();
+        DumpReport { sessions, ephemerals, connections }
+    }
+
+    /// When sessions expire. Only the leader knows.
+    fn deadlines(&self, wall_ms: u64) -> Vec<SessionDeadline> {
+        let (sender, answer) = sync_channel(1);
+        let deadlines = match self.core.send(CoreEvent::Deadlines(sender)) {
+            Ok(()) => answer.recv_timeout(PATIENCE).unwrap_or_default(),
+            Err(_) => Vec::new(),
+        };
+        let dated = |(from_now, session)| SessionDeadline { expires_unix_ms: wall_ms + from_now, session };
+        deadlines.into_iter().map(dated).collect()
+    }
+
+    /// The data of `/zookeeper/config`.
+    pub(crate) fn membership(&self) -> String {
+        let state = self.state.read();
+        let data = state.lookup("/zookeeper/config").and_then(|znode| znode.data());
+        String::from_utf8_lossy(data.unwrap_or_default()).into_owned()
+    }
+
+    pub(crate) fn data_sizes(&self) -> DataSizes {
+        let data = &self.config.data;
+        let (snapshot_dir, log_dir) = ostler_datadir::recovery::directories(data);
+        let size = |dir: &Path, ending: &str| {
+            let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
+            entries
+                .flatten()
+                .filter(|entry| entry.file_name().to_string_lossy().ends_with(ending))
+                .filter_map(|entry| entry.metadata().ok())
+                .map(|metadata| metadata.len())
+                .sum()
+        };
+        DataSizes {
+            snapshot_bytes: size(&snapshot_dir, ".snap"),
+            log_bytes: size(&log_dir, ".wal"),
+            snapshot_dir,
+            log_dir,
+        }
+    }
+}
+
+/// When the connection would be closed for silence: with its session.
+fn connection_deadline(facts: &ConnectionFacts, now: Millis, wall_ms: u64) -> u64 {
+    let heard_ago = now.saturating_sub(facts.last_heard);
+    wall_ms + u64::from(facts.timeout_ms).saturating_sub(heard_ago)
+}
+
+fn connection_report(facts: &ConnectionFacts, now: Millis, wall_ms: i64) -> ConnectionReport {
+    let session = (facts.session != SessionId::NONE).then(|| SessionReport {
+        id: facts.session,
+        last_operation: facts.last_op.map_or(LastOperation::CreateSession, last_operation),
+        established_unix_ms: (wall_ms as u64).saturating_sub(facts.age_ms),
+        timeout_ms: facts.timeout_ms,
+        last_cxid: facts.last_xid.map(|xid| xid.0),
+        last_zxid: (facts.last_zxid.0 >= 0).then_some(facts.last_zxid),
+        last_response_ms: facts.last_response_ago_ms.map_or(0, |ago| now.saturating_sub(ago)),
+        last_latency_ms: facts.last_latency_ms.into(),
+        latency_ms: latency_ms(facts),
+    });
+    ConnectionReport {
+        peer: facts.peer,
+        reading: facts.reading,
+        writing: facts.writing,
+        queued: facts.outstanding as u64,
+        received: facts.received,
+        sent: facts.sent,
+        session,
+    }
+}
+
+fn latency_ms(facts: &ConnectionFacts) -> Summary {
+    Summary {
+        count: facts.answered,
+        sum: facts.total_latency_ms,
+        min: facts.min_latency_ms.into(),
+        max: facts.max_latency_ms.into(),
+    }
+}
+
+pub(crate) fn last_operation(op: OpCode) -> LastOperation {
+    match op {
+        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
+            LastOperation::Create
+        }
+        OpCode::Delete | OpCode::DeleteContainer => LastOperation::Delete,
+        OpCode::Exists => LastOperation::Exists,
+        OpCode::GetData => LastOperation::GetData,
+        OpCode::SetData => LastOperation::SetData,
+        OpCode::GetAcl => LastOperation::GetAcl,
+        OpCode::SetAcl => LastOperation::SetAcl,
+        OpCode::GetChildren | OpCode::GetChildren2 => LastOperation::GetChildren,
+        OpCode::Sync => LastOperation::Sync,
+        OpCode::Ping => LastOperation::Ping,
+        OpCode::Check => LastOperation::Check,
+        OpCode::Multi => LastOperation::Multi,
+        OpCode::Reconfig => LastOperation::Reconfig,
+        OpCode::CheckWatches => LastOperation::CheckWatches,
+        OpCode::RemoveWatches => LastOperation::RemoveWatches,
+        OpCode::MultiRead => LastOperation::MultiRead,
+        OpCode::Auth | OpCode::Sasl => LastOperation::None,
+        OpCode::SetWatches => LastOperation::SetWatches,
+        OpCode::SetWatches2 => LastOperation::SetWatches2,
+        OpCode::GetEphemerals => LastOperation::GetEphemerals,
+        OpCode::GetAllChildrenNumber => LastOperation::GetAllChildrenNumber,
+        OpCode::AddWatch => LastOperation::AddWatch,
+        OpCode::WhoAmI => LastOperation::WhoAmI,
+        OpCode::CreateSession => LastOperation::CreateSession,
+        OpCode::CloseSession => LastOperation::CloseSession,
+    }
+}

@@ -1,0 +1,104 @@
+//! Checks the passwords of HTTP clients, and finds their addresses behind a proxy.
+
+use std::net::IpAddr;
+
+use hyper::HeaderMap;
+use ostler_engine::{AuthSettings, SaslSettings};
+use ostler_sasl::{ClientSession, ClientStep, Credentials, Failure, ServerSession, Step};
+use ostler_types::AuthId;
+
+use super::{Client, Guesses};
+
+/// More than any login needs.
+const MAX_SASL_STEPS: usize = 8;
+
+pub struct Authenticator {
+    /// As for connections to the client port.
+    pub settings: AuthSettings,
+    /// `IPAuthenticationProvider.usexforwardedfor`: behind a proxy a client's address is what the proxy says.
+    pub is_behind_proxy: bool,
+    pub guesses: Guesses,
+}
+
+impl Authenticator {
+    /// The identities of a user whose `user:password` the JAAS file has. `None` if there is no such file, or if it has no passwords.
+    pub(crate) fn log_in(&self, credentials: &[u8]) -> Option<Result<Vec<AuthId>, Failure>> {
+        // Kerberos wants tickets, and may wait for the network.
+        let sasl = self.settings.sasl.as_ref().filter(|sasl| !sasl.mechanism.may_wait())?;
+        Some(log_in(sasl, credentials))
+    }
+
+    /// Where a client is. The last address of the header is that which the proxy itself has seen.
+    pub fn address(&self, headers: &HeaderMap, client: &Client) -> IpAddr {
+        let forwarded = headers.get("x-forwarded-for").filter(|_| self.is_behind_proxy);
+        let last = forwarded.and_then(|all| all.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
+        last.unwrap_or(client.address.ip())
+    }
+}
+
+/// Logs `user:password` in as a client of the client port would.
+fn log_in(sasl: &SaslSettings, credentials: &[u8]) -> Result<Vec<AuthId>, Failure> {
+    let text = std::str::from_utf8(credentials).ok().and_then(|text| text.split_once(':'));
+    let (user, password) = text.ok_or(Failure::Malformed("USER:PASSWORD is expected"))?;
+    let nonce = || {
+        let mut nonce = [0; 16];
+        getrandom::fill(&mut nonce).expect("the operating system has random numbers");
+        nonce
+    };
+    let mut server = ServerSession::new(&sasl.mechanism, nonce());
+    let mut client = ClientSession::new(&Credentials::password(user, password), "localhost", nonce());
+    let mut answer = Vec::new();
+    for _ in 0..MAX_SASL_STEPS {
+        let ClientStep::Send(token) = client.step(&answer) else { return Err(Failure::AfterEnd) };
+        match server.step(&token) {
+            Step::Continue(token) => answer = token,
+            Step::Done { user, .. } => {
+                let is_super = sasl.super_users.contains(&user);
+                let identities = is_super.then(|| AuthId::new("super", "")).into_iter();
+                return Ok(identities.chain([AuthId::new("sasl", user)]).collect());
+            }
+            Step::Failed(failure) => return Err(failure),
+        }
+    }
+    Err(Failure::AfterEnd)
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::Method;
+    use ostler_sasl::jaas::JaasFile;
+    use ostler_sasl::{Mechanism, ServerSettings};
+
+    use super::*;
+    use crate::http::Request;
+
+    #[test]
+    fn users_of_the_jaas_file_prove_what_they_prove_on_the_client_port() {
+        let file =
+            "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"secret\"; };";
+        let file = JaasFile::parse(file, &|_| None).unwrap();
+        let mechanism =
+            Mechanism::of_server(file.section("Server").unwrap(), &ServerSettings::default()).unwrap();
+        let sasl = SaslSettings { mechanism, super_users: vec!["bob".to_owned()], keeps_failed: false };
+        let settings = AuthSettings { sasl: Some(sasl), ..AuthSettings::default() };
+        let authenticator = Authenticator { settings, is_behind_proxy: false, guesses: Guesses::default() };
+        let log_in = |credentials: &str| authenticator.log_in(credentials.as_bytes()).unwrap().ok();
+        assert_eq!(log_in("bob:secret").unwrap(), [AuthId::new("super", ""), AuthId::new("sasl", "bob")]);
+        for refused in ["bob:wrong", "bob", "eve:secret"] {
+            assert_eq!(log_in(refused), None, "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_proxy_is_believed_only_if_there_is_one() {
+        let address = |is_behind_proxy, header| {
+            let (settings, guesses) = (AuthSettings::default(), Guesses::default());
+            let authenticator = Authenticator { settings, is_behind_proxy, guesses };
+            let request = Request::of_test(Method::GET, "/", &[("x-forwarded-for", header)], "");
+            authenticator.address(&request.parts.headers, &request.client).to_string()
+        };
+        assert_eq!(address(false, "10.0.0.1"), "127.0.0.1");
+        assert_eq!(address(true, "10.0.0.1, 10.0.0.2"), "10.0.0.2");
+        assert_eq!(address(true, "unknown"), "127.0.0.1");
+    }
+}

@@ -1,0 +1,148 @@
+//! Commands about clients: their connections, sessions and watches.
+
+use std::collections::BTreeMap;
+
+use ostler_types::SessionId;
+use serde::Serialize;
+
+use super::reply::Ordered;
+use crate::facts::Facts;
+use crate::four_letter::{ConnectionReport, LastOperation, SessionDeadline, Sessions, WatchTotals};
+
+/// One connection in short.
+#[derive(Serialize)]
+struct Connection {
+    remote_socket_address: String,
+    interest_ops: u8,
+    outstanding_requests: u64,
+    packets_received: u64,
+    packets_sent: u64,
+    #[serde(flatten)]
+    session: Option<Session>,
+}
+
+/// The further fields of the full answer.
+#[derive(Serialize)]
+struct Session {
+    session_id: i64,
+    last_operation: String,
+    established: u64,
+    session_timeout: u32,
+    last_cxid: i64,
+    last_zxid: i64,
+    last_response_time: u64,
+    last_latency: u64,
+    min_latency: u64,
+    avg_latency: u64,
+    max_latency: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Detail {
+    Brief,
+    Full,
+}
+
+/// The connections of the plain ports, and those with TLS.
+#[derive(Serialize)]
+pub(super) struct Connections {
+    connections: Vec<Connection>,
+    secure_connections: Vec<Connection>,
+}
+
+impl Connections {
+    pub(super) fn of(facts: &Facts, detail: Detail) -> Connections {
+        let encrypted = facts.encrypted_peers();
+        let (secure, plain): (Vec<_>, Vec<_>) =
+            facts.connections().into_iter().partition(|connection| encrypted.contains(&connection.peer));
+        let all = |some: Vec<ConnectionReport>| some.iter().map(|one| Connection::new(one, detail)).collect();
+        Connections { connections: all(plain), secure_connections: all(secure) }
+    }
+}
+
+impl Connection {
+    fn new(report: &ConnectionReport, detail: Detail) -> Connection {
+        let peer = std::net::SocketAddr::new(report.peer.ip().to_canonical(), report.peer.port());
+        Connection {
+            remote_socket_address: peer.to_string(),
+            interest_ops: report.interest(),
+            outstanding_requests: report.queued,
+            packets_received: report.received,
+            packets_sent: report.sent,
+            session: (detail == Detail::Full).then(|| Session::new(report)),
+        }
+    }
+}
+
+impl Session {
+    /// Zeros before there is a session.
+    fn new(report: &ConnectionReport) -> Session {
+        let session = report.session.as_ref();
+        let latency = session.map(|session| session.latency_ms).unwrap_or_default();
+        Session {
+            session_id: session.map_or(0, |session| session.id.0),
+            last_operation: session.map_or(LastOperation::None, |session| session.last_operation).to_string(),
+            established: session.map_or(0, |session| session.established_unix_ms),
+            session_timeout: session.map_or(0, |session| session.timeout_ms),
+            last_cxid: session.and_then(|session| session.last_cxid).unwrap_or(-1).into(),
+            last_zxid: session.and_then(|session| session.last_zxid).map_or(-1, |zxid| zxid.0),
+            last_response_time: session.map_or(0, |session| session.last_response_ms),
+            last_latency: session.map_or(0, |session| session.last_latency_ms),
+            min_latency: latency.min,
+            avg_latency: latency.sum.checked_div(latency.count).unwrap_or(0),
+            max_latency: latency.max,
+        }
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct Dump {
+    /// By Unix time in milliseconds. Only the leader knows them.
+    expiry_time_to_session_ids: BTreeMap<u64, Vec<i64>>,
+    session_id_to_ephemeral_paths: BTreeMap<i64, Vec<String>>,
+}
+
+pub(super) fn dump(facts: &Facts) -> Dump {
+    let report = facts.dump();
+    let mut expiry_time_to_session_ids: BTreeMap<u64, Vec<i64>> = BTreeMap::new();
+    if let Sessions::Deadlines(sessions) = report.sessions {
+        for SessionDeadline { expires_unix_ms, session } in sessions {
+            expiry_time_to_session_ids.entry(expires_unix_ms).or_default().push(session.0);
+        }
+    }
+    let ephemerals = report.ephemerals.into_iter().map(|(session, mut paths)| {
+        paths.sort_unstable();
+        (session.0, paths)
+    });
+    Dump { expiry_time_to_session_ids, session_id_to_ephemeral_paths: ephemerals.collect() }
+}
+
+/// Paths by session.
+pub(super) fn watches(facts: &Facts) -> Ordered<BTreeMap<i64, Vec<String>>> {
+    let mut all: BTreeMap<i64, Vec<String>> = BTreeMap::new();
+    for (SessionId(session), path) in facts.data_watches() {
+        all.entry(session).or_default().push(path);
+    }
+    Ordered(vec![("session_id_to_watched_paths".to_owned(), all)])
+}
+
+/// Sessions by path.
+pub(super) fn watches_by_path(facts: &Facts) -> Ordered<BTreeMap<String, Vec<i64>>> {
+    let mut all: BTreeMap<String, Vec<i64>> = BTreeMap::new();
+    for (SessionId(session), path) in facts.data_watches() {
+        all.entry(path).or_default().push(session);
+    }
+    Ordered(vec![("path_to_session_ids".to_owned(), all)])
+}
+
+#[derive(Serialize)]
+pub(super) struct WatchSummary {
+    num_connections: u64,
+    num_paths: u64,
+    num_total_watches: u64,
+}
+
+pub(super) fn watch_summary(facts: &Facts) -> WatchSummary {
+    let WatchTotals { connections, paths, watches } = facts.watch_totals();
+    WatchSummary { num_connections: connections, num_paths: paths, num_total_watches: watches }
+}

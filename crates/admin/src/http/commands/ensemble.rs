@@ -1,0 +1,150 @@
+//! Commands about the ensemble and this server's part in it.
+
+use std::collections::BTreeMap;
+
+use ostler_config::ServerConfig;
+use ostler_runtime::stats::Mode;
+use ostler_types::member::{PeerAddress, ServerSpec};
+use ostler_types::{NodeId, Zxid};
+use serde::Serialize;
+
+use crate::facts::Facts;
+
+#[derive(Serialize)]
+pub(super) struct Leader {
+    is_leader: bool,
+    leader_id: i64,
+    leader_ip: String,
+}
+
+/// `None` without an ensemble.
+pub(super) fn leader(facts: &Facts) -> Option<Leader> {
+    facts.config.ensemble.as_ref().filter(|_| !facts.config.is_standalone())?;
+    let status = facts.metrics.status();
+    let leader = status.leader.and_then(|node| member(facts, node));
+    Some(Leader {
+        is_leader: status.is_leader,
+        leader_id: leader.as_ref().map_or(-1, |(id, _)| *id),
+        leader_ip: leader.map(|(_, spec)| spec.addresses[0].host.clone()).unwrap_or_default(),
+    })
+}
+
+/// The number and the addresses of a server.
+fn member(facts: &Facts, node: NodeId) -> Option<(i64, ServerSpec)> {
+    let state = facts.state.read();
+    let membership = state.membership();
+    let slot = membership.server_of(node)?;
+    let spec = membership.members.get(&slot)?.spec.clone();
+    Some((membership.id_of(slot).get(), spec))
+}
+
+#[derive(Serialize)]
+pub(super) struct Observers {
+    synced_observers: usize,
+    observers: Vec<Observer>,
+}
+
+#[derive(Serialize)]
+struct Observer {
+    remote_socket_address: String,
+    sid: i64,
+    /// Log entries that it does not have yet.
+    lag: u64,
+}
+
+/// The connected observers, if this server leads.
+pub(super) fn observers(facts: &Facts) -> Observers {
+    let status = facts.metrics.status();
+    let active = status.peers.iter().filter(|peer| peer.active);
+    let observer = |peer: &ostler_replication::PeerProgress| {
+        let (sid, spec) = member(facts, peer.node).filter(|(_, spec)| !spec.votes())?;
+        let lag = status.last.0.saturating_sub(peer.matched.0);
+        Some(Observer { remote_socket_address: quorum_address(&spec.addresses[0]), sid, lag })
+    };
+    let observers: Vec<Observer> = active.filter_map(observer).collect();
+    Observers { synced_observers: observers.len(), observers }
+}
+
+#[derive(Serialize)]
+pub(super) struct VotingView {
+    current_config: BTreeMap<i64, Voter>,
+}
+
+#[derive(Serialize)]
+struct Voter {
+    server_addresses: Vec<String>,
+    election_addresses: Vec<String>,
+    client_address: String,
+    learner_type: String,
+}
+
+/// Nobody without an ensemble.
+pub(super) fn voting_view(facts: &Facts) -> VotingView {
+    let state = facts.state.read();
+    let membership = state.membership();
+    let voters = membership.members.iter().filter(|(_, member)| member.spec.votes());
+    let voter = |spec: &ServerSpec| Voter {
+        server_addresses: spec.addresses.iter().map(quorum_address).collect(),
+        election_addresses: spec.addresses.iter().map(election_address).collect(),
+        client_address: client_address(spec),
+        learner_type: spec.role.to_string(),
+    };
+    let all = voters.map(|(&slot, member)| (membership.id_of(slot).get(), voter(&member.spec)));
+    VotingView { current_config: if facts.config.is_standalone() { BTreeMap::new() } else { all.collect() } }
+}
+
+#[derive(Serialize)]
+pub(super) struct ZabState {
+    myid: i64,
+    is_leader: bool,
+    quorum_address: String,
+    election_address: String,
+    client_address: String,
+    voting: bool,
+    last_zxid: String,
+    zab_epoch: i64,
+    zab_counter: i64,
+    zabstate: &'static str,
+}
+
+pub(super) fn zabstate(facts: &Facts) -> ZabState {
+    let (status, mode) = (facts.metrics.status(), facts.metrics.mode());
+    let ServerConfig { ensemble, .. } = &facts.config;
+    let ensemble = ensemble.as_ref().filter(|_| !facts.config.is_standalone());
+    let own = ensemble.map(|ensemble| ensemble.this());
+    let Zxid(zxid) = facts.state.read().last_zxid();
+    ZabState {
+        myid: ensemble.map_or(0, |ensemble| ensemble.server_id.get()),
+        is_leader: mode == Some(Mode::Leader),
+        quorum_address: own.map(|spec| quorum_address(&spec.addresses[0])).unwrap_or_default(),
+        election_address: own.map(|spec| election_address(&spec.addresses[0])).unwrap_or_default(),
+        client_address: own.map(client_address).unwrap_or_default(),
+        voting: matches!(mode, Some(Mode::Leader | Mode::Follower)),
+        last_zxid: format!("{zxid:#x}"),
+        zab_epoch: zxid >> 32,
+        zab_counter: zxid & 0xffff_ffff,
+        zabstate: match mode {
+            _ if own.is_none() => "",
+            Some(Mode::Leader | Mode::Follower | Mode::Observer) => "broadcast",
+            _ if status.leader.is_none() => "election",
+            _ => "synchronization",
+        },
+    }
+}
+
+fn quorum_address(address: &PeerAddress) -> String {
+    host_port(&address.host, address.quorum_port)
+}
+
+fn election_address(address: &PeerAddress) -> String {
+    host_port(&address.host, address.election_port)
+}
+
+fn client_address(spec: &ServerSpec) -> String {
+    let host = |host: &Option<String>| host.clone().unwrap_or_else(|| "0.0.0.0".to_owned());
+    spec.client.as_ref().map(|client| host_port(&host(&client.host), client.port)).unwrap_or_default()
+}
+
+fn host_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}

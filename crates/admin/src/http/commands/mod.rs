@@ -1,0 +1,310 @@
+//! `/commands/NAME`: the commands of ZooKeeper's AdminServer, with its names, fields and statuses. `docs/manual/monitoring.md` lists
+//! the differences.
+
+mod clients;
+mod ensemble;
+mod reply;
+mod server;
+mod snapshot;
+
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use hyper::header::{ALLOW, HeaderValue};
+use hyper::{Method, StatusCode};
+use ostler_config::{AdminConfig, Word};
+use ostler_engine::peer_id;
+use ostler_runtime::stats::Mode;
+use ostler_types::AuthId;
+
+use self::clients::{Connections, Detail};
+use self::reply::{Nothing, Ordered, answer, refuse};
+use self::snapshot::Snapshots;
+use super::response::plain;
+use super::{LateFacts, Request, Response, Routes, reply as page};
+use crate::api::{ApiError, Need};
+use crate::facts::Facts;
+use crate::four_letter;
+
+struct Command {
+    /// The first is the one that replies have.
+    names: &'static [&'static str],
+    need: Need,
+    /// Whether it runs while the server does not serve.
+    is_idle: bool,
+    work: Work,
+}
+
+#[derive(Clone, Copy)]
+enum Work {
+    /// Tells something, or resets it.
+    Report(Report),
+    /// Streams a backup.
+    Snapshot,
+    /// Refuses to take one back.
+    Restore,
+}
+
+/// From the name of the command, and the value of the parameter `traceMask`.
+type Report = fn(&Facts, &str, Option<&str>) -> Response;
+
+const fn report(names: &'static [&'static str], need: Need, report: Report) -> Command {
+    Command { names, need, is_idle: false, work: Work::Report(report) }
+}
+
+const fn idle(names: &'static [&'static str], need: Need, report: Report) -> Command {
+    Command { names, need, is_idle: true, work: Work::Report(report) }
+}
+
+/// In the order of their names.
+static COMMANDS: [Command; 28] = [
+    report(&["configuration", "conf", "config"], Need::Report(Some(Word::Conf)), |facts, name, _| {
+        answer(name, server::configuration(facts))
+    }),
+    report(&["connection_stat_reset", "crst"], Need::Restricted(Word::Crst), |facts, name, _| {
+        facts.reset_connections();
+        answer(name, Nothing {})
+    }),
+    report(&["connections", "cons"], Need::Restricted(Word::Cons), |facts, name, _| {
+        answer(name, Connections::of(facts, Detail::Full))
+    }),
+    report(&["dirs"], Need::Report(Some(Word::Dirs)), |facts, name, _| answer(name, server::dirs(facts))),
+    report(&["dump"], Need::Restricted(Word::Dump), |facts, name, _| answer(name, clients::dump(facts))),
+    idle(&["environment", "env", "envi"], Need::Report(Some(Word::Envi)), |_, name, _| {
+        answer(name, server::environment())
+    }),
+    idle(&["get_trace_mask", "gtmk"], Need::Nothing, |facts, name, _| answer(name, trace_mask(facts))),
+    report(&["hash"], Need::Report(Some(Word::Hash)), |facts, name, _| answer(name, server::hash(facts))),
+    report(&["initial_configuration", "icfg"], Need::Report(None), |facts, name, _| {
+        answer(name, server::initial_configuration(facts))
+    }),
+    report(&["is_read_only", "isro"], Need::Nothing, |facts, name, _| {
+        let is_read_only = facts.metrics.mode() == Some(Mode::ReadOnly);
+        answer(name, Ordered(vec![("read_only".to_owned(), is_read_only)]))
+    }),
+    report(&["last_snapshot", "lsnp"], Need::Nothing, |facts, name, _| {
+        answer(name, server::last_snapshot(facts))
+    }),
+    report(&["leader", "lead"], Need::Nothing, |facts, name, _| match ensemble::leader(facts) {
+        Some(leader) => answer(name, leader),
+        None => refuse(StatusCode::OK, name, "server is not initialized"),
+    }),
+    idle(&["monitor", "mntr"], Need::Nothing, |facts, name, _| answer(name, server::monitor(facts))),
+    report(&["observer_connection_stat_reset", "orst"], Need::Report(None), |_, name, _| {
+        answer(name, Nothing {})
+    }),
+    report(&["observers", "obsr"], Need::Nothing, |facts, name, _| answer(name, ensemble::observers(facts))),
+    Command { names: &["restore", "rest"], need: Need::Super, is_idle: false, work: Work::Restore },
+    report(&["ruok"], Need::Nothing, |_, name, _| answer(name, Nothing {})),
+    report(&["server_stats", "srvr"], Need::Nothing, |facts, name, _| {
+        answer(name, server::server_stats(facts))
+    }),
+    idle(&["set_trace_mask", "stmk"], Need::Restricted(Word::Stmk), |facts, name, mask| {
+        match mask.map(str::parse) {
+            Some(Ok(mask)) => {
+                facts.trace_mask.store(mask, Ordering::Relaxed);
+                answer(name, trace_mask(facts))
+            }
+            Some(Err(_)) | None => {
+                refuse(StatusCode::OK, name, "the parameter traceMask must be a decimal number")
+            }
+        }
+    }),
+    Command { names: &["snapshot", "snap"], need: Need::Super, is_idle: false, work: Work::Snapshot },
+    report(&["stat_reset", "srst"], Need::Restricted(Word::Srst), |facts, name, _| {
+        facts.reset_server();
+        answer(name, Nothing {})
+    }),
+    report(&["stats", "stat"], Need::Report(Some(Word::Stat)), |facts, name, _| {
+        answer(name, server::stats(facts))
+    }),
+    idle(&["system_properties", "sysp"], Need::Report(None), |facts, name, _| {
+        answer(name, server::system_properties(facts))
+    }),
+    report(&["voting_view"], Need::Nothing, |facts, name, _| answer(name, ensemble::voting_view(facts))),
+    report(&["watch_summary", "wchs"], Need::Nothing, |facts, name, _| {
+        answer(name, clients::watch_summary(facts))
+    }),
+    report(&["watches", "wchc"], Need::Restricted(Word::Wchc), |facts, name, _| {
+        answer(name, clients::watches(facts))
+    }),
+    report(&["watches_by_path", "wchp"], Need::Restricted(Word::Wchp), |facts, name, _| {
+        answer(name, clients::watches_by_path(facts))
+    }),
+    idle(&["zabstate"], Need::Nothing, |facts, name, _| answer(name, ensemble::zabstate(facts))),
+];
+
+fn trace_mask(facts: &Facts) -> Ordered<i64> {
+    Ordered(vec![("tracemask".to_owned(), facts.trace_mask.load(Ordering::Relaxed))])
+}
+
+pub(super) fn add(routes: &mut Routes, late: &LateFacts, config: &AdminConfig) {
+    let url = &config.command_url;
+    let below = format!("{}/", url.trim_end_matches('/'));
+    for path in [url.as_str(), &below] {
+        let list = list(&below);
+        routes.add(Method::GET, path, move |_| {
+            let list = page(StatusCode::OK, "text/html; charset=utf-8", list.clone());
+            async { list }
+        });
+    }
+    let snapshots = Arc::new(Snapshots::new(config));
+    for command in &COMMANDS {
+        for &name in command.names {
+            let (path, snapshots) = (format!("{below}{name}"), snapshots.clone());
+            routes.add(None, &path, |request| ready(wrong_method(command, &request)));
+            if command.need == Need::Nothing {
+                let late = late.clone();
+                routes.add(command.method(), &path, move |request| {
+                    run(command, name, late.get().cloned(), snapshots.clone(), Vec::new(), request)
+                });
+            } else {
+                let refuse = move |request: &Request, error| refusal(command, name, request, error);
+                routes.add_guarded(
+                    command.method(),
+                    &path,
+                    command.need,
+                    refuse,
+                    move |facts, who, request| {
+                        run(command, name, Some(facts), snapshots.clone(), who.identities, request)
+                    },
+                );
+            }
+        }
+    }
+    routes.add(None, &format!("{below}*"), move |request| {
+        let name = &request.path()[below.len()..];
+        let unknown = || refuse(StatusCode::OK, name, &format!("Unknown command: {name}"));
+        ready(refuse_trace(&request).unwrap_or_else(unknown))
+    });
+}
+
+impl Command {
+    fn method(&self) -> Method {
+        match self.work {
+            Work::Restore => Method::POST,
+            Work::Report(_) | Work::Snapshot => Method::GET,
+        }
+    }
+}
+
+/// A link for each command.
+fn list(below: &str) -> String {
+    let link = |name: &str| format!("<a href=\"{below}{name}\">{name}</a>\n<br/>\n");
+    COMMANDS.iter().map(|command| link(command.names[0])).collect()
+}
+
+/// Runs a command that was requested as `name`.
+async fn run(
+    command: &Command,
+    name: &str,
+    facts: Option<Arc<Facts>>,
+    snapshots: Arc<Snapshots>,
+    mut identities: Vec<AuthId>,
+    request: Request,
+) -> Response {
+    let is_serving = |facts: &Arc<Facts>| command.is_idle || facts.metrics.mode().is_some();
+    let Some(facts) = facts.filter(is_serving) else { return not_serving(name) };
+    let primary = command.names[0];
+    match command.work {
+        Work::Report(report) => {
+            let mask = request.parameter("traceMask");
+            facts.ask(move |facts| report(facts, primary, mask.as_deref())).await
+        }
+        Work::Restore => refuse(StatusCode::SERVICE_UNAVAILABLE, primary, snapshot::NO_RESTORE),
+        Work::Snapshot => {
+            // The audit log names the address also for a request that has no `ip` identity.
+            identities.retain(|id| id.scheme != "ip");
+            identities
+                .insert(0, peer_id(facts.authenticator.address(&request.parts.headers, &request.client)));
+            let is_streamed =
+                request.parameter("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
+            snapshots.answer(primary, &facts, identities, is_streamed).await
+        }
+    }
+}
+
+fn not_serving(name: &str) -> Response {
+    refuse(StatusCode::OK, name, four_letter::NOT_SERVING.trim_end())
+}
+
+/// Formats a refusal. The commands that need a login in ZooKeeper too get its statuses and messages.
+fn refusal(command: &Command, name: &str, request: &Request, error: Option<ApiError>) -> Response {
+    let Some(error) = error else { return not_serving(name) };
+    if command.need != Need::Super || error.status == StatusCode::TOO_MANY_REQUESTS {
+        return refuse(error.status, name, &error.text());
+    }
+    let (status, text) = match request.parts.headers.get("authorization") {
+        None => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
+        // For ZooKeeper every digest password authenticates.
+        Some(header)
+            if ["bad_request", "login_failed"].contains(&error.code)
+                && !header.as_bytes().starts_with(b"digest ") =>
+        {
+            (StatusCode::UNAUTHORIZED, "Not authenticated")
+        }
+        Some(_) => (StatusCode::FORBIDDEN, "Not authorized"),
+    };
+    refuse(status, name, text)
+}
+
+fn refuse_trace(request: &Request) -> Option<Response> {
+    (request.method() == Method::TRACE).then(|| plain(StatusCode::FORBIDDEN, "TRACE is not answered\n"))
+}
+
+/// ZooKeeper answers a page of its web server with status 500.
+fn wrong_method(command: &Command, request: &Request) -> Response {
+    refuse_trace(request).unwrap_or_else(|| {
+        let allowed = if command.method() == Method::POST { "POST" } else { "GET, HEAD" };
+        let mut refusal = plain(StatusCode::METHOD_NOT_ALLOWED, format!("{allowed} only\n"));
+        refusal.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
+        refusal
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    #[test]
+    fn the_commands_are_those_of_zookeeper() {
+        let names: Vec<&str> = COMMANDS.iter().map(|command| command.names[0]).collect();
+        assert!(names.is_sorted(), "{names:?}");
+        let aliases: Vec<&str> = COMMANDS.iter().flat_map(|command| &command.names[1..]).copied().collect();
+        assert_eq!(
+            aliases.join(" "),
+            "conf config crst cons env envi gtmk icfg isro lsnp lead mntr orst obsr rest srvr stmk snap srst stat sysp wchs \
+             wchc wchp"
+        );
+    }
+
+    #[tokio::test]
+    async fn probes_find_the_name_in_the_reply_of_a_server_that_does_not_serve() {
+        let mut routes = Routes::new(LateFacts::default());
+        let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
+        add(&mut routes, &LateFacts::default(), &config.admin.unwrap());
+        for (method, path, status, part) in [
+            (
+                Method::GET,
+                "ruok",
+                200,
+                "\"command\" : \"ruok\",\n  \"error\" : \"This ZooKeeper instance is not currently",
+            ),
+            (Method::GET, "nope", 200, "\"command\" : \"nope\",\n  \"error\" : \"Unknown command: nope\""),
+            (Method::POST, "ruok", 405, "GET, HEAD only"),
+            (Method::GET, "restore", 405, "POST only"),
+            (Method::TRACE, "ruok", 403, "TRACE"),
+            (Method::GET, "", 200, "<a href=\"/commands/ruok\">ruok</a>\n<br/>\n"),
+        ] {
+            let path = format!("/commands/{path}");
+            let response = routes.answer(Request::of_test(method, &path, &[], "")).await;
+            assert_eq!(response.status().as_u16(), status, "{path}");
+            let body = response.into_body().collect().await.unwrap().to_bytes();
+            let text = std::str::from_utf8(&body).unwrap();
+            assert!(text.contains(part), "{path}: {text}");
+        }
+    }
+}

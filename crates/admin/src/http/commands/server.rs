@@ -1,0 +1,207 @@
+//! Commands about this server: its settings, files and figures.
+
+use ostler_config::ServerConfig;
+use ostler_engine::ProposalSizes;
+use ostler_runtime::stats::Mode;
+use ostler_tree::TREE_DIGEST_VERSION;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::clients::{Connections, Detail};
+use super::reply::Ordered;
+use crate::facts::Facts;
+use crate::four_letter::{self, DigestReport, Environment, Memory, ServerReport, VERSION};
+
+#[derive(Serialize)]
+pub(super) struct Configuration {
+    client_port: i32,
+    data_dir: String,
+    data_log_dir: String,
+    tick_time: u32,
+    max_client_cnxns: u32,
+    min_session_timeout: u32,
+    max_session_timeout: u32,
+    server_id: i64,
+    client_port_listen_backlog: i64,
+}
+
+pub(super) fn configuration(facts: &Facts) -> Configuration {
+    let ServerConfig { listen, sessions, ensemble, .. } = &facts.config;
+    let data = facts.data_sizes();
+    Configuration {
+        client_port: facts.client_port.map_or(-1, i32::from),
+        data_dir: data.snapshot_dir.display().to_string(),
+        data_log_dir: data.log_dir.display().to_string(),
+        tick_time: sessions.tick_ms.get(),
+        max_client_cnxns: listen.max_connections_per_address.map_or(0, |most| most.get()),
+        min_session_timeout: sessions.timeouts.min_ms(),
+        max_session_timeout: sessions.timeouts.max_ms(),
+        server_id: ensemble.as_ref().map_or(0, |ensemble| ensemble.server_id.get()),
+        client_port_listen_backlog: listen.backlog.map_or(-1, |backlog| backlog.get().into()),
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct Dirs {
+    datadir_size: u64,
+    logdir_size: u64,
+}
+
+pub(super) fn dirs(facts: &Facts) -> Dirs {
+    let data = facts.data_sizes();
+    Dirs { datadir_size: data.snapshot_bytes, logdir_size: data.log_bytes }
+}
+
+/// The lines of the word `envi`.
+pub(super) fn environment() -> Ordered<String> {
+    let text = four_letter::envi(&Environment::of_this_process(), Memory::now());
+    let pairs = text.lines().filter_map(|line| line.split_once('='));
+    Ordered(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+}
+
+#[derive(Serialize)]
+pub(super) struct InitialConfiguration {
+    initial_configuration: String,
+}
+
+pub(super) fn initial_configuration(facts: &Facts) -> InitialConfiguration {
+    InitialConfiguration { initial_configuration: facts.config.given.clone() }
+}
+
+/// The settings in use under the names of ZooKeeper's system properties, and Java's names for facts of the process.
+pub(super) fn system_properties(facts: &Facts) -> Ordered<String> {
+    let settings = ostler_config::shown(&facts.config).into_iter().filter_map(|(name, value)| {
+        let value = match value {
+            Value::Null => return None,
+            Value::String(text) => text,
+            other => other.to_string(),
+        };
+        Some((format!("zookeeper.{name}"), value))
+    });
+    let Ordered(environment) = environment();
+    let is_javas = |name: &str| ["java.io.", "os.", "user."].iter().any(|group| name.starts_with(group));
+    let mut all: Vec<_> =
+        settings.chain(environment.into_iter().filter(|(name, _)| is_javas(name))).collect();
+    all.sort_unstable();
+    Ordered(all)
+}
+
+#[derive(Serialize)]
+struct Digest {
+    zxid: i64,
+    digest_version: i32,
+    digest: i64,
+}
+
+pub(super) fn hash(facts: &Facts) -> Ordered<Vec<impl Serialize>> {
+    let digest =
+        |DigestReport { zxid, digest }| Digest { zxid: zxid.0, digest_version: TREE_DIGEST_VERSION, digest };
+    Ordered(vec![("digests".to_owned(), facts.digests().into_iter().map(digest).collect())])
+}
+
+#[derive(Serialize)]
+pub(super) struct LastSnapshot {
+    zxid: String,
+    timestamp: i64,
+}
+
+pub(super) fn last_snapshot(facts: &Facts) -> LastSnapshot {
+    let newest = facts.newest_snapshot();
+    let (zxid, created_ms) =
+        newest.map_or((-1, -1_000), |info| (info.meta.zxid, info.meta.created_ms as i64));
+    LastSnapshot { zxid: format!("{zxid:x}"), timestamp: created_ms / 1_000 }
+}
+
+/// The lines of the word `mntr`.
+pub(super) fn monitor(facts: &Facts) -> Ordered<Value> {
+    let text = four_letter::mntr(&facts.metrics.table());
+    let pairs = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
+    let value = |text: &str| {
+        let whole = text.parse::<i64>().map(Value::from);
+        whole.or_else(|_| text.parse::<f64>().map(Value::from)).unwrap_or_else(|_| Value::from(text))
+    };
+    Ordered(pairs.map(|(key, text)| (key.to_owned(), value(text))).collect())
+}
+
+#[derive(Serialize)]
+pub(super) struct ServerStats {
+    version: &'static str,
+    read_only: bool,
+    server_stats: Ordered<Value>,
+    client_response: Sizes,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proposal_stats: Option<Sizes>,
+    node_count: u64,
+}
+
+/// -1 if there was none.
+#[derive(Serialize)]
+struct Sizes {
+    last_buffer_size: i64,
+    min_buffer_size: i64,
+    max_buffer_size: i64,
+}
+
+impl Sizes {
+    fn new(sizes: Option<ProposalSizes>) -> Sizes {
+        let [last, min, max] =
+            sizes.map_or([-1; 3], |sizes| [sizes.last, sizes.min, sizes.max].map(|size| size as i64));
+        Sizes { last_buffer_size: last, min_buffer_size: min, max_buffer_size: max }
+    }
+}
+
+pub(super) fn server_stats(facts: &Facts) -> ServerStats {
+    let server = facts.metrics.server();
+    ServerStats {
+        version: VERSION,
+        read_only: server.mode == Mode::ReadOnly,
+        server_stats: figures(facts, &server),
+        client_response: Sizes::new(None),
+        proposal_stats: (server.mode == Mode::Leader).then(|| Sizes::new(server.proposal_sizes)),
+        node_count: server.nodes,
+    }
+}
+
+/// With the names that a library for Java gives to the getters of a class.
+fn figures(facts: &Facts, server: &ServerReport) -> Ordered<Value> {
+    let Ordered(monitor) = monitor(facts);
+    let figure = |name: &str| {
+        let found = monitor.iter().find(|(known, _)| known == name);
+        found.map_or(Value::from(0), |(_, value)| value.clone())
+    };
+    let data = facts.data_sizes();
+    let latency = &server.latency_ms;
+    let all = [
+        ("packets_sent", json!(server.sent)),
+        ("packets_received", json!(server.received)),
+        ("fsync_threshold_exceed_count", figure("ostler_fsync_threshold_exceed_count")),
+        ("client_response_stats", json!(Sizes::new(None))),
+        ("server_state", json!(server.mode.to_string())),
+        ("min_latency", json!(latency.min)),
+        ("avg_latency", json!(latency.average())),
+        ("max_latency", json!(latency.max)),
+        ("outstanding_requests", json!(server.outstanding)),
+        ("last_processed_zxid", json!(server.zxid.0)),
+        ("data_dir_size", json!(data.snapshot_bytes)),
+        ("log_dir_size", json!(data.log_bytes)),
+        ("num_alive_client_connections", json!(server.connections)),
+        ("uptime", figure("uptime")),
+        ("provider_null", json!(false)),
+        ("auth_failed_count", figure("auth_failed_count")),
+        ("non_mtlslocal_conn_count", json!(0)),
+        ("non_mtlsremote_conn_count", json!(0)),
+    ];
+    Ordered(all.map(|(name, value)| (name.to_owned(), value)).into())
+}
+
+#[derive(Serialize)]
+pub(super) struct Stats {
+    #[serde(flatten)]
+    server: ServerStats,
+    #[serde(flatten)]
+    connections: Connections,
+}
+
+pub(super) fn stats(facts: &Facts) -> Stats {
+    Stats { server: server_stats(facts), connections: Connections::of(facts, Detail::Brief) }
+}

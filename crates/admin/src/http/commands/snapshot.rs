@@ -1,0 +1,163 @@
+//! The command `snapshot`: a backup of this server's data, as `ostler snapshot save` makes it, for the super user.
+
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
+
+use http_body_util::BodyExt;
+use http_body_util::channel::Channel;
+use hyper::StatusCode;
+use hyper::body::Bytes;
+use hyper::header::{CONTENT_LENGTH, HeaderValue, RETRY_AFTER};
+use ostler_config::AdminConfig;
+use ostler_engine::{AuditEntry, SnapshotName, SnapshotRead};
+use ostler_runtime::disk::snapshot_download::{ArchiveEvent, Asker};
+use ostler_types::{AuthId, ErrorCode, LogIndex};
+use parking_lot::Mutex;
+use serde::Deserialize;
+use tokio::sync::oneshot;
+
+use super::reply::{Nothing, answer, refuse};
+use crate::facts::Facts;
+use crate::http::response::BodyError;
+use crate::http::{Response, reply as page};
+
+/// The members of an ensemble have one log: data that one of them alone took back would be lost, or split the ensemble.
+pub(super) const NO_RESTORE: &str = "a running server takes no snapshot back: make a data directory of it with `ostler snapshot \
+                                     restore FILE --into DIR`, and start a server on that";
+/// Parts on their way to the client.
+const PARTS: usize = 2;
+
+/// Whether and how often there is one.
+pub(super) struct Snapshots {
+    is_enabled: bool,
+    interval: Duration,
+    last: Mutex<Option<Instant>>,
+}
+
+/// What the archive tells of a snapshot.
+#[derive(Deserialize)]
+struct Description {
+    index: u64,
+    created_ms: u64,
+    zxid: String,
+    bytes: u64,
+    part_bytes: u64,
+}
+
+impl Snapshots {
+    pub(super) fn new(config: &AdminConfig) -> Snapshots {
+        Snapshots {
+            is_enabled: config.snapshots_enabled,
+            interval: config.snapshot_interval,
+            last: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn answer(
+        &self,
+        command: &str,
+        facts: &Facts,
+        identities: Vec<AuthId>,
+        is_streamed: bool,
+    ) -> Response {
+        if !self.is_enabled {
+            let error = "admin.snapshot.enabled is false; `ostler snapshot save` makes a backup";
+            return refuse(StatusCode::SERVICE_UNAVAILABLE, command, error);
+        }
+        if let Err(wait) = self.take_turn() {
+            let seconds = wait.as_secs() + 1;
+            let error = format!(
+                "too soon after the last snapshot: try again in {seconds} s (admin.rateLimiterIntervalInMS)"
+            );
+            let mut refusal = refuse(StatusCode::TOO_MANY_REQUESTS, command, &error);
+            refusal.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
+            return refusal;
+        }
+        if let Some(audit) = &facts.audit {
+            audit.record(AuditEntry::snapshot(None, identities.into()));
+        }
+        match describe(&facts.archive).await {
+            Some(description) => respond(command, &facts.archive, &description, is_streamed),
+            None => {
+                *self.last.lock() = None;
+                let error = "the snapshot could not be written: the log says why";
+                refuse(StatusCode::INTERNAL_SERVER_ERROR, command, error)
+            }
+        }
+    }
+
+    /// Takes the one turn of this interval, or tells when the next one is.
+    fn take_turn(&self) -> Result<(), Duration> {
+        let mut last = self.last.lock();
+        let wait = last.map_or(Duration::ZERO, |last| self.interval.saturating_sub(last.elapsed()));
+        if !wait.is_zero() {
+            return Err(wait);
+        }
+        *last = Some(Instant::now());
+        Ok(())
+    }
+}
+
+/// Has a snapshot written.
+async fn describe(archive: &Sender<ArchiveEvent>) -> Option<Description> {
+    serde_json::from_slice(&ask(archive, SnapshotRead::New).await.ok()?).ok()
+}
+
+fn respond(
+    command: &str,
+    archive: &Sender<ArchiveEvent>,
+    description: &Description,
+    is_streamed: bool,
+) -> Response {
+    let mut response = match is_streamed {
+        true => page(StatusCode::OK, "application/octet-stream", Bytes::new()),
+        false => answer(command, Nothing {}),
+    };
+    let headers = response.headers_mut();
+    let zxid = HeaderValue::from_str(&description.zxid).expect("a zxid is plain text");
+    headers.insert("last_zxid", zxid);
+    headers.insert("snapshot_size", HeaderValue::from(description.bytes));
+    if is_streamed {
+        headers.insert(CONTENT_LENGTH, HeaderValue::from(description.bytes));
+        let (mut sender, body) = Channel::<Bytes, BodyError>::new(PARTS);
+        *response.body_mut() = body.boxed_unsync();
+        let name = SnapshotName { index: LogIndex(description.index), created_ms: description.created_ms };
+        let (archive, parts) = (archive.clone(), description.bytes.div_ceil(description.part_bytes));
+        tokio::spawn(async move {
+            for part in 0..parts {
+                match ask(&archive, SnapshotRead::Part { name, part }).await {
+                    Ok(bytes) => {
+                        if sender.send_data(bytes.into()).await.is_err() {
+                            return;
+                        }
+                    }
+                    // The client sees that the body is too short.
+                    Err(error) => return sender.abort(format!("a part cannot be read: {error:?}").into()),
+                }
+            }
+        });
+    }
+    response
+}
+
+async fn ask(archive: &Sender<ArchiveEvent>, read: SnapshotRead) -> Result<Vec<u8>, ErrorCode> {
+    let (sender, answer) = oneshot::channel();
+    // It ends with the server, and then nobody answers.
+    let _ = archive.send(ArchiveEvent::Asked(Asker::Operator(sender), read));
+    answer.await.unwrap_or(Err(ErrorCode::ThrottledOp))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn there_is_one_turn_in_an_interval() {
+        let snapshots = |interval| Snapshots { is_enabled: true, interval, last: Mutex::default() };
+        let slow = snapshots(Duration::from_secs(3_600));
+        assert_eq!(slow.take_turn(), Ok(()));
+        assert!(slow.take_turn().is_err_and(|wait| wait > Duration::from_secs(3_000)));
+        let quick = snapshots(Duration::ZERO);
+        assert_eq!([quick.take_turn(), quick.take_turn()], [Ok(()); 2]);
+    }
+}

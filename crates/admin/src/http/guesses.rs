@@ -1,0 +1,124 @@
+//! Slows down clients that guess passwords, and tells the audit log of them.
+
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::hash::Hash;
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ostler_engine::{Audit, AuditEntry};
+use parking_lot::Mutex;
+
+/// Failures that cost nothing: people mistype.
+const FREE_FAILURES: u32 = 3;
+/// Longest pause after a failure.
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// A failure is forgotten after so long.
+const FORGET_AFTER: Duration = Duration::from_secs(15 * 60);
+/// Addresses whose failures are remembered.
+const MOST_ADDRESSES: usize = 10_000;
+
+/// Failed logins by address.
+#[derive(Default)]
+pub struct Guesses {
+    failures: Mutex<HashMap<IpAddr, Failures>>,
+    audit: Option<Arc<dyn Audit>>,
+}
+
+#[derive(Clone, Copy)]
+struct Failures {
+    count: u32,
+    last: Instant,
+}
+
+impl Failures {
+    /// When the next attempt may be made.
+    fn pause(&self) -> Duration {
+        match self.count.checked_sub(FREE_FAILURES) {
+            None => Duration::ZERO,
+            Some(more) => Duration::from_secs(1 << more.min(6)).min(LONGEST_PAUSE),
+        }
+    }
+}
+
+impl Guesses {
+    pub fn new(audit: Option<Arc<dyn Audit>>) -> Guesses {
+        Guesses { audit, ..Guesses::default() }
+    }
+
+    /// The seconds that an address must wait before it may try again, because it has failed too often.
+    pub(crate) fn seconds_to_wait(&self, address: IpAddr, now: Instant) -> Option<u64> {
+        let failures = self.failures.lock();
+        let failed = failures.get(&network(address))?;
+        let left = failed.pause().saturating_sub(now.saturating_duration_since(failed.last));
+        (!left.is_zero()).then(|| left.as_secs() + 1)
+    }
+
+    /// Somebody at this address has shown the password of a known user.
+    pub(crate) fn succeeded(&self, address: IpAddr) {
+        self.failures.lock().remove(&network(address));
+    }
+
+    /// Somebody at this address has failed to log in, for this reason.
+    pub(crate) fn failed(&self, address: IpAddr, now: Instant, reason: impl Display) {
+        if let Some(audit) = &self.audit {
+            audit.record(AuditEntry::of_stranger(address, format_args!("over HTTP: {reason}")));
+        }
+        let mut failures = self.failures.lock();
+        let address = network(address);
+        failures.retain(|_, failed| now.saturating_duration_since(failed.last) < FORGET_AFTER);
+        if !failures.contains_key(&address) {
+            make_room(&mut failures, MOST_ADDRESSES, |failed| failed.last);
+        }
+        let failed = failures.entry(address).or_insert(Failures { count: 0, last: now });
+        *failed = Failures { count: failed.count.saturating_add(1), last: now };
+    }
+}
+
+/// Removes the oldest entry if there is no place left.
+pub(crate) fn make_room<K: Clone + Eq + Hash, V>(
+    all: &mut HashMap<K, V>,
+    most: usize,
+    age: impl Fn(&V) -> Instant,
+) {
+    if all.len() >= most
+        && let Some(oldest) = all.iter().min_by_key(|(_, value)| age(value)).map(|(key, _)| key.clone())
+    {
+        all.remove(&oldest);
+    }
+}
+
+/// What counts as one address: a user of IPv6 has 2^64 of them.
+fn network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(v6) => IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64)),
+        v4 => v4,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whoever_fails_often_has_to_wait_and_nobody_else() {
+        let (guesses, mut now) = (Guesses::default(), Instant::now());
+        let [here, there]: [IpAddr; 2] = ["2001:db8::1", "2001:db8:0:1::1"].map(|text| text.parse().unwrap());
+        for _ in 0..FREE_FAILURES {
+            assert_eq!(guesses.seconds_to_wait(here, now), None);
+            guesses.failed(here, now, "");
+        }
+        let neighbour = "2001:db8::2".parse().unwrap();
+        assert!(guesses.seconds_to_wait(neighbour, now).is_some());
+        assert_eq!(guesses.seconds_to_wait(there, now), None);
+        now += Duration::from_secs(1);
+        assert_eq!(guesses.seconds_to_wait(here, now), None);
+        guesses.failed(here, now, "");
+        assert!(guesses.seconds_to_wait(here, now + Duration::from_secs(1)).is_some(), "the pause grows");
+        (0..100).for_each(|_| guesses.failed(here, now, ""));
+        assert_eq!(guesses.seconds_to_wait(here, now + LONGEST_PAUSE), None);
+        guesses.succeeded(here);
+        assert_eq!(guesses.seconds_to_wait(here, now), None);
+    }
+}

@@ -1,0 +1,286 @@
+//! Health for machines: `/livez`, `/readyz` (also `/ready`) and `/health`, which answer 200 or 503 with the reason.
+//!
+//! A server is *alive* while its threads turn over. That asks for no majority and no disk space, since a restart brings
+//! neither: a probe that asked for them would restart every server at once. It is *ready* when it serves sessions. It is
+//! *healthy* when nothing else is wrong either.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
+use std::time::{Duration, Instant};
+
+use hyper::{Method, StatusCode};
+use ostler_runtime::client_io::worker::WorkerMessage;
+use ostler_runtime::core::core_thread::CoreEvent;
+use ostler_runtime::stats::Mode;
+use parking_lot::Mutex;
+use serde::{Serialize, Serializer};
+
+use super::{LateFacts, Request, Response, Routes, reply};
+use crate::facts::Facts;
+use crate::four_letter::Trouble;
+
+/// A thread that owes an answer for so long is stuck. Under the heaviest load it takes a second or two.
+const STUCK: Duration = Duration::from_secs(30);
+
+/// Something that can be wrong, by the name with which `?exclude=` leaves it out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    /// No thread is stuck.
+    Threads,
+    /// The data have been read, and the log is applied.
+    Data,
+    /// The server is in touch with a majority, and as far as that.
+    Majority,
+    /// The server does not send its clients elsewhere for lack of disk space.
+    Disk,
+    /// The log can grow.
+    Log,
+    /// There is memory for a larger tree, on all servers.
+    Memory,
+    /// Snapshots can be written.
+    Snapshots,
+}
+
+const ALIVE: &[Check] = &[Check::Threads];
+const READY: &[Check] = &[Check::Data, Check::Majority, Check::Disk];
+const HEALTHY: &[Check] =
+    &[Check::Threads, Check::Data, Check::Majority, Check::Disk, Check::Log, Check::Memory, Check::Snapshots];
+
+pub(super) fn add(routes: &mut Routes, late: &LateFacts) {
+    let pulses = Arc::new(Pulses::default());
+    for (path, checks) in [("/livez", ALIVE), ("/readyz", READY), ("/ready", READY), ("/health", HEALTHY)] {
+        let (late, pulses) = (late.clone(), pulses.clone());
+        routes.add(Method::GET, path, move |request: Request| {
+            let facts = late.get().map(|facts| &**facts);
+            let excluded: Vec<String> = request.parameters("exclude").collect();
+            let health = Health::of(checks, &excluded, |check| check.fault(facts, &pulses));
+            let mode = facts.and_then(|facts| facts.metrics.mode());
+            let response = health.response(mode);
+            async { response }
+        });
+    }
+}
+
+impl Check {
+    fn name(self) -> &'static str {
+        match self {
+            Check::Threads => "threads",
+            Check::Data => "data",
+            Check::Majority => "majority",
+            Check::Disk => "disk",
+            Check::Log => "log",
+            Check::Memory => "memory",
+            Check::Snapshots => "snapshots",
+        }
+    }
+
+    /// `None` if all is well, as far as this check goes.
+    fn fault(self, facts: Option<&Facts>, pulses: &Pulses) -> Option<String> {
+        let Some(facts) = facts else {
+            return (self == Check::Data).then(|| "the server is starting: it reads its data".to_owned());
+        };
+        let trouble = |is_meant: fn(&Trouble) -> bool| {
+            facts.metrics.troubles().find(is_meant).map(|trouble| trouble.to_string())
+        };
+        match self {
+            Check::Threads => pulses.fault(facts),
+            Check::Data => (!facts.metrics.status().serving).then(|| {
+                let (applied, last) = facts.metrics.applied_of();
+                format!("the server is starting: {applied} of {last} log entries are applied")
+            }),
+            Check::Majority => match facts.metrics.mode() {
+                Some(Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer) => None,
+                Some(Mode::ReadOnly) => Some(
+                    "the server is out of touch with a majority, and serves read-only clients alone"
+                        .to_owned(),
+                ),
+                None => Some("the server is out of touch with a majority, or behind it".to_owned()),
+            },
+            Check::Disk => facts.metrics.is_draining().then(|| {
+                "the log cannot grow on this server, so it sends its clients to the others".to_owned()
+            }),
+            Check::Log => trouble(|trouble| matches!(trouble, Trouble::Log(_) | Trouble::LogElsewhere(_))),
+            Check::Memory => {
+                trouble(|trouble| matches!(trouble, Trouble::Memory(_) | Trouble::MemoryElsewhere(_)))
+            }
+            Check::Snapshots => trouble(|trouble| matches!(trouble, Trouble::Snapshots(_))),
+        }
+    }
+}
+
+/// The outcome of some checks.
+struct Health {
+    checks: Vec<(Check, Outcome)>,
+    /// Names that were to be excluded, and are none.
+    unknown: Vec<String>,
+}
+
+enum Outcome {
+    Passed,
+    Excluded,
+    Failed(String),
+}
+
+#[derive(Serialize)]
+struct Told<'a> {
+    status: &'static str,
+    /// What is wrong; empty if nothing is.
+    reason: String,
+    /// `null` while no session is served.
+    role: Option<String>,
+    #[serde(serialize_with = "as_map")]
+    checks: &'a [(Check, Outcome)],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    unknown_checks: &'a [String],
+}
+
+fn as_map<S: Serializer>(checks: &&[(Check, Outcome)], serializer: S) -> Result<S::Ok, S::Error> {
+    let outcome = |outcome: &Outcome| match outcome {
+        Outcome::Passed => "ok".to_owned(),
+        Outcome::Excluded => "excluded".to_owned(),
+        Outcome::Failed(reason) => reason.clone(),
+    };
+    serializer.collect_map(checks.iter().map(|(check, found)| (check.name(), outcome(found))))
+}
+
+impl Health {
+    fn of(checks: &[Check], excluded: &[String], fault: impl Fn(Check) -> Option<String>) -> Health {
+        let outcome = |&check: &Check| {
+            let outcome = match excluded.iter().any(|name| name == check.name()) {
+                true => Outcome::Excluded,
+                false => fault(check).map_or(Outcome::Passed, Outcome::Failed),
+            };
+            (check, outcome)
+        };
+        let is_unknown = |name: &&String| !HEALTHY.iter().any(|check| check.name() == **name);
+        Health {
+            checks: checks.iter().map(outcome).collect(),
+            unknown: excluded.iter().filter(is_unknown).cloned().collect(),
+        }
+    }
+
+    fn response(&self, mode: Option<Mode>) -> Response {
+        let failed = self.checks.iter().filter_map(|(_, outcome)| match outcome {
+            Outcome::Failed(reason) => Some(reason.as_str()),
+            Outcome::Passed | Outcome::Excluded => None,
+        });
+        let reason = failed.collect::<Vec<_>>().join("; ");
+        let (code, status) = if reason.is_empty() {
+            (StatusCode::OK, "ok")
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "fail")
+        };
+        let role = mode.map(|mode| mode.to_string());
+        let told = Told { status, reason, role, checks: &self.checks, unknown_checks: &self.unknown };
+        let text = serde_json::to_string(&told).expect("it is text by name") + "\n";
+        reply(code, "application/json", text)
+    }
+}
+
+/// Whether the threads that decide and that serve clients turn over. Each is asked again when it has answered, so nobody
+/// waits here.
+#[derive(Default)]
+struct Pulses(Mutex<Vec<Pulse>>);
+
+/// The question that a thread was asked last, and when.
+type Pulse = Option<(Instant, Receiver<()>)>;
+
+impl Pulses {
+    fn fault(&self, facts: &Facts) -> Option<String> {
+        let mut pulses = self.0.lock();
+        pulses.resize_with(facts.workers.len() + 1, || None);
+        let (core, workers) = pulses.split_first_mut().expect("there is one more than workers");
+        let ask_core = |answer| {
+            // It ends with the server.
+            let _ = facts.core.send(CoreEvent::Pulse(answer));
+        };
+        let core = [("core".to_owned(), silence(core, ask_core))];
+        let workers = workers.iter_mut().zip(&facts.workers).enumerate().map(|(index, (pulse, worker))| {
+            (format!("io-{index}"), silence(pulse, |answer| worker.send(WorkerMessage::Pulse(answer))))
+        });
+        // All of them are asked, whatever the first ones say.
+        let all: Vec<_> = core.into_iter().chain(workers).collect();
+        let stuck = all.into_iter().find(|(_, silence)| *silence >= STUCK);
+        stuck.map(|(name, silence)| {
+            format!("the thread ostler-{name} has not answered for {} s", silence.as_secs())
+        })
+    }
+}
+
+/// For how long a thread has owed an answer. One that owes none is asked.
+fn silence(pulse: &mut Pulse, ask: impl FnOnce(SyncSender<()>)) -> Duration {
+    if let Some((since, answer)) = pulse
+        && answer.try_recv() == Err(TryRecvError::Empty)
+    {
+        return since.elapsed();
+    }
+    let (sender, answer) = sync_channel(1);
+    ask(sender);
+    *pulse = Some((Instant::now(), answer));
+    Duration::ZERO
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    async fn told(health: &Health) -> (u16, String) {
+        let response = health.response(None);
+        let status = response.status().as_u16();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        (status, String::from_utf8(body.to_vec()).unwrap())
+    }
+
+    #[tokio::test]
+    async fn one_fault_is_enough_unless_it_is_excluded() {
+        let fault = |check| (check == Check::Majority).then(|| "alone".to_owned());
+        assert_eq!(
+            told(&Health::of(READY, &[], fault)).await,
+            (
+                503,
+                "{\"status\":\"fail\",\"reason\":\"alone\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"alone\",\"disk\":\"ok\"}}\n"
+                    .to_owned()
+            )
+        );
+        let excluded = ["majority", "mistyped"].map(str::to_owned);
+        assert_eq!(
+            told(&Health::of(READY, &excluded, fault)).await,
+            (
+                200,
+                "{\"status\":\"ok\",\"reason\":\"\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"excluded\",\"disk\":\"ok\"},\
+                 \"unknown_checks\":[\"mistyped\"]}\n"
+                    .to_owned()
+            )
+        );
+    }
+
+    #[tokio::test]
+    async fn a_server_that_reads_its_data_is_alive_and_not_ready() {
+        let late = LateFacts::default();
+        let mut routes = Routes::new(late.clone());
+        add(&mut routes, &late);
+        for (path, status) in
+            [("/livez", 200), ("/readyz", 503), ("/health", 503), ("/health?exclude=data", 200)]
+        {
+            let response = routes.answer(Request::of_test(Method::GET, path, &[], "")).await;
+            assert_eq!(response.status().as_u16(), status, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_thread_owes_one_answer_at_a_time() {
+        let (mut pulse, mut asked) = (None, Vec::new());
+        assert_eq!(silence(&mut pulse, |answer| asked.push(answer)), Duration::ZERO);
+        while silence(&mut pulse, |answer| asked.push(answer)) < Duration::from_millis(2) {}
+        assert_eq!(asked.len(), 1);
+        asked.pop().unwrap().send(()).unwrap();
+        assert_eq!(silence(&mut pulse, |answer| asked.push(answer)), Duration::ZERO);
+        assert_eq!(asked.len(), 1, "it has answered, and is asked again");
+        // One that has ended is not stuck.
+        asked.clear();
+        assert_eq!(silence(&mut pulse, drop), Duration::ZERO);
+        assert_eq!(silence(&mut pulse, drop), Duration::ZERO);
+    }
+}

@@ -1,0 +1,79 @@
+//! HTTP for operators and their tools: the admin port, and the port of `metricsProvider.httpPort`.
+//!
+//! ```text
+//!  port --> places --> connection --request--> routes --> handler --questions that take long--> facts (ostler-ask)
+//!           (how many)  (limits)                             '--> response --> bodies (how much memory)
+//! ```
+//!
+//! Everything but those questions happens on one thread, `ostler-http`. So a handler must not wait for a lock that is held
+//! for long, for another thread or for the disk: [`Facts::ask`](crate::facts::Facts::ask) does that elsewhere.
+//!
+//! To add a page, write a module with a function that takes [`Routes`], and call it in [`admin_routes`]. That function adds a
+//! handler for each method and path, as `metrics` does. A page that shows znodes, clients or settings must use
+//! [`Routes::add_guarded`].
+
+mod activity;
+mod authenticator;
+mod bodies;
+mod commands;
+mod connection;
+mod console;
+mod guesses;
+mod health;
+mod https;
+mod metrics;
+mod places;
+mod request;
+mod response;
+mod routes;
+mod server;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+pub use authenticator::Authenticator;
+pub use guesses::Guesses;
+pub(crate) use guesses::make_room;
+pub use https::Https;
+pub use request::{Client, Request};
+pub(crate) use response::{Response, reply};
+pub use routes::Routes;
+pub(crate) use routes::starting;
+pub use server::{HttpServer, Limits};
+
+use ostler_config::AdminConfig;
+
+use crate::facts::Facts;
+
+/// Connections to the admin port at a time. A browser opens six.
+pub const ADMIN_CONNECTIONS: usize = 64;
+/// Connections to the port for metrics at a time.
+pub const SCRAPERS: usize = 32;
+/// Prometheus itself gives up after 10 s by default.
+pub const SCRAPER_LIMITS: Limits =
+    Limits { connections: SCRAPERS, quiet: Duration::from_secs(10), keeps_alive: false };
+
+pub fn admin_limits(config: &AdminConfig) -> Limits {
+    Limits { connections: ADMIN_CONNECTIONS, quiet: config.idle_timeout, keeps_alive: true }
+}
+
+/// The facts about a server, once its data has been read.
+pub type LateFacts = Arc<OnceLock<Arc<Facts>>>;
+
+/// What the admin port serves.
+pub fn admin_routes(config: &AdminConfig, facts: LateFacts) -> Routes {
+    let mut routes = Routes::new(facts.clone());
+    commands::add(&mut routes, &facts, config);
+    console::add(&mut routes);
+    health::add(&mut routes, &facts);
+    metrics::add(&mut routes, true);
+    crate::api::add(&mut routes);
+    routes
+}
+
+/// The routes of `metricsProvider.httpPort`: metrics, and with `process` also the figures of the process.
+pub fn metrics_routes(facts: LateFacts, process: bool) -> Routes {
+    let mut routes = Routes::new(facts);
+    metrics::add(&mut routes, process);
+    routes
+}

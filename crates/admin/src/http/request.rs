@@ -1,0 +1,157 @@
+//! A request, as handlers see it.
+
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Collected, LengthLimitError, Limited};
+use hyper::body::{Body as _, Bytes, Incoming};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use ostler_types::AuthId;
+
+use super::activity::Activity;
+use super::bodies::Bodies;
+use super::response::{Body, BodyError, Response, plain};
+
+/// A client has this long to send a body that somebody waits for.
+const BODY_PATIENCE: Duration = Duration::from_secs(30);
+
+/// The client, as far as the connection identifies it.
+#[derive(Clone, Debug)]
+pub struct Client {
+    pub address: SocketAddr,
+    /// The server's address on this connection.
+    pub local: IpAddr,
+    pub is_encrypted: bool,
+    /// What the client's certificate proves.
+    pub identities: Arc<[AuthId]>,
+}
+
+impl Client {
+    /// Whether both ends of the connection are loopback addresses.
+    pub fn is_local(&self) -> bool {
+        [self.address.ip(), self.local].iter().all(|address| address.to_canonical().is_loopback())
+    }
+}
+
+pub struct Request {
+    /// Method, address and headers.
+    pub parts: Parts,
+    pub client: Client,
+    body: Body,
+    activity: Arc<Activity>,
+    /// Those of all requests.
+    bodies: Arc<Bodies>,
+}
+
+impl Request {
+    pub(super) fn new(
+        request: hyper::Request<Incoming>,
+        client: Client,
+        activity: Arc<Activity>,
+        bodies: Arc<Bodies>,
+    ) -> Request {
+        let (parts, body) = request.into_parts();
+        let body = body.map_err(BodyError::from).boxed_unsync();
+        Request { parts, client, body, activity, bodies }
+    }
+
+    pub(crate) fn method(&self) -> &Method {
+        &self.parts.method
+    }
+
+    /// As it was sent, with `%` and two digits for some characters.
+    pub fn path(&self) -> &str {
+        self.parts.uri.path()
+    }
+
+    /// The value of a parameter behind the `?`: the first, if it is repeated.
+    pub(crate) fn parameter(&self, name: &str) -> Option<String> {
+        self.parameters(name).next()
+    }
+
+    /// Every value of a parameter, as in `?exclude=a&exclude=b`.
+    pub(crate) fn parameters(&self, name: &str) -> impl Iterator<Item = String> {
+        let query = self.parts.uri.query().unwrap_or_default();
+        let all = form_urlencoded::parse(query.as_bytes());
+        all.filter(move |(key, _)| key == name).map(|(_, value)| value.into_owned())
+    }
+
+    /// The value of a header, unless it is missing or is not ASCII.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.parts.headers.get(name)?.to_str().ok()
+    }
+
+    /// The body, if it is no longer than `most` bytes.
+    ///
+    /// # Errors
+    /// The reply to a client whose body is too long, too slow or broken, or has no room beside others.
+    pub async fn body(&mut self, most: usize) -> Result<Bytes, Response> {
+        let expected = self.body.size_hint().exact().map_or(most, |bytes| most.min(bytes as usize));
+        let place = self.bodies.expect(expected, &self.activity).map_err(|refusal| *refusal)?;
+        // Without the box the compiler cannot tell that a handler which awaits this can change threads.
+        let whole: Pin<Box<dyn Future<Output = Result<Collected<Bytes>, BodyError>> + Send>> =
+            Box::pin(Limited::new(std::mem::take(&mut self.body), most).collect());
+        let _waiting = self.activity.wait_for_client();
+        match tokio::time::timeout(BODY_PATIENCE, whole).await {
+            Ok(Ok(whole)) => Ok(match place {
+                Some(place) => place.keep(whole.to_bytes()),
+                None => whole.to_bytes(),
+            }),
+            Ok(Err(error)) if error.is::<LengthLimitError>() => {
+                let text = format!("the body of this request may have {most} bytes\n");
+                Err(plain(StatusCode::PAYLOAD_TOO_LARGE, text))
+            }
+            Ok(Err(error)) => Err(plain(StatusCode::BAD_REQUEST, format!("the body is broken: {error}\n"))),
+            Err(_) => Err(plain(StatusCode::REQUEST_TIMEOUT, "the body of this request came too slowly\n")),
+        }
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+impl Request {
+    /// One from this machine.
+    pub fn of_test(method: Method, uri: &str, headers: &[(&str, &str)], body: &'static str) -> Request {
+        let mut request = hyper::Request::builder().method(method).uri(uri);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let (parts, ()) = request.body(()).unwrap().into_parts();
+        let client = Client {
+            address: "127.0.0.1:50000".parse().unwrap(),
+            local: [127, 0, 0, 1].into(),
+            is_encrypted: false,
+            identities: Arc::default(),
+        };
+        Request {
+            parts,
+            client,
+            body: super::response::whole(body),
+            activity: Arc::default(),
+            bodies: Arc::new(Bodies::within(64 << 20)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_are_decoded() {
+        let request = Request::of_test(Method::GET, "/a%20b?path=%2Fc+%C3%A9&x=1&x=2&y", &[], "");
+        assert_eq!((request.path(), request.parameter("path")), ("/a%20b", Some("/c é".to_owned())));
+        assert_eq!(request.parameters("x").collect::<Vec<_>>(), ["1", "2"]);
+        assert_eq!((request.parameter("y"), request.parameter("z")), (Some(String::new()), None));
+    }
+
+    #[tokio::test]
+    async fn a_body_has_a_limit() {
+        let request = || Request::of_test(Method::POST, "/", &[("Accept", "x")], "12345");
+        assert_eq!(request().body(5).await.unwrap(), "12345");
+        assert_eq!(request().body(4).await.unwrap_err().status(), StatusCode::PAYLOAD_TOO_LARGE);
+        assert_eq!((request().header("accept"), request().header("host")), (Some("x"), None));
+    }
+}

@@ -1,0 +1,224 @@
+//! From a method and a path to the handler that answers.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use hyper::header::{ALLOW, CACHE_CONTROL, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
+use hyper::{Method, StatusCode};
+
+use super::response::plain;
+use super::{LateFacts, Request, Response};
+use crate::api::{ApiError, Need, Who, admit};
+use crate::facts::Facts;
+
+type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
+type Handler = Box<dyn Fn(Request) -> Answer + Send + Sync>;
+
+/// The handlers of a path.
+type Route = Vec<Entry>;
+
+struct Entry {
+    /// `None` is every method that has no entry of its own.
+    method: Option<Method>,
+    handler: Handler,
+    #[cfg(any(test, feature = "testing"))]
+    need: Need,
+}
+
+/// What a port serves.
+pub struct Routes {
+    facts: LateFacts,
+    exact: BTreeMap<String, Route>,
+    /// By what their paths begin with.
+    below: BTreeMap<String, Route>,
+}
+
+impl Routes {
+    pub fn new(facts: LateFacts) -> Routes {
+        Routes { facts, exact: BTreeMap::new(), below: BTreeMap::new() }
+    }
+
+    /// Adds a handler that every peer may use. It must show nothing of znodes, clients or settings.
+    ///
+    /// It is for `path`, of one method or of `None`, which is every other; `/a/*` is every path that begins with `/a/` and has no handler of its own.
+    /// HEAD needs none: it is answered as GET, without the
+    /// body.
+    pub(crate) fn add<A>(
+        &mut self,
+        method: impl Into<Option<Method>>,
+        path: &str,
+        handler: impl Fn(Request) -> A + Send + Sync + 'static,
+    ) where
+        A: Future<Output = Response> + Send + 'static,
+    {
+        let entry = Entry {
+            method: method.into(),
+            handler: Box::new(move |request| Box::pin(handler(request))),
+            #[cfg(any(test, feature = "testing"))]
+            need: Need::Nothing,
+        };
+        self.route(path).push(entry);
+    }
+
+    /// Adds a handler that runs only for requests that meet `need`. `refuse` formats the reply to the others; it gets no error
+    /// while the server reads its data.
+    pub(crate) fn add_guarded<A>(
+        &mut self,
+        method: Method,
+        path: &str,
+        need: Need,
+        refuse: impl Fn(&Request, Option<ApiError>) -> Response + Copy + Send + Sync + 'static,
+        handler: impl Fn(Arc<Facts>, Who, Request) -> A + Send + Sync + 'static,
+    ) where
+        A: Future<Output = Response> + Send + 'static,
+    {
+        let (late, handler) = (self.facts.clone(), Arc::new(handler));
+        let guarded = move |request: Request| -> Answer {
+            let (facts, handler) = (late.get().cloned(), handler.clone());
+            Box::pin(async move {
+                let Some(facts) = facts else { return refuse(&request, None) };
+                match facts.ask(move |facts| (admit(need, &request, facts), request)).await {
+                    (Ok(who), request) => handler(facts, who, request).await,
+                    (Err(error), request) => refuse(&request, Some(error)),
+                }
+            })
+        };
+        let entry = Entry {
+            method: Some(method),
+            handler: Box::new(guarded),
+            #[cfg(any(test, feature = "testing"))]
+            need,
+        };
+        self.route(path).push(entry);
+    }
+
+    fn route(&mut self, path: &str) -> &mut Route {
+        match path.strip_suffix('*') {
+            Some(beginning) => self.below.entry(beginning.to_owned()).or_default(),
+            None => self.exact.entry(path.to_owned()).or_default(),
+        }
+    }
+
+    /// Every route: path or prefix, method, and the access that it requires.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn table(&self) -> impl Iterator<Item = (&str, Option<Method>, Need)> {
+        let routes = self.exact.iter().chain(&self.below);
+        routes.flat_map(|(path, route)| {
+            route.iter().map(move |entry| (&**path, entry.method.clone(), entry.need))
+        })
+    }
+
+    /// Like [`add`](Self::add), for a handler that needs the server's data. Until they have been read, the answer is 503.
+    pub(crate) fn add_with_facts<A>(
+        &mut self,
+        method: impl Into<Option<Method>>,
+        path: &str,
+        handler: impl Fn(Arc<Facts>, Request) -> A + Send + Sync + 'static,
+    ) where
+        A: Future<Output = Response> + Send + 'static,
+    {
+        let late = self.facts.clone();
+        self.add(method, path, move |request| {
+            let answer = late.get().map(|facts| handler(facts.clone(), request));
+            async move {
+                match answer {
+                    Some(answer) => answer.await,
+                    None => starting(),
+                }
+            }
+        });
+    }
+
+    pub async fn answer(&self, request: Request) -> Response {
+        let handler = self.handler(&request);
+        let mut response = match handler {
+            Ok(handler) => handler(request).await,
+            Err(refusal) => *refusal,
+        };
+        let headers = response.headers_mut();
+        headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        // What is served is true for a moment only, unless its handler knows better.
+        headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+        response
+    }
+
+    fn handler(&self, request: &Request) -> Result<&Handler, Box<Response>> {
+        let path = request.path();
+        // Of several beginnings the longest comes last.
+        let below = || self.below.iter().rev().find(|(beginning, _)| path.starts_with(&**beginning));
+        let route = self.exact.get(path).or_else(|| below().map(|(_, route)| route));
+        let route = route.ok_or_else(|| Box::new(plain(StatusCode::NOT_FOUND, self.not_found())))?;
+        let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
+        let find =
+            |method| route.iter().find(|entry| entry.method.as_ref() == method).map(|entry| &entry.handler);
+        find(Some(method)).or_else(|| find(None)).ok_or_else(|| {
+            let mut known: Vec<&str> =
+                route.iter().filter_map(|entry| Some(entry.method.as_ref()?.as_str())).collect();
+            known.extend(known.contains(&"GET").then_some("HEAD"));
+            let known = known.join(", ");
+            let mut refusal = plain(StatusCode::METHOD_NOT_ALLOWED, format!("{known} only\n"));
+            let known = HeaderValue::from_str(&known).expect("names of methods are plain text");
+            refusal.headers_mut().insert(ALLOW, known);
+            Box::new(refusal)
+        })
+    }
+
+    /// With the places where something is.
+    fn not_found(&self) -> String {
+        let is_nested =
+            |path: &str| self.below.keys().any(|prefix| path != prefix && path.starts_with(prefix));
+        let paths = self.exact.keys().chain(self.below.keys()).map(String::as_str);
+        let places: Vec<&str> = paths.filter(|path| !is_nested(path)).collect();
+        format!("not found; there is something at {}\n", places.join(", "))
+    }
+}
+
+pub(crate) fn starting() -> Response {
+    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, "the server is starting: it reads its data\n");
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    response
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    async fn ask(routes: &Routes, method: Method, path: &str) -> (u16, String) {
+        let response = routes.answer(Request::of_test(method, path, &[], "")).await;
+        let status = response.status().as_u16();
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        (status, String::from_utf8(body.to_vec()).unwrap())
+    }
+
+    #[tokio::test]
+    async fn the_most_exact_route_answers() {
+        let mut routes = Routes::new(LateFacts::default());
+        for path in ["/a", "/a/*", "/a/b/*", "/a/b/c"] {
+            let handler = move |_: Request| async move { plain(StatusCode::OK, path) };
+            routes.add(Method::GET, path, handler);
+        }
+        routes.add(Method::POST, "/a", |_| async { plain(StatusCode::CREATED, "posted") });
+        routes.add(None, "/a/b/c", |_| async { plain(StatusCode::OK, "any other") });
+        routes.add_with_facts(Method::GET, "/facts", |_, _| async { plain(StatusCode::OK, "facts") });
+        for (path, expected) in [
+            ("/a?b", "/a"),
+            ("/a/", "/a/*"),
+            ("/a/b", "/a/*"),
+            ("/a/b/", "/a/b/*"),
+            ("/a/b/c", "/a/b/c"),
+            ("/a/b/c/", "/a/b/*"),
+        ] {
+            assert_eq!(ask(&routes, Method::GET, path).await, (200, expected.to_owned()), "{path}");
+        }
+        assert_eq!(ask(&routes, Method::HEAD, "/a").await.0, 200);
+        assert_eq!(ask(&routes, Method::POST, "/a").await, (201, "posted".to_owned()));
+        assert_eq!(ask(&routes, Method::PUT, "/a/b/c").await, (200, "any other".to_owned()));
+        assert_eq!(ask(&routes, Method::PUT, "/a").await, (405, "GET, POST, HEAD only\n".to_owned()));
+        let (status, text) = ask(&routes, Method::GET, "/").await;
+        assert!(status == 404 && text.ends_with(" at /a, /facts, /a/\n"), "{text}");
+        assert_eq!(ask(&routes, Method::GET, "/facts").await.0, 503, "there are no data yet");
+    }
+}

@@ -1,0 +1,359 @@
+//! The thread for HTTP, and the ports that it serves.
+
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use ostler_platform::log_rate_limit::{self, Line};
+use ostler_platform::side_task;
+use ostler_storage::Obstacle;
+use tokio::net::TcpListener;
+use tokio::runtime::{self, Handle};
+use tokio::sync::oneshot;
+
+use super::bodies::Bodies;
+use super::places::Places;
+use super::{Https, Routes, connection};
+
+/// After a failed accept: there are no file descriptors left.
+const BACK_OFF: Duration = Duration::from_millis(100);
+
+/// What clients of a port may take.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Connections at a time; more wait in the kernel's queue.
+    pub(crate) connections: usize,
+    /// A connection is closed when nothing has moved on it for so long, unless its client waits for an answer. The head of a
+    /// request may not take longer either.
+    pub(crate) quiet: Duration,
+    /// Whether a connection takes more than one request.
+    pub(crate) keeps_alive: bool,
+}
+
+/// A port, as each of its connections sees it.
+pub(super) struct Port {
+    pub(super) routes: Routes,
+    pub(super) limits: Limits,
+    /// `None` if it takes plain HTTP alone.
+    pub(super) https: Option<Arc<Https>>,
+    places: Arc<Places>,
+    pub(super) replies: Arc<Bodies>,
+    pub(super) requests: Arc<Bodies>,
+}
+
+/// The thread. Dropped, it ends, and with it every connection.
+pub struct HttpServer {
+    runtime: Handle,
+    /// Nothing is ever sent: the other end hears that this one is gone.
+    stop: Option<oneshot::Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+    /// Of all ports.
+    replies: Arc<Bodies>,
+    requests: Arc<Bodies>,
+}
+
+impl HttpServer {
+    /// Its large replies may have so many bytes of memory together, and large requests as well.
+    pub fn start(bodies_bytes: usize) -> std::io::Result<HttpServer> {
+        let runtime = runtime::Builder::new_current_thread()
+            .enable_io()
+            .enable_time()
+            .thread_name("ostler-ask")
+            .on_thread_start(side_task::isolate_thread)
+            .build()?;
+        let handle = runtime.handle().clone();
+        let (stop, stopped) = oneshot::channel::<()>();
+        let thread = std::thread::Builder::new().name("ostler-http".to_owned()).spawn(move || {
+            side_task::isolate_thread();
+            // An error is how the end of the sender is told.
+            let _ = runtime.block_on(stopped);
+            // Questions that wait for other threads are given up.
+            runtime.shutdown_background();
+        })?;
+        let [replies, requests] = [bodies_bytes; 2].map(|most| Arc::new(Bodies::within(most)));
+        Ok(HttpServer { runtime: handle, stop: Some(stop), thread: Some(thread), replies, requests })
+    }
+
+    /// Serves `routes` on `listeners` from now on.
+    pub fn serve(
+        &self,
+        listeners: Vec<std::net::TcpListener>,
+        routes: Routes,
+        limits: Limits,
+        https: Option<Arc<Https>>,
+    ) -> std::io::Result<()> {
+        let _context = self.runtime.enter();
+        let listeners: Vec<_> = listeners.into_iter().map(TcpListener::from_std).collect::<Result<_, _>>()?;
+        if let Some(https) = &https {
+            self.runtime.spawn(https.clone().watch());
+        }
+        let places = Arc::new(Places::new(limits.connections));
+        let (replies, requests) = (self.replies.clone(), self.requests.clone());
+        let port = Arc::new(Port { routes, limits, https, places, replies, requests });
+        for listener in listeners {
+            let (listener, port) = (Arc::new(listener), port.clone());
+            self.runtime.spawn(async move {
+                // The task ends only by a panic.
+                while tokio::spawn(accept(listener.clone(), port.clone())).await.is_err() {
+                    tokio::time::sleep(side_task::RESTART_DELAY).await;
+                }
+            });
+        }
+        Ok(())
+    }
+}
+
+impl Drop for HttpServer {
+    fn drop(&mut self) {
+        drop(self.stop.take());
+        if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("the thread for HTTP had panicked");
+        }
+    }
+}
+
+async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
+    loop {
+        let (stream, peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                if let Some(text) = log_rate_limit::due(Line::warning("cannot accept a connection for HTTP"))
+                {
+                    tracing::warn!(%error, "{text}; {}", Obstacle::of(&error).remedy());
+                }
+                tokio::time::sleep(BACK_OFF).await;
+                continue;
+            }
+        };
+        let place = port.places.take().await;
+        // It matters for speed alone.
+        let _ = stream.set_nodelay(true);
+        let (port, activity) = (port.clone(), place.activity.clone());
+        tokio::spawn(async move {
+            connection::serve(stream, peer, activity, port).await;
+            drop(place);
+        });
+        // Of thousands that come at once each is heard before its place is needed.
+        tokio::task::yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::{Shutdown, SocketAddr, TcpStream};
+
+    use hyper::body::Bytes;
+    use hyper::{Method, StatusCode};
+    use tokio::sync::Notify;
+
+    use super::*;
+    use crate::http::response::plain;
+    use crate::http::{LateFacts, Request};
+
+    const LIMITS: Limits = Limits { connections: 8, quiet: Duration::from_secs(60), keeps_alive: true };
+    const HELLO: &str = "GET /hello HTTP/1.1\r\nHost: x\r\n\r\n";
+    /// More than sockets hold.
+    const LARGE: usize = 64 << 20;
+
+    fn serve(limits: Limits) -> (HttpServer, SocketAddr) {
+        let mut routes = Routes::new(LateFacts::default());
+        routes.add(Method::GET, "/hello", |_| async { plain(StatusCode::OK, "hello") });
+        let large = Bytes::from(vec![b'x'; LARGE]);
+        routes.add(Method::GET, "/large", move |_| {
+            let large = large.clone();
+            async { plain(StatusCode::OK, large) }
+        });
+        routes.add(Method::POST, "/body", |mut request: Request| async move {
+            match request.body(10).await {
+                Ok(body) => plain(StatusCode::OK, body),
+                Err(refusal) => refusal,
+            }
+        });
+        let meeting = Arc::new(Notify::new());
+        let other = meeting.clone();
+        routes.add(Method::GET, "/wait", move |_| {
+            let meeting = meeting.clone();
+            async move {
+                meeting.notified().await;
+                plain(StatusCode::OK, "done")
+            }
+        });
+        routes.add(Method::GET, "/go", move |_| {
+            other.notify_one();
+            async { plain(StatusCode::OK, "going") }
+        });
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = HttpServer::start(64 << 20).unwrap();
+        server.serve(vec![listener], routes, limits, None).unwrap();
+        (server, address)
+    }
+
+    fn connect(address: SocketAddr) -> TcpStream {
+        let stream = TcpStream::connect(address).unwrap();
+        // Only a bug makes a test wait that long.
+        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        stream
+    }
+
+    /// Reads a reply as long as its head says.
+    fn reply(stream: &mut TcpStream) -> String {
+        let mut text = Vec::new();
+        while !text.ends_with(b"\r\n\r\n") {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).unwrap_or_else(|error| panic!("{error}: {}", text.escape_ascii()));
+            text.push(byte[0]);
+        }
+        let head = String::from_utf8(text).unwrap();
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
+        let mut body = vec![0; length.parse().unwrap()];
+        stream.read_exact(&mut body).unwrap();
+        head + std::str::from_utf8(&body).unwrap()
+    }
+
+    fn ask(address: SocketAddr, request: &str) -> String {
+        let mut stream = connect(address);
+        stream.write_all(request.as_bytes()).unwrap();
+        reply(&mut stream)
+    }
+
+    #[test]
+    fn a_connection_takes_many_requests_and_a_handler_that_waits_holds_up_its_own_client_alone() {
+        let (_server, address) = serve(LIMITS);
+        let mut waiting = connect(address);
+        waiting.write_all(HELLO.replace("hello", "wait").as_bytes()).unwrap();
+        let mut other = connect(address);
+        for _ in 0..3 {
+            other.write_all(HELLO.as_bytes()).unwrap();
+            assert!(reply(&mut other).ends_with("hello"));
+        }
+        other.write_all(HELLO.replace("hello", "go").as_bytes()).unwrap();
+        assert!(reply(&mut other).ends_with("going"));
+        assert!(reply(&mut waiting).ends_with("done"));
+    }
+
+    #[test]
+    fn thousands_of_connections_keep_nobody_out() {
+        let (_server, address) = serve(LIMITS);
+        let mut crowd: Vec<TcpStream> = Vec::new();
+        for number in 0..1_000 {
+            let mut stream = connect(address);
+            // Some ask for nothing, some for half, some for more than they read. Some are closed before that.
+            let _ = match number % 3 {
+                0 => Ok(()),
+                1 => stream.write_all(&HELLO.as_bytes()[..9]),
+                _ => stream.write_all(HELLO.replace("hello", "large").as_bytes()),
+            };
+            crowd.push(stream);
+            if number % 100 == 99 {
+                assert!(ask(address, HELLO).ends_with("hello"), "{number}");
+            }
+        }
+    }
+
+    #[test]
+    fn whoever_is_too_slow_is_closed() {
+        let (_server, address) = serve(Limits { quiet: Duration::from_millis(50), ..LIMITS });
+        let mut slow =
+            ["", "GET /hello HTT", "POST /body HTTP/1.1\r\nContent-Length: 5\r\n\r\nab"].map(|request| {
+                let mut stream = connect(address);
+                stream.write_all(request.as_bytes()).unwrap();
+                stream
+            });
+        for stream in &mut slow {
+            let mut rest = Vec::new();
+            // Closed or reset; a server that waited for more would never get here.
+            let _ = stream.read_to_end(&mut rest);
+            assert_eq!(rest, b"");
+        }
+        let mut reader = connect(address);
+        reader.write_all(HELLO.replace("hello", "large").as_bytes()).unwrap();
+        // Nothing is read until the server has given up: then a part has come, and no more follows.
+        let is_closed = || reader.write_all(b"x").is_err();
+        let mut is_closed = is_closed;
+        while !is_closed() {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        let mut rest = Vec::new();
+        let _ = reader.read_to_end(&mut rest);
+        assert!(rest.len() < LARGE, "{}", rest.len());
+    }
+
+    #[test]
+    fn replies_that_nobody_reads_leave_no_memory_for_more_and_small_ones_still_come() {
+        let (_server, address) = serve(LIMITS);
+        let large = HELLO.replace("hello", "large");
+        let mut slow = connect(address);
+        slow.write_all(large.as_bytes()).unwrap();
+        // It is on its way.
+        slow.peek(&mut [0]).unwrap();
+        let refusal = ask(address, &large);
+        assert!(refusal.starts_with("HTTP/1.1 503 ") && refusal.contains("retry-after: 1"), "{refusal:.200}");
+        assert!(ask(address, HELLO).ends_with("hello"));
+        assert!(reply(&mut slow).len() > LARGE);
+        while !ask(address, &large).starts_with("HTTP/1.1 200 ") {}
+    }
+
+    #[test]
+    fn a_body_without_end_gets_a_reply_and_the_end() {
+        let (_server, address) = serve(LIMITS);
+        let head = "POST /body HTTP/1.1\r\nHost: x\r\n";
+        assert!(ask(address, &format!("{head}Content-Length: 5\r\n\r\nabcde")).ends_with("abcde"));
+        let mut endless = connect(address);
+        endless.write_all(format!("{head}Transfer-Encoding: chunked\r\n\r\n").as_bytes()).unwrap();
+        for _ in 0..1_000 {
+            // The server may have closed.
+            let _ = endless.write_all(format!("3e8\r\n{}\r\n", "x".repeat(1_000)).as_bytes());
+        }
+        assert!(reply(&mut endless).starts_with("HTTP/1.1 413 "));
+        // Nobody wants this one at all.
+        let unwanted =
+            format!("PUT /hello HTTP/1.1\r\nContent-Length: 1000000\r\n\r\n{}", "x".repeat(1_000_000));
+        assert!(ask(address, &unwanted).starts_with("HTTP/1.1 405 "));
+    }
+
+    #[test]
+    fn whoever_ends_its_input_with_the_request_is_answered() {
+        let (_server, address) = serve(Limits { keeps_alive: false, ..LIMITS });
+        for _ in 0..100 {
+            let mut client = connect(address);
+            client.write_all(b"GET /hello HTTP/1.0\r\n\r\n").unwrap();
+            client.shutdown(Shutdown::Write).unwrap();
+            let mut text = String::new();
+            client.read_to_string(&mut text).unwrap();
+            assert!(text.starts_with("HTTP/1.0 200 OK\r\n") && text.ends_with("hello"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_panic_in_an_http_handler_ends_only_its_request() {
+        use ostler_platform::side_task::panics;
+        use ostler_platform::testing::{SURVIVED, in_child};
+
+        use crate::http::{SCRAPER_LIMITS, metrics_routes};
+
+        let status = in_child(|| {
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            listener.set_nonblocking(true).unwrap();
+            let address = listener.local_addr().unwrap();
+            let mut routes = metrics_routes(LateFacts::default(), false);
+            routes.add(hyper::Method::GET, "/bug", |_| async {
+                tokio::task::spawn_blocking(|| panic!("in the pool")).await.unwrap()
+            });
+            let server = HttpServer::start(1 << 20).unwrap();
+            server.serve(vec![listener], routes, SCRAPER_LIMITS, None).unwrap();
+            let get = |path: &str| {
+                let (mut stream, mut answer) =
+                    (std::net::TcpStream::connect(address).unwrap(), String::new());
+                write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+                let _ = stream.read_to_string(&mut answer);
+                answer
+            };
+            assert_eq!((get("/bug"), panics()), (String::new(), 2));
+            assert!(get("/other").starts_with("HTTP/1.1 404"));
+        });
+        assert_eq!(status.code(), Some(SURVIVED));
+    }
+}

@@ -1,0 +1,9 @@
+//! The administrative interfaces of a server: HTTP, four-letter words and metrics.
+
+pub mod api;
+pub mod facts;
+pub mod four_letter;
+pub mod http;
+pub mod metrics;
+pub mod not_serving;
+pub mod reports;

@@ -1,0 +1,108 @@
+//! The server's counters at one moment. Two of them make rates.
+
+use ostler_engine::Millis;
+use ostler_platform::clock;
+use ostler_types::Zxid;
+
+use super::Metrics;
+
+/// See the module's documentation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Beat {
+    pub at: Millis,
+    pub(crate) received: u64,
+    pub(crate) sent: u64,
+    /// Requests answered, and the sum of the times that it took.
+    pub(crate) answered: u64,
+    pub(crate) latency_total_ms: u64,
+    pub(crate) connections: u64,
+    pub(crate) zxid: Zxid,
+}
+
+/// What has happened between two beats.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Rates {
+    pub(crate) received_per_s: f64,
+    pub(crate) sent_per_s: f64,
+    pub(crate) transactions_per_s: f64,
+    /// `None` if nothing was answered.
+    pub(crate) latency_avg_ms: Option<f64>,
+}
+
+impl Beat {
+    /// `None` if no time has passed, or if counters have been reset meanwhile.
+    pub(crate) fn since(&self, before: &Beat) -> Option<Rates> {
+        let seconds = self.at.checked_sub(before.at).filter(|&ms| ms > 0)? as f64 / 1_000.0;
+        let (answered, latency) = (
+            self.answered.checked_sub(before.answered)?,
+            self.latency_total_ms.checked_sub(before.latency_total_ms)?,
+        );
+        // The counter begins again with each leader.
+        let transactions = self.zxid.since(before.zxid).unwrap_or(0);
+        Some(Rates {
+            received_per_s: self.received.checked_sub(before.received)? as f64 / seconds,
+            sent_per_s: self.sent.checked_sub(before.sent)? as f64 / seconds,
+            transactions_per_s: transactions.max(0) as f64 / seconds,
+            latency_avg_ms: (answered > 0).then(|| latency as f64 / answered as f64),
+        })
+    }
+}
+
+impl Metrics {
+    /// Reads a few counters, and the state's position.
+    pub(crate) fn beat(&self) -> Beat {
+        let zxid = self.sources.state.read().last_zxid();
+        let latency = self.latency();
+        Beat {
+            at: clock::now(),
+            received: self.total(|stats| stats.received.get()),
+            sent: self.total(|stats| stats.sent.get()),
+            answered: latency.count,
+            latency_total_ms: latency.sum,
+            connections: self.total(|stats| stats.connections.get()),
+            zxid,
+        }
+    }
+
+    /// Watches of this server's clients, as `mntr` counts them.
+    pub(crate) fn watches(&self) -> u64 {
+        self.total(|stats| stats.watches.get())
+    }
+
+    /// One of a hundred writes of the log takes this long or longer, milliseconds.
+    pub(crate) fn fsync_p99_ms(&self) -> Option<f64> {
+        Some(self.sources.log.fsync.distribution().recent.p99).filter(|ms| ms.is_finite())
+    }
+
+    /// When the server was started, Unix milliseconds.
+    pub(crate) fn started_ms(&self) -> i64 {
+        self.started_unix_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_beats_make_rates() {
+        let before = Beat { at: 1_000, received: 10, zxid: Zxid(1 << 32 | 5), ..Beat::default() };
+        let after = Beat {
+            at: 3_000,
+            received: 30,
+            answered: 4,
+            latency_total_ms: 6,
+            zxid: Zxid(1 << 32 | 9),
+            ..before
+        };
+        let rates = after.since(&before).unwrap();
+        assert_eq!(
+            (rates.received_per_s, rates.transactions_per_s, rates.latency_avg_ms),
+            (10.0, 2.0, Some(1.5))
+        );
+        assert_eq!(before.since(&after), None);
+        assert_eq!(Beat { received: 0, ..after }.since(&before), None, "after srst");
+        let elected = Beat { zxid: Zxid(2 << 32), ..after };
+        assert_eq!(elected.since(&before).unwrap().transactions_per_s, 0.0);
+    }
+}

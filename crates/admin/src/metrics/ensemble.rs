@@ -1,0 +1,132 @@
+//! Rows about the ensemble and this server's part in it.
+
+use ostler_engine::{CoreStatus, Millis};
+use ostler_platform::clock;
+use ostler_replication::PeerProgress;
+use ostler_runtime::stats::{Metric, Mode, Value};
+
+use super::Metrics;
+
+/// A server this many entries behind counts as synced.
+const SYNCED_ENTRIES: u64 = 1_024;
+
+impl Metrics {
+    /// The role of this server, alone or in its ensemble.
+    pub(super) fn states(&self) -> Vec<Metric> {
+        let (mode, in_ensemble) = (self.mode(), self.in_ensemble());
+        let state = match mode {
+            Some(mode) => mode.to_string(),
+            // It may know of a leader and be out of touch with the majority.
+            None if in_ensemble => "looking".to_owned(),
+            None => Mode::Standalone.to_string(),
+        };
+        let help = "What this server is: standalone, leader, follower, observer, read-only, looking";
+        let mut rows = vec![Metric::text("server_state", help, state)];
+        if in_ensemble {
+            let status = self.sources.status.lock();
+            let part = match (status.leader, status.is_leader) {
+                (None, _) => "looking",
+                (Some(_), true) => "leading",
+                (Some(_), false) if status.membership.learners.contains(&status.node) => "observing",
+                (Some(_), false) => "following",
+            };
+            let phase = match mode {
+                _ if status.leader.is_none() => "",
+                Some(Mode::Leader | Mode::Follower | Mode::Observer) => " - broadcast",
+                Some(Mode::Standalone | Mode::ReadOnly) | None => " - synchronization",
+            };
+            let help = "What this server does in its ensemble, and how far it is with it";
+            rows.push(Metric::text("peer_state", help, format!("{part}{phase}")));
+        }
+        rows
+    }
+
+    /// ZooKeeper's figures of leaders.
+    pub(super) fn leader(&self, status: &CoreStatus) -> Vec<Metric> {
+        let active: Vec<&PeerProgress> = status.peers.iter().filter(|peer| peer.active).collect();
+        let (mut followers, mut non_voting, mut observers) = (0u64, 0u64, 0u64);
+        let state = self.sources.state.read();
+        for peer in active.iter().filter(|peer| peer.matched.0 + SYNCED_ENTRIES >= status.last.0) {
+            let members = state.membership();
+            let server = members.server_of(peer.node);
+            let member = server.and_then(|server| members.members.get(&server));
+            if member.is_some_and(|member| !member.spec.votes()) {
+                observers += 1;
+            } else {
+                followers += 1;
+                non_voting += u64::from(!peer.voter);
+            }
+        }
+        drop(state);
+        let uptime = status.leading_since.map_or(0, |since| clock::now().saturating_sub(since));
+        let sizes = status.proposals.sizes.map(|sizes| [sizes.last, sizes.max, sizes.min]);
+        let [last, max, min] = sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
+        vec![
+            Metric::gauge("followers", "The name of learners before ZooKeeper 3.6", active.len() as u64),
+            Metric::gauge(
+                "synced_followers",
+                "Servers that vote, or are about to, and are at most a little behind",
+                followers,
+            ),
+            Metric::gauge(
+                "pending_syncs",
+                "Reads (sync) of this server's clients that wait for what was committed before them",
+                self.total(|s| s.barriers.get()),
+            ),
+            Metric::gauge("learners", "Servers connected to this leader", active.len() as u64),
+            Metric::gauge("synced_non_voting_followers", "Those of them that do not vote yet", non_voting),
+            Metric::gauge("synced_observers", "Observers that are at most a little behind", observers),
+            Metric::gauge("leader_uptime", "Time since this server began to lead, milliseconds", uptime),
+            Metric::gauge("last_proposal_size", "Size of the last command proposed, bytes", last),
+            Metric::gauge("max_proposal_size", "Size of the largest command proposed, bytes", max),
+            Metric::gauge("min_proposal_size", "Size of the smallest command proposed, bytes", min),
+        ]
+    }
+
+    /// How this server stands in its ensemble.
+    pub(super) fn ensemble(&self, status: &CoreStatus) -> Vec<Metric> {
+        let mut rows = Vec::new();
+        if status.is_leader {
+            let lag = status.peers.iter().map(|p| {
+                let behind = status.last.0.saturating_sub(p.matched.0);
+                (p.node.to_string(), behind.into())
+            });
+            rows.push(Metric {
+                name: "ostler_peer_lag",
+                help: "Log entries that a server is behind this leader, by its node",
+                value: Value::Gauges(lag.collect()),
+            });
+        }
+        let since_contact = match self.sources.lease.contact() {
+            0 | Millis::MAX => 0,
+            at => clock::now().saturating_sub(at),
+        };
+        rows.extend([
+            Metric::gauge("quorum_size", "Servers that vote", status.membership.voters.len() as u64),
+            Metric::gauge("ostler_term", "The term of consensus", status.term.0),
+            Metric::gauge(
+                "ostler_committed_index",
+                "The last log entry known to be committed",
+                status.committed.0,
+            ),
+            Metric::gauge("ostler_last_index", "The last entry in the log", status.last.0),
+            Metric::gauge(
+                "ostler_parked_bytes",
+                "Writes of this server's clients that wait for the log, bytes",
+                status.pending.0 as u64,
+            ),
+            Metric::counter("ostler_leader_changes", "Leaders seen since the start", status.leader_changes),
+            Metric::counter(
+                "ostler_passed_on_again",
+                "Times that waiting writes were passed on again: to another leader, or on another link",
+                status.passed_on_again,
+            ),
+            Metric::gauge(
+                "ostler_since_contact",
+                "Time since this server was last known to be in touch with a majority, milliseconds",
+                since_contact,
+            ),
+        ]);
+        rows
+    }
+}

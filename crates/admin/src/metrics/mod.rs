@@ -1,0 +1,54 @@
+//! What the server measures: one table of [`Metric`]s, which the word `mntr` and the Prometheus endpoint print, each
+//! in its own form.
+//!
+//! ```text
+//!  every thread --counts--> FrontendStats, LogStats, Gate, ... --read by--> Metrics::table
+//!                                                                         |        |
+//!                                                  words::mntr (reporter) <        > prometheus::text <- http
+//! ```
+//!
+//! A figure is a row in `table`: its name is ZooKeeper's, or begins with `ostler_`. What ZooKeeper measures and
+//! Ostler has no counterpart for (its request processors, its JVM, its caches) has no row, rather than one that is
+//! always 0.
+
+#[cfg(test)]
+mod agents;
+mod backups;
+mod beat;
+mod ensemble;
+mod notes;
+mod process;
+pub mod prometheus;
+mod table;
+
+pub(crate) use beat::{Beat, Rates};
+pub use table::{Metrics, Sources};
+
+pub use ostler_runtime::stats::{Distribution, Metric, Number, Quantiles, Value};
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// A row of every kind.
+    pub(crate) fn one_of_each() -> Vec<Metric> {
+        let recent = Quantiles { p50: 1.5, p90: 2.5, p95: 3.0, p99: 4.0, p999: 5.0 };
+        let some = Distribution { count: 4, sum: 5.25, min: 0.5, max: 3.75, recent };
+        let by_top = vec![("a".to_owned(), Number::Whole(7)), ("b\"\\".to_owned(), Number::Whole(-1))];
+        vec![
+            Metric::text("server_state", "What this server is", "standalone"),
+            Metric::gauge("znode_count", "Znodes", 9u64),
+            Metric::gauge("avg_latency", "Average, milliseconds", 0.6186),
+            Metric::gauge("last_client_response_size", "Bytes", -1i64),
+            Metric::counter("connection_rejected", "Connections turned away", 1u64),
+            Metric { name: "quota_count_limit_per_namespace", help: "Limit", value: Value::Gauges(by_top) },
+            Metric {
+                name: "quota_bytes_limit_per_namespace",
+                help: "Nobody has one",
+                value: Value::Gauges(vec![]),
+            },
+            Metric { name: "fsynctime", help: "Time of an fsync, milliseconds", value: Value::Basic(some) },
+            Metric { name: "readlatency", help: "Latency, milliseconds", value: Value::Advanced(some) },
+        ]
+    }
+}

@@ -1,0 +1,189 @@
+//! What the server says about itself when something is wrong.
+
+use std::time::{Duration, SystemTime};
+
+use ostler_diagnosis::health::{MEMBERS_CHANGE, Notes, about_to_expire, lost};
+use ostler_platform::clock;
+use ostler_runtime::limits::memory::Supply;
+
+use super::Metrics;
+use super::table::Sources;
+use crate::four_letter::Trouble;
+
+/// Sessions that were lost so long ago are no news any more, minutes.
+const NEWS_MINUTES: i64 = 10;
+/// Fewer lost sessions are no reason to worry.
+const MANY: usize = 20;
+/// After fewer recent writes of the log nobody can speak of one in a hundred.
+const ENOUGH_WRITES: u64 = 100;
+const DAY: i64 = 86_400;
+/// For how long it is told that data was set aside.
+const SET_ASIDE_IS_NEWS: Duration = Duration::from_secs(DAY as u64);
+/// A disk that will be full before that is worth a warning.
+const SOON: Duration = Duration::from_secs(7 * 86_400);
+
+impl Metrics {
+    /// What keeps this server from doing all of its work, the worst first.
+    pub(crate) fn troubles(&self) -> impl Iterator<Item = Trouble> {
+        let Sources { gate, snapshots, .. } = &self.sources;
+        let memory = gate.memory();
+        let own = memory.room().filter(|_| memory.is_short()).map(Trouble::Memory);
+        let all = [
+            gate.log_obstacle()
+                .map(Trouble::Log)
+                .or_else(|| gate.log_full_elsewhere().map(Trouble::LogElsewhere)),
+            own.or_else(|| memory.elsewhere().map(Trouble::MemoryElsewhere)),
+            snapshots.obstacle().map(Trouble::Snapshots),
+        ];
+        all.into_iter().flatten()
+    }
+
+    /// Whether this server sends its clients to other servers because its log cannot grow.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.sources.lease.is_draining()
+    }
+
+    /// The worst of the [troubles](Self::troubles).
+    pub(crate) fn trouble(&self) -> Option<Trouble> {
+        self.troubles().next()
+    }
+
+    pub(crate) fn notes(&self) -> Notes {
+        let certificate = self.sources.certificates.seconds_left_if_few(SystemTime::now());
+        let set_aside = self.sources.set_aside.as_ref().filter(|aside| aside.age() < SET_ASIDE_IS_NEWS);
+        let set_aside = set_aside.map(|aside| {
+            format!(
+                "the data of this server could not be used, and everything came from the others; look at the disk. {} has what \
+                 is left of the old data: remove it when it is not needed",
+                aside.dir.display()
+            )
+        });
+        let backups = self.sources.backups.as_ref().and_then(|backups| backups.trouble());
+        let warnings = certificate
+            .map(certificate_note)
+            .into_iter()
+            .chain(self.slow_log())
+            .chain(set_aside)
+            .chain(backups)
+            .chain(self.low_memory())
+            .chain(self.full_disk());
+        Notes {
+            trouble: self.trouble().map(|trouble| trouble.to_string()),
+            warnings: warnings.collect(),
+            sessions: self.news_of_sessions(),
+            members: self.is_membership_changing().then(|| MEMBERS_CHANGE.to_owned()),
+        }
+    }
+
+    fn is_membership_changing(&self) -> bool {
+        self.sources.state.read().membership().pending.is_some()
+    }
+
+    fn slow_log(&self) -> Option<String> {
+        let Sources { log, slow_fsync, .. } = &self.sources;
+        let ms = log.fsync.distribution().recent.p99;
+        let is_slow = log.fsync.recent_count() >= ENOUGH_WRITES && ms >= slow_fsync.as_secs_f64() * 1_000.0;
+        is_slow.then(|| format!(
+            "the log is written slowly, one of a hundred writes takes {ms:.0} ms or longer; look for what else uses the disk of \
+             dataLogDir, or give the log a faster one"
+        ))
+    }
+
+    fn low_memory(&self) -> Option<String> {
+        let memory = self.sources.gate.memory();
+        let room = memory.room().filter(|_| memory.supply() == Supply::Low)?;
+        let most = room.limit.saturating_sub(room.reserve()) >> 20;
+        Some(format!(
+            "{room} of memory are in use, and from {most} MiB on creates are refused; delete znodes, or raise {}",
+            room.whose
+        ))
+    }
+
+    fn full_disk(&self) -> Option<String> {
+        let (directory, time) = self.sources.space.full_first()?;
+        (time < SOON).then(|| {
+            format!(
+                "the disk of {directory} will be full in about {}; make room, enlarge it, or set autopurge.purgeInterval if old \
+                 snapshots fill it",
+                spoken(time)
+            )
+        })
+    }
+
+    /// One server tells it for all.
+    fn news_of_sessions(&self) -> Vec<String> {
+        let status = self.status();
+        if !status.is_leader {
+            return Vec::new();
+        }
+        let expiring = status.expiry.is_alarm_up.then(|| about_to_expire(status.expiry.about_to_expire));
+        let gone = self.sources.recorder.expired_since(clock::wall_ms() - NEWS_MINUTES * 60_000);
+        let gone = (gone >= MANY).then(|| lost(gone, NEWS_MINUTES));
+        expiring.into_iter().chain(gone).collect()
+    }
+}
+
+/// A time as people say it.
+fn spoken(time: Duration) -> String {
+    match time.as_secs() / 3_600 {
+        0..=1 => format!("{} minutes", time.as_secs() / 60),
+        hours @ 2..=47 => format!("{hours} hours"),
+        hours => format!("{} days", hours / 24),
+    }
+}
+
+fn certificate_note(seconds_left: i64) -> String {
+    match seconds_left {
+        0.. => format!("a certificate of this server ends in {} days; renew it", seconds_left / DAY),
+        _ => "a certificate of this server has ended; renew it".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_datadir::lost_data::SetAside;
+
+    use super::super::table::tests::of_nothing;
+    use super::*;
+
+    #[test]
+    fn a_server_says_what_is_wrong_and_nothing_otherwise() {
+        let metrics = of_nothing();
+        assert_eq!(metrics.notes(), Notes::default());
+        (0..ENOUGH_WRITES).for_each(|_| metrics.sources.log.fsync.record(Duration::from_secs(3)));
+        let told = metrics.notes().to_string();
+        assert!(
+            told.starts_with("Warning: the log is written slowly, one of a hundred writes takes 3"),
+            "{told}"
+        );
+    }
+
+    #[test]
+    fn data_that_was_set_aside_is_news_for_a_day() {
+        let mut metrics = of_nothing();
+        for (ago, warnings) in [(DAY as u64 - 60, 1), (DAY as u64 + 60, 0)] {
+            let at = SystemTime::now() - Duration::from_secs(ago);
+            metrics.sources.set_aside = Some(SetAside { dir: "/data/ostler.damaged-x".into(), at });
+            assert_eq!(metrics.notes().warnings.len(), warnings);
+            assert!(
+                crate::four_letter::mntr(&metrics.table())
+                    .contains("ostler_data_set_aside_timestamp_seconds\t")
+            );
+        }
+    }
+
+    #[test]
+    fn times_are_spoken_as_people_say_them() {
+        let spoken = |minutes: u64| spoken(Duration::from_secs(minutes * 60));
+        assert_eq!(
+            [5, 119, 120, 47 * 60, 75 * 60].map(spoken),
+            ["5 minutes", "119 minutes", "2 hours", "47 hours", "3 days"]
+        );
+    }
+
+    #[test]
+    fn a_certificate_that_ends_soon_is_warned_of() {
+        assert_eq!(certificate_note(12 * DAY + 7), "a certificate of this server ends in 12 days; renew it");
+        assert_eq!(certificate_note(-1), "a certificate of this server has ended; renew it");
+    }
+}

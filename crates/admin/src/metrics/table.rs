@@ -1,0 +1,677 @@
+//! The table: every figure of the server, in the order in which `mntr` prints them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
+
+use ostler_datadir::lost_data::SetAside;
+use ostler_diagnosis::health::Notes;
+use ostler_engine::{CoreStatus, FrontendStats, Lease, Millis, Recorder, SharedState, Spread, Tally};
+use ostler_platform::clock;
+use ostler_platform::tls::CertificateEnds;
+use ostler_runtime::audit::AuditStats;
+use ostler_runtime::backups::BackupStats;
+use ostler_runtime::client_io::tls::TlsStats;
+use ostler_runtime::disk::log_writer::LogStats;
+use ostler_runtime::disk::snapshots::SnapshotStats;
+use ostler_runtime::limits::admission::Gate;
+use ostler_runtime::limits::memory::Room;
+use ostler_runtime::stats::{CoreStats, DiskSpace, Metric, Mode, Series, ServerStatus, Value, top_level};
+use ostler_tree::{Quota, State};
+use ostler_types::LogIndex;
+use parking_lot::Mutex;
+
+use super::process::{self, file_descriptors};
+use crate::four_letter::{ServerReport, Summary, VERSION};
+
+/// The parts of the server that count.
+pub struct Sources {
+    pub state: SharedState,
+    pub frontends: Vec<Arc<FrontendStats>>,
+    pub gate: Arc<Gate>,
+    /// All zeros without TLS.
+    pub tls: Arc<TlsStats>,
+    /// None without TLS.
+    pub certificates: Arc<CertificateEnds>,
+    /// All zeros without an audit log.
+    pub audit: Arc<AuditStats>,
+    pub log: Arc<LogStats>,
+    pub snapshots: Arc<SnapshotStats>,
+    /// Snapshots that other servers have got from this one.
+    pub snapshots_sent: Arc<AtomicU64>,
+    pub space: Arc<DiskSpace>,
+    /// Data that could not be used at this start or an earlier one.
+    pub set_aside: Option<SetAside>,
+    /// None without `ostler.backup.to`.
+    pub backups: Option<Arc<BackupStats>>,
+    pub core: Arc<CoreStats>,
+    /// How this server stands in its ensemble.
+    pub status: Arc<Mutex<CoreStatus>>,
+    pub lease: Arc<Lease>,
+    pub recorder: Arc<Recorder>,
+    /// `fsync.warningthresholdms`: a write of the log that takes so long is slow.
+    pub slow_fsync: Duration,
+    /// Whether it serves read-only sessions without a majority.
+    pub read_only_mode: bool,
+    /// Whether its configuration has `server.N` lines.
+    pub in_ensemble: bool,
+}
+
+/// Every figure of the server, readable at any time and from any thread. Reading takes the state's read lock once,
+/// briefly, and otherwise waits for nobody.
+pub struct Metrics {
+    pub(super) sources: Sources,
+    /// When the server was started: elapsed time, and Unix time.
+    started: Millis,
+    pub(super) started_unix_ms: i64,
+    /// When it began to serve; [`NOT_YET`] before that.
+    serving_since: AtomicU64,
+    /// How long the start took.
+    startup: Series,
+    /// How long it took to read a snapshot at the start, if there was one.
+    startup_snapshot: Series,
+}
+
+const NOT_YET: Millis = Millis::MAX;
+/// Quotas read under one hold of the lock.
+const QUOTAS_AT_ONCE: usize = 256;
+
+impl Metrics {
+    /// The figures of a server that was started at `started`, elapsed time.
+    pub fn new(sources: Sources, started: Millis) -> Metrics {
+        let started_unix_ms = clock::wall_ms() - clock::now().saturating_sub(started) as i64;
+        let serving_since = AtomicU64::new(NOT_YET);
+        let (startup, startup_snapshot) = Default::default();
+        Metrics { sources, started, started_unix_ms, serving_since, startup, startup_snapshot }
+    }
+
+    /// The snapshot that the server began with was read in this time.
+    pub fn snapshot_loaded(&self, took: Duration) {
+        self.startup_snapshot.record(took);
+    }
+
+    /// The server has begun to serve.
+    pub fn serving(&self) {
+        let now = clock::now();
+        self.startup.record(Duration::from_millis(now.saturating_sub(self.started)));
+        self.serving_since.store(now, Ordering::Relaxed);
+    }
+
+    /// How this server stands in its ensemble.
+    pub fn status(&self) -> CoreStatus {
+        self.sources.status.lock().clone()
+    }
+
+    /// The last log entry applied, and the last there is.
+    pub fn applied_of(&self) -> (LogIndex, LogIndex) {
+        (self.sources.state.read().applied_index(), self.sources.status.lock().last)
+    }
+
+    /// Sets back what the word `srst` sets back: counters and summaries of what goes on, not of the start.
+    pub(crate) fn reset(&self) {
+        let Sources { frontends, gate, tls, log, snapshots, core, .. } = &self.sources;
+        frontends.iter().for_each(|stats| stats.reset());
+        tls.reset();
+        gate.reset_counters();
+        log.reset();
+        snapshots.reset();
+        core.reset();
+        self.sources.backups.iter().for_each(|backups| backups.reset());
+    }
+
+    /// Whether there are other servers, or have been when this one started.
+    pub(super) fn in_ensemble(&self) -> bool {
+        let status = self.sources.status.lock();
+        self.sources.in_ensemble || status.membership.voters.len() + status.membership.learners.len() > 1
+    }
+
+    /// What this server is; `None` before its log is applied, and while it is out of touch with a majority.
+    pub fn mode(&self) -> Option<Mode> {
+        let Sources { status, lease, .. } = &self.sources;
+        if !self.in_ensemble() {
+            return status.lock().serving.then_some(Mode::Standalone);
+        }
+        let status = status.lock();
+        let now = clock::now();
+        if self.sources.read_only_mode && status.applied.0 > 0 && lease.is_cut_off(self.started, now) {
+            return Some(Mode::ReadOnly);
+        }
+        if !status.serving || !lease.is_in_touch(now) {
+            return None;
+        }
+        let is_voter = status.membership.voters.contains(&status.node);
+        Some(match (status.is_leader, is_voter) {
+            (true, _) => Mode::Leader,
+            (false, true) => Mode::Follower,
+            (false, false) => Mode::Observer,
+        })
+    }
+
+    /// The facts of `srvr`.
+    pub fn server(&self) -> ServerReport {
+        // The notes first: they need no lock on the state.
+        ServerReport { notes: self.notes(), ..self.server_with(&self.sources.state.read()) }
+    }
+
+    /// Figures of the process, which `mntr` leaves to [`table`](Self::table).
+    pub fn process(&self) -> Vec<Metric> {
+        process::rows(self.started_unix_ms)
+    }
+
+    /// All rows. A new figure is one more here; `docs/manual/monitoring.md` lists our own.
+    ///
+    /// collectd reads the first 4 KiB of `mntr` and wants the figures of ZooKeeper 3.4 there. Names with a znode's in
+    /// them, which some agents cannot read, come last.
+    pub fn table(&self) -> Vec<Metric> {
+        let (server, sessions, ephemerals, data_bytes) = {
+            let state = self.sources.state.read();
+            (
+                self.server_with(&state),
+                state.sessions().len() as u64,
+                state.ephemeral_count() as u64,
+                state.approximate_data_size(),
+            )
+        };
+        let ServerReport { latency_ms, received, sent, connections, outstanding, nodes, .. } = server;
+        let tls = &self.sources.tls;
+        let uptime = clock::now().saturating_sub(self.serving_since.load(Ordering::Relaxed));
+        let [last_reply, max_reply, min_reply] = self.reply_sizes();
+
+        let mut rows = vec![Metric::text(
+            "version",
+            "ZooKeeper's version whose behaviour this is, then Ostler's",
+            VERSION,
+        )];
+        rows.extend(self.states());
+        rows.extend([
+            // Requests.
+            Metric::gauge("avg_latency", "Average time to a reply, milliseconds", latency_ms.average()),
+            Metric::gauge("max_latency", "Longest time to a reply, milliseconds", latency_ms.max),
+            Metric::gauge("min_latency", "Shortest time to a reply, milliseconds", latency_ms.min),
+            Metric::gauge("packets_received", "Packets received from clients", received),
+            Metric::gauge("packets_sent", "Packets sent to clients, watch events included", sent),
+            Metric::gauge("num_alive_connections", "Client connections", connections),
+            Metric::gauge("outstanding_requests", "Requests received and not yet answered", outstanding),
+            Metric::gauge("uptime", "Time since the server began to serve, milliseconds", uptime),
+            // The tree.
+            Metric::gauge("znode_count", "Znodes, the root counting twice", nodes),
+            Metric::gauge(
+                "watch_count",
+                "Watches of all kinds; a persistent one counts twice",
+                self.total(|s| s.watches.get()),
+            ),
+            Metric::gauge("ephemerals_count", "Ephemeral znodes", ephemerals),
+            Metric::gauge("approximate_data_size", "All paths and data, bytes", data_bytes),
+        ]);
+        if let Some((open, limit)) = file_descriptors() {
+            rows.push(Metric::gauge("open_file_descriptor_count", "Open file descriptors", open));
+            rows.push(Metric::gauge("max_file_descriptor_count", "Most that may be open", limit));
+        }
+        let status = self.in_ensemble().then(|| self.status());
+        if let Some(status) = status.as_ref().filter(|status| status.is_leader) {
+            rows.extend(self.leader(status));
+        }
+        rows.extend([
+            Metric::gauge("global_sessions", "Sessions of the ensemble", sessions),
+            // Sessions are always global, and connections are dropped only by the token bucket.
+            Metric::gauge("local_sessions", "Sessions that only this server knows; always 0", 0u64),
+            Metric::gauge(
+                "connection_drop_probability",
+                "Chance of a handshake to be turned away at random; always 0",
+                0.0,
+            ),
+            Metric::gauge("outstanding_tls_handshake", "TLS handshakes under way", tls.outstanding()),
+            Metric::gauge(
+                "last_client_response_size",
+                "Last reply or event sent, bytes; -1 if none",
+                last_reply,
+            ),
+            Metric::gauge("max_client_response_size", "Largest reply or event, bytes; -1 if none", max_reply),
+            Metric::gauge(
+                "min_client_response_size",
+                "Smallest reply or event, bytes; -1 if none",
+                min_reply,
+            ),
+            Metric::gauge("auth_failed_count", "Certificates of clients that were refused", tls.refused()),
+        ]);
+        rows.extend(self.counters());
+        rows.extend(self.summaries());
+        rows.extend(self.ours());
+        if let Some(status) = &status {
+            rows.extend(self.ensemble(status));
+        }
+        rows.extend(self.quotas());
+        rows
+    }
+
+    /// The last, the largest and the smallest reply; -1 before the first one.
+    fn reply_sizes(&self) -> [i64; 3] {
+        let all = self.sources.frontends.iter().filter(|stats| stats.min_frame.get() > 0);
+        let last = all.clone().max_by_key(|stats| stats.last_frame.1.get()).map(|s| s.last_frame.0.get());
+        let max = all.clone().map(|stats| stats.max_frame.get()).max();
+        let min = all.map(|stats| stats.min_frame.get()).min();
+        [last, max, min].map(|size| size.map_or(-1, |size| size as i64))
+    }
+
+    fn counters(&self) -> Vec<Metric> {
+        let Sources { gate, tls, snapshots, .. } = &self.sources;
+        let counts = self.sources.core.counts();
+        let status = self.status();
+        vec![
+            Metric::counter(
+                "bytes_received_count",
+                "Bytes received from clients",
+                self.total(|s| s.bytes_received.get()),
+            ),
+            Metric::counter(
+                "connection_rejected",
+                "Connections turned away by maxClientCnxns, maxCnxns and connection_throttle_tokens",
+                gate.rejected() + gate.throttled(),
+            ),
+            Metric::counter(
+                "connection_drop_count",
+                "Connections that their clients closed without ending the session",
+                self.total(|s| s.dropped()),
+            ),
+            Metric::counter(
+                "connection_request_count",
+                "Handshakes of clients, for new sessions and old ones",
+                self.total(|s| s.connect_requests.get()),
+            ),
+            Metric::counter(
+                "connection_revalidate_count",
+                "Sessions that came back on a new connection",
+                self.total(|s| s.sessions_attached.get()),
+            ),
+            Metric::counter(
+                "large_requests_rejected",
+                "Requests refused by largeRequestMaxBytes; always 0, it has no effect",
+                0u64,
+            ),
+            Metric::counter(
+                "sessionless_connections_expired",
+                "Connections closed because they asked for no session in time",
+                self.total(|s| s.sessionless_closed.get()),
+            ),
+            Metric::counter(
+                "stale_sessions_expired",
+                "Sessions that expired while this server led",
+                counts.sessions_expired(),
+            ),
+            Metric::counter("looking_count", "Times that this server looked for a leader", counts.looked),
+            Metric::counter(
+                "proposal_count",
+                "Commands that this server proposed as the leader",
+                status.proposals.count,
+            ),
+            Metric::counter(
+                "commit_count",
+                "Commands that were committed while this server led",
+                status.commits,
+            ),
+            Metric::counter(
+                "snap_count",
+                "Snapshots that other servers have got from this one",
+                self.sources.snapshots_sent.load(Ordering::Relaxed),
+            ),
+            Metric::counter(
+                "digest_mismatches_count",
+                "Times that another server's state differed from this leader's",
+                counts.differences,
+            ),
+            Metric::counter(
+                "fsync_threshold_exceed_count",
+                "Writes of the log slower than fsync.warningthresholdms",
+                self.sources.log.slow(),
+            ),
+            Metric::counter(
+                "throttled_ops",
+                "Writes refused (THROTTLEDOP) because there is no room for them on the disk or in memory",
+                self.total(|s| s.refused_full.get()),
+            ),
+            Metric::counter(
+                "tls_handshake_exceeded",
+                "Connections closed by netty.server.outstandingHandshake.limit",
+                tls.exceeded(),
+            ),
+            Metric::counter("unsuccessful_handshake", "TLS handshakes that failed", tls.failed()),
+            Metric::counter("snapshot_error_count", "Snapshots that failed", snapshots.failed()),
+        ]
+    }
+
+    fn summaries(&self) -> Vec<Metric> {
+        let Sources { log, snapshots, core, .. } = &self.sources;
+        let now = clock::now();
+        let spread = |of: fn(&FrontendStats) -> &Tally| {
+            Spread::of(self.sources.frontends.iter().map(|stats| of(stats)), now).into()
+        };
+        let told = |name, help, of| Metric { name, help, value: Value::Basic(spread(of)) };
+        vec![
+            Metric {
+                name: "readlatency",
+                help: "From a request that is answered without the log to its reply, milliseconds",
+                value: Value::Advanced(spread(|stats| &stats.read_ms)),
+            },
+            Metric {
+                name: "updatelatency",
+                help: "From a request that goes through the log to its reply, milliseconds",
+                value: Value::Advanced(spread(|stats| &stats.write_ms)),
+            },
+            Metric {
+                name: "propagation_latency",
+                help: "From the proposal of a log entry to its application here, milliseconds",
+                value: Value::Advanced(core.propagation.distribution()),
+            },
+            told("node_created_watch_count", "Connections told that a znode was created", |s| &s.told[0]),
+            told("node_deleted_watch_count", "Connections told that a znode was deleted", |s| &s.told[1]),
+            told("node_changed_watch_count", "Connections told that data changed", |s| &s.told[2]),
+            told("node_children_watch_count", "Connections told that children changed", |s| &s.told[3]),
+            Metric::basic("fsynctime", "Write and fsync of the log, milliseconds", &log.fsync),
+            Metric::basic("snapshottime", "Writing a snapshot, milliseconds", &snapshots.time),
+            Metric::basic(
+                "election_time",
+                "From the loss of a leader, or the start, to the next one, milliseconds",
+                &core.elections,
+            ),
+            Metric::basic("dbinittime", "From start to serving, milliseconds", &self.startup),
+            Metric::basic(
+                "startup_snap_load_time",
+                "Reading a snapshot at the start, milliseconds",
+                &self.startup_snapshot,
+            ),
+        ]
+    }
+
+    fn ours(&self) -> Vec<Metric> {
+        let Sources { state, gate, log, audit, certificates, space, core, .. } = &self.sources;
+        let counts = core.counts();
+        let ends = self.sources.frontends.iter().flat_map(|stats| stats.closed_by_reason());
+        let mut closed: BTreeMap<&str, u64> = BTreeMap::new();
+        ends.for_each(|(end, count)| *closed.entry(end).or_default() += count);
+        let closed = closed.into_iter().map(|(end, count)| (end.to_owned(), count.into()));
+        let expiry = self.sources.status.lock().expiry;
+        let applied = state.read().applied_index().0;
+        let certificate = certificates.seconds_left(SystemTime::now()).map(|left| {
+            let help = "Time until the first certificate ends that this server shows, seconds; less than 0 afterwards";
+            Metric::gauge("ostler_certificate_seconds_left", help, left)
+        });
+        let mut rows = vec![
+            Metric::counter(
+                "ostler_fsync_threshold_exceed_count",
+                "Writes of the log slower than fsync.warningthresholdms",
+                log.slow(),
+            ),
+            Metric::counter(
+                "ostler_sessions_created",
+                "Sessions opened here",
+                self.total(|s| s.sessions_created.get()),
+            ),
+            Metric::counter(
+                "ostler_auth_failed_total",
+                "Authentications (addauth) refused",
+                self.total(|s| s.auth_failed.get()),
+            ),
+            Metric::counter(
+                "ostler_oversized_requests_total",
+                "Requests larger than jute.maxbuffer, refused",
+                self.total(|s| s.oversized.get()),
+            ),
+            Metric::counter(
+                "ostler_handshakes_throttled_total",
+                "Handshakes turned away by connection_throttle_tokens",
+                gate.throttled(),
+            ),
+            Metric::gauge(
+                "ostler_log_has_room",
+                "1, or 0 while the log cannot grow and writes are refused",
+                u64::from(gate.has_room()),
+            ),
+            Metric::counter(
+                "ostler_side_task_panics_total",
+                "Panics in backups, HTTP and other side tasks, which the server has survived",
+                ostler_platform::side_task::panics(),
+            ),
+            Metric::counter(
+                "ostler_audit_lines_lost_total",
+                "Lines of the audit log lost because its disk was too slow or took none",
+                audit.lost(),
+            ),
+            Metric::gauge("ostler_applied_index", "The last log entry applied", applied),
+            Metric::gauge(
+                "ostler_sessions_about_to_expire",
+                "Sessions with less than a third of their timeout left; 0 unless this server leads",
+                expiry.about_to_expire as u64,
+            ),
+            Metric::gauge(
+                "ostler_sessions_held_back",
+                "Sessions whose time is over and that wait for ostler.sessionExpiriesPerSecond",
+                expiry.held_back as u64,
+            ),
+            Metric::gauge(
+                "ostler_expiry_alarm",
+                "1 while a large share of all sessions is about to expire (ostler.sessionExpiryAlarmPercent)",
+                u64::from(expiry.is_alarm_up),
+            ),
+            Metric {
+                name: "ostler_sessions_ended_total",
+                help: "Sessions that ended while this server led, by how",
+                value: Value::Counters(counts.ended()),
+            },
+            Metric {
+                name: "ostler_sessions_expired_total",
+                help: "Sessions that expired and that this server had held, by cause",
+                value: Value::Counters(counts.expired()),
+            },
+            Metric {
+                name: "ostler_connections_closed_total",
+                help: "Connections of clients that are closed, by reason",
+                value: Value::Counters(closed.collect()),
+            },
+            Metric {
+                name: "ostler_disk_free_bytes",
+                help: "Room on the disks of dataDir and dataLogDir, bytes, measured every minute",
+                value: Value::Gauges(space.free_bytes()),
+            },
+            Metric {
+                name: "ostler_disk_full_in_seconds",
+                help: "Time until these disks are full, if they go on filling up as in the last day",
+                value: Value::Gauges(space.full_in_seconds()),
+            },
+            Metric::gauge(
+                "ostler_memory_has_room",
+                "1, or 0 while some server is short of memory and the tree must not grow",
+                u64::from(gate.memory().growth_allowed()),
+            ),
+        ];
+        if let Some(Room { limit, used, .. }) = gate.memory().room() {
+            let limit_help =
+                "Memory that the server may have, by its container, the machine or ostler.memoryLimit, bytes";
+            let used_help = "What is used of that, without copies of files that the kernel can drop, bytes";
+            rows.push(Metric::gauge("ostler_memory_limit_bytes", limit_help, limit));
+            rows.push(Metric::gauge("ostler_memory_used_bytes", used_help, used));
+        }
+        rows.extend(certificate);
+        rows.extend(self.sources.set_aside.as_ref().map(|aside| {
+            let help = "When data of this server could not be used and was set aside, Unix time in seconds";
+            Metric::gauge("ostler_data_set_aside_timestamp_seconds", help, aside.unix_seconds())
+        }));
+        rows.extend(self.sources.backups.iter().flat_map(|backups| super::backups::rows(backups)));
+        rows
+    }
+
+    /// ZooKeeper's figures of quotas: sums over the quotas below each top-level znode. -1, which is no limit, is added
+    /// as there.
+    fn quotas(&self) -> impl Iterator<Item = Metric> + use<> {
+        let mut sums: BTreeMap<String, [i64; 4]> = BTreeMap::new();
+        let mut after = String::new();
+        loop {
+            let state = self.sources.state.read();
+            let mut last = None;
+            for quota in state.quotas_after(&after).take(QUOTAS_AT_ONCE) {
+                let Quota { subtree, count_limit, byte_limit, count, bytes } = quota;
+                let sums = sums.entry(top_level(subtree).to_owned()).or_default();
+                for (sum, more) in sums.iter_mut().zip([count_limit, byte_limit, count, bytes]) {
+                    *sum = sum.saturating_add(more);
+                }
+                last = Some(subtree.to_owned());
+            }
+            match last {
+                Some(last) => after = last,
+                None => break,
+            }
+        }
+        let names = [
+            ("quota_count_limit_per_namespace", "Most znodes that quotas allow below a top-level znode"),
+            ("quota_bytes_limit_per_namespace", "Most bytes that quotas allow below a top-level znode"),
+            ("quota_count_usage_per_namespace", "Znodes charged to the quotas below a top-level znode"),
+            ("quota_bytes_usage_per_namespace", "Bytes charged to the quotas below a top-level znode"),
+        ];
+        let errors = self.sources.core.counts().quota_errors.into_iter();
+        let errors = Metric {
+            name: "quota_exceeded_error_per_namespace",
+            help: "Writes refused by quotas below a top-level znode while this server led",
+            value: Value::Counters(errors.map(|(top, count)| (top, count.into())).collect()),
+        };
+        let sums = names.into_iter().enumerate().map(move |(index, (name, help))| {
+            let gauges = sums.iter().map(|(top, sums)| (top.clone(), sums[index].into())).collect();
+            Metric { name, help, value: Value::Gauges(gauges) }
+        });
+        sums.chain([errors])
+    }
+
+    fn server_with(&self, state: &State) -> ServerReport {
+        let latency = self.latency();
+        let mode = self.mode().unwrap_or(Mode::Standalone);
+        let proposals = self.sources.status.lock().proposals;
+        ServerReport {
+            mode,
+            proposal_sizes: proposals.sizes,
+            latency_ms: Summary {
+                count: latency.count,
+                sum: latency.sum,
+                min: latency.min.unwrap_or(0),
+                max: latency.max,
+            },
+            received: self.total(|s| s.received.get()),
+            sent: self.total(|s| s.sent.get()),
+            connections: self.total(|s| s.connections.get()),
+            outstanding: self.total(|s| s.outstanding.get()),
+            zxid: state.last_zxid(),
+            nodes: state.node_count() as u64,
+            notes: Notes::default(),
+        }
+    }
+
+    /// Of all requests, milliseconds.
+    pub(super) fn latency(&self) -> Spread {
+        let stats = self.sources.frontends.iter();
+        Spread::of(stats.flat_map(|stats| [&stats.read_ms, &stats.write_ms]), clock::now())
+    }
+
+    pub(super) fn total(&self, of: impl Fn(&FrontendStats) -> u64) -> u64 {
+        self.sources.frontends.iter().map(|stats| of(stats)).sum()
+    }
+}
+
+impl ServerStatus for Metrics {
+    fn mode(&self) -> Option<Mode> {
+        Metrics::mode(self)
+    }
+
+    fn core(&self) -> CoreStatus {
+        self.status()
+    }
+
+    fn snapshots_written(&self) -> u64 {
+        self.sources.snapshots.time.distribution().count
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// The metrics of a server in which nothing has happened.
+    pub(in crate::metrics) fn of_nothing() -> Metrics {
+        let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
+        let sources = Sources {
+            state: Arc::new(parking_lot::RwLock::new(State::with_index_seed(1))),
+            frontends: vec![Arc::default(), Arc::default()],
+            gate: Arc::new(Gate::new(&config.listen, None, 0)),
+            tls: Arc::default(),
+            audit: Arc::default(),
+            certificates: Arc::default(),
+            log: Arc::default(),
+            snapshots: Arc::default(),
+            snapshots_sent: Arc::default(),
+            space: Arc::new(DiskSpace::new(&config.data)),
+            set_aside: None,
+            backups: None,
+            core: Arc::default(),
+            status: Arc::default(),
+            lease: Arc::new(Lease::alone()),
+            recorder: Arc::default(),
+            slow_fsync: Duration::from_secs(1),
+            read_only_mode: false,
+            in_ensemble: false,
+        };
+        Metrics::new(sources, clock::now())
+    }
+
+    /// The keys of a standalone Apache ZooKeeper 3.9.5 with its default metrics provider, recorded.
+    const ZOOKEEPERS: &str = include_str!("../../../server/tests/zookeeper_mntr_keys.txt");
+    /// Keys of earlier releases of ZooKeeper that agents still ask for.
+    const EARLIER: [&str; 1] = ["zk_fsync_threshold_exceed_count"];
+
+    #[test]
+    fn every_key_is_zookeepers_or_says_that_it_is_ours() {
+        let metrics = of_nothing();
+        let text = crate::four_letter::mntr(&metrics.table());
+        assert!(text.starts_with(&format!(
+            "zk_version\t{VERSION}\nzk_server_state\tstandalone\nzk_avg_latency\t0.0\n"
+        )));
+        assert!(text.contains("\nzk_uptime\t0\n"), "not serving yet: {text}");
+        let mut seen = std::collections::BTreeSet::new();
+        for line in text.lines() {
+            let (key, value) = line.split_once('\t').expect(line);
+            assert!(seen.insert(key), "{key} is there twice");
+            assert!(!value.is_empty(), "{line}");
+            let zookeepers = ZOOKEEPERS.lines().chain(EARLIER).any(|known| known == key);
+            assert_ne!(zookeepers, key.contains("ostler_"), "{key}");
+        }
+    }
+
+    #[test]
+    fn a_server_alone_says_what_it_is_once_it_serves() {
+        let metrics = of_nothing();
+        assert!(metrics.mode().is_none(), "a client would be turned away");
+        metrics.sources.status.lock().serving = true;
+        assert!(matches!(metrics.mode(), Some(Mode::Standalone)));
+    }
+
+    #[test]
+    fn srst_sets_back_what_counts_and_nothing_else() {
+        let metrics = of_nothing();
+        metrics.serving();
+        let Sources { frontends, gate, log, snapshots, .. } = &metrics.sources;
+        frontends[0].received.add(3);
+        frontends[1].write_ms.note(3, clock::now());
+        frontends[1].connections.add(3);
+        log.fsync.record(std::time::Duration::from_secs(3));
+        snapshots.time.record(std::time::Duration::from_secs(3));
+        assert!(!gate.set_log_room(ostler_storage::Space::Ok, None));
+        let value = |name| metrics.table().into_iter().find(|row| row.name == name).unwrap().value;
+        let count = |name| match value(name) {
+            Value::Basic(all) => all.count,
+            other => panic!("{other:?}"),
+        };
+        let gauge = |number: u64| Value::Gauge(number.into());
+        assert_eq!((value("packets_received"), value("max_latency")), (gauge(3), gauge(3)));
+        assert_eq!((count("fsynctime"), count("snapshottime"), count("dbinittime")), (1, 1, 1));
+        metrics.reset();
+        assert_eq!((value("packets_received"), value("max_latency")), (gauge(0), gauge(0)));
+        assert_eq!((value("num_alive_connections"), value("ostler_log_has_room")), (gauge(3), gauge(1)));
+        assert_eq!((count("fsynctime"), count("snapshottime"), count("dbinittime")), (0, 0, 1));
+    }
+}

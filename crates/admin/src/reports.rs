@@ -1,0 +1,99 @@
+//! Answers four-letter words: `facts` gathers what is true, and `words` turns it into text.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::Receiver;
+
+use ostler_config::{Effect, Word};
+use ostler_engine::{Modes, WatchFacts};
+use ostler_runtime::client_io::worker::{Question, WorkerMessage};
+use ostler_types::SessionId;
+
+use crate::facts::Facts;
+use crate::four_letter::{self, Environment, Memory};
+
+pub struct Reporter {
+    pub facts: Arc<Facts>,
+}
+
+impl Reporter {
+    /// Answers until every worker is gone.
+    pub fn run(&self, questions: &Receiver<Question>) {
+        for question in questions {
+            let text = self.answer(&question.bytes);
+            let worker = &self.facts.workers[question.frontend.0 as usize];
+            worker.send(WorkerMessage::Answer(question.connection, text));
+        }
+    }
+
+    fn answer(&self, bytes: &[u8]) -> Vec<u8> {
+        let Some(word) = bytes.first_chunk().and_then(|four| Word::from_bytes(*four)) else {
+            // Not a word: ZooKeeper takes it for a length and closes.
+            return Vec::new();
+        };
+        if !self.facts.config.words.allows(word) {
+            return four_letter::not_whitelisted(word).into_bytes();
+        }
+        match word.effect() {
+            Effect::None => {}
+            Effect::ResetConnections => self.facts.reset_connections(),
+            Effect::ResetServer => self.facts.reset_server(),
+            Effect::SetTraceMask => {
+                if let Some(mask) = bytes.get(4..).and_then(|rest| rest.first_chunk()) {
+                    self.facts.trace_mask.store(i64::from_be_bytes(*mask), Ordering::Relaxed);
+                }
+            }
+        }
+        self.text(word).into_bytes()
+    }
+
+    fn text(&self, word: Word) -> String {
+        let facts = &*self.facts;
+        if word.needs_serving() && facts.metrics.mode().is_none() {
+            return four_letter::not_serving(facts.metrics.trouble());
+        }
+        match word {
+            Word::Conf => {
+                let ports = [facts.client_port, facts.secure_port];
+                four_letter::conf(&facts.config, ports, &facts.data_sizes(), &facts.membership())
+            }
+            Word::Cons => four_letter::cons(&facts.connections()),
+            Word::Crst => four_letter::CONNECTION_STATS_RESET.to_owned(),
+            Word::Dirs => four_letter::dirs(&facts.data_sizes()),
+            Word::Dump => four_letter::dump(facts.dump()),
+            Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
+            Word::Gtmk | Word::Stmk => four_letter::trace_mask(facts.trace_mask.load(Ordering::Relaxed)),
+            Word::Hash => four_letter::hash(&facts.digests()),
+            Word::Isro => four_letter::isro(facts.metrics.mode()).to_owned(),
+            Word::Mntr => four_letter::mntr(&facts.metrics.table()),
+            Word::Path => four_letter::path(facts.ask_workers(WorkerMessage::Paths).into_iter().flatten()),
+            Word::Ruok => four_letter::IMOK.to_owned(),
+            Word::Srst => four_letter::SERVER_STATS_RESET.to_owned(),
+            Word::Srvr => four_letter::srvr(&facts.metrics.server()),
+            Word::Stat => four_letter::stat(&facts.metrics.server(), &facts.connections()),
+            Word::Wcha => {
+                let mut by_path: BTreeMap<String, BTreeMap<SessionId, Modes>> = BTreeMap::new();
+                for WatchFacts { path, session, modes } in facts.watches() {
+                    by_path.entry(path).or_default().insert(session, modes);
+                }
+                four_letter::wcha(by_path)
+            }
+            Word::Wchc => {
+                let mut by_session: BTreeMap<SessionId, Vec<String>> = BTreeMap::new();
+                for (session, path) in facts.data_watches() {
+                    by_session.entry(session).or_default().push(path);
+                }
+                four_letter::wchc(by_session)
+            }
+            Word::Wchp => {
+                let mut by_path: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
+                for (session, path) in facts.data_watches() {
+                    by_path.entry(path).or_default().push(session);
+                }
+                four_letter::wchp(by_path)
+            }
+            Word::Wchs => four_letter::wchs(facts.watch_totals()),
+        }
+    }
+}

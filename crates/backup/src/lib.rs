@@ -1,0 +1,25 @@
+//! The backup store: snapshots and archived log entries in a directory or an S3 bucket.
+//!
+//! [`Store`] reads and writes the files, [`Contents`] describes the backups of one cluster, and [`retention`] selects the expired
+//! ones. `docs/reference/log-and-snapshot.md` describes the layout.
+
+mod address;
+mod contents;
+pub mod directory;
+mod listing;
+mod names;
+pub mod place;
+mod proxy;
+pub mod retention;
+mod s3;
+mod s3_http;
+mod s3_range;
+mod s3_variables;
+mod store;
+
+pub use address::{StoreAddress, StoreSettings};
+pub use contents::{Contents, Hole};
+pub use listing::{ClusterListing, Listing, SnapshotListing};
+pub use names::{SavedLog, SavedSnapshot};
+pub use place::PlaceError;
+pub use store::{Entries, Store, StoreError};

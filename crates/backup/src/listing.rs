@@ -1,0 +1,169 @@
+//! What a store has, for people and scripts.
+
+use std::fmt;
+
+use serde::Serialize;
+use time::OffsetDateTime;
+
+use crate::{Contents, Hole, PlaceError, Store, StoreAddress, StoreError, StoreSettings};
+
+/// The backups in a store. Prints as text for people.
+#[derive(Clone, Debug, Serialize)]
+pub struct Listing {
+    pub store: String,
+    /// A restored cluster is another one than before.
+    pub clusters: Vec<ClusterListing>,
+}
+
+/// The backups of one cluster.
+#[derive(Clone, Debug, Serialize)]
+pub struct ClusterListing {
+    /// In hex.
+    pub cluster_id: String,
+    /// Oldest first.
+    pub snapshots: Vec<SnapshotListing>,
+    /// The last log entry that can be brought back.
+    pub last_index: u64,
+    /// When that was saved: milliseconds since 1970.
+    pub last_ms: Option<u64>,
+    /// Bytes of all files.
+    pub bytes: u64,
+    /// Entries that cannot be brought back.
+    pub holes: Vec<Hole>,
+}
+
+/// A snapshot.
+#[derive(Clone, Debug, Serialize)]
+pub struct SnapshotListing {
+    /// Its place in the store.
+    pub file: String,
+    pub index: u64,
+    pub created_ms: u64,
+    pub bytes: u64,
+    /// Whether a server has read it back and found it good.
+    pub checked: bool,
+}
+
+impl Listing {
+    /// # Errors
+    /// The store cannot be read.
+    pub fn of(address: &str, settings: &StoreSettings) -> Result<Listing, StoreError> {
+        // For a server that is nothing special: it makes the directory.
+        if let Ok(StoreAddress::Directory(directory)) = address.parse()
+            && !directory.exists()
+        {
+            return Err(PlaceError::Missing(address.to_owned()).into());
+        }
+        let store = Store::open(address, settings)?;
+        let clusters = store.clusters()?;
+        let clusters: Result<Vec<_>, StoreError> =
+            clusters.into_iter().map(|id| Ok(ClusterListing::of(&store.contents(id)?))).collect();
+        let mut clusters = clusters?;
+        // The present one last.
+        clusters.sort_by_key(|cluster| cluster.last_ms);
+        Ok(Listing { store: address.to_owned(), clusters })
+    }
+
+    /// As a line of JSON, for scripts.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a listing is plain data")
+    }
+}
+
+impl ClusterListing {
+    fn of(contents: &Contents) -> ClusterListing {
+        let Contents { cluster_id, snapshots, log } = contents;
+        let listed = |snapshot: &super::SavedSnapshot| SnapshotListing {
+            file: snapshot.name(),
+            index: snapshot.index,
+            created_ms: snapshot.created_ms,
+            bytes: snapshot.bytes,
+            checked: snapshot.is_checked,
+        };
+        let times =
+            snapshots.iter().map(|snapshot| snapshot.created_ms).chain(log.iter().map(|file| file.read_ms));
+        let sizes = snapshots.iter().map(|snapshot| snapshot.bytes).chain(log.iter().map(|file| file.bytes));
+        ClusterListing {
+            cluster_id: format!("{cluster_id:016x}"),
+            snapshots: snapshots.iter().map(listed).collect(),
+            last_index: contents.end(),
+            last_ms: times.max(),
+            bytes: sizes.sum(),
+            holes: contents.holes(),
+        }
+    }
+}
+
+impl fmt::Display for Listing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:", self.store)?;
+        if self.clusters.is_empty() {
+            return write!(f, " there are no backups");
+        }
+        self.clusters.iter().try_for_each(|cluster| write!(f, "\n{cluster}"))
+    }
+}
+
+impl fmt::Display for ClusterListing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ClusterListing { cluster_id, snapshots, last_index, last_ms, bytes, holes } = self;
+        write!(f, "cluster {cluster_id}, {} MiB", bytes.div_ceil(1 << 20))?;
+        match (snapshots.first(), last_ms) {
+            (Some(first), Some(last_ms)) => write!(
+                f,
+                ": from {} to {}, up to log entry {last_index}",
+                Moment(first.created_ms),
+                Moment(*last_ms)
+            )?,
+            _ => write!(f, ": there is no snapshot, so nothing can be restored")?,
+        }
+        for SnapshotListing { index, created_ms, bytes, checked, .. } in snapshots {
+            let checked = if *checked { "checked" } else { "not checked" };
+            write!(
+                f,
+                "\n  snapshot of {}, log entry {index}, {bytes} bytes, {checked}",
+                Moment(*created_ms)
+            )?;
+        }
+        for Hole { after, next } in holes {
+            write!(f, "\n  missing: what came after log entry {after} and before {next}")?;
+        }
+        Ok(())
+    }
+}
+
+/// A time for people: `2026-12-24 18:00:00Z`.
+struct Moment(u64);
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = i64::try_from(self.0 / 1_000).unwrap_or(i64::MAX);
+        let at = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        let (hour, minute, second) = at.to_hms();
+        let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
+        write!(f, "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}Z")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::contents::tests::contents;
+    use super::*;
+
+    #[test]
+    fn people_see_from_when_to_when_they_can_go_back() {
+        let contents = contents(&[(10, 1_798_113_600), (90, 1_798_135_200)], &[(11, 50), (60, 95)]);
+        let told = ClusterListing::of(&contents).to_string();
+        assert_eq!(
+            told,
+            "cluster 0000000000000001, 1 MiB: from 2026-12-24 12:00:00Z to 2026-12-24 18:00:00Z, up to log entry 95\n  \
+             snapshot of 2026-12-24 12:00:00Z, log entry 10, 10 bytes, checked\n  \
+             snapshot of 2026-12-24 18:00:00Z, log entry 90, 10 bytes, checked\n  \
+             missing: what came after log entry 50 and before 60"
+        );
+        let none = Listing { store: "/b".to_owned(), clusters: vec![] };
+        assert_eq!(none.to_string(), "/b: there are no backups");
+        let misspelt = Listing::of("/no/such/directory", &StoreSettings::default()).unwrap_err();
+        assert_eq!(misspelt.to_string(), "/no/such/directory is not there");
+    }
+}

@@ -1,0 +1,234 @@
+//! A store in a bucket of Amazon S3, or of anything that speaks its protocol.
+
+use std::future::{Future, poll_fn};
+use std::io::Read;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::path::Path;
+use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use ostler_platform::side_task;
+use tokio::runtime::Runtime;
+
+use crate::place::{Listed, Place, Result};
+use crate::proxy::Proxies;
+use crate::s3_http::Connector;
+use crate::{PlaceError, StoreSettings, s3_variables};
+
+/// Bytes of a file that are sent at once. S3 takes 10,000 such parts for a file, none but the last below 5 MiB.
+/// A part is held in memory, so it is as small as that allows.
+const PART_BYTES: usize = 5 << 20;
+/// For one part, or one page of names, with all attempts.
+const PATIENCE: Duration = Duration::from_secs(180);
+/// Attempts after the first one, with growing pauses between them.
+const RETRIES: usize = 5;
+
+pub struct S3 {
+    /// `s3://bucket/prefix`, for messages.
+    shown: String,
+    prefix: String,
+    store: AmazonS3,
+    runtime: Runtime,
+}
+
+impl S3 {
+    pub fn open(shown: String, bucket: &str, prefix: &str, settings: &StoreSettings) -> Result<S3> {
+        settings.check().map_err(|problem| PlaceError::failed(&shown, problem))?;
+        if let Some(missing) = missing_credentials(settings) {
+            return Err(PlaceError::failed(&shown, missing));
+        }
+        S3::build(shown, bucket, prefix, settings)
+    }
+
+    fn build(shown: String, bucket: &str, prefix: &str, settings: &StoreSettings) -> Result<S3> {
+        let proxies = Proxies::new(settings).map_err(|problem| PlaceError::failed(&shown, problem))?;
+        let retry =
+            RetryConfig { max_retries: RETRIES, retry_timeout: PATIENCE / 2, ..RetryConfig::default() };
+        let mut builder =
+            AmazonS3Builder::new().with_retry(retry).with_http_connector(Connector::new(proxies));
+        for (_, key, value) in s3_variables::known(settings) {
+            builder = builder.with_config(key, value);
+        }
+        // Not everything that speaks S3's protocol can remove several files at once.
+        builder = builder.with_config(AmazonS3ConfigKey::DisableBulkDelete, "true").with_bucket_name(bucket);
+        let store = builder.build().map_err(|error| PlaceError::failed(&shown, error))?;
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().on_thread_start(side_task::isolate_thread).build();
+        let runtime = runtime.map_err(|error| PlaceError::failed(&shown, error))?;
+        Ok(S3 { prefix: prefix.to_owned(), store, runtime, shown })
+    }
+
+    fn path(&self, name: &str) -> Path {
+        Path::from(format!("{}/{name}", self.prefix))
+    }
+
+    /// Waits for an answer, but not for ever.
+    fn wait<T>(&self, name: &str, work: impl Future<Output = object_store::Result<T>>) -> Result<T> {
+        let place = || format!("{}/{name}", self.shown);
+        let work = async { tokio::time::timeout(PATIENCE, work).await };
+        // `object_store` also panics on input that cannot be validated beforehand, such as fetched credentials.
+        let done = side_task::catch(|| self.runtime.block_on(work));
+        match done.map_err(|panicked| PlaceError::failed(&place(), panicked))? {
+            Ok(Ok(done)) => Ok(done),
+            Ok(Err(Error::NotFound { .. })) => Err(PlaceError::Missing(place())),
+            Ok(Err(error)) => Err(PlaceError::failed(&place(), without_xml(&error.to_string()))),
+            Err(_) => Err(PlaceError::Slow { place: place(), seconds: PATIENCE.as_secs() }),
+        }
+    }
+}
+
+/// The text of an error, with the code and the message out of a store's answer. The rest of that may repeat tokens of the request.
+fn without_xml(text: &str) -> String {
+    let element = |name: &str| {
+        let (_, rest) = text.split_once(&format!("<{name}>"))?;
+        Some(rest.split_once('<')?.0)
+    };
+    let begin = ["<?xml", "<Error"].into_iter().filter_map(|begin| text.find(begin)).min();
+    match begin.zip(element("Code")) {
+        Some((begin, code)) => {
+            format!("{}{code}: {}", &text[..begin], element("Message").unwrap_or("no message"))
+        }
+        None => text.to_owned(),
+    }
+}
+
+/// What to say if nothing but the machine itself could know who this is, and must not be asked.
+fn missing_credentials(settings: &StoreSettings) -> Option<&'static str> {
+    const EXPECTED: &str = "there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+         AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN";
+    let ways: [&[&str]; 6] = [
+        &["AWS_ACCESS_KEY_ID"],
+        &["AWS_SECRET_ACCESS_KEY"],
+        &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+        &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+        &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+        &["AWS_SKIP_SIGNATURE"],
+    ];
+    if ways.iter().any(|names| settings.has(names)) {
+        None
+    } else if settings.is_true("AWS_EC2_METADATA_DISABLED") {
+        Some(EXPECTED)
+    } else if settings.has(&["AWS_PROFILE"]) || settings.has(&["AWS_SHARED_CREDENTIALS_FILE"]) {
+        Some("files with profiles are not read: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+    } else {
+        None
+    }
+}
+
+impl Place for S3 {
+    fn folders(&self) -> Result<Vec<String>> {
+        let root = Path::from(&*self.prefix);
+        let listed = self.wait("", self.store.list_with_delimiter(Some(&root)))?;
+        Ok(listed.common_prefixes.iter().filter_map(|path| Some(path.filename()?.to_owned())).collect())
+    }
+
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>> {
+        let folder_path = self.path(folder);
+        let mut pages = match after {
+            "" => self.store.list(Some(&folder_path)),
+            after => {
+                self.store.list_with_offset(Some(&folder_path), &self.path(&format!("{folder}/{after}")))
+            }
+        };
+        let mut files = Vec::new();
+        while let Some(file) =
+            self.wait(folder, async { poll_fn(|cx| pages.as_mut().poll_next(cx)).await.transpose() })?
+        {
+            let name = file.location.filename().unwrap_or_default().to_owned();
+            files.push(Listed { name, bytes: file.size });
+        }
+        // `rclone serve s3` ignores the offset.
+        files.retain(|file| *file.name > *after);
+        files.sort_unstable();
+        Ok(files)
+    }
+
+    fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        self.wait(name, self.store.get_range(&self.path(name), range))
+    }
+
+    fn write(&self, name: &str, content: &mut dyn Read) -> Result<()> {
+        let path = self.path(name);
+        let mut next = || {
+            let mut part = Vec::with_capacity(PART_BYTES);
+            let read = (&mut *content).take(PART_BYTES as u64).read_to_end(&mut part);
+            read.map_err(|error| PlaceError::failed(name, error))?;
+            Ok::<_, PlaceError>(part)
+        };
+        let first = next()?;
+        if first.len() < PART_BYTES {
+            return self.wait(name, self.store.put(&path, first.into())).map(drop);
+        }
+        let mut upload = self.wait(name, self.store.put_multipart(&path))?;
+        let mut part = first;
+        let sent = loop {
+            if let Err(error) = self.wait(name, upload.put_part(part.into())) {
+                break Err(error);
+            }
+            part = match next() {
+                Ok(part) if part.is_empty() => break self.wait(name, upload.complete()).map(drop),
+                Ok(part) => part,
+                Err(error) => break Err(error),
+            };
+        };
+        if sent.is_err() {
+            // The bucket's own rules remove what cannot be removed now.
+            let _ = self.wait(name, upload.abort());
+        }
+        sent
+    }
+
+    fn remove(&self, name: &str) -> Result<()> {
+        match self.wait(name, self.store.delete(&self.path(name))) {
+            Err(PlaceError::Missing(_)) => Ok(()),
+            done => done,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn missing(variables: &[(&str, &str)]) -> Option<&'static str> {
+        let owned = |&(name, value): &(&str, &str)| (name.to_owned(), value.to_owned());
+        missing_credentials(&StoreSettings::new(variables.iter().map(owned)))
+    }
+
+    #[test]
+    fn of_an_answer_its_code_and_message_are_told_and_no_token() {
+        let answer = "403 Forbidden: <?xml version=\"1.0\"?>\n<Error><Code>ExpiredToken</Code><Message>It has expired.</Message>\
+                      <Token-0>hush</Token-0></Error>";
+        assert_eq!(without_xml(answer), "403 Forbidden: ExpiredToken: It has expired.");
+        for text in ["timed out", "502: <html>Bad gateway</html>", "<Error>"] {
+            assert_eq!(without_xml(text), text);
+        }
+    }
+
+    #[test]
+    fn the_machine_is_asked_who_it_is_only_if_nothing_else_tells() {
+        let disabled = ("AWS_EC2_METADATA_DISABLED", "true");
+        assert!(missing(&[disabled]).unwrap().contains("AWS_ACCESS_KEY_ID"));
+        assert!(missing(&[("AWS_PROFILE", "work")]).unwrap().contains("profiles are not read"));
+        assert!(missing(&[disabled, ("AWS_ROLE_ARN", "r")]).is_some());
+        assert_eq!(missing(&[disabled, ("AWS_ROLE_ARN", "r"), ("AWS_WEB_IDENTITY_TOKEN_FILE", "f")]), None);
+        assert_eq!(missing(&[disabled, ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "s")]), None);
+        assert_eq!(missing(&[]), None, "then the machine may know");
+    }
+
+    #[test]
+    fn a_panic_of_the_library_is_an_error_of_the_store() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let variables =
+            [("AWS_ENDPOINT_URL", &*endpoint), ("AWS_ACCESS_KEY_ID", "a\nb"), ("AWS_SECRET_ACCESS_KEY", "s")];
+        let settings = StoreSettings::new(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let unchecked = S3::build("s3://b".to_owned(), "b", "", &settings).unwrap();
+        assert!(unchecked.folders().unwrap_err().to_string().contains("internal error"));
+    }
+}

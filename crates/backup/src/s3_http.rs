@@ -1,0 +1,169 @@
+//! Requests to S3, on the HTTP and TLS libraries that the server has anyway.
+
+use std::error::Error;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fmt, io};
+
+use hyper::Response;
+use hyper::body::Incoming;
+use hyper::header::{HOST, PROXY_AUTHORIZATION};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::legacy::connect::{self, HttpConnector};
+use hyper_util::client::legacy::{self, Client};
+use hyper_util::client::proxy::matcher::Intercept;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector as Connect, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
+};
+use ostler_tls::rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+
+use crate::proxy::Proxies;
+use crate::s3_range;
+
+const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
+/// From a request to the end of its answer: some megabytes go one way or the other.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Makes clients, which trust the authorities that this machine trusts.
+#[derive(Debug)]
+pub(crate) struct Connector(Requests);
+
+impl Connector {
+    pub fn new(proxies: Proxies) -> Connector {
+        let mut roots = RootCertStore::empty();
+        // Without any, which is right for a store without TLS, a connection with TLS says what is missing.
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let tls = ClientConfig::builder_with_provider(Arc::new(ostler_tls::cryptography()))
+            .with_safe_default_protocol_versions()
+            .expect("ring has these versions")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_connect_timeout(Some(CONNECT_PATIENCE));
+        Connector(Requests { tcp, tls, proxies: Arc::new(proxies) })
+    }
+}
+
+impl Connect for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.0.clone()))
+    }
+}
+
+#[derive(Clone)]
+struct Requests {
+    tcp: HttpConnector,
+    tls: ClientConfig,
+    proxies: Arc<Proxies>,
+}
+
+impl Requests {
+    async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, HttpError> {
+        let Some(proxy) = self.proxies.for_request(request.uri()) else {
+            return send(self.with_tls(self.tcp.clone()), request).await.map_err(|error| failed(&error));
+        };
+        let through = |error: &(dyn Error + 'static)| {
+            let text = format!("proxy {}: {}", proxy.uri(), with_causes(error));
+            HttpError::new(HttpErrorKind::Connect, io::Error::other(text))
+        };
+        if proxy.uri().scheme_str() != Some("http") {
+            let remedy = "only http:// proxies are supported: use one, or add the store to NO_PROXY";
+            return Err(through(&io::Error::other(remedy)));
+        }
+        if request.uri().scheme_str() == Some("http") {
+            return forward(&proxy, request).await.map_err(|error| through(&*error));
+        }
+        let mut tunnel = Tunnel::new(proxy.uri().clone(), self.tcp.clone());
+        if let Some(credentials) = proxy.basic_auth() {
+            tunnel = tunnel.with_auth(credentials.clone());
+        }
+        send(self.with_tls(tunnel), request).await.map_err(|error| through(&error))
+    }
+
+    fn with_tls<C>(&self, connector: C) -> HttpsConnector<C> {
+        let builder = HttpsConnectorBuilder::new().with_tls_config(self.tls.clone());
+        builder.https_or_http().enable_http1().wrap_connector(connector)
+    }
+}
+
+/// Sends a request on a new connection. The runtime does not run between calls, so a pooled connection could be dead.
+async fn send(
+    connector: impl connect::Connect + Clone + Send + Sync + 'static,
+    request: HttpRequest,
+) -> Result<Response<Incoming>, legacy::Error> {
+    Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector).request(request).await
+}
+
+/// Sends a plain HTTP request to a proxy, with its absolute URL. Proxies usually allow CONNECT only to port 443.
+async fn forward(
+    proxy: &Intercept,
+    mut request: HttpRequest,
+) -> Result<Response<Incoming>, Box<dyn Error + Send + Sync>> {
+    if let Some(authority) = request.uri().authority() {
+        let host = authority.as_str().parse()?;
+        request.headers_mut().entry(HOST).or_insert(host);
+    }
+    if let Some(credentials) = proxy.basic_auth() {
+        request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
+    }
+    let address =
+        format!("{}:{}", proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16().unwrap_or(80));
+    let stream = tokio::time::timeout(CONNECT_PATIENCE, TcpStream::connect(address)).await??;
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender.send_request(request).await?)
+}
+
+impl fmt::Debug for Requests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Requests")
+    }
+}
+
+impl HttpService for Requests {
+    // An `async fn` as the macro of `async-trait` writes it.
+    fn call<'s, 'f>(
+        &'s self,
+        request: HttpRequest,
+    ) -> Pin<Box<dyn Future<Output = Result<HttpResponse, HttpError>> + Send + 'f>>
+    where
+        's: 'f,
+        Self: 'f,
+    {
+        Box::pin(async move {
+            let answer = async {
+                let range = s3_range::requested(request.headers());
+                let response = self.send(request).await?;
+                // An answer that ends in the middle is asked for again, like one that does not come. None is long.
+                let response = s3_range::read(response, range).await.map_err(|error| interrupted(&error))?;
+                Ok(response.map(HttpResponseBody::from))
+            };
+            let answer = tokio::time::timeout(ANSWER_PATIENCE, answer).await;
+            answer.map_err(|error| HttpError::new(HttpErrorKind::Timeout, error))?
+        })
+    }
+}
+
+fn failed(error: &legacy::Error) -> HttpError {
+    match error.is_connect() {
+        true => HttpError::new(HttpErrorKind::Connect, with_causes(error)),
+        false => interrupted(error),
+    }
+}
+
+fn interrupted(error: &(dyn Error + 'static)) -> HttpError {
+    HttpError::new(HttpErrorKind::Interrupted, with_causes(error))
+}
+
+/// These libraries leave the causes to whoever prints an error.
+fn with_causes(error: &(dyn Error + 'static)) -> io::Error {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    io::Error::other(causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))
+}

@@ -1,0 +1,320 @@
+//! A store of backups, as everybody sees it who saves or restores.
+
+use std::io::{self, Read, Write as _};
+use std::path::Path;
+use std::sync::Arc;
+
+use ostler_storage::{ArchivedLog, ArchivedLogError, Entry};
+
+use crate::directory::Directory;
+use crate::place::Place;
+use crate::s3::S3;
+use crate::{Contents, PlaceError, SavedLog, SavedSnapshot, StoreAddress, StoreSettings, names};
+
+/// Bytes of a file that are read at once.
+const READ_BYTES: u64 = 8 << 20;
+
+/// Why a backup cannot be written or read.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// The address makes no sense.
+    #[error("{address}: expected {expected}")]
+    Address { address: String, expected: &'static str },
+    /// The store does not answer as it should.
+    #[error(transparent)]
+    Place(#[from] PlaceError),
+    /// A file of the log cannot be used.
+    #[error("{name}: {error}")]
+    Log { name: String, error: ArchivedLogError },
+    /// Entries are missing between those that were archived.
+    #[error(
+        "the archived log has no entries between {after} and {next}: it can be followed up to {after}, and again from a later snapshot"
+    )]
+    Hole {
+        /// The last entry before the hole.
+        after: u64,
+        /// The first one behind it.
+        next: u64,
+    },
+    /// Two histories in one folder could not be told apart.
+    #[error(
+        "the store has log entries that this server lacks. If it was started from an old copy of its data, have its backups in \
+         another place (ostler.backup.to): what is in this one stays as it is"
+    )]
+    OtherHistory,
+    /// Clients matter more than backups.
+    #[error(
+        "{store} is on the disk of this server's data, which need the {free_mib} MiB that are left: make room there, lower \
+         ostler.backup.keep, or have backups on another disk"
+    )]
+    Crowded { store: String, free_mib: u64 },
+    /// The copy cannot be written.
+    #[error("cannot write the copy of a backup: {0}")]
+    Copy(#[from] io::Error),
+}
+
+/// A store of backups. Its methods wait for disks and networks: do not call them on a task of tokio.
+#[derive(Clone)]
+pub struct Store {
+    place: Arc<dyn Place>,
+}
+
+impl Store {
+    /// The store at an address: a directory, or `s3://bucket/prefix`. Nothing is looked at yet.
+    ///
+    /// # Errors
+    /// The address or the settings cannot be right.
+    pub fn open(address: &str, settings: &StoreSettings) -> Result<Store, StoreError> {
+        let parsed = address.parse::<StoreAddress>();
+        let parsed =
+            parsed.map_err(|expected| StoreError::Address { address: address.to_owned(), expected })?;
+        Store::at(&parsed, settings)
+    }
+
+    /// As [`open`](Self::open).
+    ///
+    /// # Errors
+    /// The settings cannot be right.
+    pub fn at(address: &StoreAddress, settings: &StoreSettings) -> Result<Store, StoreError> {
+        Ok(Store::new(match address {
+            StoreAddress::Directory(path) => Arc::new(Directory::new(path)),
+            StoreAddress::S3 { bucket, prefix } => {
+                Arc::new(S3::open(address.to_string(), bucket, prefix, settings)?)
+            }
+        }))
+    }
+
+    pub fn new(place: Arc<dyn Place>) -> Store {
+        Store { place }
+    }
+
+    pub fn place(&self) -> &Arc<dyn Place> {
+        &self.place
+    }
+
+    /// The clusters that have backups here. One that was restored is a new cluster.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn clusters(&self) -> Result<Vec<u64>, StoreError> {
+        Ok(self.place.folders()?.iter().filter_map(|name| names::parse_cluster(name)).collect())
+    }
+
+    /// What there is of a cluster; files are not opened for it.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn contents(&self, cluster_id: u64) -> Result<Contents, StoreError> {
+        let log = self.log_after(cluster_id, "")?;
+        Ok(Contents::new(cluster_id, self.snapshots(cluster_id)?, log))
+    }
+
+    /// The snapshots of a cluster.
+    pub fn snapshots(&self, cluster_id: u64) -> Result<Vec<SavedSnapshot>, StoreError> {
+        let folder = format!("{}/{}", names::cluster(cluster_id), names::SNAPSHOTS);
+        let (mut snapshots, mut checked) = (Vec::new(), Vec::new());
+        for file in self.place.list(&folder, "")? {
+            match SavedSnapshot::parse(cluster_id, &file.name, file.bytes) {
+                Some((snapshot, false)) => snapshots.push(snapshot),
+                Some((snapshot, true)) => checked.push((snapshot.index, snapshot.created_ms)),
+                None => {}
+            }
+        }
+        for snapshot in &mut snapshots {
+            snapshot.is_checked = checked.contains(&(snapshot.index, snapshot.created_ms));
+        }
+        Ok(snapshots)
+    }
+
+    /// The files of a cluster's log that come behind this one by name; all, if there is none.
+    pub fn log_after(&self, cluster_id: u64, name: &str) -> Result<Vec<SavedLog>, StoreError> {
+        let folder = format!("{}/{}", names::cluster(cluster_id), names::LOG);
+        let name = name.rsplit_once('/').map_or(name, |(_, name)| name);
+        let files = self.place.list(&folder, name)?;
+        Ok(files.iter().filter_map(|file| SavedLog::parse(cluster_id, &file.name, file.bytes)).collect())
+    }
+
+    /// Copies a snapshot to a new file, and makes it durable. Its reader checks it.
+    ///
+    /// # Errors
+    /// The store cannot be read, or the file not written.
+    pub fn fetch_snapshot(&self, snapshot: &SavedSnapshot, into: &Path) -> Result<(), StoreError> {
+        let mut file = ostler_storage::private_file().write(true).create_new(true).open(into)?;
+        let (name, mut at) = (snapshot.name(), 0);
+        while at < snapshot.bytes {
+            let part = self.place.read(&name, at..snapshot.bytes.min(at + READ_BYTES))?;
+            if part.is_empty() {
+                return Err(StoreError::Copy(io::ErrorKind::UnexpectedEof.into()));
+            }
+            file.write_all(&part)?;
+            at += part.len() as u64;
+        }
+        Ok(file.sync_all()?)
+    }
+
+    /// Reads a file of the log, and checks every byte.
+    ///
+    /// # Errors
+    /// It cannot be read, or is not what was written.
+    pub fn read_log(&self, file: &SavedLog) -> Result<Vec<Entry>, StoreError> {
+        let name = file.name();
+        let bytes = self.place.read(&name, 0..file.bytes)?;
+        let wrong = |error| StoreError::Log { name: name.clone(), error };
+        let log = ArchivedLog::decode(&bytes).map_err(wrong)?;
+        let indexes =
+            log.entries.first().zip(log.entries.last()).map(|(first, last)| (first.index, last.index));
+        if indexes != Some((file.first, file.last)) || log.identity.cluster_id != file.cluster_id {
+            return Err(wrong(ArchivedLogError::Damaged("it has other entries than its name says")));
+        }
+        Ok(log.entries)
+    }
+
+    /// The archived entries from `first` on, in order, each once. One file at a time is in memory.
+    pub fn entries(&self, contents: &Contents, first: u64) -> Entries {
+        let files = contents.log.clone().into_iter();
+        let (cluster_id, read) = (contents.cluster_id, Vec::new().into_iter());
+        Entries { store: self.clone(), cluster_id, files, next: first.max(1), read, has_listed_again: false }
+    }
+
+    pub fn write(&self, name: &str, content: &mut dyn Read) -> Result<(), StoreError> {
+        Ok(self.place.write(name, content)?)
+    }
+
+    /// Removes what servers that have died could not complete.
+    pub fn tidy(&self, cluster_id: u64) {
+        for folder in [names::SNAPSHOTS, names::LOG] {
+            self.place.tidy(&format!("{}/{folder}", names::cluster(cluster_id)));
+        }
+    }
+
+    pub fn remove(&self, name: &str) -> Result<(), StoreError> {
+        Ok(self.place.remove(name)?)
+    }
+}
+
+/// See [`Store::entries`]. After an error there is nothing more.
+pub struct Entries {
+    store: Store,
+    cluster_id: u64,
+    files: std::vec::IntoIter<SavedLog>,
+    next: u64,
+    read: std::vec::IntoIter<Entry>,
+    has_listed_again: bool,
+}
+
+impl Entries {
+    /// Reads the next file that has something new; `None` if there is none.
+    fn read_on(&mut self) -> Option<Result<(), StoreError>> {
+        let next = self.next;
+        let file = self.files.find(|file| file.last >= next)?;
+        if file.first > next {
+            return Some(Err(StoreError::Hole { after: next - 1, next: file.first }));
+        }
+        match self.store.read_log(&file) {
+            Ok(entries) => {
+                self.read = entries.into_iter();
+                self.has_listed_again = false;
+                Some(Ok(()))
+            }
+            // The newest file is replaced by a longer one while servers write.
+            Err(StoreError::Place(PlaceError::Missing(_))) if !self.has_listed_again => {
+                self.has_listed_again = true;
+                match self.store.contents(self.cluster_id) {
+                    Ok(contents) => self.files = contents.log.into_iter(),
+                    Err(error) => return Some(Err(error)),
+                }
+                self.read_on()
+            }
+            Err(error) => Some(Err(error)),
+        }
+    }
+}
+
+impl Iterator for Entries {
+    type Item = Result<Entry, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let next = self.next;
+            if let Some(entry) = self.read.find(|entry| entry.index >= next) {
+                self.next = entry.index + 1;
+                return Some(Ok(entry));
+            }
+            if let Err(error) = self.read_on()? {
+                self.files = Vec::new().into_iter();
+                return Some(Err(error));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_storage::Identity;
+
+    use super::*;
+
+    /// A store with files of these entries.
+    fn store(files: &[(u64, u64)]) -> (tempfile::TempDir, Store) {
+        let root = tempfile::tempdir().unwrap();
+        let store = Store::open(root.path().to_str().unwrap(), &StoreSettings::default()).unwrap();
+        for &(first, last) in files {
+            write(&store, first, last);
+        }
+        (root, store)
+    }
+
+    fn write(store: &Store, first: u64, last: u64) -> SavedLog {
+        let entry = |index| Entry { term: 1, index, kind: 0, data: index.to_string().into() };
+        let identity = Identity { cluster_id: 7, node_id: first };
+        let bytes = ArchivedLog { identity, entries: (first..=last).map(entry).collect() }.encode();
+        let file = SavedLog { cluster_id: 7, first, last, read_ms: 0, bytes: bytes.len() as u64 };
+        store.write(&file.name(), &mut &*bytes).unwrap();
+        file
+    }
+
+    /// The entries from `first` on, and the error at their end, if there is one.
+    fn read(entries: Entries) -> (Vec<u64>, Option<String>) {
+        let (mut indexes, mut failure) = (Vec::new(), None);
+        for entry in entries {
+            match entry {
+                Ok(entry) => indexes.push(entry.index),
+                Err(error) => failure = Some(error.to_string()),
+            }
+        }
+        (indexes, failure)
+    }
+
+    #[test]
+    fn entries_come_once_and_in_order_however_the_files_overlap() {
+        let (_root, store) = store(&[(1, 5), (4, 9), (6, 7), (10, 12)]);
+        assert_eq!(store.clusters().unwrap(), [7]);
+        let contents = store.contents(7).unwrap();
+        for first in [1, 5, 8, 12, 13] {
+            assert_eq!(read(store.entries(&contents, first)), ((first..=12).collect(), None));
+        }
+    }
+
+    #[test]
+    fn entries_end_with_an_error_where_some_are_missing_or_damaged() {
+        let (root, store) = store(&[(1, 5), (8, 9)]);
+        let contents = store.contents(7).unwrap();
+        let (read_before, failure) = read(store.entries(&contents, 1));
+        assert!(read_before == [1, 2, 3, 4, 5] && failure.unwrap().contains("no entries between 5 and 8"));
+        let file = root.path().join(contents.log[1].name());
+        let mut bytes = std::fs::read(&file).unwrap();
+        bytes[60] ^= 1;
+        std::fs::write(&file, bytes).unwrap();
+        assert!(read(store.entries(&contents, 8)).1.unwrap().contains("does not match its hash"));
+    }
+
+    #[test]
+    fn a_file_that_is_replaced_by_a_longer_one_meanwhile_is_found() {
+        let (_root, store) = store(&[(1, 5)]);
+        let short = write(&store, 6, 7);
+        let entries = store.entries(&store.contents(7).unwrap(), 1);
+        write(&store, 6, 9);
+        store.remove(&short.name()).unwrap();
+        assert_eq!(read(entries), ((1..=9).collect(), None));
+    }
+}

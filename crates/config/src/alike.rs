@@ -1,0 +1,67 @@
+//! Settings of which the same is to be said: once, however many they are.
+
+use crate::reader::Origin;
+
+/// Groups of settings, each with what is to be said of all in it.
+#[derive(Debug, Default)]
+pub(crate) struct Alike(Vec<Group>);
+
+#[derive(Debug)]
+struct Group {
+    text: String,
+    /// Where each was given, and how it is named.
+    settings: Vec<(Origin, String)>,
+}
+
+impl Alike {
+    /// Adds a setting to those of which `text` is to be said and that stand in the same file.
+    pub fn add(&mut self, origin: Origin, name: String, text: String) {
+        let is_same = |group: &&mut Group| group.text == text && group.settings[0].0.is_same_file(origin);
+        match self.0.iter_mut().find(is_same) {
+            Some(group) => group.settings.push((origin, name)),
+            None => self.0.push(Group { text, settings: vec![(origin, name)] }),
+        }
+    }
+
+    /// A sentence for each group, with the place of its first setting. `one` or `many` stands between names and text.
+    pub(crate) fn sentences(self, one: &str, many: &str) -> Vec<(Origin, String)> {
+        let sentence = |Group { text, mut settings }: Group| {
+            settings.sort();
+            let first = settings[0].0;
+            let verb = if settings.len() == 1 { one } else { many };
+            let names: Vec<String> = settings
+                .into_iter()
+                .map(|(origin, name)| match origin.line().filter(|_| origin != first) {
+                    Some(line) => format!("{name} (line {line})"),
+                    None => name,
+                })
+                .collect();
+            let names = match names.split_last() {
+                Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+                _ => names.concat(),
+            };
+            (first, format!("{names} {verb}{text}"))
+        };
+        self.0.into_iter().map(sentence).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_alike_is_said_once() {
+        let mut alike = Alike::default();
+        for (line, name, text) in [(7, "c", "x"), (2, "a", "x"), (3, "b", "x"), (4, "d", "y")] {
+            alike.add(Origin::Line(line), name.to_owned(), text.to_owned());
+        }
+        alike.add(Origin::Dynamic(1), "e".to_owned(), "x".to_owned());
+        let expected = [
+            (Origin::Line(2), "a, b (line 3) and c (line 7) are x"),
+            (Origin::Line(4), "d is y"),
+            (Origin::Dynamic(1), "e is x"),
+        ];
+        assert_eq!(alike.sentences("is ", "are "), expected.map(|(origin, text)| (origin, text.to_owned())));
+    }
+}

@@ -1,0 +1,330 @@
+//! The ensemble a server belongs to: its `server.N` lines, which of them is this server, and what must agree.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+pub use ostler_types::member::is_everywhere;
+use ostler_types::member::{PeerAddress, Role, ServerSpec};
+use ostler_types::{ServerId, Zxid};
+
+use crate::reader::{Reader, printable};
+use crate::resolve::Reported;
+use crate::{ListenAddress, ReadFile, dynamic_file, text};
+
+/// The ensemble a server belongs to, from its `server.N` lines. It may have a single server, which then can grow.
+///
+/// It says how a server finds the others and what a new cluster begins with; once there is a cluster, its
+/// replicated membership decides.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EnsembleConfig {
+    /// This server's number: `--id`, or the file `myid` in `dataDir`. A key of `servers`.
+    pub server_id: ServerId,
+    /// Every server by its number, at most 254. At least one is a participant.
+    pub servers: BTreeMap<ServerId, ServerSpec>,
+    /// `quorumListenOnAllIPs`: listen for servers on every interface, not only on the address of the line.
+    pub listen_on_all: bool,
+    /// The file the configuration comes from, which `reconfig` rewrites; `None` if it comes from elsewhere.
+    pub config_file: Option<PathBuf>,
+    /// `dynamicConfigFile`: the file the server lines come from, if it is not `config_file`.
+    pub dynamic_file: Option<PathBuf>,
+    /// Version of the server lines: the zxid of the `reconfig` that made them, from the name of `dynamic_file`. 0 for
+    /// lines an operator wrote.
+    pub version: Zxid,
+}
+
+impl EnsembleConfig {
+    /// This server's own line.
+    pub fn this(&self) -> &ServerSpec {
+        &self.servers[&self.server_id]
+    }
+
+    /// Where to listen for other servers; no host is every interface. Not empty, and no two are the same.
+    pub fn quorum_listen(&self) -> Vec<ListenAddress> {
+        self.quorum_listen_of(self.this())
+    }
+
+    /// Where to listen for other servers if `line` is this server's.
+    pub fn quorum_listen_of(&self, line: &ServerSpec) -> Vec<ListenAddress> {
+        let mut listen = Vec::new();
+        for PeerAddress { host, quorum_port, .. } in &line.addresses {
+            let everywhere = self.listen_on_all || is_everywhere(host);
+            let address = ListenAddress { host: (!everywhere).then(|| host.clone()), port: *quorum_port };
+            if !listen.contains(&address) {
+                listen.push(address);
+            }
+        }
+        listen
+    }
+
+    /// Whether this server's client address is not in its line but in `clientPort`. `/zookeeper/config` and the
+    /// files that `reconfig` writes then leave it out.
+    pub fn client_is_static(&self) -> bool {
+        self.this().client.is_none()
+    }
+}
+
+/// What the command line and the directories add to the settings.
+pub(crate) struct Around<'a> {
+    pub read: ReadFile<'a>,
+    pub config_file: Option<&'a Path>,
+    /// `--id`.
+    pub server_id: Option<ServerId>,
+}
+
+/// An ensemble has at most this many servers: session ids have one byte for them.
+const MOST_SERVERS: usize = 254;
+
+/// The server lines and what goes with them; `None` if there are none. `alone_if_single` says whether a single line is
+/// that of a standalone server, which needs no `myid`.
+pub(crate) fn resolve(
+    reader: &mut Reader,
+    around: &Around<'_>,
+    alone_if_single: bool,
+) -> Result<Option<EnsembleConfig>, Reported> {
+    let dynamic_file = reader.text("dynamicConfigFile").filter(|name| !name.is_empty()).map(PathBuf::from);
+    let listen_on_all = reader.switch("quorumListenOnAllIPs");
+    let several_addresses = reader.switch("multiAddress.enabled");
+    let peer_type = peer_type(reader);
+    let lines = reader.all("server.*");
+    if reader.lacks_members() {
+        return Err(Reported);
+    }
+    if lines.is_empty() {
+        if around.server_id.is_some() {
+            reader.problem(
+                "server.*",
+                "--id is this server's number among server.N lines, and there are none".to_owned(),
+            );
+        }
+        if peer_type == Some(Role::Observer) {
+            reader.note("peerType", "peerType=observer: there are no server lines, so there is nobody to observe; the server runs alone".to_owned());
+        }
+        accept_plain_majority(reader, &BTreeMap::new());
+        return Ok(None);
+    }
+    let servers = servers(reader, &lines)?;
+    accept_plain_majority(reader, &servers);
+    check_members(reader, &servers, several_addresses)?;
+    let only = servers.keys().next().filter(|_| alone_if_single && servers.len() == 1);
+    let server_id = match only {
+        Some(&only) if around.server_id.is_none_or(|asked| asked == only) => only,
+        _ => server_id(reader, &servers, around)?,
+    };
+    check_hosts(reader, &servers, server_id);
+    let role = servers[&server_id].role;
+    if let Some(stated) = peer_type.filter(|&stated| stated != role) {
+        let text =
+            format!("peerType={stated}, but the line of server.{server_id} says {role}; the line decides");
+        reader.note("peerType", text);
+    }
+    let version = dynamic_file.as_deref().map_or(Zxid(0), dynamic_file::version);
+    Ok(Some(EnsembleConfig {
+        server_id,
+        servers,
+        listen_on_all,
+        config_file: around.config_file.map(Path::to_owned),
+        dynamic_file,
+        version,
+    }))
+}
+
+/// Accepts `group.N` and `weight.N` if they give the same quorums as a majority of the participants.
+fn accept_plain_majority(reader: &mut Reader, servers: &BTreeMap<ServerId, ServerSpec>) {
+    let voters: BTreeSet<ServerId> =
+        servers.iter().filter(|(_, spec)| spec.votes()).map(|(&id, _)| id).collect();
+    let (groups, weights) = (reader.given_for("group.*"), reader.given_for("weight.*"));
+    let has_all = |ids: &str| {
+        let ids: BTreeSet<ServerId> = ids.split(':').filter_map(|id| id.trim().parse().ok()).collect();
+        ids.is_superset(&voters)
+    };
+    let weight = |id: &ServerId| match weights.iter().find(|(name, _)| *name == format!("weight.{id}")) {
+        Some((_, weight)) => weight.parse::<u64>().ok().filter(|&weight| weight > 0),
+        None => Some(1),
+    };
+    let distinct: BTreeSet<Option<u64>> = voters.iter().map(weight).collect();
+    let is_one_group = groups.len() <= 1 && groups.iter().all(|(_, ids)| has_all(ids));
+    if servers.len() <= 1 || is_one_group && distinct.len() == 1 && !distinct.contains(&None) {
+        reader.accept("group.*");
+        reader.accept("weight.*");
+    }
+}
+
+fn peer_type(reader: &mut Reader) -> Option<Role> {
+    let text = reader.text("peerType")?;
+    match text.to_ascii_lowercase().as_str() {
+        "participant" => Some(Role::Participant),
+        "observer" => Some(Role::Observer),
+        _ => {
+            reader.wrong("peerType", &text, "participant or observer");
+            None
+        }
+    }
+}
+
+fn servers(
+    reader: &mut Reader,
+    lines: &[(String, String)],
+) -> Result<BTreeMap<ServerId, ServerSpec>, Reported> {
+    let mut servers = BTreeMap::new();
+    for (name, value) in lines {
+        let number = name.strip_prefix("server.").unwrap_or(name);
+        let id = match number.parse() {
+            Ok(id) => id,
+            Err(expected) => {
+                reader.problem(name, format!("{}: after `server.`, expected {expected}", printable(name)));
+                continue;
+            }
+        };
+        match ServerSpec::parse(&without_empty_ends(value)) {
+            None => reader.wrong(name, value, ServerSpec::EXPECTED),
+            Some(spec) => {
+                if servers.insert(id, spec).is_some() {
+                    reader.problem(name, format!("{}: server {id} has another line", printable(name)));
+                }
+            }
+        }
+    }
+    if servers.len() < lines.len() { Err(Reported) } else { Ok(servers) }
+}
+
+/// A server line without separators that nothing follows, such as a `;` at its end: ZooKeeper reads over them, because Java's
+/// `split` leaves empty parts at the end out.
+fn without_empty_ends(line: &str) -> String {
+    let line = line.trim_end_matches(';');
+    let (servers, client) = line.find(';').map_or((line, ""), |at| line.split_at(at));
+    let servers = servers.trim_end_matches('|').split('|').map(|server| server.trim_end_matches(':'));
+    servers.collect::<Vec<_>>().join("|") + client
+}
+
+/// What an ensemble must be, and what its operator should know of it.
+fn check_members(
+    reader: &mut Reader,
+    servers: &BTreeMap<ServerId, ServerSpec>,
+    several_addresses: bool,
+) -> Result<(), Reported> {
+    let voters = servers.values().filter(|spec| spec.votes()).count();
+    let last = servers.last_key_value().map_or_else(String::new, |(id, _)| format!("server.{id}"));
+    if voters == 0 {
+        let text = "every server is an observer: nobody could decide; make at least one a participant";
+        reader.problem(&last, text.to_owned());
+        return Err(Reported);
+    }
+    let mut owners: BTreeMap<(&str, u16), ServerId> = BTreeMap::new();
+    let mut wrong = servers.len() > MOST_SERVERS;
+    if wrong {
+        let text = format!("{} servers: an ensemble has at most {MOST_SERVERS}", servers.len());
+        reader.problem(&last, text);
+    }
+    for (&id, spec) in servers {
+        let name = format!("server.{id}");
+        for PeerAddress { host, quorum_port, .. } in &spec.addresses {
+            if let Some(other) = owners.insert((host, *quorum_port), id) {
+                reader.problem(
+                    &name,
+                    format!("{name} and server.{other} have the same address {host}:{quorum_port}"),
+                );
+                wrong = true;
+            }
+        }
+        if spec.addresses.len() > 1 && !several_addresses {
+            reader.problem(
+                &name,
+                format!("{name} has several addresses: that needs multiAddress.enabled=true"),
+            );
+            wrong = true;
+        }
+    }
+    if wrong {
+        return Err(Reported);
+    }
+    if voters == 2 {
+        reader.note(&last, "2 participants survive no failure; 3 survive one".to_owned());
+    } else if voters.is_multiple_of(2) {
+        let text = format!("{voters} participants survive no more failures than {}", voters - 1);
+        reader.note(&last, text);
+    }
+    Ok(())
+}
+
+/// `0.0.0.0` is where a server listens, and nobody's address.
+fn check_hosts(reader: &mut Reader, servers: &BTreeMap<ServerId, ServerSpec>, server_id: ServerId) {
+    if servers.len() == 1 {
+        return;
+    }
+    for (id, spec) in servers {
+        if !spec.has_wildcard() {
+            continue;
+        }
+        let name = format!("server.{id}");
+        if *id == server_id {
+            let text = format!(
+                "{name} is this server and should have the name that the others use for it: they cannot be told \
+                 0.0.0.0; quorumListenOnAllIPs=true is how to listen on every interface"
+            );
+            reader.note(&name, text);
+        } else {
+            reader.problem(&name, format!("{name} is another server: 0.0.0.0 is no address to find it at"));
+        }
+    }
+}
+
+/// This server's number. With a single line it is that line's unless `myid` says otherwise: ZooKeeper runs such a file
+/// without a `myid`.
+fn server_id(
+    reader: &mut Reader,
+    servers: &BTreeMap<ServerId, ServerSpec>,
+    around: &Around<'_>,
+) -> Result<ServerId, Reported> {
+    // A missing dataDir is reported where the data is looked for.
+    let Some(data_dir) = reader.text("dataDir").filter(|path| !path.is_empty()) else { return Err(Reported) };
+    let path = Path::new(&data_dir).join("myid");
+    let mut report = |text: String| {
+        reader.problem("dataDir", text);
+        Reported
+    };
+    let written = match (around.read)(&path) {
+        Ok(bytes) => Some(parse_myid(&bytes).map_err(|text| {
+            let expected = ServerId::EXPECTED;
+            report(format!("{}: `{}`: expected {expected}", path.display(), printable(&text)))
+        })?),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+        Err(error) => return Err(report(format!("cannot read {}: {error}", path.display()))),
+    };
+    let (id, source) = match (around.server_id, written) {
+        (Some(asked), Some(written)) if asked != written => {
+            let text = format!(
+                "--id {asked}, but {} says {written}: the data is server {written}'s",
+                path.display()
+            );
+            return Err(report(text));
+        }
+        (Some(asked), _) => (asked, "--id".to_owned()),
+        (None, Some(written)) => (written, path.display().to_string()),
+        (None, None) => match servers.first_key_value() {
+            Some((&only, _)) if servers.len() == 1 => return Ok(only),
+            _ => {
+                let text = format!(
+                    "{} is missing: expected a file that says which of the server.N lines this server is, or --id N",
+                    path.display()
+                );
+                return Err(report(text));
+            }
+        },
+    };
+    if !servers.contains_key(&id) {
+        let known: Vec<_> = servers.keys().map(|id| format!("server.{id}")).collect();
+        let known = known.join(", ");
+        let text = format!(
+            "{source} says this is server {id}, which has no line among {known}; one that is to join has a line too"
+        );
+        return Err(report(text));
+    }
+    Ok(id)
+}
+
+/// The first line, as ZooKeeper reads the file; if that is no number, the line.
+fn parse_myid(bytes: &[u8]) -> Result<ServerId, String> {
+    let text = text::decode(bytes);
+    let line = text.lines().next().unwrap_or_default().trim();
+    line.parse().map_err(|_: &str| line.to_owned())
+}

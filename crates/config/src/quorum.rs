@@ -1,0 +1,259 @@
+//! How servers of an ensemble know each other: `quorum.auth.*`, `sslQuorum`, `portUnification` and `ssl.quorum.*`.
+
+use std::path::PathBuf;
+
+use ostler_tls::TlsSettings;
+
+use crate::reader::Reader;
+use crate::tls::{client_auth, list, path, protocols, store};
+
+/// How connections between servers are secured.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QuorumSecurity {
+    /// `quorum.secretFile`: a file with the secret that servers show each other. Without it they agree on one.
+    pub secret_file: Option<PathBuf>,
+    /// `quorum.auth.*`: names and passwords that do the same, if there is no `secret_file`.
+    pub logins: Option<QuorumLogins>,
+    /// `sslQuorum`: this server connects to others with TLS, and takes no plain text unless `is_unified`. There is a key store then.
+    pub has_tls: bool,
+    /// `portUnification`: this server takes TLS and plain text from others, whichever it speaks itself.
+    pub is_unified: bool,
+    /// Stores and protocols, if there is a key store: the settings that begin with `ssl.quorum.`.
+    pub tls: Option<TlsSettings>,
+    /// Whether a certificate must be for the server that shows it.
+    pub names: NameChecks,
+}
+
+/// Where the names and passwords of servers are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuorumLogins {
+    /// `ostler.jaasFile`.
+    pub jaas_file: PathBuf,
+    /// The section with the one of this server.
+    pub learner: String,
+    /// The section with the names and passwords of all servers that may connect.
+    pub server: String,
+}
+
+/// Which certificates must be for the host of the server that shows them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NameChecks {
+    /// Rules for the names of servers that this one connects to.
+    pub connecting: NameCheck,
+    /// Rules for the names of servers that connect to this one.
+    pub accepting: NameCheck,
+    /// `ssl.quorum.allowReverseDnsLookup`: whether a name and an address may be compared by looking the name up.
+    pub looks_up: bool,
+    /// `fips-mode`, to be printed: the other fields have its effect.
+    pub fips_mode: bool,
+}
+
+/// What happens to a server whose certificate is for another host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NameCheck {
+    /// It is refused.
+    Required,
+    /// It is served, and the log tells.
+    Told,
+    /// Nothing: names are not compared.
+    Off,
+}
+
+pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
+    let security = QuorumSecurity {
+        secret_file: reader.text("quorum.secretFile").map(PathBuf::from),
+        logins: logins(reader),
+        has_tls: reader.switch("sslQuorum"),
+        is_unified: reader.switch("portUnification"),
+        tls: tls(reader),
+        names: names(reader),
+    };
+    let (key_store, trust_store) = ("ssl.quorum.keyStore.location", "ssl.quorum.trustStore.location");
+    match &security.tls {
+        None if security.has_tls => {
+            let text =
+                format!("sslQuorum needs {key_store}, the file with the server's key and certificates");
+            reader.problem("sslQuorum", text);
+        }
+        None if security.is_unified => {
+            let text =
+                format!("portUnification has no effect without {key_store}: servers talk in plain text");
+            reader.note("portUnification", text);
+        }
+        Some(tls) if tls.trust_store.is_none() && (security.has_tls || security.is_unified) => {
+            let text = format!(
+                "{key_store} needs {trust_store}, the file with the authorities that other servers' certificates are checked against"
+            );
+            reader.problem(key_store, text);
+        }
+        _ => {}
+    }
+    security
+}
+
+/// `None` if servers need no login, by ZooKeeper's rules for what belongs together.
+fn logins(reader: &mut Reader) -> Option<QuorumLogins> {
+    let [enabled, learner, server] =
+        ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
+    let [is_enabled, learners_must, servers_demand] =
+        [enabled, learner, server].map(|name| reader.switch(name));
+    for (name, is_set) in [(learner, learners_must), (server, servers_demand)] {
+        if is_set && !is_enabled {
+            reader.problem(name, format!("{name}=true needs {enabled}=true"));
+        }
+    }
+    if servers_demand && !learners_must {
+        reader.problem(server, format!("{server}=true needs {learner}=true, or no server could connect"));
+    }
+    let section = |text: Option<String>, default: &str| {
+        text.filter(|text| !text.is_empty()).unwrap_or_else(|| default.to_owned())
+    };
+    let learner = section(reader.text("quorum.auth.learner.saslLoginContext"), "QuorumLearner");
+    let sections = section(reader.text("quorum.auth.server.saslLoginContext"), "QuorumServer");
+    let jaas_file = reader.text("ostler.jaasFile").filter(|path| !path.is_empty());
+    let missing = match (&jaas_file, servers_demand) {
+        _ if !is_enabled => return None,
+        (Some(_), true) if reader.text("quorum.secretFile").is_some() => {
+            "it is replaced by quorum.secretFile"
+        }
+        (Some(jaas_file), true) => {
+            return Some(QuorumLogins { jaas_file: jaas_file.into(), learner, server: sections });
+        }
+        (None, _) => "there is no ostler.jaasFile",
+        (_, false) => "quorum.auth.serverRequireSasl is not true",
+    };
+    let text = format!(
+        "{enabled} has no effect, since {missing}: servers prove to each other that they know a secret, on which they agree by \
+         themselves or which quorum.secretFile names"
+    );
+    reader.note(enabled, text);
+    None
+}
+
+/// The settings, if there is a key store.
+fn tls(reader: &mut Reader) -> Option<TlsSettings> {
+    let key_store = store(
+        reader,
+        ["ssl.quorum.keyStore.location", "ssl.quorum.keyStore.password", "ssl.quorum.keyStore.passwordPath"],
+    );
+    let trust_store = store(
+        reader,
+        [
+            "ssl.quorum.trustStore.location",
+            "ssl.quorum.trustStore.password",
+            "ssl.quorum.trustStore.passwordPath",
+        ],
+    );
+    let settings = TlsSettings {
+        key_store,
+        trust_store,
+        revoked: path(reader, "ostler.ssl.quorum.crlFile"),
+        protocols: protocols(reader, ["ssl.quorum.enabledProtocols", "ssl.quorum.protocol"]),
+        cipher_suites: list(reader, "ssl.quorum.ciphersuites"),
+        client_auth: client_auth(reader, "ssl.quorum.clientAuth"),
+        // What matters is where the membership has a server.
+        verify_server_name: false,
+    };
+    settings.key_store.is_some().then_some(settings)
+}
+
+/// With `fips-mode`, its default since 3.9, ZooKeeper compares no names between servers. So certificates that work there may have any.
+fn names(reader: &mut Reader) -> NameChecks {
+    let [all, accepting] = ["ssl.quorum.hostnameVerification", "ssl.quorum.clientHostnameVerification"]
+        .map(|name| reader.text(name).map(|_| reader.system_switch(name)));
+    let fips_mode = reader.system_switch("fips-mode");
+    let by_default = if fips_mode { NameCheck::Told } else { NameCheck::Required };
+    let check = |set: Option<bool>| match set {
+        Some(true) => NameCheck::Required,
+        Some(false) => NameCheck::Off,
+        None => by_default,
+    };
+    let connecting = check(all);
+    NameChecks {
+        connecting,
+        accepting: match accepting {
+            Some(false) => NameCheck::Off,
+            Some(true) if all != Some(false) => NameCheck::Required,
+            _ => connecting,
+        },
+        looks_up: reader.system_switch("ssl.quorum.allowReverseDnsLookup"),
+        fips_mode,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{ConfigError, Loaded, Overrides, parse};
+    use super::*;
+
+    const STORES: &str = "ssl.quorum.keyStore.location=/k.jks\nssl.quorum.trustStore.location=/t.jks\n";
+
+    fn read(lines: &str) -> Result<Loaded, ConfigError> {
+        parse("zoo.cfg", format!("dataDir=/d\nclientPort=1\n{lines}").as_bytes(), &Overrides::default())
+    }
+
+    #[test]
+    fn the_steps_of_an_introduction_are_as_in_zookeeper() {
+        for (lines, expected) in [
+            ("portUnification=true", (false, true)),
+            ("sslQuorum=true\nportUnification=true", (true, true)),
+            ("sslQuorum=true", (true, false)),
+        ] {
+            let loaded = read(&format!("{STORES}ssl.quorum.keyStore.password=hunter2\n{lines}")).unwrap();
+            assert_eq!(loaded.notes, [], "{lines}");
+            assert!(!loaded.to_json().to_string().contains("hunter2"));
+            let quorum = loaded.config.quorum;
+            assert_eq!((quorum.has_tls, quorum.is_unified), expected);
+            assert!(quorum.tls.is_some());
+        }
+        let unused = read(STORES).unwrap();
+        assert_eq!(unused.notes, [], "the admin server may use them");
+    }
+
+    #[test]
+    fn what_is_missing_is_named() {
+        let error = |lines| read(lines).unwrap_err().to_string();
+        assert!(error("sslQuorum=true").contains("sslQuorum needs ssl.quorum.keyStore.location"));
+        let half = "sslQuorum=true\nssl.quorum.keyStore.location=/k";
+        assert!(error(half).contains("needs ssl.quorum.trustStore.location"));
+        let note = read("portUnification=true").unwrap().notes[0].to_string();
+        assert!(note.contains("portUnification has no effect without"), "{note}");
+    }
+
+    #[test]
+    fn logins_between_servers_count_when_all_must_log_in() {
+        let lines = |lines: &str| read(&format!("ostler.jaasFile=/j\nquorum.auth.enableSasl=true\n{lines}"));
+        let both = "quorum.auth.learnerRequireSasl=true\nquorum.auth.serverRequireSasl=true";
+        let loaded = lines(&format!("{both}\nquorum.auth.kerberos.servicePrincipal=zkquorum/_HOST")).unwrap();
+        let logins = loaded.config.quorum.logins.unwrap();
+        assert_eq!([&logins.learner, &logins.server], ["QuorumLearner", "QuorumServer"]);
+        for (text, reason) in [
+            ("", "serverRequireSasl is not true"),
+            (&format!("{both}\nquorum.secretFile=/s"), "replaced by quorum.secretFile"),
+        ] {
+            let loaded = lines(text).unwrap();
+            assert_eq!(loaded.config.quorum.logins, None);
+            assert!(loaded.notes[0].to_string().contains(reason), "{:?}", loaded.notes);
+        }
+        let without_file = read(&format!("quorum.auth.enableSasl=true\n{both}")).unwrap();
+        assert!(without_file.notes[0].to_string().contains("there is no ostler.jaasFile"));
+        assert!(read(both).unwrap_err().to_string().contains("needs quorum.auth.enableSasl=true"));
+    }
+
+    #[test]
+    fn names_are_compared_as_in_zookeeper_if_somebody_asks_for_it() {
+        use NameCheck::{Off, Required, Told};
+        let client = "ssl.quorum.clientHostnameVerification";
+        for (lines, expected) in [
+            (String::new(), [Told, Told]),
+            ("fips-mode=false".to_owned(), [Required, Required]),
+            ("ssl.quorum.hostnameVerification=true".to_owned(), [Required, Required]),
+            ("ssl.quorum.hostnameVerification=false\nfips-mode=false".to_owned(), [Off, Off]),
+            (format!("fips-mode=false\n{client}=false"), [Required, Off]),
+            (format!("ssl.quorum.hostnameVerification=false\n{client}=true"), [Off, Off]),
+        ] {
+            let names = read(&lines).unwrap().config.quorum.names;
+            assert_eq!([names.connecting, names.accepting], expected, "{lines}");
+        }
+    }
+}

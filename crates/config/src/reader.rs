@@ -1,0 +1,542 @@
+//! Settings as given: looked up, classed, and read as numbers and switches as ZooKeeper reads each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use ostler_types::member::ServerSpec;
+
+use crate::alike::Alike;
+use crate::problem::{ConfigError, MAX_PROBLEMS_SHOWN, Note, Problem};
+use crate::table::{self, Class};
+use crate::{Loaded, ServerConfig, java, slips};
+
+/// What is wrong where [`properties`](super::properties) finds a malformed escape.
+pub(crate) const BAD_ESCAPE: &str =
+    "a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u";
+
+/// Where a setting was given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Origin {
+    /// Line of the file, from 1.
+    Line(u32),
+    /// Line of the file that `dynamicConfigFile` names, from 1.
+    Dynamic(u32),
+    CommandLine,
+    BuiltIn,
+}
+
+impl Origin {
+    pub fn line(self) -> Option<u32> {
+        match self {
+            Origin::Line(line) | Origin::Dynamic(line) => Some(line),
+            Origin::CommandLine | Origin::BuiltIn => None,
+        }
+    }
+
+    pub(crate) fn is_same_file(self, other: Origin) -> bool {
+        std::mem::discriminant(&self) == std::mem::discriminant(&other)
+    }
+}
+
+/// A key and its value, as given.
+#[derive(Clone, Debug)]
+pub(crate) struct Given {
+    origin: Origin,
+    key: String,
+    value: String,
+}
+
+impl Given {
+    pub fn new(origin: Origin, key: impl Into<String>, value: impl Into<String>) -> Given {
+        Given { origin, key: key.into(), value: value.into() }
+    }
+}
+
+/// The settings of one configuration. Reading one that is wrong records a problem and returns something
+/// harmless, so that all problems are found in one go; [`Reader::finish`] makes sure that is never used.
+pub(crate) struct Reader<'a> {
+    source: &'a str,
+    /// Name of the dynamic file.
+    dynamic: String,
+    /// Whether there are server lines that cannot be read.
+    lacks_members: bool,
+    /// By the name of its row, or by its own key where a row stands for many.
+    given: BTreeMap<String, Given>,
+    /// Settings without a row in the table.
+    unknown: Vec<Given>,
+    problems: Vec<Problem>,
+    notes: Vec<Note>,
+    asked: BTreeSet<&'static str>,
+    /// Rows that are refused in general, and change nothing in this configuration.
+    harmless: BTreeSet<&'static str>,
+}
+
+impl<'a> Reader<'a> {
+    pub fn new(source: &'a str, all: Vec<Given>, problems: Vec<Problem>) -> Reader<'a> {
+        let mut reader = Reader {
+            source,
+            dynamic: String::new(),
+            lacks_members: false,
+            given: BTreeMap::new(),
+            unknown: Vec::new(),
+            problems,
+            notes: Vec::new(),
+            asked: BTreeSet::new(),
+            harmless: BTreeSet::new(),
+        };
+        for given in all {
+            reader.add(given);
+        }
+        reader
+    }
+
+    /// Reports that the dynamic file cannot be read.
+    pub(crate) fn dynamic_unreadable(&mut self, text: String) {
+        self.problem("dynamicConfigFile", text);
+        self.lacks_members = true;
+    }
+
+    pub(crate) fn lacks_members(&self) -> bool {
+        self.lacks_members
+    }
+
+    /// What [`Reader::add_dynamic`] adds comes from the file `name`.
+    pub(crate) fn begin_dynamic(&mut self, name: &str) {
+        self.dynamic = name.to_owned();
+    }
+
+    /// Adds a line of the dynamic file, which has only lines that describe servers.
+    pub(crate) fn add_dynamic(&mut self, given: Given) {
+        match table::find(&given.key).map(|setting| setting.name) {
+            Some("server.*" | "group.*" | "weight.*") => self.add(given),
+            Some("version") => {
+                let text =
+                    "version: it belongs into the name of this file, after the last dot; remove the line";
+                self.problem_at(given.origin, text.to_owned());
+            }
+            _ => {
+                let text = format!("{}: only server.N lines belong into this file", printable(&given.key));
+                self.problem_at(given.origin, text);
+            }
+        }
+    }
+
+    /// Reports a malformed escape.
+    pub(crate) fn bad_escape(&mut self, origin: Origin) {
+        self.problem_at(origin, BAD_ESCAPE.to_owned());
+    }
+
+    /// Looks `given` up and keeps it.
+    fn add(&mut self, mut given: Given) {
+        let Some(setting) = table::find(&given.key) else {
+            return self.add_unknown(given);
+        };
+        let name = if setting.prefix().is_some() { table::bare(&given.key) } else { setting.name };
+        let name = name.to_owned();
+        // A server starts whatever is wrong with the settings of its admin server.
+        let is_vital = !matches!(setting.class, Class::NoEffect(_)) && !name.starts_with("admin.");
+        let counts = given.origin.line().is_some() && is_vital;
+        while let Some(slip) = slips::find(&given.value).filter(|_| counts) {
+            let behind = slips::left_behind(&name, &given.value);
+            let text = format!("{}: {}{behind}", assignment(&name, &given.value), slip.text);
+            let meant = slip.meant.to_owned();
+            self.problem_at(given.origin, text);
+            // So that nothing else is said about it.
+            given.value = meant;
+        }
+        if let Some(earlier) = self.given.get(&name).map(|earlier| earlier.origin)
+            && let Some(line) = earlier.line()
+            && earlier.is_same_file(given.origin)
+        {
+            self.note_at(given.origin, format!("{name} replaces line {line}, which sets it too"));
+        }
+        self.given.insert(name, given);
+    }
+
+    /// Keeps a setting that nobody knows, unless it is a misspelt server line: the ensemble would lack a server.
+    fn add_unknown(&mut self, given: Given) {
+        let line = table::near(&given.key).filter(|near| near.starts_with("server."));
+        match line.filter(|_| ServerSpec::parse(&given.value).is_some()) {
+            Some(line) => {
+                let text = format!("{}: unknown setting; did you mean {line}?", printable(&given.key));
+                self.problem_at(given.origin, text);
+                self.lacks_members = true;
+            }
+            None => self.unknown.push(given),
+        }
+    }
+
+    /// Reports what is refused, and notes what has no effect although more is asked for than what is the case anyway.
+    fn judge(&mut self, is_standalone: bool) {
+        let (mut refused, mut idle) = (Alike::default(), Alike::default());
+        let is_on = |given: &Given| given.value.eq_ignore_ascii_case("true");
+        let has_admin = self.given.get("admin.enableServer").is_none_or(is_on);
+        for (name, given) in &self.given {
+            let Some(setting) = table::find(name).filter(|setting| !setting.asks_for_nothing(&given.value))
+            else {
+                continue;
+            };
+            match setting.class {
+                Class::Refused { .. } if self.harmless.contains(setting.name) => {}
+                Class::Refused { why, instead, .. } => {
+                    refused.add(given.origin, assignment(name, &given.value), format!("{why}; {instead}"));
+                }
+                Class::NoEffect(reason) => {
+                    let is_moot = is_standalone && table::is_for_ensembles(setting)
+                        || !has_admin && name.starts_with("admin.");
+                    if !is_moot {
+                        idle.add(given.origin, name.clone(), reason.to_owned());
+                    }
+                }
+                Class::Honoured => {}
+            }
+        }
+        for (origin, text) in refused.sentences("is refused: ", "are refused: ") {
+            self.problem_at(origin, text);
+        }
+        for (origin, text) in idle.sentences("has no effect: ", "have no effect: ") {
+            self.note_at(origin, text);
+        }
+    }
+
+    /// Notes the settings that nobody knows, which ZooKeeper ignores too.
+    fn note_unknown(&mut self) {
+        let unknown = std::mem::take(&mut self.unknown);
+        let more = unknown.len().saturating_sub(MAX_PROBLEMS_SHOWN);
+        for given in unknown.iter().take(MAX_PROBLEMS_SHOWN) {
+            let mut text = format!("{}: unknown setting, without effect", printable(&given.key));
+            if let Some(near) = table::near(&given.key) {
+                text.push_str(&format!("; did you mean {near}?"));
+            }
+            self.note_at(given.origin, text);
+        }
+        if more > 0 {
+            self.note_at(Origin::BuiltIn, format!("{more} more settings are unknown and without effect"));
+        }
+    }
+
+    /// Reports that `name` is missing: where a key looks like it, if one does.
+    pub(crate) fn missing(&mut self, name: &'static str, expected: &str) {
+        let is_meant = |given: &Given| table::near(&given.key).as_deref() == Some(name);
+        match self.unknown.iter().find(|given| is_meant(given)) {
+            Some(given) => {
+                let text = format!(
+                    "{}: unknown setting; did you mean {name}, which is missing?",
+                    printable(&given.key)
+                );
+                self.problem_at(given.origin, text);
+            }
+            None => self.problem(name, format!("{name} is missing: {expected}")),
+        }
+    }
+
+    /// Reports the server lines beside `dynamicConfigFile`, which names `file`.
+    pub(crate) fn misplaced_members(&mut self, file: &str) {
+        let mut misplaced = Alike::default();
+        for name in self.members() {
+            let text = format!("{file}, which dynamicConfigFile names");
+            misplaced.add(self.given[&name].origin, name, text);
+        }
+        for (origin, text) in misplaced.sentences("belongs into ", "belong into ") {
+            self.problem_at(origin, text);
+        }
+    }
+
+    /// The configuration, unless there was a problem.
+    pub fn finish(mut self, config: Option<ServerConfig>) -> Result<Loaded, ConfigError> {
+        self.judge(config.as_ref().is_some_and(ServerConfig::is_standalone));
+        match config {
+            Some(config) if self.problems.is_empty() => {
+                self.note_unknown();
+                self.notes.sort();
+                Ok(Loaded { config, notes: self.notes })
+            }
+            _ => {
+                self.problems.sort();
+                Err(ConfigError::Invalid { from: self.source.to_owned(), problems: self.problems })
+            }
+        }
+    }
+
+    /// The rows that were read, to be compared with the table.
+    #[cfg(test)]
+    pub(crate) fn asked(&self) -> &BTreeSet<&'static str> {
+        &self.asked
+    }
+
+    /// The names of all `server.N`, `group.N` and `weight.N` lines.
+    fn members(&self) -> Vec<String> {
+        let is_member = |name: &&String| {
+            table::find(name)
+                .is_some_and(|setting| ["server.*", "group.*", "weight.*"].contains(&setting.name))
+        };
+        self.given.keys().filter(is_member).cloned().collect()
+    }
+
+    /// What is given for a row that stands for many settings, such as `server.*`: names and values.
+    pub fn all(&mut self, row: &'static str) -> Vec<(String, String)> {
+        self.asked.insert(row);
+        self.given_for(row)
+    }
+
+    /// Likewise, for a row that is not honoured.
+    pub(crate) fn given_for(&self, row: &'static str) -> Vec<(String, String)> {
+        let is_meant = |name: &str| table::find(name).is_some_and(|setting| setting.name == row);
+        let all = self.given.iter().filter(|(name, _)| is_meant(name));
+        all.map(|(name, given)| (name.clone(), given.value.clone())).collect()
+    }
+
+    /// Accepts the settings of a refused row, because they change nothing in this configuration.
+    pub fn accept(&mut self, row: &'static str) {
+        self.harmless.insert(row);
+    }
+
+    /// The value given for `name`, if any.
+    pub fn text(&mut self, name: &'static str) -> Option<String> {
+        self.asked.insert(name);
+        self.given.get(name).map(|given| given.value.clone())
+    }
+
+    /// Everything given, known or not, in the order of the file and a line each. Secrets are left out, and comments, which may
+    /// have some.
+    pub fn shown(&self) -> String {
+        let mut all: Vec<&Given> = self.given.values().chain(&self.unknown).collect();
+        all.sort_by_key(|given| given.origin);
+        let line = |given: &&Given| match is_secret(&given.key) {
+            true => format!("{}=(hidden)\n", given.key),
+            false => format!("{}={}\n", given.key, without_hashes(&given.value)),
+        };
+        all.iter().map(line).collect()
+    }
+
+    /// Whether a command-line option gave `name`, which then wins over everything in the file.
+    pub(crate) fn is_from_command_line(&self, name: &str) -> bool {
+        self.given.get(name).is_some_and(|given| given.origin == Origin::CommandLine)
+    }
+
+    /// A switch that must be `true` or `false`, in any case.
+    pub(crate) fn switch(&mut self, name: &'static str) -> bool {
+        let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
+        match value.to_ascii_lowercase().as_str() {
+            "true" => true,
+            "false" => false,
+            _ => {
+                self.wrong(name, &value, "true or false");
+                false
+            }
+        }
+    }
+
+    /// A switch that ZooKeeper reads as a system property: whatever is not `true`, in any case, is off.
+    pub(crate) fn system_switch(&mut self, name: &'static str) -> bool {
+        let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
+        let is_on = value.eq_ignore_ascii_case("true");
+        if !is_on && !value.eq_ignore_ascii_case("false") {
+            self.counts_as(name, &value, "false", "only true switches it on");
+        }
+        is_on
+    }
+
+    /// A switch that only `yes` switches on.
+    pub(crate) fn yes(&mut self, name: &'static str) -> bool {
+        let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
+        if !["yes", "no", "false"].contains(&value.as_str()) {
+            self.counts_as(name, &value, "no", "only yes switches it on");
+        }
+        value == "yes"
+    }
+
+    /// Notes a value that ZooKeeper takes for another one.
+    fn counts_as(&mut self, name: &'static str, value: &str, counted: &str, why: &str) {
+        self.note(name, format!("{} counts as {counted}, as in ZooKeeper: {why}", assignment(name, value)));
+    }
+
+    /// A time in hours, or with a unit.
+    pub(crate) fn hours(&mut self, name: &'static str) -> Duration {
+        let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
+        java::hours(&value).unwrap_or_else(|| {
+            self.wrong(name, &value, "a whole number of hours, or one with a unit, as in 30m or 1d");
+            Duration::ZERO
+        })
+    }
+
+    /// A whole number as `Integer.parseInt` reads it: decimal.
+    pub fn number(&mut self, name: &'static str, range: RangeInclusive<i64>) -> i64 {
+        let default = default(name).parse();
+        let number = match self.text(name) {
+            None => default.clone().ok(),
+            Some(value) => self.in_range(name, &value, value.parse().ok(), range),
+        };
+        number.or(default.ok()).expect("the default of a number is one")
+    }
+
+    /// A whole number that ZooKeeper reads as a system property: what is none counts as the default.
+    pub(crate) fn system_number(&mut self, name: &'static str, range: RangeInclusive<i64>) -> i64 {
+        let default = java::decode(default(name)).expect("the default of a number is one");
+        self.optional_system_number(name, range).unwrap_or(default)
+    }
+
+    /// Like [`Reader::system_number`] for a setting whose default is not a number.
+    pub(crate) fn optional_system_number(
+        &mut self,
+        name: &'static str,
+        range: RangeInclusive<i64>,
+    ) -> Option<i64> {
+        let value = self.text(name)?;
+        let number = java::decode(&value);
+        if number.is_none() {
+            self.counts_as(name, &value, default(name), "it is no number");
+            return None;
+        }
+        self.in_range(name, &value, number, range)
+    }
+
+    /// Like [`Reader::number`] for a setting whose default is not a number.
+    pub(crate) fn optional_number(&mut self, name: &'static str, range: RangeInclusive<i64>) -> Option<i64> {
+        let value = self.text(name)?;
+        self.in_range(name, &value, value.parse().ok(), range)
+    }
+
+    /// Raises `value` to `least`, saying so.
+    pub(crate) fn at_least(&mut self, name: &'static str, value: i64, least: i64) -> i64 {
+        if value < least {
+            self.note(name, format!("{name}={value} counts as {least}, the least there is"));
+        }
+        value.max(least)
+    }
+
+    /// Raises no objection to a value above `most`, but uses `most` and notes it.
+    pub(crate) fn at_most(&mut self, name: &'static str, value: i64, most: i64) -> i64 {
+        if value > most {
+            self.note(name, format!("{name}={value} counts as {most}, the most there is"));
+        }
+        value.min(most)
+    }
+
+    /// Reports that the value of `name` is not what it must be.
+    pub fn wrong(&mut self, name: &str, value: &str, expected: impl Display) {
+        self.problem(name, format!("{}: expected {expected}", assignment(name, value)));
+    }
+
+    /// Reports a problem where `name` was given.
+    pub(crate) fn problem(&mut self, name: &str, text: String) {
+        let origin = self.given.get(name).map_or(Origin::BuiltIn, |given| given.origin);
+        self.problem_at(origin, text);
+    }
+
+    /// Adds a note where `name` was given.
+    pub fn note(&mut self, name: &str, text: String) {
+        let origin = self.given.get(name).map_or(Origin::BuiltIn, |given| given.origin);
+        self.note_at(origin, text);
+    }
+
+    /// `number`, unless it is out of range, which is reported.
+    fn in_range(
+        &mut self,
+        name: &'static str,
+        value: &str,
+        number: Option<i64>,
+        range: RangeInclusive<i64>,
+    ) -> Option<i64> {
+        let number = number.filter(|number| range.contains(number));
+        if number.is_none() {
+            let unit = table::find(name).map_or("", |setting| setting.unit);
+            let expected = format!("a whole number from {} to {} ({unit})", range.start(), range.end());
+            self.wrong(name, value, expected);
+        }
+        number
+    }
+
+    fn problem_at(&mut self, origin: Origin, text: String) {
+        let (source, line) = self.place(origin);
+        let problem = Problem::new(source, line, text);
+        self.problems.push(problem);
+    }
+
+    fn note_at(&mut self, origin: Origin, text: String) {
+        let (source, line) = self.place(origin);
+        let note = Note::new(source, line, text);
+        self.notes.push(note);
+    }
+
+    fn place(&self, origin: Origin) -> (&str, Option<u32>) {
+        match origin {
+            Origin::Line(line) => (self.source, Some(line)),
+            Origin::Dynamic(line) => (&self.dynamic, Some(line)),
+            Origin::CommandLine => ("command line", None),
+            Origin::BuiltIn => (self.source, None),
+        }
+    }
+}
+
+pub fn default(name: &'static str) -> &'static str {
+    table::find(name).map(|setting| setting.default).expect("only settings of the table are read")
+}
+
+fn is_secret(name: &str) -> bool {
+    let lower = name.to_ascii_lowercase();
+    ["password", "passwd", "superdigest", "secret", "credential"].iter().any(|word| lower.contains(word))
+}
+
+/// A value without the hashes of passwords, as in `ostler.admins`.
+fn without_hashes(value: &str) -> String {
+    let entry = |entry: &str| match entry.trim().strip_prefix("digest:").and_then(|id| id.split_once(':')) {
+        Some((user, _)) => format!("digest:{user}:x"),
+        None => entry.to_owned(),
+    };
+    value.split(',').map(entry).collect::<Vec<_>>().join(",")
+}
+
+/// `key=value` for a message; what may be a secret is left out.
+fn assignment(name: &str, value: &str) -> String {
+    if is_secret(name) {
+        return printable(name);
+    }
+    format!("{}={}", printable(name), printable(&without_hashes(value)))
+}
+
+/// At most 80 characters, none of which moves the cursor.
+pub(crate) fn printable(text: &str) -> String {
+    let mut shown = String::new();
+    for c in text.chars().take(80) {
+        match c {
+            '"' | '\'' => shown.push(c),
+            _ => shown.extend(c.escape_debug()),
+        }
+    }
+    if text.chars().nth(80).is_some() {
+        shown.push_str("...");
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_given_is_shown_without_secrets() {
+        let given = |line, key: &str, value: &str| Given::new(Origin::Line(line), key, value);
+        let all = vec![
+            given(3, "ssl.keyStore.password", "hunter2"),
+            given(2, "ostler.admins", "ip:::1, digest:ann:D/InIHSb7yEE=,sasl:bob"),
+            given(4, "my.credentials", "hunter2"),
+            given(1, "dataDir", "/d"),
+        ];
+        assert_eq!(
+            Reader::new("zoo.cfg", all, Vec::new()).shown(),
+            "dataDir=/d\nostler.admins=ip:::1,digest:ann:x,sasl:bob\nssl.keyStore.password=(hidden)\n\
+             my.credentials=(hidden)\n"
+        );
+    }
+
+    #[test]
+    fn secrets_and_terminal_escapes_stay_out_of_messages() {
+        assert_eq!(assignment("ssl.keyStore.password", "hunter2"), "ssl.keyStore.password");
+        assert_eq!(assignment("ostler.admins", "digest:bob:hash="), "ostler.admins=digest:bob:x");
+        assert_eq!(assignment("a", "'x'\u{1b}[2J"), "a='x'\\u{1b}[2J");
+        assert_eq!(printable(&"y".repeat(81)), format!("{}...", "y".repeat(80)));
+    }
+}

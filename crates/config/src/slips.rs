@@ -1,0 +1,109 @@
+//! Habits from shells and other formats. A properties file has no quotes, no comment behind a value and no variables: all
+//! of them become part of the value, and data lands in directories of odd names.
+
+use std::path::Path;
+
+/// What is not part of the value that is meant.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Slip<'a> {
+    /// What to say about it.
+    pub text: &'static str,
+    /// The value without it.
+    pub(crate) meant: &'a str,
+}
+
+const QUOTES: [char; 8] = ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}'];
+
+/// The first slip in a value, if there is one.
+pub fn find(value: &str) -> Option<Slip<'_>> {
+    if let Some(start) = comment(value) {
+        let text = "a comment needs a line of its own, which begins with #";
+        return Some(Slip { text, meant: value[..start].trim_end() });
+    }
+    if value.starts_with(QUOTES) || value.ends_with(QUOTES) {
+        let text = "quotes are part of a value in this file; remove them";
+        return Some(Slip { text, meant: value.trim_matches(QUOTES) });
+    }
+    None
+}
+
+/// Where a comment seems to begin. `disk #1` has none.
+fn comment(value: &str) -> Option<usize> {
+    let is_comment = |&(at, _): &(usize, &str)| {
+        let next = value[at + 1..].chars().next();
+        match value[..at].chars().next_back() {
+            None => next.is_none_or(char::is_whitespace),
+            Some(before) => before.is_whitespace() && !next.is_some_and(|next| next.is_ascii_digit()),
+        }
+    };
+    value.match_indices('#').find(is_comment).map(|(at, _)| at)
+}
+
+/// Why a path does not lead where it seems to.
+pub fn path(path: &str) -> Option<&'static str> {
+    let mut start = path.chars();
+    let is_drive = start.next().is_some_and(|c| c.is_ascii_alphabetic()) && start.next() == Some(':');
+    if path.starts_with('~') {
+        Some("nothing replaces ~ here, it would be a directory below the current one; write the whole path")
+    } else if path.starts_with('$') || path.contains("${") {
+        Some("nothing replaces variables here, it would be a directory of that name; write the whole path")
+    } else if is_drive {
+        Some("a Windows path would be a directory below the current one; write one of this machine")
+    } else {
+        None
+    }
+}
+
+/// What else to say of a slip in the setting `name`: data that was written in spite of it must not seem lost.
+pub(crate) fn left_behind(name: &str, value: &str) -> String {
+    let path = Path::new(value);
+    if !["dataDir", "dataLogDir"].contains(&name) || !path.join(ostler_storage::SUBDIRECTORY).is_dir() {
+        return String::new();
+    }
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    format!("; earlier starts have left data in {}: move it to the right place", path.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_in_a_directory_of_an_odd_name_is_found() {
+        let root = tempfile::tempdir().unwrap();
+        let value = format!("{}/data # comment", root.path().display());
+        assert_eq!(left_behind("dataDir", &value), "");
+        std::fs::create_dir_all(Path::new(&value).join("ostler")).unwrap();
+        assert!(left_behind("dataDir", &value).contains(&format!("data in {value}: ")));
+        assert_eq!(left_behind("clientPortAddress", &value), "");
+    }
+
+    #[test]
+    fn quotes_and_comments_are_found_and_ordinary_values_left_alone() {
+        for (value, meant) in [
+            ("\"/var/lib/zookeeper\"", "/var/lib/zookeeper"),
+            ("'x'", "x"),
+            ("\u{201c}/data\u{201d}", "/data"),
+            ("\"/data", "/data"),
+            ("2000 # two seconds", "2000"),
+            ("2000\t#two", "2000"),
+            ("# none", ""),
+            ("#", ""),
+        ] {
+            assert_eq!(find(value).map(|slip| slip.meant), Some(meant), "{value}");
+        }
+        for value in ["", "2000", "#10", "/mnt/disk #1", "/a#b", "super:a'b=", "C#", "a \"b\" c"] {
+            assert_eq!(find(value), None, "{value}");
+        }
+    }
+
+    #[test]
+    fn paths_that_lead_elsewhere_are_found() {
+        for wrong in ["~/data", "~", "$HOME/data", "/data/${HOSTNAME}", "C:\\data", "C:data"] {
+            assert!(path(wrong).is_some(), "{wrong}");
+        }
+        for right in ["data", "./~/data", "/data/a$b", "/c:/x", "/~x", ""] {
+            assert_eq!(path(right), None, "{right}");
+        }
+    }
+}

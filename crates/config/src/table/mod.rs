@@ -1,0 +1,288 @@
+//! All settings of ZooKeeper's and Ostler's own, and what Ostler does with each: one table, from
+//! which the reader of `zoo.cfg`, the start messages and the page `docs/reference/settings.md` are made.
+//!
+//! Names are ZooKeeper's, without the `zookeeper.` that its system properties begin with; a key is found with
+//! or without that prefix. A name that ends in `*` stands for every key beginning with what is before it.
+
+use std::sync::LazyLock;
+
+mod connections;
+mod ensemble;
+mod own;
+mod quorum_tls;
+mod security;
+mod storage;
+mod tls;
+
+/// What Ostler does when a setting is given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// It works as in ZooKeeper, or as its effect says.
+    Honoured,
+    /// It is accepted and changes nothing; start logs one line with this reason.
+    NoEffect(&'static str),
+    /// The server does not start, because ignoring the setting would be worse.
+    Refused {
+        /// What the operator would wrongly rely on.
+        why: &'static str,
+        instead: &'static str,
+        /// Values, compared without case, that ask for nothing and are therefore accepted.
+        harmless: &'static [&'static str],
+    },
+}
+
+/// One row of the table.
+#[derive(Clone, Copy, Debug)]
+pub struct Setting {
+    /// ZooKeeper's name for it, without `zookeeper.`.
+    pub name: &'static str,
+    /// Other names it is accepted under.
+    pub aliases: &'static [&'static str],
+    /// What Ostler does with it.
+    pub class: Class,
+    /// Value when it is not set: a literal value, or words in parentheses where it depends on others.
+    pub default: &'static str,
+    /// Unit of the value, or its kind (`yes/no`, `path`, ...).
+    pub unit: &'static str,
+    /// What it does, in a line. For a setting with no effect, what it does in ZooKeeper.
+    pub effect: &'static str,
+    /// Of a setting with no effect: the values, compared without case, that ask for what is the case anyway. `None` is
+    /// the default alone.
+    met: Option<&'static [&'static str]>,
+}
+
+impl Setting {
+    const fn alias(self, aliases: &'static [&'static str]) -> Setting {
+        Setting { aliases, ..self }
+    }
+
+    const fn met(self, values: &'static [&'static str]) -> Setting {
+        Setting { met: Some(values), ..self }
+    }
+
+    /// Whether `value` asks for no more than what is the case anyway.
+    pub(crate) fn asks_for_nothing(&self, value: &str) -> bool {
+        let is = |other: &&str| other.eq_ignore_ascii_case(value);
+        let met = match (self.class, self.met) {
+            (Class::Honoured, _) => return true,
+            (Class::Refused { harmless, .. }, _) => harmless,
+            (Class::NoEffect(_), Some(met)) => met,
+            (Class::NoEffect(_), None) => &[self.default],
+        };
+        // ZooKeeper takes everything but `no` for `yes` where that is the default, and everything but `true` for `false`.
+        let is_no = ["no", "off", "0", ""].iter().any(is);
+        met.iter().any(is)
+            || self.unit == "yes/no" && met.contains(&"yes") && value != "no"
+            || self.unit == "true/false" && met.contains(&"false") && is_no
+    }
+
+    /// The part before the `*`, if this row stands for many keys.
+    pub fn prefix(&self) -> Option<&'static str> {
+        self.name.strip_suffix('*')
+    }
+}
+
+const fn honoured(
+    name: &'static str,
+    default: &'static str,
+    unit: &'static str,
+    effect: &'static str,
+) -> Setting {
+    Setting { name, aliases: &[], class: Class::Honoured, default, unit, effect, met: None }
+}
+
+const fn no_effect(
+    name: &'static str,
+    default: &'static str,
+    unit: &'static str,
+    effect: &'static str,
+    reason: &'static str,
+) -> Setting {
+    Setting { name, aliases: &[], class: Class::NoEffect(reason), default, unit, effect, met: None }
+}
+
+/// A row's remaining facts once it is refused: why, and what to do instead.
+#[derive(Clone, Copy)]
+struct Refusal {
+    why: &'static str,
+    instead: &'static str,
+}
+
+const fn refused(
+    name: &'static str,
+    default: &'static str,
+    unit: &'static str,
+    effect: &'static str,
+    harmless: &'static [&'static str],
+    refusal: Refusal,
+) -> Setting {
+    let class = Class::Refused { why: refusal.why, instead: refusal.instead, harmless };
+    Setting { name, aliases: &[], class, default, unit, effect, met: None }
+}
+
+const SECTIONS: [(&str, &[Setting]); 7] = [
+    ("Data, log and tree", storage::SETTINGS),
+    ("Listener, sessions and limits", connections::SETTINGS),
+    ("TLS for clients", tls::SETTINGS),
+    ("TLS between servers", quorum_tls::SETTINGS),
+    ("Access, admin and audit", security::SETTINGS),
+    ("Ensemble", ensemble::SETTINGS),
+    ("Ostler's own", own::SETTINGS),
+];
+
+/// The table in the order of the documentation: heading and rows.
+pub fn sections() -> impl Iterator<Item = (&'static str, &'static [Setting])> {
+    SECTIONS.into_iter()
+}
+
+fn settings() -> impl Iterator<Item = &'static Setting> {
+    SECTIONS.iter().flat_map(|(_, settings)| settings.iter())
+}
+
+/// `key` without the prefix of ZooKeeper's system properties.
+pub(crate) fn bare(key: &str) -> &str {
+    key.strip_prefix("zookeeper.").unwrap_or(key)
+}
+
+/// The row for `key`: exact name or alias first, then the longest matching `prefix*`.
+pub fn find(key: &str) -> Option<&'static Setting> {
+    let key = bare(key);
+    settings().find(|s| s.prefix().is_none() && (s.name == key || s.aliases.contains(&key))).or_else(|| {
+        settings()
+            .filter(|s| s.prefix().is_some_and(|prefix| key.len() > prefix.len() && key.starts_with(prefix)))
+            .max_by_key(|s| s.name.len())
+    })
+}
+
+/// Whether a setting is about what servers are to each other.
+pub(crate) fn is_for_ensembles(setting: &Setting) -> bool {
+    ensemble::SETTINGS.iter().any(|row| row.name == setting.name)
+}
+
+/// Every name, in lower case too.
+static NAMES: LazyLock<Vec<(String, &'static str)>> = LazyLock::new(|| {
+    let names = settings().flat_map(|s| std::iter::once(s.name).chain(s.aliases.iter().copied()));
+    names.map(|name| (name.to_lowercase(), name)).collect()
+});
+
+/// The known name that `key` is a misspelling of, by the looks of it: at most one character in four is wrong.
+pub fn near(key: &str) -> Option<String> {
+    let key = bare(key);
+    // A name that stands for many, as of servers, is compared without what is only this one's.
+    let number =
+        key.rsplit_once('.').map(|(_, end)| end).filter(|end| end.bytes().all(|b| b.is_ascii_digit()));
+    let (name, distance) = match number {
+        Some(number) => nearest(&format!("{}*", &key[..key.len() - number.len()])),
+        None => nearest(key),
+    };
+    (distance * 4 <= key.chars().count()).then(|| name.replace('*', number.unwrap_or("*")))
+}
+
+/// The known name most like `key`, of which only the beginning is looked at: no name is longer. And how many
+/// characters differ.
+fn nearest(key: &str) -> (&'static str, usize) {
+    let key: String = key.chars().take(80).flat_map(char::to_lowercase).collect();
+    let length = key.chars().count();
+    let (mut nearest, mut least) = ("", usize::MAX);
+    for (lower, name) in NAMES.iter() {
+        // Each character too many or too few counts: names are ASCII.
+        if lower.len().abs_diff(length) < least {
+            let distance = strsim::damerau_levenshtein(&key, lower);
+            if distance < least {
+                (nearest, least) = (name, distance);
+            }
+        }
+    }
+    (nearest, least)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn every_name_has_one_row_and_every_row_says_what_it_is() {
+        let mut seen = BTreeSet::new();
+        for setting in settings() {
+            for name in std::iter::once(&setting.name).chain(setting.aliases) {
+                assert!(seen.insert(*name), "{name} has two rows");
+                assert_eq!(bare(name), *name, "{name} is written without its prefix");
+            }
+            assert!(!setting.effect.is_empty() && !setting.unit.is_empty() && !setting.default.is_empty());
+            match setting.class {
+                Class::Honoured => {}
+                Class::NoEffect(reason) => assert!(!reason.is_empty(), "{}", setting.name),
+                Class::Refused { why, instead, .. } => {
+                    assert!(!why.is_empty() && !instead.is_empty(), "{}", setting.name)
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_most_specific_row_wins() {
+        assert_eq!(find("tickTime").unwrap().name, "tickTime");
+        assert_eq!(find("zookeeper.snapCount").unwrap().name, "snapCount");
+        assert_eq!(find("ssl.crl").unwrap().name, "ssl.crl");
+        assert_eq!(find("ssl.quorum.made.up").unwrap().name, "ssl.quorum.*");
+        assert_eq!(find("ssl.made.up").unwrap().name, "ssl.*");
+        assert_eq!(find("server.1").unwrap().name, "server.*");
+        assert!(find("server.").is_none());
+        assert!(find("server.*").is_some_and(|s| s.prefix().is_some()));
+        assert!(find("ticktime").is_none(), "names are case sensitive, as in ZooKeeper");
+    }
+
+    #[test]
+    fn names_of_another_length_are_passed_over_rightly() {
+        assert!(NAMES.iter().all(|(lower, _)| lower.is_ascii() && lower.len() <= 80));
+        let typos =
+            NAMES.iter().flat_map(|(_, name)| [name[1..].to_owned(), format!("{name}xy"), name.repeat(2)]);
+        for typo in typos.chain(["", "é", "zzzzzzzz"].map(str::to_owned)) {
+            let start: String = typo.to_lowercase().chars().take(80).collect();
+            let distance = |name: &str| strsim::damerau_levenshtein(&start, &name.to_lowercase());
+            let least = NAMES.iter().map(|(lower, _)| distance(lower)).min();
+            let (nearest, found) = nearest(&typo);
+            assert_eq!((Some(distance(nearest)), Some(found)), (least, least), "{typo}");
+        }
+    }
+
+    #[test]
+    fn a_misspelt_name_finds_its_neighbour() {
+        for (typo, meant) in [
+            ("ticktime", "tickTime"),
+            ("maxClientConns", "maxClientCnxns"),
+            ("dataDri", "dataDir"),
+            ("zookeeper.snapcount", "snapCount"),
+            ("4lw.command.whitelist", "4lw.commands.whitelist"),
+            ("autopurge.purgeIntervall", "autopurge.purgeInterval"),
+            ("sever.12", "server.12"),
+        ] {
+            assert_eq!(near(typo).as_deref(), Some(meant), "{typo}");
+        }
+        for other in ["adminPort", "jaasLoginRenew", "x", "", "quorum", "é.1"] {
+            assert_eq!(near(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn values_that_ask_for_what_is_the_case_are_known() {
+        for (name, value, asks_for_nothing) in [
+            ("forceSync", "yes", true),
+            ("forceSync", "false", true),
+            ("forceSync", "no", false),
+            ("leaderServes", "true", true),
+            ("leaderServes", "no", false),
+            ("admin.httpVersion", "11", true),
+            ("localSessionsEnabled", "false", true),
+            ("localSessionsEnabled", "true", false),
+            ("ssl.quorum.crl", "no", true),
+            ("ssl.quorum.crl", "yes", false),
+            ("db.autocreate", "no", false),
+            ("weight.1", "1", true),
+        ] {
+            assert_eq!(find(name).unwrap().asks_for_nothing(value), asks_for_nothing, "{name}={value}");
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The data directory of a server: recovery at startup, and the commands that work on the data of a stopped server.
+
+pub mod lost_data;
+pub mod member;
+pub mod new_tree;
+pub mod offline;
+pub mod recovery;
+pub mod snapshot_purge;
+pub mod take_over;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;

@@ -1,0 +1,310 @@
+//! What a member of an ensemble does with its directories at a start. [`ostler_node::Home`] has the rules; data of ZooKeeper
+//! and interrupted imports are known here alone.
+
+use std::fs::File;
+use std::path::Path;
+
+use ostler_config::DataConfig;
+use ostler_node::{Home, Host, Past, Place, SetAside, Start, Unborn};
+use ostler_platform::clock;
+use ostler_platform::random::random_id;
+use ostler_platform::startup::WaitsFor;
+use ostler_storage::{DataDir, Identity};
+use ostler_tree::State;
+use ostler_types::ServerId;
+
+use crate::lost_data;
+use crate::offline::{NewDataError, new_data};
+use crate::recovery::{self, Recovered, RecoveryError, UNFINISHED};
+use crate::take_over::{self, Volume, Zookeepers};
+
+/// A server whose configuration has other servers too.
+pub struct Member<'a> {
+    config: &'a DataConfig,
+    server: ServerId,
+    waits_for: &'a WaitsFor,
+    /// The cluster of the data on the disk, if that is another server's.
+    foreign_data: Option<u64>,
+    /// What it would found a cluster with, if that is not an empty tree.
+    pub volume: Option<Box<Volume>>,
+}
+
+impl<'a> Member<'a> {
+    pub fn new(config: &'a DataConfig, server: ServerId, waits_for: &'a WaitsFor) -> Member<'a> {
+        Member { config, server, waits_for, foreign_data: None, volume: None }
+    }
+
+    /// Looks what it has to go on from.
+    pub fn start(&mut self) -> Result<Start<Recovered>, RecoveryError> {
+        recovery::home(self.config).start(self)
+    }
+
+    /// Begins the life of a node that has founded a cluster, with `state`, or that is a member by now.
+    pub fn begin_life(
+        &mut self,
+        unborn: Unborn,
+        identity: Identity,
+        state: Option<Box<State>>,
+    ) -> Result<Recovered, RecoveryError> {
+        if let Some(cluster_id) = self.foreign_data.filter(|&cluster_id| cluster_id != identity.cluster_id) {
+            return Err(RecoveryError::OtherEnsemble { dir: self.config.data_dir.clone(), cluster_id });
+        }
+        let _no_import = end_imports(self.config, &unborn.place)?;
+        recovery::home(self.config).begin_life(self, unborn, identity, state)
+    }
+}
+
+impl Host for Member<'_> {
+    type Data = Recovered;
+    type Error = RecoveryError;
+
+    fn random_id(&mut self) -> u64 {
+        random_id()
+    }
+
+    fn now(&mut self) -> (u64, String) {
+        (clock::wall_ms() as u64, lost_data::stamp())
+    }
+
+    fn open(&mut self, _home: &Home, is_lost: bool) -> Result<DataDir, RecoveryError> {
+        if is_lost || self.config.take_over_zookeeper {
+            recovery::open_beside_zookeeper(self.config)
+        } else {
+            recovery::open(self.config)
+        }
+    }
+
+    fn past(&mut self) -> Result<Past, RecoveryError> {
+        Ok(match take_over::look(self.config, self.waits_for)? {
+            Zookeepers::None => Past::New,
+            Zookeepers::Volume(volume) => {
+                let past = Past::ZooKeeper(volume.age);
+                self.volume = Some(volume);
+                past
+            }
+            Zookeepers::Unreadable(error) => {
+                tracing::error!("the data of ZooKeeper cannot be read: {error}");
+                Past::Unreadable(error.to_string().replace('\n', " "))
+            }
+            Zookeepers::TakenBefore(_) => {
+                let why = "what it has written since it took over the data of ZooKeeper is gone";
+                Past::Lost(lost_data::mark(&self.config.data_dir, false, why)?.why)
+            }
+        })
+    }
+
+    fn may_go_on(&mut self) -> Result<(), RecoveryError> {
+        take_over::compare(self.config)
+    }
+
+    fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, RecoveryError> {
+        let recovered = recovery::recover(data_dir, fresh, self.config)?;
+        let cluster_id = recovered.data.identity.cluster_id;
+        recovered.data.check_owner(self.server).inspect_err(|_| self.foreign_data = Some(cluster_id))?;
+        Ok(recovered)
+    }
+
+    fn fault(&mut self, error: &RecoveryError) -> Option<String> {
+        let why = lost_data::fault(error, self.config)?;
+        tracing::error!(
+            "the data of this server cannot be used: {why}. It stays where it is until the other servers have taken this one \
+             in as a new member; then it is set aside, and everything comes from them"
+        );
+        Some(why)
+    }
+
+    fn has_set_aside(&mut self, aside: SetAside, snapshot_dir: &Path) {
+        lost_data::tell(&aside);
+        lost_data::keep_secret(&aside.dir, snapshot_dir);
+    }
+}
+
+/// Removes an interrupted import from where the new data is to be. None begins as long as the result is there.
+fn end_imports(config: &DataConfig, place: &Place) -> Result<Option<File>, RecoveryError> {
+    let Place::Taken(_) = place else { return Ok(None) };
+    let no_import = stop_imports(&config.data_dir)?;
+    for dir in [&config.data_log_dir, &config.data_dir] {
+        new_data::remove(&dir.join(UNFINISHED))?;
+    }
+    Ok(Some(no_import))
+}
+
+/// No import may be under way where an interrupted one is removed.
+fn stop_imports(dir: &Path) -> Result<File, RecoveryError> {
+    match new_data::lock(dir) {
+        Ok(lock) => Ok(lock),
+        Err(NewDataError::Disk(error)) => Err(error.into()),
+        Err(_) => Err(RecoveryError::Unfinished(dir.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use ostler_config::{Overrides, standalone_default};
+    use ostler_node::SECRET_FILE;
+    use ostler_storage::{Batch, Entry, SUBDIRECTORY};
+
+    use super::*;
+
+    fn config(root: &tempfile::TempDir) -> DataConfig {
+        let overrides = Overrides { data_dir: Some(root.path().to_owned()), ..Overrides::default() };
+        let config = standalone_default(&overrides).unwrap().config.data;
+        DataConfig { segment_bytes: std::num::NonZeroU64::new(64 << 10).unwrap(), ..config }
+    }
+
+    fn start(config: &DataConfig) -> Start<Recovered> {
+        Member::new(config, 1.into(), &WaitsFor::default()).start().unwrap()
+    }
+
+    fn unborn(config: &DataConfig) -> Unborn {
+        let Start::Unborn(unborn) = start(config) else { panic!("there is data") };
+        unborn
+    }
+
+    fn data(config: &DataConfig) -> ostler_node::Recovered {
+        let Start::Data(read) = start(config) else { panic!("there is no data") };
+        read.data
+    }
+
+    /// Joins a cluster.
+    fn begin_life(config: &DataConfig, unborn: Unborn) -> Result<Identity, RecoveryError> {
+        let identity = Identity { cluster_id: 7, node_id: unborn.node };
+        let read = Member::new(config, 1.into(), &WaitsFor::default()).begin_life(unborn, identity, None)?;
+        assert_eq!(read.data.identity, identity);
+        Ok(identity)
+    }
+
+    #[test]
+    fn another_servers_data_is_set_aside_only_if_it_is_of_the_same_ensemble() {
+        for (cluster_id, is_set_aside) in [(7, true), (9, false)] {
+            let root = tempfile::tempdir().unwrap();
+            let (config, waits_for) = (config(&root), WaitsFor::default());
+            let spec = ostler_types::member::ServerSpec::parse("a:1:2").unwrap();
+            let owner = ostler_tree::Member { node: Some(ostler_types::NodeId(8)), spec };
+            let mut state = ostler_node::founded([(2.into(), owner)].into(), 7, 1);
+            let data_dir = recovery::open(&config).unwrap();
+            recovery::write_founding(&data_dir, Identity { cluster_id, node_id: 8 }, &mut state, &config)
+                .unwrap();
+            drop(data_dir);
+            let mut member = Member::new(&config, 1.into(), &waits_for);
+            let Start::Unborn(unborn) = member.start().unwrap() else { panic!("the data is server 2's") };
+            let identity = Identity { cluster_id: 7, node_id: unborn.node };
+            assert_eq!(member.begin_life(unborn, identity, None).is_ok(), is_set_aside);
+            let now = recovery::open(&config).unwrap().identity().unwrap().unwrap();
+            assert_eq!(now.node_id == 8, !is_set_aside);
+        }
+    }
+
+    /// A member with some entries, the first of which is damaged.
+    fn damaged(config: &DataConfig) -> Identity {
+        let identity = Identity { cluster_id: 7, node_id: 8 };
+        let data_dir = recovery::open(config).unwrap();
+        let mut state = ostler_node::founded(BTreeMap::new(), 7, 1);
+        recovery::write_founding(&data_dir, identity, &mut state, config).unwrap();
+        let ostler_node::Recovered { mut log, .. } =
+            recovery::recover(data_dir, identity, config).unwrap().data;
+        for index in 2..=9 {
+            let content = [b"sentinel".as_slice(), &[7; 900]].concat();
+            let entry = Entry { term: 1, index, data: content.into(), ..Entry::default() };
+            log.append(&[Batch { entries: vec![entry], must_sync: true, ..Batch::default() }]).unwrap();
+        }
+        drop(log);
+        flip(config);
+        identity
+    }
+
+    /// Flips a bit of the first entry, or flips it back.
+    fn flip(config: &DataConfig) {
+        let ours = config.data_dir.join(SUBDIRECTORY);
+        let files = std::fs::read_dir(ours).unwrap().map(|entry| entry.unwrap().path());
+        let first = files.filter(|path| path.extension().is_some_and(|kind| kind == "wal")).min().unwrap();
+        let mut bytes = std::fs::read(&first).unwrap();
+        let at = bytes.windows(7).position(|window| window == b"entinel").unwrap();
+        bytes[at - 1] ^= 1;
+        std::fs::write(first, bytes).unwrap();
+    }
+
+    #[test]
+    fn damaged_data_stays_until_the_new_node_is_a_member_and_the_node_stays_the_same() {
+        let root = tempfile::tempdir().unwrap();
+        let config = config(&root);
+        let old = damaged(&config);
+        let first = unborn(&config);
+        assert!(matches!(&first.past, Past::Lost(why) if why.contains("is damaged at offset")));
+        assert_ne!(first.node, old.node_id, "its votes are forgotten");
+        let node = first.node;
+        drop(first);
+        let again = unborn(&config);
+        assert_eq!(again.node, node, "the ensemble may know it already");
+        let ours = config.data_dir.join(SUBDIRECTORY);
+        assert!(ours.join("identity").exists(), "nothing is touched yet");
+
+        std::fs::write(ours.join(SECRET_FILE), "of the ensemble").unwrap();
+        let log = ostler_platform::testing::Log::start();
+        let identity = begin_life(&config, again).unwrap();
+        assert_eq!(log.count("is set aside: remove it"), 1);
+        assert_eq!(std::fs::read(ours.join(SECRET_FILE)).unwrap(), b"of the ensemble");
+        assert!(lost_data::last_aside(&config.data_dir).unwrap().dir.join("identity").exists());
+        assert_eq!(data(&config).identity, identity);
+    }
+
+    #[test]
+    fn data_that_reads_well_again_is_used_unless_it_is_void() {
+        let root = tempfile::tempdir().unwrap();
+        let config = config(&root);
+        let identity = damaged(&config);
+        let node = unborn(&config).node;
+        flip(&config);
+        assert_eq!(data(&config).identity, identity, "the damage is gone");
+        lost_data::mark(&config.data_dir, true, "it is old").unwrap();
+        let old = unborn(&config);
+        assert_eq!((old.node, old.past), (node, Past::Lost("it is old".to_owned())));
+    }
+
+    #[test]
+    fn an_interrupted_import_is_no_empty_disk() {
+        let root = tempfile::tempdir().unwrap();
+        let config = config(&root);
+        std::fs::create_dir(config.data_dir.join(UNFINISHED)).unwrap();
+        let lost = unborn(&config);
+        assert!(matches!(lost.past, Past::Lost(_)));
+        assert!(!config.data_dir.join(SUBDIRECTORY).exists(), "the import can be made again");
+        let importing = new_data::lock(&config.data_dir).unwrap();
+        assert!(matches!(begin_life(&config, lost), Err(RecoveryError::Unfinished(_))));
+        drop(importing);
+        begin_life(&config, unborn(&config)).unwrap();
+        assert!(!config.data_dir.join(UNFINISHED).exists());
+    }
+
+    #[test]
+    fn an_empty_disk_is_new_and_one_that_was_emptied_after_a_loss_is_not() {
+        let root = tempfile::tempdir().unwrap();
+        let config = config(&root);
+        let Unborn { node: other, past, .. } = unborn(&config);
+        assert_eq!(past, Past::New);
+        let root = tempfile::tempdir().unwrap();
+        let config = self::config(&root);
+        damaged(&config);
+        let node = unborn(&config).node;
+        std::fs::remove_dir_all(config.data_dir.join(SUBDIRECTORY)).unwrap();
+        let emptied = unborn(&config);
+        assert!(emptied.node == node && node != other && matches!(emptied.past, Past::Lost(_)));
+    }
+
+    #[test]
+    fn a_member_brings_the_data_of_zookeeper_and_does_not_go_on_if_zookeeper_has() {
+        let ((root, config), waits_for) = (take_over::tests::volume("stopped"), WaitsFor::default());
+        let mut member = Member::new(&config, 1.into(), &waits_for);
+        let Ok(Start::Unborn(unborn)) = member.start() else { panic!("there is no data of ours") };
+        assert_eq!(unborn.past, Past::ZooKeeper(member.volume.unwrap().age));
+        begin_life(&config, unborn).unwrap();
+        data(&config);
+        std::fs::write(root.path().join("version-2/log.ffff"), "").unwrap();
+        assert!(matches!(
+            Member::new(&config, 1.into(), &waits_for).start(),
+            Err(RecoveryError::ZooKeeperWentOn(_))
+        ));
+    }
+}

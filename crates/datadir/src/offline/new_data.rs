@@ -1,0 +1,145 @@
+//! Makes a whole data directory from a given state: everything is written below a temporary
+//! name, read back, and gets its own name when it is complete.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use ostler_config::{ConfigError, DataConfig, Overrides};
+use ostler_storage::{DiskError, Identity, SUBDIRECTORY};
+use ostler_tree::State;
+
+use crate::lost_data;
+use crate::recovery::{self, RecoveryError, UNFINISHED as WORK};
+
+/// Why there is no new data directory. Existing files are unchanged.
+#[derive(Debug, thiserror::Error)]
+pub enum NewDataError {
+    /// It is not new.
+    #[error("{} is there already: nothing is ever overwritten; give another directory, or remove it", .0.display())]
+    Exists(PathBuf),
+    /// Another command makes one there.
+    #[error("another command is making data in {}", .0.display())]
+    Busy(PathBuf),
+    /// The settings for the directory cannot be made.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The data cannot be written or read.
+    #[error(transparent)]
+    Recovery(#[from] RecoveryError),
+    /// What was written reads differently.
+    #[error(
+        "the new data differs from what was written (digest {found:016x}, not {expected:016x}): check the disk"
+    )]
+    Differs {
+        /// What it should be.
+        expected: u64,
+        /// What it is.
+        found: u64,
+    },
+    /// The system refused something.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+}
+
+/// The new directories: that of the log first, dataDir last; they may be the same.
+pub struct NewData {
+    dirs: Vec<PathBuf>,
+    /// Another command at the same time would remove what this one makes.
+    _locks: Vec<File>,
+}
+
+impl NewData {
+    /// Refuses directories that hold data.
+    pub(crate) fn refuse_existing(dirs: [&Path; 2]) -> Result<(), NewDataError> {
+        match dirs.map(|dir| dir.join(SUBDIRECTORY)).into_iter().find(|data| data.exists()) {
+            Some(data) => Err(NewDataError::Exists(data)),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes the directories, unless they hold data already. No server starts there until they are
+    /// [filled](Self::fill).
+    pub fn begin(data_dir: &Path, log_dir: &Path) -> Result<NewData, NewDataError> {
+        NewData::refuse_existing([data_dir, log_dir])?;
+        let mut dirs = vec![log_dir.to_owned(), data_dir.to_owned()];
+        for dir in &mut dirs {
+            fs::create_dir_all(&*dir).map_err(refused("create", dir))?;
+            // One directory may have been given by two names.
+            *dir = dir.canonicalize().map_err(refused("find", dir))?;
+        }
+        dirs.dedup();
+        let mut locks = Vec::new();
+        for dir in &dirs {
+            locks.push(lock(dir)?);
+            let work = dir.join(WORK);
+            remove(&work)?;
+            fs::create_dir(&work).map_err(refused("create", &work))?;
+        }
+        Ok(NewData { dirs, _locks: locks })
+    }
+
+    /// Makes `state` what a server starts from, as a cluster of its own.
+    pub fn fill(self, state: State) -> Result<Identity, NewDataError> {
+        self.fill_as(recovery::new_identity(), state)
+    }
+
+    /// Like [`fill`](Self::fill), with a given identity.
+    pub(crate) fn fill_as(self, identity: Identity, mut state: State) -> Result<Identity, NewDataError> {
+        let config = self.config()?;
+        recovery::write_founding(&recovery::open(&config)?, identity, &mut state, &config)?;
+        let expected = state.agreement_digest();
+        // It may fill most of the memory, and is read once more.
+        drop(state);
+        let found =
+            recovery::recover(recovery::open(&config)?, identity, &config)?.data.state.agreement_digest();
+        if found != expected {
+            return Err(NewDataError::Differs { expected, found });
+        }
+        for dir in &self.dirs {
+            let (made, name) = (dir.join(WORK).join(SUBDIRECTORY), dir.join(SUBDIRECTORY));
+            fs::rename(&made, &name).map_err(refused("name", &name))?;
+            sync(dir)?;
+            remove(&dir.join(WORK))?;
+        }
+        // Whatever was lost there before, this is data to go on from.
+        lost_data::forget(&self.dirs[self.dirs.len() - 1])?;
+        Ok(identity)
+    }
+
+    /// Where the data is made.
+    fn config(&self) -> Result<DataConfig, NewDataError> {
+        let [log_dir, .., data_dir] = [&self.dirs[0], &self.dirs[self.dirs.len() - 1]];
+        let overrides = Overrides { data_dir: Some(data_dir.join(WORK)), ..Overrides::default() };
+        let config = ostler_config::standalone_default(&overrides)?.config.data;
+        Ok(DataConfig { data_log_dir: log_dir.join(WORK), create_missing: true, ..config })
+    }
+}
+
+/// Held while a command makes data there.
+pub fn lock(dir: &Path) -> Result<File, NewDataError> {
+    let file = File::open(dir).map_err(refused("open", dir))?;
+    match file.try_lock() {
+        Err(TryLockError::WouldBlock) => Err(NewDataError::Busy(dir.to_owned())),
+        // Some file systems lock no directories.
+        Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
+    }
+}
+
+/// Makes an error of what the system refuses.
+pub fn refused<'p>(op: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> DiskError + use<'p> {
+    move |source| DiskError { op, path: path.to_owned(), source }
+}
+
+/// Removes a directory, if it is there.
+pub fn remove(dir: &Path) -> Result<(), DiskError> {
+    match fs::remove_dir_all(dir) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(refused("remove", dir)(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Makes what a directory lists durable.
+pub fn sync(dir: &Path) -> Result<(), DiskError> {
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(refused("sync", dir))
+}

@@ -1,0 +1,63 @@
+//! The state after one transaction.
+
+use std::sync::Arc;
+
+use ostler_backup::SavedSnapshot;
+use ostler_engine::{SharedState, replay_until};
+use ostler_tree::State;
+use ostler_types::Zxid;
+use parking_lot::RwLock;
+
+use super::{Archive, Past, PastError};
+use crate::offline::zookeeper::Tell;
+
+impl Archive {
+    pub(super) fn after(&self, zxid: Zxid, tell: Tell<'_>) -> Result<Past, PastError> {
+        let (saved, state) = self.newest_up_to(zxid, tell)?;
+        let mut nearest = state.last_zxid();
+        let state: SharedState = Arc::new(RwLock::new(state));
+        if nearest < zxid {
+            for entry in self.entries(saved.index + 1) {
+                let is_there = replay_until(&state, &entry?, &mut |state| {
+                    nearest = if state.last_zxid() <= zxid { state.last_zxid() } else { nearest };
+                    state.last_zxid() >= zxid
+                })?;
+                if is_there {
+                    break;
+                }
+            }
+        }
+        if nearest != zxid || state.read().last_zxid() != zxid {
+            return Err(PastError::NoTransaction { zxid, nearest: Some(nearest) });
+        }
+        Ok(self.tell(saved, state))
+    }
+
+    /// The newest good snapshot of a state that is not later. An older one makes up for a damaged one, with more of the log.
+    fn newest_up_to(&self, zxid: Zxid, tell: Tell<'_>) -> Result<(&SavedSnapshot, State), PastError> {
+        let mut snapshots: Vec<&SavedSnapshot> = self.contents.snapshots.iter().collect();
+        let (mut before, mut beyond) = (0, snapshots.len());
+        let mut damaged = None;
+        // Snapshots tell their transaction inside: a search reads few of them.
+        while before < beyond {
+            let middle = before.midpoint(beyond);
+            match self.open_snapshot(snapshots[middle], tell) {
+                Ok((reader, _directory)) if reader.info().meta.zxid <= zxid.0 => before = middle + 1,
+                Ok(_) => beyond = middle,
+                Err(error @ PastError::Snapshot(_)) => {
+                    snapshots.remove(middle);
+                    (beyond, damaged) = (beyond - 1, Some(error));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        for &saved in snapshots[..before].iter().rev() {
+            match self.restore(saved, tell) {
+                Ok(state) => return Ok((saved, state)),
+                Err(error @ (PastError::Snapshot(_) | PastError::Content(_))) => damaged = Some(error),
+                Err(error) => return Err(error),
+            }
+        }
+        Err(damaged.unwrap_or(PastError::NoTransaction { zxid, nearest: None }))
+    }
+}

@@ -1,0 +1,69 @@
+//! Why a moment cannot be brought back.
+
+use std::fmt;
+
+use ostler_backup::StoreError;
+use ostler_engine::CoreError;
+use ostler_node::DataError;
+use ostler_replication::EntryError;
+use ostler_storage::SnapshotError;
+use ostler_types::Zxid;
+
+use super::choose::Range;
+use super::times::Utc;
+use crate::offline::restore::remedy;
+
+/// Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum PastError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(
+        "the store has no snapshot: give the directory or the s3://BUCKET/PREFIX that the servers back up to"
+    )]
+    Empty,
+    #[error("the store has nothing of cluster {wanted:016x}. It has{}", Lines(.known))]
+    NoCluster { wanted: u64, known: Vec<Range> },
+    #[error("the store has nothing from before {}. It has{}", Utc(*.at_ms), Lines(.known))]
+    TooEarly { at_ms: i64, known: Vec<Range> },
+    #[error(
+        "{0} is a single snapshot, which has one moment: for another one give the store that servers back up to"
+    )]
+    SingleSnapshot(String),
+    #[error("{} is in the future. Without a time the newest state is taken", Utc(*.at_ms))]
+    Future { at_ms: i64 },
+    #[error("the store has clusters that were there at the same time: say which with --cluster{}", Lines(.0))]
+    SeveralClusters(Vec<Range>),
+    #[error("the store has no state after transaction {zxid}{}", Nearest(*.nearest))]
+    NoTransaction { zxid: Zxid, nearest: Option<Zxid> },
+    /// A snapshot cannot be read.
+    #[error("{0}; {remedy}", remedy = remedy(.0))]
+    Snapshot(#[from] SnapshotError),
+    /// It is whole, and what it holds makes no sense.
+    #[error("{0}")]
+    Content(DataError),
+    /// An entry cannot be applied.
+    #[error(transparent)]
+    Entry(#[from] CoreError),
+    #[error("log entry {index}: {error}")]
+    Kind { index: u64, error: EntryError },
+}
+
+struct Lines<'a>(&'a [Range]);
+
+impl fmt::Display for Lines<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|range| write!(f, "\n  {range}"))
+    }
+}
+
+struct Nearest(Option<Zxid>);
+
+impl fmt::Display for Nearest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(zxid) => write!(f, ": the nearest before it is {zxid}"),
+            None => f.write_str(": it is older than the oldest snapshot"),
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! The past of an ensemble, from a store of backups: the newest snapshot before a moment and the archived log up to it, applied as
+//! every server applies them.
+
+mod after;
+mod choose;
+mod error;
+mod find;
+mod show;
+mod subtree;
+#[cfg(test)]
+mod tests;
+mod times;
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+
+use ostler_backup::{Contents, SavedLog, SavedSnapshot, Store, StoreAddress, StoreError, StoreSettings};
+use ostler_engine::{SharedState, replay, time_of};
+use ostler_node::DataError;
+use ostler_platform::clock;
+use ostler_replication::{EntryKind, LogEntry};
+use ostler_storage::{Entry, RealDisk, SnapshotReader};
+use ostler_tree::State;
+use ostler_types::{LogIndex, Term, ZnodePath, Zxid};
+use parking_lot::RwLock;
+use serde::Serialize;
+use tempfile::TempDir;
+
+use crate::offline::zookeeper::Tell;
+use crate::recovery;
+
+pub use choose::Range;
+pub use error::PastError;
+pub use find::{Named, Seen, find};
+pub use show::{Shown, ShownZnode, show};
+pub use subtree::{PastSubtree, PastZnode};
+pub use times::{GivenTime, Utc};
+
+/// Entries that are applied at once take about this many bytes.
+const APPLIED_BYTES: usize = 8 << 20;
+
+/// Which state is wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// The newest there is.
+    Newest,
+    /// After the last log entry that is not later than this by wall time, Unix milliseconds.
+    At(i64),
+    /// After this transaction.
+    After(Zxid),
+}
+
+impl Moment {
+    /// From what somebody has given.
+    pub fn new(at: Option<GivenTime>, zxid: Option<u64>) -> Moment {
+        match (at, zxid) {
+            (Some(at), _) => Moment::At(at.ms),
+            (None, Some(zxid)) => Moment::After(Zxid(zxid.cast_signed())),
+            (None, None) => Moment::Newest,
+        }
+    }
+}
+
+/// Reads the id of a cluster, or a zxid.
+///
+/// # Errors
+/// It is no hexadecimal number of 64 bits.
+pub fn hexadecimal(text: &str) -> Result<u64, &'static str> {
+    let digits = text.strip_prefix("0x").unwrap_or(text);
+    let number = u64::from_str_radix(digits, 16).ok();
+    number.filter(|_| !digits.starts_with('+')).ok_or("expected a hexadecimal number")
+}
+
+/// Reads the path of a znode.
+///
+/// # Errors
+/// It can be none.
+pub fn znode_path(text: &str) -> Result<String, String> {
+    ZnodePath::parse(text).map(|_| text.to_owned()).map_err(|error| error.to_string())
+}
+
+#[derive(Clone, Debug)]
+pub struct PastOptions {
+    /// A directory, or `s3://bucket/prefix`. It may also be a single snapshot, which has one moment.
+    pub store: String,
+    /// Needed only if several clusters were there at the same time.
+    pub cluster: Option<u64>,
+    pub moment: Moment,
+}
+
+impl PastOptions {
+    /// Whether the store is a file, as `ostler snapshot save` writes it.
+    pub fn is_single_snapshot(&self) -> bool {
+        matches!(self.store.parse(), Ok(StoreAddress::Directory(path)) if !path.is_dir())
+    }
+}
+
+/// A state of the past.
+pub struct Past {
+    pub state: State,
+    pub told: PastReport,
+}
+
+/// What there is to know about it. Prints as text for people.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct PastReport {
+    /// The cluster it belonged to, in hex.
+    pub cluster_id: String,
+    /// The snapshot that it was made from.
+    pub snapshot: String,
+    /// When that was begun, milliseconds since 1970.
+    pub snapshot_ms: i64,
+    /// How many entries of the log were applied to it.
+    pub entries: u64,
+    /// The wall time of the last entry, milliseconds since 1970.
+    pub time_ms: i64,
+    /// The last transaction, in hex.
+    pub zxid: String,
+    /// The time of the next entry, if the store has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_ms: Option<i64>,
+    /// If the log goes on without what the store has of it: when the next snapshot was begun.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unknown_until_ms: Option<i64>,
+    /// Znodes, the built-in ones included.
+    pub znodes: usize,
+}
+
+/// What a store has of one cluster.
+struct Archive {
+    address: StoreAddress,
+    store: Store,
+    contents: Contents,
+}
+
+/// Reads the state at a moment. This takes as much memory as a server with these data.
+///
+/// # Errors
+/// The store does not have it, or cannot be read.
+pub fn read_past(options: &PastOptions, tell: Tell<'_>) -> Result<Past, PastError> {
+    if options.is_single_snapshot() {
+        return match options.moment {
+            Moment::At(_) | Moment::After(_) if Path::new(&options.store).exists() => {
+                Err(PastError::SingleSnapshot(options.store.clone()))
+            }
+            _ => read_file(Path::new(&options.store), tell),
+        };
+    }
+    let archive = Archive::open(options)?;
+    match options.moment {
+        Moment::Newest => {
+            let (saved, state) = archive.newest(i64::MAX, tell)?;
+            archive.follow(saved, state, archive.contents.reach(saved.index), tell)
+        }
+        Moment::At(at_ms) => {
+            let (saved, state) = archive.newest(at_ms, tell)?;
+            tell(format_args!("looking for the last entry before {}", Utc(at_ms)));
+            let last = archive.last_before(saved.index, at_ms)?;
+            archive.follow(saved, state, last, tell)
+        }
+        Moment::After(zxid) => archive.after(zxid, tell),
+    }
+}
+
+/// The state in a snapshot.
+fn restore(reader: SnapshotReader, name: &str, tell: Tell<'_>) -> Result<State, PastError> {
+    let info = reader.info();
+    let percent = |read: u64| read * 100 / info.raw_bytes.max(1);
+    let mut tell_reading = |read| tell(format_args!("reading {name}: {} %", percent(read)));
+    recovery::restore_telling(reader, &info, &mut tell_reading).map_err(|error| match error {
+        DataError::Read(error) => PastError::Snapshot(error),
+        error => PastError::Content(error),
+    })
+}
+
+fn read_file(file: &Path, tell: Tell<'_>) -> Result<Past, PastError> {
+    let reader = SnapshotReader::open(&RealDisk, file)?;
+    let (info, name) = (reader.info(), file.display().to_string());
+    let state = restore(reader, &name, tell)?;
+    let told = PastReport {
+        cluster_id: format!("{:016x}", info.meta.identity.cluster_id),
+        snapshot: name,
+        snapshot_ms: info.meta.created_ms as i64,
+        ..PastReport::of(&state)
+    };
+    Ok(Past { state, told })
+}
+
+impl Archive {
+    fn open(options: &PastOptions) -> Result<Archive, PastError> {
+        let address: StoreAddress = options
+            .store
+            .parse()
+            .map_err(|expected| StoreError::Address { address: options.store.clone(), expected })?;
+        let store = Store::at(&address, &StoreSettings::from_env())?;
+        let at_ms = match options.moment {
+            Moment::At(at_ms) if at_ms > clock::wall_ms() => return Err(PastError::Future { at_ms }),
+            Moment::At(at_ms) => Some(at_ms),
+            Moment::Newest | Moment::After(_) => None,
+        };
+        let (mut all, mut ranges) = (Vec::new(), Vec::new());
+        for cluster_id in store.clusters()? {
+            let contents = store.contents(cluster_id)?;
+            ranges.extend(Range::of(cluster_id, &contents));
+            all.push(contents);
+        }
+        let chosen = choose::cluster(&ranges, options.cluster, at_ms)?;
+        let contents = all.into_iter().find(|contents| contents.cluster_id == chosen.cluster_id);
+        Ok(Archive { address, store, contents: contents.expect("it was chosen among them") })
+    }
+
+    /// Opens a snapshot. A copy from a remote store lives as long as the directory that is returned with it.
+    fn open_snapshot(
+        &self,
+        saved: &SavedSnapshot,
+        tell: Tell<'_>,
+    ) -> Result<(SnapshotReader, Option<TempDir>), PastError> {
+        let name = saved.name();
+        if let StoreAddress::Directory(directory) = &self.address {
+            return Ok((SnapshotReader::open(&RealDisk, &directory.join(name))?, None));
+        }
+        tell(format_args!("copying {name}, {} MiB", saved.bytes >> 20));
+        let directory = tempfile::tempdir().map_err(StoreError::Copy)?;
+        let copy = directory.path().join("copy.snap");
+        self.store.fetch_snapshot(saved, &copy)?;
+        Ok((SnapshotReader::open(&RealDisk, &copy)?, Some(directory)))
+    }
+
+    fn restore(&self, saved: &SavedSnapshot, tell: Tell<'_>) -> Result<State, PastError> {
+        let (reader, _directory) = self.open_snapshot(saved, tell)?;
+        restore(reader, &saved.name(), tell)
+    }
+
+    /// The entries from `first` on, up to the first that is missing.
+    fn entries(&self, first: u64) -> impl Iterator<Item = Result<LogEntry, PastError>> + use<> {
+        let entries = self.store.entries(&self.contents, first);
+        let is_there = |entry: &Result<Entry, StoreError>| !matches!(entry, Err(StoreError::Hole { .. }));
+        entries.take_while(is_there).map(|entry| log_entry(entry?))
+    }
+
+    /// The newest good snapshot of a state that is not later than `at_ms`.
+    fn newest(&self, at_ms: i64, tell: Tell<'_>) -> Result<(&SavedSnapshot, State), PastError> {
+        let mut damaged = None;
+        for saved in self.contents.snapshots.iter().rev().filter(|saved| saved.created_ms as i64 <= at_ms) {
+            match self.restore(saved, tell) {
+                Ok(state) if state.time_ms() <= at_ms => return Ok((saved, state)),
+                // Names tell whole seconds, by the clock of one server.
+                Ok(_) => {}
+                // An older one makes up for it, with more of the log.
+                Err(error @ (PastError::Snapshot(_) | PastError::Content(_))) => {
+                    damaged = damaged.or(Some(error));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Err(damaged
+            .unwrap_or_else(|| PastError::TooEarly { at_ms, known: self.range().into_iter().collect() }))
+    }
+
+    fn range(&self) -> Option<Range> {
+        Range::of(self.contents.cluster_id, &self.contents)
+    }
+
+    /// The last entry not later than `at_ms`; `after` if none of those behind it is.
+    fn last_before(&self, after: u64, at_ms: i64) -> Result<u64, PastError> {
+        // Whatever had been read by then is from before, unless clocks differ.
+        let is_before = |file: &&SavedLog| {
+            file.first > after && (file.read_ms as i64).saturating_add(choose::SET_BACK_MS) < at_ms
+        };
+        let near = self.contents.log.iter().filter(is_before).map(|file| file.first).max();
+        for first in near.into_iter().chain([after + 1]) {
+            let times = self.entries(first).map(|entry| {
+                let entry = entry?;
+                Ok::<_, PastError>((entry.index.0, time_of(&entry)?))
+            });
+            if let Some(last) = choose::last_not_later(times, at_ms)? {
+                return Ok(last);
+            }
+        }
+        Ok(after)
+    }
+
+    /// Applies the entries behind a snapshot, through `last`.
+    fn follow(
+        &self,
+        saved: &SavedSnapshot,
+        state: State,
+        last: u64,
+        tell: Tell<'_>,
+    ) -> Result<Past, PastError> {
+        let state: SharedState = Arc::new(RwLock::new(state));
+        let (mut waiting, mut bytes) = (Vec::new(), 0);
+        let count = last.saturating_sub(saved.index);
+        for entry in self.entries(saved.index + 1).take(usize::try_from(count).unwrap_or(usize::MAX)) {
+            let entry = entry?;
+            bytes += entry.data.len();
+            waiting.push(entry);
+            if bytes >= APPLIED_BYTES {
+                replay(&state, &waiting)?;
+                let applied = state.read().applied_index().0.saturating_sub(saved.index);
+                tell(format_args!("{applied} of {count} log entries applied"));
+                (waiting, bytes) = (Vec::new(), 0);
+            }
+        }
+        replay(&state, &waiting)?;
+        Ok(self.tell(saved, state))
+    }
+
+    fn tell(&self, saved: &SavedSnapshot, state: SharedState) -> Past {
+        let state = Arc::into_inner(state).expect("nobody else has it").into_inner();
+        let index = state.applied_index().0;
+        // Nothing depends on it.
+        let next_ms =
+            self.entries(index + 1).map_while(Result::ok).find_map(|entry| time_of(&entry).ok().flatten());
+        let later = self.contents.snapshots.iter().find(|saved| saved.index > index);
+        let later = later.map(|saved| saved.created_ms as i64);
+        let told = PastReport {
+            cluster_id: format!("{:016x}", self.contents.cluster_id),
+            snapshot: saved.name(),
+            snapshot_ms: saved.created_ms as i64,
+            entries: index.saturating_sub(saved.index),
+            next_ms,
+            unknown_until_ms: next_ms.map_or(later, |_| None),
+            ..PastReport::of(&state)
+        };
+        Past { state, told }
+    }
+}
+
+fn log_entry(entry: Entry) -> Result<LogEntry, PastError> {
+    let Entry { term, index, kind, data } = entry;
+    let kind = EntryKind::from_code(kind).map_err(|error| PastError::Kind { index, error })?;
+    Ok(LogEntry { term: Term(term), index: LogIndex(index), kind, data })
+}
+
+impl PastReport {
+    /// What the state itself tells.
+    fn of(state: &State) -> PastReport {
+        PastReport {
+            time_ms: state.time_ms(),
+            zxid: state.last_zxid().to_string(),
+            znodes: state.node_count() - 1,
+            ..PastReport::default()
+        }
+    }
+
+    /// As a line of JSON, for scripts.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a report is plain data")
+    }
+}
+
+impl fmt::Display for PastReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let PastReport { cluster_id, snapshot_ms, entries, time_ms, zxid, next_ms, unknown_until_ms, .. } =
+            self;
+        write!(f, "cluster {cluster_id} as it was after {}, transaction {zxid}; ", Utc(*time_ms))?;
+        match (next_ms, unknown_until_ms) {
+            (Some(next_ms), _) => write!(f, "the next entry of its log is of {}", Utc(*next_ms))?,
+            (None, Some(until_ms)) => write!(f, "the store has no log from there to {}", Utc(*until_ms))?,
+            (None, None) => write!(f, "the store has nothing later")?,
+        }
+        write!(f, " (from the snapshot of {} and {entries} log entries)", Utc(*snapshot_ms))
+    }
+}

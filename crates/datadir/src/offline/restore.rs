@@ -1,0 +1,313 @@
+//! `ostler snapshot restore`: a saved snapshot, or a moment out of a store of backups, becomes the data directory of a new cluster's
+//! first server.
+//!
+//! Clients may have seen what came after the snapshot and is lost. So zxids go on beyond all that the old cluster can have
+//! given away, and its sessions end: a client that went on with its session would keep, unknowingly, what it had read of
+//! lost writes, because no watch tells of their disappearance.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use ostler_diagnosis::counted;
+use ostler_node::DataError;
+use ostler_platform::clock;
+use ostler_storage::{RealDisk, SnapshotError, SnapshotInfo, SnapshotReader};
+use ostler_tree::{Command, EndCause, EndCondition, Outcome, State};
+use ostler_types::{SessionId, Slot, Zxid};
+use serde::Serialize;
+
+use crate::offline::new_data::{NewData, NewDataError};
+use crate::offline::point_in_time::{Past, PastError, PastOptions, PastReport, read_past};
+use crate::offline::zookeeper::Tell;
+use crate::recovery;
+
+/// Each leader begins an epoch of zxids, and an ensemble elects less than one in a second for any length of time. So as many
+/// epochs are skipped as seconds have passed since the snapshot.
+///
+/// Besides, the new epoch is at least the number of seconds since 2020, and these for clocks that differ: so whichever
+/// snapshots have been restored before, and in which order, a later restore goes beyond an earlier one.
+const EPOCHS_FOR_CLOCKS: u64 = 3_600;
+/// 2020 in Unix seconds.
+const EPOCHS_BEGAN: u64 = 1_577_836_800;
+
+#[derive(Clone, Debug)]
+pub struct RestoreOptions {
+    /// The snapshot, or the store.
+    pub file: PathBuf,
+    /// The new dataDir.
+    pub into: PathBuf,
+    /// The new dataLogDir, if it is to be another directory.
+    pub into_log_dir: Option<PathBuf>,
+    /// Whether sessions go on: only right if nothing was written after the snapshot.
+    pub keep_sessions: bool,
+}
+
+impl RestoreOptions {
+    fn log_dir(&self) -> &Path {
+        self.into_log_dir.as_ref().unwrap_or(&self.into)
+    }
+}
+
+/// Why nothing was restored. What was there is as it was.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// The file is no snapshot, damaged, or of a newer release.
+    #[error("{0}; nothing was written: {remedy}", remedy = remedy(.0))]
+    File(#[from] SnapshotError),
+    /// The file is whole, and what it holds makes no sense.
+    #[error("{0}; nothing was written: take another snapshot, or an older one")]
+    Content(DataError),
+    /// The store does not have the moment.
+    #[error("{0}; nothing was written")]
+    Past(#[from] PastError),
+    /// There are no zxids left after it.
+    #[error("zxid {0} of the snapshot is so high that none are left beyond those that its clients have seen")]
+    Zxid(Zxid),
+    /// The new directory cannot be made.
+    #[error(transparent)]
+    NewData(#[from] NewDataError),
+}
+
+pub(super) fn remedy(error: &SnapshotError) -> &'static str {
+    match error {
+        SnapshotError::Disk(_) => "give a file that can be read",
+        SnapshotError::Damage(_) => "take another copy of the snapshot, or an older one",
+        SnapshotError::Newer { .. } => "use the release that has written it, or a later one",
+    }
+}
+
+/// What was restored. Prints as text for people.
+#[derive(Clone, Debug, Serialize)]
+pub struct RestoreReport {
+    /// The new dataDir.
+    pub data_dir: PathBuf,
+    /// The new cluster, in hex.
+    pub cluster_id: String,
+    /// The file.
+    pub snapshot: PathBuf,
+    /// The moment, if it is out of a store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub moment: Option<PastReport>,
+    /// When it was begun: milliseconds since 1970.
+    pub created_ms: u64,
+    /// The last transaction in it, in hex.
+    pub snapshot_zxid: String,
+    /// What the new cluster goes on after, in hex.
+    pub zxid: String,
+    /// Znodes, the built-in ones included.
+    pub znodes: usize,
+    /// Sessions that go on.
+    pub sessions: usize,
+    /// Sessions that were ended.
+    pub ended_sessions: usize,
+    /// Their ephemeral znodes, which went with them.
+    pub ended_ephemerals: usize,
+}
+
+/// Reads a whole snapshot file and finds it good.
+///
+/// # Errors
+/// It is not what a server has written.
+pub fn verify_snapshot(file: &Path) -> Result<SnapshotInfo, SnapshotError> {
+    SnapshotReader::open(&RealDisk, file)?.verify()
+}
+
+/// Makes a data directory from a snapshot.
+///
+/// # Errors
+/// The file or the new directory cannot be used.
+pub fn restore_snapshot(options: &RestoreOptions, tell: Tell<'_>) -> Result<RestoreReport, RestoreError> {
+    refuse_existing(options)?;
+    let reader = SnapshotReader::open(&RealDisk, &options.file)?;
+    let info = reader.info();
+    let percent = |read: u64| read * 100 / info.raw_bytes.max(1);
+    let mut tell_reading =
+        |read| tell(format_args!("reading {}: {} %", options.file.display(), percent(read)));
+    let state = recovery::restore_telling(reader, &info, &mut tell_reading).map_err(|error| match error {
+        DataError::Read(error) => RestoreError::File(error),
+        error => RestoreError::Content(error),
+    })?;
+    let (cluster_id, created_ms) = (info.meta.identity.cluster_id, info.meta.created_ms);
+    let source = Source { cluster_id, snapshot: options.file.clone(), created_ms, moment: None };
+    make(state, source, options, tell)
+}
+
+/// Makes a data directory from a moment out of a store.
+///
+/// # Errors
+/// The store or the new directory cannot be used.
+pub fn restore_past(
+    past: &PastOptions,
+    options: &RestoreOptions,
+    tell: Tell<'_>,
+) -> Result<RestoreReport, RestoreError> {
+    refuse_existing(options)?;
+    let Past { state, told } = read_past(past, tell)?;
+    let (snapshot, created_ms) = (options.file.join(&told.snapshot), told.snapshot_ms as u64);
+    let cluster_id = u64::from_str_radix(&told.cluster_id, 16).expect("reports have the id in hexadecimal");
+    make(state, Source { cluster_id, snapshot, created_ms, moment: Some(told) }, options, tell)
+}
+
+fn refuse_existing(options: &RestoreOptions) -> Result<(), NewDataError> {
+    NewData::refuse_existing([&options.into, options.log_dir()])
+}
+
+/// Where a state came from.
+struct Source {
+    cluster_id: u64,
+    snapshot: PathBuf,
+    /// When that was begun, milliseconds since 1970.
+    created_ms: u64,
+    moment: Option<PastReport>,
+}
+
+fn make(
+    mut state: State,
+    Source { cluster_id, snapshot, created_ms, moment }: Source,
+    options: &RestoreOptions,
+    tell: Tell<'_>,
+) -> Result<RestoreReport, RestoreError> {
+    let snapshot_zxid = state.last_zxid();
+    let zxid = first_unseen(snapshot_zxid, created_ms, clock::wall_ms() as u64);
+    let raised = zxid.map(|zxid| state.apply(&Command::Bootstrap { zxid }, None));
+    if !matches!(raised, Some(Outcome::Bootstrapped { .. })) {
+        return Err(RestoreError::Zxid(snapshot_zxid));
+    }
+    let ephemerals = state.ephemeral_count();
+    let ended_sessions = if options.keep_sessions { 0 } else { end_sessions(&mut state) };
+    // Its members are those of the old cluster.
+    state.refound(Default::default());
+    let (zxid, znodes, sessions) = (state.last_zxid(), state.node_count() - 1, state.sessions().len());
+    let ended_ephemerals = ephemerals - state.ephemeral_count();
+    tell(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
+    let identity = crate::recovery::new_identity().succeeding(cluster_id);
+    NewData::begin(&options.into, options.log_dir())?.fill_as(identity, state)?;
+    Ok(RestoreReport {
+        data_dir: options.into.clone(),
+        cluster_id: format!("{:016x}", identity.cluster_id),
+        snapshot,
+        moment,
+        created_ms,
+        snapshot_zxid: snapshot_zxid.to_string(),
+        zxid: zxid.to_string(),
+        znodes,
+        sessions,
+        ended_sessions,
+        ended_ephemerals,
+    })
+}
+
+/// The beginning of an epoch that no client of the old cluster has seen; `None` if there is none.
+pub(crate) fn first_unseen(zxid: Zxid, created_ms: u64, now_ms: u64) -> Option<Zxid> {
+    let epoch = u64::try_from(zxid.0 >> 32).ok()?;
+    let passed = now_ms.saturating_sub(created_ms) / 1000;
+    let by_clock = (now_ms / 1000).saturating_sub(EPOCHS_BEGAN).checked_add(EPOCHS_FOR_CLOCKS)?;
+    let epoch = epoch.checked_add(passed)?.checked_add(1)?.max(by_clock);
+    i64::try_from(epoch).ok()?.checked_mul(1 << 32).map(Zxid)
+}
+
+fn end_sessions(state: &mut State) -> usize {
+    let sessions: Vec<(SessionId, Slot)> = state.sessions().map(|(id, row)| (id, row.server)).collect();
+    for &(session, owner) in &sessions {
+        let end = Command::EndSession {
+            session,
+            condition: EndCondition::Always,
+            cause: EndCause::Killed,
+            last_heard_ms: state.time_ms(),
+            owner,
+        };
+        state.apply(&end, None);
+    }
+    sessions.len()
+}
+
+impl RestoreReport {
+    /// As a line of JSON, for scripts.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a report is plain data")
+    }
+}
+
+impl fmt::Display for RestoreReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let RestoreReport { data_dir, cluster_id, snapshot, snapshot_zxid, zxid, znodes, .. } = self;
+        writeln!(f, "{}: cluster {cluster_id}", data_dir.display())?;
+        if let Some(moment) = &self.moment {
+            writeln!(f, "  {moment}; {znodes} znodes")?;
+        } else {
+            let ago = (clock::wall_ms() as u64).saturating_sub(self.created_ms) / 1000;
+            writeln!(
+                f,
+                "  from {}, which was begun {ago} seconds ago and ends with zxid {snapshot_zxid}; {znodes} znodes",
+                snapshot.display()
+            )?;
+        }
+        writeln!(f, "  zxids go on after {zxid}: no client has seen a later one")?;
+        if self.ended_sessions > 0 {
+            writeln!(
+                f,
+                "  ended {}, with {}: clients that come back are told that their sessions expired",
+                counted(self.ended_sessions, "session"),
+                counted(self.ended_ephemerals, "ephemeral znode")
+            )?;
+        }
+        if self.sessions > 0 {
+            writeln!(
+                f,
+                "  kept {} for clients that come back within their timeouts",
+                counted(self.sessions, "session")
+            )?;
+        }
+        write!(
+            f,
+            "Start a server with this dataDir. To make an ensemble of it, start others with empty directories and add each \
+             with `ostler reconfig --add`."
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zxids_go_on_beyond_an_election_in_every_second() {
+        let epoch = |number: i64| Zxid(number << 32 | 77);
+        let saved = epoch(10_000);
+        assert_eq!(first_unseen(saved, 1_000, 61_000), Some(Zxid(10_061 << 32)));
+        assert_eq!(first_unseen(saved, 61_000, 1_000), Some(Zxid(10_001 << 32)), "a clock was wrong");
+        assert_eq!(first_unseen(Zxid(i64::MAX), 0, 1_000), None);
+        assert_eq!(first_unseen(saved, 0, u64::MAX), None);
+    }
+
+    #[test]
+    fn a_later_restore_goes_beyond_an_earlier_one() {
+        let at = |second: u64| (EPOCHS_BEGAN + 200_000_000 + second) * 1000;
+        let saved = Zxid(5 << 32 | 77);
+        let restored = first_unseen(saved, at(0), at(10)).unwrap();
+        let restored_again = first_unseen(restored, at(20), at(30)).unwrap();
+        let first_one_again = first_unseen(saved, at(0), at(60)).unwrap();
+        assert!(restored < restored_again && restored_again < first_one_again);
+    }
+
+    #[test]
+    fn a_report_counts_in_words_that_fit() {
+        let report = |sessions, ended_sessions| RestoreReport {
+            data_dir: "/new".into(),
+            cluster_id: String::new(),
+            snapshot: "/s".into(),
+            moment: None,
+            created_ms: 0,
+            snapshot_zxid: String::new(),
+            zxid: String::new(),
+            znodes: 5,
+            sessions,
+            ended_sessions,
+            ended_ephemerals: ended_sessions,
+        };
+        let one = report(0, 1).to_string();
+        assert!(one.contains("ended 1 session, with 1 ephemeral znode:"), "{one}");
+        let several = report(2, 3).to_string();
+        assert!(several.contains("kept 2 sessions") && several.contains("ended 3 sessions"), "{several}");
+    }
+}

@@ -1,0 +1,114 @@
+//! `ostler export-zookeeper`: a snapshot that Apache ZooKeeper starts from.
+
+use std::io::{self, BufWriter, Write as _};
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+use ostler_tree::State;
+use ostler_types::SessionId;
+use ostler_zkfiles::{SnapshotWriter, TreeDigest};
+use serde::Serialize;
+
+use super::error::MigrationError;
+use super::{TELL_EVERY, Tell, VERSION_2};
+use crate::offline::new_data::{NewDataError, refused, remove, sync};
+use crate::offline::recover;
+
+/// In the new directory, until it is complete.
+const WORK: &str = "version-2.exporting";
+
+/// What was exported. Prints as text for people.
+#[derive(Clone, Debug, Serialize)]
+pub struct ExportReport {
+    pub snapshot: PathBuf,
+    /// The last transaction, in hex.
+    pub zxid: String,
+    /// Znodes, the built-in ones included; ZooKeeper's `mntr` and `srvr` count the root twice.
+    pub znodes: usize,
+    /// Of these the ephemeral ones.
+    pub ephemerals: usize,
+    pub sessions: usize,
+    /// ZooKeeper's digest of the tree, in hex.
+    pub tree_digest: String,
+}
+
+/// Writes what a data directory holds, up to the last entry of its log, as a dataDir of ZooKeeper. No server may use
+/// the directory.
+///
+/// # Errors
+/// It cannot be used, or the new directory cannot be written.
+pub fn export_zookeeper(
+    data_dir: &Path,
+    data_log_dir: &Path,
+    into: &Path,
+    tell: Tell<'_>,
+) -> Result<ExportReport, MigrationError> {
+    let last_name = into.join(VERSION_2);
+    if last_name.exists() {
+        return Err(NewDataError::Exists(last_name).into());
+    }
+    tell(format_args!("reading {}", data_dir.display()));
+    let source = recover::examine(data_dir, data_log_dir)?;
+    let state = source.state().read();
+
+    let work = into.join(WORK);
+    // An export that was interrupted may have left another snapshot, and ZooKeeper starts from the highest.
+    remove(&work)?;
+    fs::create_dir_all(&work).map_err(refused("create", &work))?;
+    let name = format!("snapshot.{:x}", state.last_zxid().0);
+    let file = work.join(&name);
+    write(&state, &file, tell).map_err(refused("write", &file))?;
+    sync(&work)?;
+    fs::rename(&work, &last_name).map_err(refused("name", &last_name))?;
+    sync(into)?;
+    Ok(ExportReport {
+        snapshot: last_name.join(name),
+        zxid: state.last_zxid().to_string(),
+        znodes: state.node_count() - 1,
+        ephemerals: state.ephemeral_count(),
+        sessions: state.sessions().len(),
+        tree_digest: format!("{:016x}", state.tree_digest()),
+    })
+}
+
+fn write(state: &State, path: &Path, tell: Tell<'_>) -> io::Result<()> {
+    let timeout = |timeout_ms| i32::try_from(timeout_ms).unwrap_or(i32::MAX);
+    let sessions: Vec<(SessionId, i32)> =
+        state.sessions().map(|(id, row)| (id, timeout(row.timeout_ms))).collect();
+    // ZooKeeper counts its lists from 1.
+    let number = |acl: u32| i64::from(acl) + 1;
+    let acls = state.acl_lists().map(|(id, list)| (number(id), &list[..]));
+    let file = ostler_storage::private_file().write(true).create_new(true).open(path)?;
+    let mut writer = SnapshotWriter::new(BufWriter::new(file), &sessions, acls)?;
+    let (mut written, all) = (0, state.node_count() as u64 - 1);
+    state.show_stored(|znode| {
+        if written % TELL_EVERY == 0 {
+            tell(format_args!("writing {}: {written} of {all} znodes", path.display()));
+        }
+        written += 1;
+        writer.znode(znode.path, znode.data, number(znode.acl), &znode.stat)
+    })?;
+    let mut file = writer.finish(TreeDigest { zxid: state.last_zxid(), digest: state.tree_digest() })?;
+    file.flush()?;
+    file.get_ref().sync_all()
+}
+
+impl ExportReport {
+    /// As a line of JSON, for scripts.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a report is plain data")
+    }
+}
+
+impl fmt::Display for ExportReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ExportReport { snapshot, zxid, znodes, ephemerals, sessions, tree_digest } = self;
+        writeln!(f, "{}: up to zxid {zxid}, tree digest {tree_digest}", snapshot.display())?;
+        writeln!(f, "  {znodes} znodes ({ephemerals} ephemeral), {sessions} sessions")?;
+        write!(
+            f,
+            "Start ZooKeeper with a dataDir that holds this version-2 directory; every server of an ensemble needs a copy. \
+             Clients that have been connected to Ostler get new sessions."
+        )
+    }
+}

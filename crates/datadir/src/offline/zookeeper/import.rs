@@ -1,0 +1,352 @@
+//! `ostler import-zookeeper`: from the files of a stopped server of ZooKeeper or ClickHouse Keeper to a data directory
+//! that a server starts from.
+//!
+//! The files are only read.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use ostler_tree::{Imported, State};
+use serde::Serialize;
+
+use super::error::MigrationError;
+use super::files::{Files, refuse_misplaced};
+use super::keeper::{self, KeeperFiles};
+use super::replay::{self, Replayed};
+use super::seen::{self, SeenZnode};
+use super::{Tell, VERSION_2};
+use crate::offline::new_data::NewData;
+
+#[derive(Clone, Debug)]
+pub struct ImportOptions {
+    /// ZooKeeper's dataDir, or the directory with Keeper's `snapshots` and `log`.
+    pub data_dir: PathBuf,
+    /// The directory of the log, if it is another one.
+    pub log_dir: Option<PathBuf>,
+    /// The new dataDir.
+    pub into: PathBuf,
+    /// The new dataLogDir, if it is to be another directory.
+    pub into_log_dir: Option<PathBuf>,
+    /// Whether to go on although transactions are missing.
+    pub ignore_gaps: bool,
+}
+
+/// Whose files they are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Origin {
+    ZooKeeper,
+    Keeper,
+    /// No files: an export by a client.
+    Export,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Origin::ZooKeeper => "ZooKeeper",
+            Origin::Keeper => "Keeper",
+            Origin::Export => "the export",
+        })
+    }
+}
+
+/// What was imported. Prints as text for people.
+#[derive(Clone, Debug, Serialize)]
+pub struct ImportReport {
+    /// Where it comes from.
+    pub origin: Origin,
+    /// The new dataDir.
+    pub data_dir: PathBuf,
+    /// The new cluster, in hex.
+    pub cluster_id: String,
+    /// The snapshot it began with, if there was one.
+    pub snapshot: Option<String>,
+    /// Transactions of the log after it; of Keeper's, entries.
+    pub transactions: u64,
+    /// The last entry of Keeper's log, and its term.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log_end: Option<(u64, u64)>,
+    /// The last transaction, in hex.
+    pub zxid: String,
+    /// Znodes, the built-in ones included; ZooKeeper's `mntr` and `srvr` count the root twice.
+    pub znodes: usize,
+    /// Of these the ephemeral ones.
+    pub ephemerals: usize,
+    pub containers: usize,
+    /// Znodes with a time to live.
+    pub ttls: usize,
+    /// Subtrees with a quota.
+    pub quotas: usize,
+    /// Sessions that can go on.
+    pub sessions: usize,
+    /// Bytes of paths and data, as `mntr` tells them (`zk_approximate_data_size`).
+    pub data_bytes: u64,
+    /// ZooKeeper's digest of the tree after the last transaction, in hex.
+    pub tree_digest: String,
+    /// Whether the old server noted a digest of the same znodes; absent if it noted none.
+    pub tree_digest_matches: Option<bool>,
+    /// Notes for people.
+    pub notes: Vec<String>,
+}
+
+/// The files of one server.
+enum Source {
+    ZooKeeper(Files),
+    Keeper(KeeperFiles),
+}
+
+impl Source {
+    fn find(data_dir: &Path, log_dir: &Path) -> Result<Source, MigrationError> {
+        match (Files::find(data_dir, log_dir)?, KeeperFiles::find(data_dir, log_dir)) {
+            (Some(_), Ok(Some(_))) => Err(MigrationError::BothKinds(data_dir.to_owned())),
+            // What keeps Keeper's files from being looked for is no matter then.
+            (Some(files), _) => Ok(Source::ZooKeeper(files)),
+            (None, files) => match files? {
+                Some(files) => Ok(Source::Keeper(files)),
+                None => Err(MigrationError::NoFiles(data_dir.to_owned())),
+            },
+        }
+    }
+
+    fn origin(&self) -> Origin {
+        match self {
+            Source::ZooKeeper(_) => Origin::ZooKeeper,
+            Source::Keeper(_) => Origin::Keeper,
+        }
+    }
+
+    /// The directories of the snapshots and of the log.
+    fn dirs(&self) -> [&Path; 2] {
+        match self {
+            Source::ZooKeeper(files) => [&files.snapshot_dir, &files.log_dir],
+            Source::Keeper(files) => [&files.snapshot_dir, &files.log_dir],
+        }
+    }
+
+    /// Whether the log has grown, or has another file. An idle server cannot be noticed this way.
+    fn was_written_since(&self, time: SystemTime) -> bool {
+        let last = match self {
+            Source::ZooKeeper(files) => files.logs.last().map(|(_, path)| &**path),
+            Source::Keeper(files) => files.logs.last().map(|(_, path)| &**path),
+        };
+        let [_, log_dir] = self.dirs();
+        std::iter::once(log_dir)
+            .chain(last)
+            .any(|path| path.metadata().and_then(|file| file.modified()).is_ok_and(|written| written > time))
+    }
+
+    fn replay(&self, ignore_gaps: bool, tell: Tell<'_>) -> Result<Replayed, MigrationError> {
+        match self {
+            Source::ZooKeeper(files) => replay::replay(files, ignore_gaps, tell),
+            Source::Keeper(files) => keeper::replay(files, ignore_gaps, tell),
+        }
+    }
+}
+
+/// Reads the files of a server that does not run, and makes a data directory of them.
+///
+/// # Errors
+/// They cannot be used, or the new directory cannot be written. Nothing that was there is changed.
+pub fn import_zookeeper(options: &ImportOptions, tell: Tell<'_>) -> Result<ImportReport, MigrationError> {
+    let source = Source::find(&options.data_dir, options.log_dir.as_ref().unwrap_or(&options.data_dir))?;
+    let into_log_dir = options.into_log_dir.as_ref().unwrap_or(&options.into);
+    for dir in [into_log_dir, &options.into] {
+        refuse_source(dir, &source)?;
+    }
+    let target = NewData::begin(&options.into, into_log_dir)?;
+    let (origin, began) = (source.origin(), SystemTime::now());
+    let mut replayed = source.replay(options.ignore_gaps, &mut *tell)?;
+    if source.was_written_since(began) {
+        replayed.notes.push(format!(
+            "{origin} has written to its log meanwhile, so it is running: good for a rehearsal, but what it writes from \
+             now on is missing here"
+        ));
+    }
+    fill(target, origin, replayed, options, tell)
+}
+
+/// Makes a data directory of znodes that a client has read, parents first.
+///
+/// # Errors
+/// As those of [`import_zookeeper`].
+pub fn import_seen(
+    options: &ImportOptions,
+    znodes: impl Iterator<Item = Result<SeenZnode, String>>,
+    tell: Tell<'_>,
+) -> Result<ImportReport, MigrationError> {
+    let target = NewData::begin(&options.into, options.into_log_dir.as_ref().unwrap_or(&options.into))?;
+    let replayed = seen::gather(znodes, &mut *tell)?;
+    fill(target, Origin::Export, replayed, options, tell)
+}
+
+/// A state made of files, and what is to be told of it. It belongs to no cluster yet.
+pub(crate) struct Gathered {
+    pub state: State,
+    pub report: ImportReport,
+}
+
+/// Reads the files that ZooKeeper has in the directories of this server, if there are any.
+///
+/// # Errors
+/// They cannot be used, or ZooKeeper is writing to them.
+pub(crate) fn read_in_place(
+    data_dir: &Path,
+    log_dir: &Path,
+    tell: Tell<'_>,
+) -> Result<Option<Gathered>, MigrationError> {
+    refuse_misplaced(data_dir, log_dir)?;
+    let Some(files) = Files::find(data_dir, log_dir)? else { return Ok(None) };
+    let (source, began) = (Source::ZooKeeper(files), SystemTime::now());
+    let replayed = source.replay(false, tell).map_err(|error| match error {
+        MigrationError::NoLog(dir) => MigrationError::NoLogToTakeOver(dir),
+        error => error,
+    })?;
+    if source.was_written_since(began) {
+        return Err(MigrationError::Running(source.dirs()[1].to_owned()));
+    }
+    gather(Origin::ZooKeeper, replayed, data_dir).map(Some)
+}
+
+/// Writes what was read.
+fn fill(
+    target: NewData,
+    origin: Origin,
+    replayed: Replayed,
+    options: &ImportOptions,
+    tell: Tell<'_>,
+) -> Result<ImportReport, MigrationError> {
+    let Gathered { state, mut report } = gather(origin, replayed, &options.into)?;
+    let znodes = report.znodes;
+    tell(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
+    report.cluster_id = format!("{:016x}", target.fill(state)?.cluster_id);
+    Ok(report)
+}
+
+/// Makes a state of what was read, which will be in `into`.
+fn gather(origin: Origin, replayed: Replayed, into: &Path) -> Result<Gathered, MigrationError> {
+    let Replayed { importer, last, snapshot, transactions, is_as_noted, log_end, mut notes } = replayed;
+    let tree_digest = importer.tree_digest();
+    let Imported { state, orphans, hidden, locked, containers, ttls, unknown_schemes } =
+        importer.finish(last)?;
+    if orphans > 0 {
+        notes.push(format!(
+            "removed {orphans} ephemeral znodes of sessions that had ended, as {origin} does when it starts"
+        ));
+    }
+    if hidden > 0 {
+        notes.push(format!(
+            "left out /zookeeper/ostler and what is below it ({hidden} znodes): Ostler's servers answer for that path themselves"
+        ));
+    }
+    if locked > 0 {
+        notes.push(format!(
+            "{locked} znodes have no access control list in these files: only the super user can use them, or give them one"
+        ));
+    }
+    for scheme in unknown_schemes {
+        notes.push(format!(
+            "access control lists name identities of scheme {scheme}, which no client can have here: what is allowed to \
+             nobody else only the super user can do"
+        ));
+    }
+    let (znodes, ephemerals) = (state.node_count() - 1, state.ephemeral_count());
+    let (sessions, data_bytes) = (state.sessions().len(), state.approximate_data_size());
+    let quotas = state.quotas_after("").count();
+    let report = ImportReport {
+        origin,
+        data_dir: into.to_owned(),
+        cluster_id: String::new(),
+        snapshot,
+        transactions,
+        log_end,
+        zxid: last.zxid.to_string(),
+        znodes,
+        ephemerals,
+        containers,
+        ttls,
+        quotas,
+        sessions,
+        data_bytes,
+        tree_digest: format!("{tree_digest:016x}"),
+        tree_digest_matches: is_as_noted,
+        notes,
+    };
+    Ok(Gathered { state, report })
+}
+
+/// The old server's own directory is left as it is.
+fn refuse_source(dir: &Path, source: &Source) -> Result<(), MigrationError> {
+    let is_inside =
+        |source: &Path| source.canonicalize().is_ok_and(|source| existing(dir).starts_with(source));
+    if dir.join(VERSION_2).exists() || source.dirs().into_iter().any(is_inside) {
+        return Err(MigrationError::Source(dir.to_owned()));
+    }
+    Ok(())
+}
+
+/// The existing part of a path, without links.
+fn existing(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    path.ancestors().find_map(|part| part.canonicalize().ok()).unwrap_or_default()
+}
+
+impl ImportReport {
+    /// As a line of JSON, for scripts.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("a report is plain data")
+    }
+}
+
+impl fmt::Display for ImportReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ImportReport { origin, snapshot, transactions, zxid, znodes, ephemerals, sessions, .. } = self;
+        writeln!(f, "{}: cluster {}", self.data_dir.display(), self.cluster_id)?;
+        if *origin == Origin::Export {
+            writeln!(f, "  from an export; zxids go on after {zxid}: no client has seen a later one")?;
+        } else {
+            let snapshot = snapshot.as_deref().unwrap_or("an empty server");
+            writeln!(f, "  from {snapshot} and {transactions} transactions after it, up to zxid {zxid}")?;
+        }
+        writeln!(
+            f,
+            "  {znodes} znodes ({ephemerals} ephemeral, {} containers, {} with a time to live), {} quotas, {sessions} sessions",
+            self.containers, self.ttls, self.quotas
+        )?;
+        let digest = match self.tree_digest_matches {
+            Some(true) => "the znodes are as",
+            Some(false) => "the znodes are NOT as",
+            None => "nothing to compare with was",
+        };
+        writeln!(f, "  tree digest {}: {digest} noted by {origin}", self.tree_digest)?;
+        match origin {
+            Origin::ZooKeeper => writeln!(
+                f,
+                "  to compare with ZooKeeper's `mntr`: zk_znode_count {}, zk_ephemerals_count {ephemerals}, \
+                 zk_approximate_data_size {}",
+                znodes + 1,
+                self.data_bytes
+            )?,
+            Origin::Keeper => {
+                writeln!(f, "  to compare with Keeper's `mntr`: zk_ephemerals_count {ephemerals}")?;
+            }
+            Origin::Export => {}
+        }
+        if let Some((index, term)) = self.log_end {
+            writeln!(
+                f,
+                "  the log ends with entry {index} of term {term}: of several servers, import from that with the highest \
+                 term, and then the highest entry"
+            )?;
+        }
+        for note in &self.notes {
+            writeln!(f, "  note: {note}")?;
+        }
+        write!(f, "Start a server with this dataDir; never again the old one at the same time.")?;
+        if *sessions > 0 {
+            write!(f, " Sessions go on if their clients come back within their timeouts.")?;
+        }
+        Ok(())
+    }
+}

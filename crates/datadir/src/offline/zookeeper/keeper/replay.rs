@@ -1,0 +1,228 @@
+//! Reads Keeper's files into a state.
+
+use std::fs::File;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+
+use ostler_engine::hash_secret;
+use ostler_platform::clock;
+use ostler_tree::{ImportError, Importer, Stamp};
+use ostler_zkfiles::keeper::{LogName, LogReader, Position, Storage, read_snapshot};
+use ostler_zkfiles::{Entry, FileError};
+
+use super::super::error::{MigrationError, SnapshotProblem};
+use super::super::replay::Replayed;
+use super::super::{TELL_EVERY, Tell};
+use super::{KeeperError, KeeperFiles};
+use crate::offline::new_data::refused;
+
+/// Keeper gives every session this password.
+const PASSWORD: [u8; 16] = [0; 16];
+
+/// Reads the newest snapshot that is whole, and the log after it, to the end: so does a server of Keeper that leads after
+/// a restart. Nobody can tell from its files which of its last entries the others had.
+pub(in crate::offline::zookeeper) fn replay(
+    files: &KeeperFiles,
+    ignore_gaps: bool,
+    tell: Tell<'_>,
+) -> Result<Replayed, MigrationError> {
+    let mut notes = Vec::new();
+    let (storage, position, snapshot) = start(files, &mut notes, &mut *tell)?;
+    let logs = files.logs_after(position.index);
+    let newest = files.snapshots.first().map_or(0, |(name, _)| name.index);
+    let mut replay = Replay {
+        storage,
+        position,
+        // Without a request there is no time to go by.
+        time_ms: clock::wall_ms(),
+        entries: 0,
+        ignore_gaps,
+        notes,
+    };
+    if logs.is_empty() && position.index > 0 {
+        replay.gap(MigrationError::NoLog(files.log_dir.clone()))?;
+    }
+    let runs = Runs::find(logs, &mut replay.notes, &mut *tell)?;
+    replay.logs(logs, &runs, &mut *tell)?;
+    let last = replay.position.index;
+    if newest > last {
+        replay.gap(KeeperError::LogTooShort { last, needed: newest }.into())?;
+    }
+    let Replay { storage, position, time_ms, entries, mut notes, .. } = replay;
+    if let Some((path, next)) = storage.beyond_counting() {
+        return Err(KeeperError::Counter { path: path.to_owned(), next }.into());
+    }
+    let is_as_noted = storage.is_as_noted();
+    if is_as_noted == Some(false) {
+        notes.push(
+            "the znodes are not those that Keeper noted after its last request: compare with another server before you use \
+             them, or let Keeper write a snapshot (`echo csnp | nc SERVER PORT`), stop it, and import again"
+                .to_owned(),
+        );
+    }
+    let last = Stamp { zxid: storage.zxid(), time_ms };
+    let importer = importer(storage)?;
+    let log_end = Some((position.index, position.term));
+    Ok(Replayed { importer, last, snapshot, transactions: entries, is_as_noted, log_end, notes })
+}
+
+type Start = (Storage, Position, Option<String>);
+
+/// The newest snapshot that is whole, or a new server.
+fn start(files: &KeeperFiles, notes: &mut Vec<String>, tell: Tell<'_>) -> Result<Start, MigrationError> {
+    let mut unusable: Vec<(PathBuf, SnapshotProblem)> = Vec::new();
+    for (_, path) in &files.snapshots {
+        let file = File::open(path).map_err(refused("open", path))?;
+        let read = read_snapshot(BufReader::with_capacity(1 << 20, file), |bytes, znodes| {
+            tell(format_args!("reading {}: {} MiB, {znodes} znodes", path.display(), bytes >> 20));
+        });
+        match read {
+            Ok((storage, position)) => {
+                let passed_over = unusable
+                    .iter()
+                    .map(|(file, problem)| format!("passed over {}: {problem}", file.display()));
+                notes.extend(passed_over);
+                let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
+                return Ok((storage, position, name));
+            }
+            Err(problem) => unusable.push((path.clone(), problem.into())),
+        }
+    }
+    if !unusable.is_empty() {
+        return Err(MigrationError::NoUsableSnapshot(unusable));
+    }
+    Ok((Storage::new(), Position::default(), None))
+}
+
+/// Runs of entries with successive numbers, over all files. Where a new leader has found entries that were never
+/// committed, its own follow with the same numbers.
+#[derive(Default)]
+struct Runs(Vec<Run>);
+
+struct Run {
+    /// How many entries come before it in the files.
+    begin: u64,
+    first: u64,
+    /// Its entries from this number on are void.
+    end: u64,
+}
+
+impl Runs {
+    /// Reads the whole log, so that damage is found before anything is done.
+    fn find(
+        logs: &[(LogName, PathBuf)],
+        notes: &mut Vec<String>,
+        tell: Tell<'_>,
+    ) -> Result<Runs, MigrationError> {
+        let (mut runs, mut entries, mut next) = (Vec::new(), 0, None);
+        for (name, path) in logs {
+            let damaged = |source| MigrationError::Log { file: path.clone(), source };
+            let mut reader = open(*name, path)?;
+            while let Some(entry) = reader.next_entry().map_err(damaged)? {
+                if entries % TELL_EVERY == 0 {
+                    tell(format_args!("checking {}: {entries} entries", path.display()));
+                }
+                let first = entry.position.index;
+                if next != Some(first) {
+                    runs.push(Run { begin: entries, first, end: u64::MAX });
+                }
+                next = Some(first + 1);
+                entries += 1;
+            }
+            if let Some(end) = reader.end().filter(|end| end.is_torn) {
+                notes.push(format!(
+                    "{} ends with a write that was interrupted, at byte {}; nobody was told that it was done",
+                    path.display(),
+                    end.offset
+                ));
+            }
+        }
+        let mut end = u64::MAX;
+        for run in runs.iter_mut().rev() {
+            run.end = end;
+            end = end.min(run.first);
+        }
+        Ok(Runs(runs))
+    }
+}
+
+fn open(name: LogName, path: &Path) -> Result<LogReader<'static>, MigrationError> {
+    let file = File::open(path).map_err(refused("open", path))?;
+    let damaged = |source: FileError| MigrationError::Log { file: path.to_owned(), source };
+    LogReader::open(file, name.is_compressed).map_err(damaged)
+}
+
+/// The log being applied.
+struct Replay {
+    storage: Storage,
+    /// The last entry that was applied.
+    position: Position,
+    /// When the last request came.
+    time_ms: i64,
+    /// Entries that were applied.
+    entries: u64,
+    ignore_gaps: bool,
+    notes: Vec<String>,
+}
+
+impl Replay {
+    fn logs(
+        &mut self,
+        logs: &[(LogName, PathBuf)],
+        runs: &Runs,
+        tell: Tell<'_>,
+    ) -> Result<(), MigrationError> {
+        let (mut runs, mut at, mut end) = (runs.0.iter().peekable(), 0, u64::MAX);
+        for (name, path) in logs {
+            let damaged = |source| MigrationError::Log { file: path.clone(), source };
+            let mut reader = open(*name, path)?;
+            while let Some(entry) = reader.next_entry().map_err(damaged)? {
+                if let Some(run) = runs.next_if(|run| run.begin == at) {
+                    end = run.end;
+                }
+                at += 1;
+                let (last, next) = (self.position.index, entry.position.index);
+                if next <= last || next >= end {
+                    continue;
+                }
+                if next > last + 1 {
+                    self.gap(KeeperError::Gap { file: path.clone(), last, next }.into())?;
+                }
+                let unreadable = |source| KeeperError::Entry { file: path.clone(), index: next, source };
+                if let Some(time_ms) = self.storage.apply(entry).map_err(unreadable)? {
+                    self.time_ms = time_ms;
+                }
+                self.position = entry.position;
+                self.entries += 1;
+                if self.entries.is_multiple_of(TELL_EVERY) {
+                    tell(format_args!("applying {}: {} entries", path.display(), self.entries));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Something is missing: an error, unless the user accepts it.
+    fn gap(&mut self, error: MigrationError) -> Result<(), MigrationError> {
+        if !self.ignore_gaps {
+            return Err(error);
+        }
+        self.notes.push(format!("ignored: {error}"));
+        Ok(())
+    }
+}
+
+fn importer(storage: Storage) -> Result<Importer, ImportError> {
+    let mut importer = Importer::new(ostler_platform::random::random_id());
+    storage.show(|entry| {
+        match entry {
+            Entry::Session { id, timeout_ms } => {
+                importer.open_session(id, u32::try_from(timeout_ms).unwrap_or(0), hash_secret(&PASSWORD));
+            }
+            Entry::Acl { id, list } => importer.acl(id, list),
+            Entry::Znode(znode) => importer.znode(&znode.path, znode.data, znode.acl, &znode.stat)?,
+        }
+        Ok::<(), ImportError>(())
+    })?;
+    Ok(importer)
+}

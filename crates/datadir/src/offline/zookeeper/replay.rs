@@ -1,0 +1,283 @@
+//! Reads ZooKeeper's files into a state.
+
+use std::fs::File;
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+
+use ostler_engine::hash_secret;
+use ostler_platform::clock;
+use ostler_tree::{Importer, NewZnode, Stamp};
+use ostler_types::{SessionId, Zxid};
+use ostler_zkfiles::{
+    Change, Compression, Entry, LogReader, SnapshotReader, Transaction, TreeDigest, decompress, logs_after,
+    session_password,
+};
+
+use super::error::{MigrationError, SnapshotProblem};
+use super::files::Files;
+use super::{TELL_EVERY, Tell};
+use crate::offline::new_data::refused;
+
+/// The result.
+pub(super) struct Replayed {
+    pub(super) importer: Importer,
+    /// The last transaction.
+    pub(super) last: Stamp,
+    /// The file name of the snapshot it began with, if there was one.
+    pub(super) snapshot: Option<String>,
+    /// How many transactions followed.
+    pub(super) transactions: u64,
+    /// Whether the tree is the one whose digest the old server noted last, if it kept digests.
+    pub(super) is_as_noted: Option<bool>,
+    /// Number and term of the last entry, if the log has them.
+    pub(super) log_end: Option<(u64, u64)>,
+    /// Oddities that did not stop it.
+    pub(super) notes: Vec<String>,
+}
+
+/// Reads the newest snapshot that is whole, and the log after it.
+pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result<Replayed, MigrationError> {
+    let Start { importer, zxid, snapshot, written_until, notes } = Start::find(files, tell)?;
+    let mut replay = Replay {
+        from: zxid,
+        log_end: Zxid::ZERO,
+        ignore_gaps,
+        digest: written_until.filter(|digest| digest.zxid == zxid).map(|digest| digest.digest),
+        replayed: Replayed {
+            importer,
+            // Without a transaction there is no time to go by.
+            last: Stamp { zxid, time_ms: clock::wall_ms() },
+            snapshot,
+            transactions: 0,
+            is_as_noted: None,
+            log_end: None,
+            notes,
+        },
+    };
+    match files.logs.first() {
+        // `snapshot.0` is the only snapshot until the first restart or `snapCount` transactions.
+        None if zxid > Zxid::ZERO || !files.has_own_log_dir() => {
+            replay.gap(MigrationError::NoLog(files.log_dir.clone()))?;
+        }
+        Some(&(first, _)) if replay.replayed.snapshot.is_none() && !FIRST.contains(&first) => {
+            replay.gap(MigrationError::NoBeginning { first })?;
+            replay.from = Zxid(first.0 - 1);
+            replay.replayed.last.zxid = replay.from;
+        }
+        _ => {}
+    }
+    let first_zxids: Vec<Zxid> = files.logs.iter().map(|&(first, _)| first).collect();
+    let needed = logs_after(&first_zxids, zxid).len();
+    for (_, file) in &files.logs[files.logs.len() - needed..] {
+        replay.log(file, &mut *tell)?;
+    }
+    let log_end = replay.log_end;
+    if log_end < zxid && is_transaction(zxid) && files.logs.last().is_some_and(|&(first, _)| first <= zxid) {
+        replay.replayed.notes.push(format!(
+            "the log ends with transaction {log_end}, before the snapshot was made: if the server had not just got that \
+             from another one, this is an old log, and the new one is missing (dataLogDir of zoo.cfg, --log-dir)"
+        ));
+    }
+    let last = replay.replayed.last.zxid;
+    // Even the name of a damaged snapshot tells its last transaction.
+    let named = files.snapshots.iter().map(|(name, _)| name.zxid).filter(|&zxid| is_transaction(zxid));
+    let written_until = written_until.map_or(Zxid::ZERO, |digest| digest.zxid);
+    let needed = named.fold(written_until, Zxid::max);
+    if needed > last {
+        replay.gap(MigrationError::LogTooShort { last, needed })?;
+    }
+    if written_until > last {
+        // The tree has some of the later transactions.
+        replay.digest = None;
+    }
+    Ok(replay.compared())
+}
+
+/// Whether a transaction has this number. A new leader writes a snapshot before the first one of its epoch.
+fn is_transaction(zxid: Zxid) -> bool {
+    zxid.0.trailing_zeros() < 32
+}
+
+/// The first transaction ever: of a server alone, of an ensemble.
+const FIRST: [Zxid; 2] = [Zxid(1), Zxid(0x1_0000_0001)];
+
+/// The state before the log.
+struct Start {
+    importer: Importer,
+    zxid: Zxid,
+    snapshot: Option<String>,
+    /// The last transaction that may be in the snapshot, and the digest then.
+    written_until: Option<TreeDigest>,
+    notes: Vec<String>,
+}
+
+impl Start {
+    /// The newest snapshot that is whole. ZooKeeper 3.4 wrote its first one only after a while; until then the log has
+    /// everything.
+    fn find(files: &Files, tell: Tell<'_>) -> Result<Start, MigrationError> {
+        let mut unusable = Vec::new();
+        for (name, path) in &files.snapshots {
+            match load(path, name.compression, &mut *tell)? {
+                Ok((importer, written_until)) => {
+                    let passed_over = |(file, problem): &(PathBuf, SnapshotProblem)| {
+                        format!("passed over {}: {problem}", file.display())
+                    };
+                    return Ok(Start {
+                        importer,
+                        zxid: name.zxid,
+                        snapshot: path.file_name().map(|name| name.to_string_lossy().into_owned()),
+                        written_until,
+                        notes: unusable.iter().map(passed_over).collect(),
+                    });
+                }
+                Err(problem) => unusable.push((path.clone(), problem)),
+            }
+        }
+        if !unusable.is_empty() {
+            return Err(MigrationError::NoUsableSnapshot(unusable));
+        }
+        let importer = Importer::of_new_server(ostler_platform::random::random_id());
+        Ok(Start { importer, zxid: Zxid::ZERO, snapshot: None, written_until: None, notes: Vec::new() })
+    }
+}
+
+type Loaded = (Importer, Option<TreeDigest>);
+
+/// Reads a snapshot. A damaged one is skipped; one that the system refuses to open is an error.
+fn load(
+    path: &Path,
+    compression: Compression,
+    tell: Tell<'_>,
+) -> Result<Result<Loaded, SnapshotProblem>, MigrationError> {
+    let file = File::open(path).map_err(refused("open", path))?;
+    let input = decompress(compression, BufReader::with_capacity(1 << 20, file));
+    let mut importer = Importer::new(ostler_platform::random::random_id());
+    let read = || -> Result<Option<TreeDigest>, SnapshotProblem> {
+        let mut reader = SnapshotReader::open(input)?;
+        let mut entries = 0;
+        loop {
+            if entries % TELL_EVERY == 0 {
+                let mib = reader.offset() >> 20;
+                tell(format_args!("reading {}: {mib} MiB, {entries} entries", path.display()));
+            }
+            entries += 1;
+            match reader.next_entry()? {
+                Some(Entry::Session { id, timeout_ms }) => open_session(&mut importer, id, timeout_ms),
+                Some(Entry::Acl { id, list }) => importer.acl(id, list),
+                Some(Entry::Znode(znode)) => {
+                    importer.znode(&znode.path, znode.data, znode.acl, &znode.stat)?;
+                }
+                None => return Ok(reader.digest()),
+            }
+        }
+    };
+    let read = read();
+    Ok(read.map(|digest| (importer, digest)))
+}
+
+/// A log being applied to a state.
+struct Replay {
+    /// The snapshot's transaction: it and all before it are applied.
+    from: Zxid,
+    /// The last transaction that the log has, applied or not.
+    log_end: Zxid,
+    ignore_gaps: bool,
+    /// ZooKeeper's digest of the tree after the last transaction, if it kept digests.
+    digest: Option<u64>,
+    replayed: Replayed,
+}
+
+impl Replay {
+    /// The result, with a note if it is not what the server had.
+    fn compared(self) -> Replayed {
+        let Replay { digest, mut replayed, .. } = self;
+        let found = replayed.importer.tree_digest();
+        replayed.is_as_noted = digest.map(|expected| expected == found);
+        if let Some(expected) = digest.filter(|&expected| expected != found) {
+            replayed.notes.push(format!(
+                "the tree has digest {found:016x}, but ZooKeeper noted {expected:016x} after this transaction: compare \
+                 with another server of the ensemble before you use it"
+            ));
+        }
+        replayed
+    }
+
+    fn log(&mut self, path: &Path, tell: Tell<'_>) -> Result<(), MigrationError> {
+        let damaged = |source| MigrationError::Log { file: path.to_owned(), source };
+        let file = File::open(path).map_err(refused("open", path))?;
+        let mut reader = LogReader::open(file).map_err(damaged)?;
+        while let Some(transaction) = reader.next_transaction().map_err(damaged)? {
+            self.log_end = transaction.zxid;
+            if transaction.zxid <= self.from {
+                continue;
+            }
+            let last = self.replayed.last.zxid;
+            let next = transaction.zxid;
+            if !follows(last, next) {
+                self.gap(MigrationError::Gap { file: path.to_owned(), last, next })?;
+            }
+            self.apply(transaction);
+            if self.replayed.transactions.is_multiple_of(TELL_EVERY) {
+                let count = self.replayed.transactions;
+                tell(format_args!("applying {}: {count} transactions", path.display()));
+            }
+        }
+        if let Some(end) = reader.end().filter(|end| end.is_torn) {
+            self.replayed.notes.push(format!(
+                "{} ends with a write that was interrupted, at byte {}; nobody was told that it was done",
+                path.display(),
+                end.offset
+            ));
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, transaction: Transaction<'_>) {
+        let Transaction { zxid, session, time_ms, changes, digest } = transaction;
+        let stamp = Stamp { zxid, time_ms };
+        // A failed request leaves the tree, and its digest, as they were.
+        if digest.is_some() || !changes.is_empty() {
+            self.digest = digest;
+        }
+        let importer = &mut self.replayed.importer;
+        for change in changes {
+            match change {
+                Change::OpenSession { timeout_ms } => open_session(importer, session, timeout_ms),
+                Change::CloseSession { ephemerals } => {
+                    importer.close_session(session, ephemerals.iter().map(AsRef::as_ref), zxid);
+                }
+                Change::Create { path, data, acl, ephemeral_owner, parent_cversion } => {
+                    let path = path.as_ref();
+                    importer.create(NewZnode { path, data, acl, ephemeral_owner, parent_cversion }, stamp);
+                }
+                Change::Delete { path } => importer.delete(&path, zxid),
+                Change::SetData { path, data, version } => importer.set_data(&path, data, version, stamp),
+                Change::SetAcl { path, acl, version } => importer.set_acl(&path, acl, version),
+            }
+        }
+        self.replayed.last = Stamp { zxid: zxid.max(self.replayed.last.zxid), time_ms };
+        self.replayed.transactions += 1;
+    }
+
+    /// Transactions are missing: an error, unless the user accepts it.
+    fn gap(&mut self, error: MigrationError) -> Result<(), MigrationError> {
+        if !self.ignore_gaps {
+            return Err(error);
+        }
+        self.replayed.notes.push(format!("ignored: {error}"));
+        Ok(())
+    }
+}
+
+/// Whether no transaction can be missing between the two: every request that may change something takes the next
+/// number, and a new leader begins with 1 in an epoch of its own. Repetitions are not judged here.
+fn follows(last: Zxid, next: Zxid) -> bool {
+    let epoch = |zxid: Zxid| zxid.0 >> 32;
+    // The last number of all has no next one.
+    next.0 - 1 <= last.0 || (epoch(next) > epoch(last) && next.0.cast_unsigned() as u32 == 1)
+}
+
+/// ZooKeeper's clients know the password that it computes from the id.
+fn open_session(importer: &mut Importer, id: SessionId, timeout_ms: i32) {
+    importer.open_session(id, u32::try_from(timeout_ms).unwrap_or(0), hash_secret(&session_password(id)));
+}

@@ -1,0 +1,100 @@
+//! Makes a state of znodes as a client saw them, for servers whose files cannot be read.
+
+use std::collections::HashMap;
+
+use ostler_platform::clock;
+use ostler_tree::{Importer, Stamp};
+use ostler_types::{Acl, Stat, StoredStat, Zxid, open_acl};
+
+use super::error::MigrationError;
+use super::replay::Replayed;
+use super::{TELL_EVERY, Tell};
+use crate::offline::restore::first_unseen;
+
+/// A znode as a client saw it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeenZnode {
+    pub path: String,
+    pub data: Vec<u8>,
+    pub acl: Vec<Acl>,
+    pub stat: Stat,
+}
+
+/// Takes the znodes, parents first.
+pub(super) fn gather(
+    znodes: impl Iterator<Item = Result<SeenZnode, String>>,
+    tell: Tell<'_>,
+) -> Result<Replayed, MigrationError> {
+    let mut importer = Importer::new(ostler_platform::random::random_id());
+    let mut lists = HashMap::from([(open_acl(), -1)]);
+    let mut newest = Zxid::ZERO;
+    for (count, znode) in (0_u64..).zip(znodes) {
+        let SeenZnode { path, data, acl, stat } = znode.map_err(MigrationError::Export)?;
+        if count.is_multiple_of(TELL_EVERY) {
+            tell(format_args!("reading {count} znodes"));
+        }
+        let number = lists.len() as i64;
+        let acl = *lists.entry(acl).or_insert_with_key(|acl| {
+            importer.acl(number, acl.clone());
+            number
+        });
+        newest = newest.max(stat.czxid).max(stat.mzxid).max(stat.pzxid);
+        let path = if path == "/" { "" } else { &path };
+        importer.znode(path, Some(&data), acl, &stored(&stat))?;
+    }
+    let time_ms = clock::wall_ms();
+    // Clients may have seen later transactions, which no znode tells of any more.
+    let now = time_ms.cast_unsigned();
+    let zxid = first_unseen(newest, now, now).unwrap_or(newest);
+    Ok(Replayed {
+        importer,
+        last: Stamp { zxid, time_ms },
+        snapshot: None,
+        transactions: 0,
+        is_as_noted: None,
+        log_end: None,
+        notes: Vec::new(),
+    })
+}
+
+/// A Stat as it is stored. There cversion counts the children that were ever created, and names the next sequential one.
+/// Neither ZooKeeper nor Keeper shows that number, but the cversion that they show is never lower.
+fn stored(stat: &Stat) -> StoredStat {
+    StoredStat {
+        czxid: stat.czxid,
+        mzxid: stat.mzxid,
+        ctime: stat.ctime,
+        mtime: stat.mtime,
+        version: stat.version,
+        cversion: stat.cversion.max(stat.num_children),
+        aversion: stat.aversion,
+        ephemeral_owner: 0,
+        pzxid: stat.pzxid,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_versions_go_on() {
+        let znode = |path: &str, stat| {
+            Ok(SeenZnode { path: path.to_owned(), data: b"d".to_vec(), acl: open_acl(), stat })
+        };
+        // ZooKeeper: seven children were created, and five deleted.
+        let stat =
+            Stat { version: 4, cversion: 12, num_children: 2, czxid: Zxid(5 << 32), ..Stat::default() };
+        let znodes = [znode("/", Stat::default()), znode("/a", stat), znode("/a/b", Stat::default())];
+        let replayed = gather(znodes.into_iter(), &mut |_| {}).unwrap();
+        let state = replayed.importer.finish(replayed.last).unwrap().state;
+        let found = state.lookup("/a").unwrap().stat();
+        assert_eq!((found.version, found.num_children), (4, 1));
+        assert!((found.cversion + found.num_children) / 2 >= 7, "{found:?}: no name comes twice");
+        assert!(state.last_zxid() > Zxid(6 << 32));
+
+        let broken = [znode("/", Stat::default()), Err("line 3: no".to_owned())];
+        let error = gather(broken.into_iter(), &mut |_| {}).map(drop).unwrap_err();
+        assert_eq!(error.to_string(), "line 3: no");
+    }
+}

@@ -1,0 +1,404 @@
+//! Reads a data directory at the start: the newest usable snapshot, then the log after it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::{Duration, Instant};
+
+use ostler_config::DataConfig;
+use ostler_engine::Millis;
+use ostler_node::{DataError, Home};
+use ostler_platform::clock;
+use ostler_platform::random::random_id;
+use ostler_storage::{
+    DataDir, DataDirError, DiskError, ExpectIdentity, Identity, LogOptions, RealDisk, RecoverError,
+    SUBDIRECTORY, SnapshotError, SnapshotInfo, SnapshotReader,
+};
+use ostler_tree::State;
+
+use crate::offline::MigrationError;
+
+/// Why the data directory cannot be served from. Nothing in it was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    /// It is in use, damaged, or cannot be read.
+    #[error(transparent)]
+    Data(#[from] DataError),
+    /// A directory is missing and must not be made.
+    #[error("{} does not exist and datadir.autocreate is false; create it, or correct dataDir or dataLogDir", .0.display())]
+    Missing(PathBuf),
+    /// An import or a restore has not come to its end, and starting empty would look like losing the data.
+    #[error(
+        "the data in {} is not complete. Remedy: run `ostler import-zookeeper` or `ostler snapshot restore` again, or \
+         remove {UNFINISHED} there to start without its data", .0.display()
+    )]
+    Unfinished(PathBuf),
+    /// A member's data, with a configuration that names no member.
+    #[error(
+        "{} has the data of a server that belongs to an ensemble with others, and the configuration has no server.N \
+         lines: write them for all its servers; or, if the others are lost for ever, see `ostler recover --help`", .0.display()
+    )]
+    NoServerLines(PathBuf),
+    /// A volume of another ensemble is mounted by mistake.
+    #[error(
+        "{} has the data of another ensemble (cluster {cluster_id:016x}), which is left unchanged. Remedy: mount this server's \
+         own volume, or an empty one", dir.display()
+    )]
+    OtherEnsemble { dir: PathBuf, cluster_id: u64 },
+    /// The files of ZooKeeper cannot be taken over.
+    #[error("cannot take over the data of ZooKeeper: {0}")]
+    TakeOver(Box<MigrationError>),
+    /// The fence cannot be written.
+    #[error(
+        "cannot keep ZooKeeper from starting on its outdated files: {0}. Remedy: let this server's user write to `version-2`, \
+         or move that directory away"
+    )]
+    NoFence(DiskError),
+    /// Both have gone on since.
+    #[error(
+        "ZooKeeper has written {} after this server had taken its data over, so each has writes that the other lacks. Remedy: \
+         stop all servers. To go on with ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; \
+         to go on with Ostler's, move `version-2` away", .0.display()
+    )]
+    ZooKeeperWentOn(PathBuf),
+    /// ZooKeeper's files were put beside data that did not come from them.
+    #[error(
+        "{} is data of ZooKeeper that is newer than this server's own data, and was never taken over. Remedy: stop all servers. \
+         To use ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; to keep Ostler's, move \
+         `version-2` away", .0.display()
+    )]
+    ZooKeeperDataAppeared(PathBuf),
+    /// A server alone has lost what it wrote since it took ZooKeeper's data over.
+    #[error(
+        "the data that this server has written since it took over that of ZooKeeper is gone. Remedy: bring {SUBDIRECTORY} back, \
+         or restore a backup; or remove {}, and it begins with the old data of ZooKeeper again", .0.display()
+    )]
+    TakenOverAndLost(PathBuf),
+}
+
+impl From<DataDirError> for RecoveryError {
+    fn from(error: DataDirError) -> RecoveryError {
+        RecoveryError::Data(error.into())
+    }
+}
+
+impl From<RecoverError> for RecoveryError {
+    fn from(error: RecoverError) -> RecoveryError {
+        RecoveryError::Data(error.into())
+    }
+}
+
+impl From<SnapshotError> for RecoveryError {
+    fn from(error: SnapshotError) -> RecoveryError {
+        RecoveryError::Data(error.into())
+    }
+}
+
+impl From<DiskError> for RecoveryError {
+    fn from(error: DiskError) -> RecoveryError {
+        RecoveryError::Data(error.into())
+    }
+}
+
+/// Beside [`SUBDIRECTORY`](ostler_storage::SUBDIRECTORY), while `new_data` makes that.
+pub(crate) const UNFINISHED: &str = "ostler.importing";
+
+/// Everything that a start has read.
+pub struct Recovered {
+    pub data: ostler_node::Recovered,
+    /// How long it took to read the snapshot, if there was one.
+    pub snapshot_took: Option<Duration>,
+}
+
+/// Where the data is, on this machine's disks.
+pub fn home(config: &DataConfig) -> Home {
+    Home {
+        disk: Arc::new(RealDisk),
+        data_dir: config.data_dir.clone(),
+        data_log_dir: config.data_log_dir.clone(),
+        log: log_options(config),
+    }
+}
+
+/// Where snapshots and log live: beside anything ZooKeeper has there.
+pub fn directories(config: &DataConfig) -> (PathBuf, PathBuf) {
+    let under = |dir: &Path| dir.join(SUBDIRECTORY);
+    (under(&config.data_dir), under(&config.data_log_dir))
+}
+
+/// Takes the data directories, and makes them if they are missing and may be made.
+pub fn open(config: &DataConfig) -> Result<DataDir, RecoveryError> {
+    may_open(config)?;
+    Ok(home(config).open()?)
+}
+
+/// As [`open`], when it is known what becomes of ZooKeeper's data there.
+pub(crate) fn open_beside_zookeeper(config: &DataConfig) -> Result<DataDir, RecoveryError> {
+    may_open(config)?;
+    Ok(home(config).open_beside_zookeeper()?)
+}
+
+fn may_open(config: &DataConfig) -> Result<(), RecoveryError> {
+    for dir in [&config.data_dir, &config.data_log_dir] {
+        if dir.join(UNFINISHED).exists() && !dir.join(SUBDIRECTORY).exists() {
+            return Err(RecoveryError::Unfinished(dir.clone()));
+        }
+        if !config.create_missing && !dir.is_dir() {
+            return Err(RecoveryError::Missing(dir.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// A new disk's identity.
+pub fn new_identity() -> Identity {
+    Identity::founding(random_id(), random_id())
+}
+
+/// Makes data that begins with `state`, whatever index that is at.
+pub fn write_founding(
+    data_dir: &DataDir,
+    identity: Identity,
+    state: &mut State,
+    config: &DataConfig,
+) -> Result<(), RecoveryError> {
+    let now = clock::wall_ms() as u64;
+    Ok(ostler_node::write_founding(data_dir, identity, state, log_options(config), now)?)
+}
+
+/// Makes the data of a server without others, beginning with `state`. `unborn` is the node of an interrupted earlier attempt.
+pub fn found_alone(
+    data_dir: &DataDir,
+    unborn: Option<u64>,
+    mut state: Box<State>,
+    config: &DataConfig,
+) -> Result<(), RecoveryError> {
+    let (home, node_id) = (home(config), unborn.unwrap_or_else(random_id));
+    // Until the data is complete, the next start removes it and begins again.
+    home.begin_birth(data_dir, node_id)?;
+    write_founding(data_dir, Identity::founding(random_id(), node_id), &mut state, config)?;
+    Ok(home.end_birth(data_dir.snapshot_dir())?)
+}
+
+fn log_options(config: &DataConfig) -> LogOptions {
+    let segment_bytes = config.segment_bytes.get();
+    // Entries under way when the disk turns out to be full must still fit, and so must the sessions
+    // opened, moved and ended until there is space again, too.
+    LogOptions { segment_bytes, reserve_bytes: segment_bytes / 2 }
+}
+
+/// Checks and reads the data directory, or begins a new one with this identity.
+pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Result<Recovered, RecoveryError> {
+    let tell =
+        |read_mib, of_mib| tracing::info!(read_mib, of_mib, "checking the newest snapshot and the log");
+    let data = telling_progress(&data_dir, Duration::from_millis(PROGRESS_MS), tell, || {
+        data_dir.recover(ExpectIdentity::OrCreate(fresh), log_options(config))
+    })?;
+    for error in &data.unusable {
+        tracing::warn!(%error, "a snapshot is damaged; an older one and the log make up for it");
+    }
+    if let Some(cut) = &data.recovered.cut {
+        tracing::warn!(
+            file = %cut.file.display(),
+            offset = cut.offset,
+            bytes = cut.bytes,
+            "cut a write that a crash had interrupted; nothing in it was acknowledged"
+        );
+    }
+    let (began, created) = (Instant::now(), data.recovered.created);
+    let mut progress = Progress::new();
+    let data = ostler_node::Recovered::read(data_dir, data, random_id(), &mut |info, read| {
+        progress.tell(info, read)
+    })?;
+    tracing::info!(
+        identity = %data.identity,
+        snapshot_index = data.log_tail.snapshot.0,
+        entries = data.log_tail.entries.len(),
+        created,
+        "data directory opened"
+    );
+    let snapshot_took = data.snapshot.as_ref().map(|_| began.elapsed());
+    Ok(Recovered { data, snapshot_took })
+}
+
+/// Time between two lines about how far a start is, milliseconds.
+pub const PROGRESS_MS: Millis = 2_000;
+
+/// Tells how many MiB `work` has read, and of how many. It checks the data directory.
+fn telling_progress<T>(
+    data_dir: &DataDir,
+    every: Duration,
+    tell: impl Fn(u64, u64) + Send,
+    work: impl FnOnce() -> T,
+) -> T {
+    let before = RealDisk::bytes_read();
+    let of_mib = bytes_to_check(data_dir) >> 20;
+    let (working, is_over) = std::sync::mpsc::channel::<()>();
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            while is_over.recv_timeout(every) == Err(RecvTimeoutError::Timeout) {
+                let read_mib = (RealDisk::bytes_read() - before) >> 20;
+                tell(read_mib, of_mib);
+            }
+        });
+        let done = work();
+        drop(working);
+        done
+    })
+}
+
+/// Bytes of the newest snapshot and the log. Unreadable files count as nothing: the work itself reports them.
+fn bytes_to_check(data_dir: &DataDir) -> u64 {
+    let sizes = |dir: &Path, extension: &str| -> BTreeMap<PathBuf, u64> {
+        let files = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|file| file.path());
+        let wanted = files.filter(|path| path.extension().is_some_and(|found| found == extension));
+        wanted.filter_map(|path| Some((path.clone(), path.metadata().ok()?.len()))).collect()
+    };
+    let snapshot = sizes(data_dir.snapshot_dir(), "snap").pop_last().map_or(0, |(_, bytes)| bytes);
+    snapshot + sizes(data_dir.log_dir(), "wal").values().sum::<u64>()
+}
+
+/// Says now and then how far the reading of a snapshot is.
+struct Progress {
+    tell_at: Millis,
+}
+
+impl Progress {
+    fn new() -> Progress {
+        Progress { tell_at: clock::now() + PROGRESS_MS }
+    }
+
+    fn tell(&mut self, info: &SnapshotInfo, read: u64) {
+        if clock::now() >= self.tell_at {
+            self.tell_at = clock::now() + PROGRESS_MS;
+            let (read_mib, of_mib) = (read >> 20, info.raw_bytes >> 20);
+            tracing::info!(file = %info.path.display(), read_mib, of_mib, "reading a snapshot");
+        }
+    }
+}
+
+pub fn restore(reader: SnapshotReader, info: &SnapshotInfo) -> Result<State, DataError> {
+    let mut progress = Progress::new();
+    restore_telling(reader, info, &mut |read| progress.tell(info, read))
+}
+
+/// Restores a state, and says now and then how many of the snapshot's uncompressed bytes are read.
+pub(crate) fn restore_telling(
+    reader: SnapshotReader,
+    info: &SnapshotInfo,
+    tell: &mut dyn FnMut(u64),
+) -> Result<State, DataError> {
+    ostler_node::restore(reader, info, random_id(), tell)
+}
+
+/// Reads a snapshot without holding the directory's lock, for `ostler check`.
+pub(crate) fn read_snapshot(info: &SnapshotInfo) -> Result<State, DataError> {
+    restore(SnapshotReader::open(&RealDisk, &info.path)?, info)
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_config::{Overrides, standalone_default};
+    use ostler_platform::testing::FAILED;
+
+    use super::*;
+    use crate::testing::{store_on, write_snapshot};
+
+    #[test]
+    fn missing_directories_are_not_made_if_that_is_not_wanted() {
+        let root = tempfile::tempdir().unwrap();
+        let data_dir = root.path().join("not-mounted");
+        let overrides = Overrides { data_dir: Some(data_dir.clone()), ..Overrides::default() };
+        let mut config = standalone_default(&overrides).unwrap().config.data;
+        config.create_missing = false;
+        assert!(matches!(open(&config), Err(RecoveryError::Missing(dir)) if dir == data_dir));
+        assert!(!data_dir.exists());
+        for create_missing in [true, false] {
+            let opened = open(&DataConfig { create_missing, ..config.clone() }).unwrap();
+            assert_eq!(directories(&config), (opened.snapshot_dir().into(), opened.log_dir().into()));
+        }
+    }
+
+    #[test]
+    fn an_interrupted_import_into_either_directory_is_not_taken_for_an_empty_server() {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let mut config = standalone_default(&Overrides::default()).unwrap().config.data;
+        [config.data_dir, config.data_log_dir] = dirs.each_ref().map(|dir| dir.path().to_owned());
+        for dir in dirs.each_ref().map(|dir| dir.path()) {
+            std::fs::create_dir(dir.join(UNFINISHED)).unwrap();
+            for opened in [open(&config), open_beside_zookeeper(&config)] {
+                assert!(matches!(opened, Err(RecoveryError::Unfinished(found)) if found == dir));
+            }
+            // It has come to its end, and only its remains are left.
+            std::fs::create_dir(dir.join(SUBDIRECTORY)).unwrap();
+        }
+        open(&config).unwrap();
+    }
+
+    #[test]
+    fn half_a_segment_of_the_log_is_kept_in_reserve() {
+        let options = log_options(&standalone_default(&Overrides::default()).unwrap().config.data);
+        assert_eq!(options.reserve_bytes * 2, options.segment_bytes);
+    }
+
+    #[test]
+    fn a_start_has_the_newest_snapshot_and_the_whole_log_to_check() {
+        let root = tempfile::tempdir().unwrap();
+        let data_dir = DataDir::open(Arc::new(RealDisk), root.path(), root.path()).unwrap();
+        for (name, bytes) in [("1.snap", 1), ("2.snap", 2), ("1.wal", 4), ("2.wal", 8), ("3.tmp", 16)] {
+            std::fs::write(data_dir.snapshot_dir().join(name), vec![0; bytes]).unwrap();
+        }
+        assert_eq!(bytes_to_check(&data_dir), 14);
+    }
+
+    #[test]
+    fn how_far_the_check_is_counts_from_its_beginning() {
+        let root = tempfile::tempdir().unwrap();
+        let data_dir = DataDir::open(Arc::new(RealDisk), root.path(), root.path()).unwrap();
+        let (path, (tells, told)) = (data_dir.log_dir().join("1.wal"), std::sync::mpsc::channel());
+        std::fs::File::create(&path).unwrap().set_len(3 << 20).unwrap();
+        let file = std::fs::File::open(&path).unwrap();
+        let read = || ostler_storage::DiskFile::read_at(&file, &mut vec![0; 2 << 20], 0).unwrap();
+        read();
+        let before = RealDisk::bytes_read();
+        let tell = |read_mib, of_mib| tells.send((read_mib, of_mib)).unwrap();
+        let (read_mib, of_mib) = telling_progress(&data_dir, Duration::from_millis(1), tell, || {
+            read();
+            told.try_iter().for_each(drop);
+            // The first may have been counted earlier.
+            [(); 2].map(|()| told.recv_timeout(FAILED).unwrap())[1]
+        });
+        // Other tests read too.
+        assert!((2..=(RealDisk::bytes_read() - before) >> 20).contains(&read_mib), "{read_mib}");
+        assert_eq!(of_mib, 3);
+    }
+
+    #[test]
+    fn a_snapshot_can_be_read_while_its_directory_is_in_use() {
+        let root = tempfile::tempdir().unwrap();
+        let overrides = Overrides { data_dir: Some(root.path().to_owned()), ..Overrides::default() };
+        let mut config = standalone_default(&overrides).unwrap().config.data;
+        config.segment_bytes = std::num::NonZero::new(64 << 10).unwrap();
+        let (data_dir, identity) = (open(&config).unwrap(), new_identity());
+        let mut state = ostler_node::founded(BTreeMap::new(), 7, 1);
+        write_founding(&data_dir, identity, &mut state, &config).unwrap();
+        let running = recover(data_dir, identity, &config).unwrap().data;
+        let read = read_snapshot(running.snapshot.as_ref().unwrap()).unwrap();
+        assert_eq!(read.applied_index(), state.applied_index());
+        assert_ne!(read.applied_index(), State::new().applied_index());
+    }
+
+    #[test]
+    fn how_far_a_snapshot_is_read_is_told_when_it_is_time() {
+        let (log, store) =
+            (ostler_platform::testing::Log::start(), store_on(&ostler_storage::SimDisk::new(1)));
+        let info = SnapshotInfo { raw_bytes: 5 << 20, ..write_snapshot(&store, 1, &[]) };
+        let (mut progress, before) = (Progress { tell_at: Millis::MAX }, clock::now());
+        progress.tell(&info, 1 << 20);
+        progress.tell_at = before;
+        progress.tell(&info, 2 << 20);
+        assert_eq!([log.count("reading a snapshot"), log.count("read_mib=2 of_mib=5\n")], [1, 1]);
+        assert!((before..=clock::now()).contains(&(progress.tell_at - PROGRESS_MS)));
+    }
+}

@@ -1,0 +1,153 @@
+//! Room on the disk: old snapshots are removed before it runs out, whatever `autopurge.*` says.
+
+use std::path::PathBuf;
+
+use ostler_config::DataConfig;
+use ostler_storage::{DiskError, Obstacle, SnapshotStore};
+
+/// The newest snapshots, which stay unless the log would have to refuse writes: the smallest number that
+/// `autopurge.snapRetainCount` may be. A start needs one, and a second in case that one is damaged.
+pub const USUALLY_KEPT: usize = 3;
+
+/// Removes old snapshots when the disk needs their room.
+#[derive(Clone)]
+pub struct RoomMaker {
+    store: SnapshotStore,
+    /// For the log, if it is on the same disk: this segment's successor and one more.
+    log_bytes: u64,
+    /// Whether log and snapshots share a directory, and so a quota.
+    is_log_beside: bool,
+}
+
+impl RoomMaker {
+    pub fn new(store: SnapshotStore, config: &DataConfig) -> RoomMaker {
+        let is_log_beside = config.data_dir == config.data_log_dir;
+        RoomMaker { store, log_bytes: config.segment_bytes.get() * 2, is_log_beside }
+    }
+
+    /// Makes room for the next snapshot, which may be twice as large as the last, and for the log. Returns whether
+    /// anything was removed.
+    pub fn for_snapshot(&self) -> bool {
+        self.make(RoomMaker::needed)
+    }
+
+    /// Makes room for a snapshot of so many bytes that another server sends.
+    pub fn for_received(&self, bytes: u64) {
+        self.make(|room| Ok(bytes.saturating_add(room.log_bytes)));
+    }
+
+    /// A snapshot had no room: every old snapshot that may go is removed.
+    pub fn after_failed_snapshot(&self) -> bool {
+        self.make(|_| Ok(u64::MAX))
+    }
+
+    /// The log had no room. Old snapshots may be on another disk, so removing them may not help.
+    pub fn for_log(&self, obstacle: Obstacle) {
+        match obstacle {
+            Obstacle::Full => self.make(RoomMaker::needed),
+            // The file system does not tell how much of the quota is used.
+            Obstacle::Quota if self.is_log_beside => self.make(|_| Ok(u64::MAX)),
+            _ => false,
+        };
+    }
+
+    /// Whether another snapshot would find room.
+    pub fn has_enough(&self) -> bool {
+        let free = self.store.free_bytes().and_then(|free| Ok(free >= self.needed()?));
+        // Then only an attempt can tell.
+        free.unwrap_or(true)
+    }
+
+    /// Bytes that should be free for the next snapshot and the log.
+    pub fn needed(&self) -> Result<u64, DiskError> {
+        let newest = self.store.list()?.into_iter().flatten().next();
+        let snapshot_bytes = newest.map_or(0, |info| info.file_bytes.saturating_mul(2));
+        Ok(snapshot_bytes.saturating_add(self.log_bytes))
+    }
+
+    /// Removes the oldest snapshots until so many bytes are free, but none of the newest `keep`.
+    pub fn until_free(&self, bytes: u64, keep: usize) {
+        RoomMaker::report(self.store.make_room(bytes, keep));
+    }
+
+    fn make(&self, needed: impl Fn(&RoomMaker) -> Result<u64, DiskError>) -> bool {
+        RoomMaker::report(needed(self).and_then(|bytes| self.store.make_room(bytes, USUALLY_KEPT)))
+    }
+
+    /// Logs a removal, and returns whether anything was removed.
+    fn report(removed: Result<Vec<PathBuf>, DiskError>) -> bool {
+        match removed {
+            Ok(removed) if removed.is_empty() => false,
+            Ok(removed) => {
+                let name = |path: Option<&PathBuf>| path.map(|path| path.display().to_string());
+                tracing::warn!(
+                    removed = removed.len(),
+                    oldest = name(removed.first()),
+                    newest = name(removed.last()),
+                    "the disk of dataDir runs out of space: the oldest snapshots were removed. Set \
+                     autopurge.purgeInterval to have old ones removed in time, or enlarge the disk"
+                );
+                true
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot remove old snapshots to make room");
+                false
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use ostler_storage::SimDisk;
+
+    use super::*;
+    use crate::testing::{store_on, write_snapshot};
+
+    fn indexes(store: &SnapshotStore) -> Vec<u64> {
+        store.list().unwrap().into_iter().map(|info| info.unwrap().meta.index).collect()
+    }
+
+    /// Snapshots at the indexes from 1 to 9, all of one size.
+    fn nine() -> (SimDisk, SnapshotStore) {
+        let disk = SimDisk::new(1);
+        let store = store_on(&disk);
+        (1..=9).for_each(|index| drop(write_snapshot(&store, index, &[])));
+        (disk, store)
+    }
+
+    #[test]
+    fn old_snapshots_give_way_to_the_log_on_a_full_disk_and_under_a_quota_that_they_share() {
+        let mut config = ostler_config::standalone_default(&Default::default()).unwrap().config.data;
+        for (obstacle, log_dir, kept) in
+            [(Obstacle::Full, "/log", 6), (Obstacle::Quota, "/d", 3), (Obstacle::Quota, "/log", 9)]
+        {
+            let (disk, store) = nine();
+            let one = disk.used() / 9;
+            disk.set_capacity(Some(disk.used() + one));
+            (config.data_dir, config.data_log_dir) = ("/d".into(), log_dir.into());
+            config.segment_bytes = one.try_into().unwrap();
+            RoomMaker::new(store.clone(), &config).for_log(obstacle);
+            assert_eq!(indexes(&store).len(), kept, "{obstacle:?} at {log_dir}");
+        }
+    }
+
+    #[test]
+    fn old_snapshots_go_when_their_room_is_needed_and_the_newest_three_never() {
+        let (disk, store) = nine();
+        let one = disk.used() / 9;
+        let room = RoomMaker { store: store.clone(), log_bytes: one, is_log_beside: false };
+        assert!(!room.for_snapshot(), "there is no end of space");
+        disk.set_capacity(Some(disk.used() + one));
+        assert!(!room.has_enough());
+        assert!(room.for_snapshot());
+        assert_eq!(indexes(&store), [9, 8, 7, 6, 5, 4, 3], "room for one of twice the size, and for the log");
+        assert!(room.has_enough() && !room.for_snapshot());
+        room.for_log(Obstacle::Quota);
+        room.for_log(Obstacle::ProcessDescriptors);
+        assert_eq!(indexes(&store).len(), 7, "removing them would not help");
+        assert!(room.after_failed_snapshot());
+        assert_eq!(indexes(&store), [9, 8, 7]);
+        assert!(!room.after_failed_snapshot());
+    }
+}

@@ -1,0 +1,428 @@
+//! Takes over the volume of a server of Apache ZooKeeper: its `version-2` becomes data of Ostler at a start, if
+//! `takeOverZooKeeper` says so and there is none yet. The old files stay as they are, and a fence keeps ZooKeeper from
+//! starting on them.
+//!
+//! A note beside them has their names. Data of ZooKeeper counts once: without the note, a server that loses its data later
+//! would go back to that day. And files that are not in the note show that ZooKeeper has gone on since.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use ostler_config::DataConfig;
+use ostler_node::Age;
+use ostler_platform::startup::WaitsFor;
+use ostler_storage::{DataDir, DiskError};
+use ostler_tree::{Member, State};
+use ostler_types::ServerId;
+
+use crate::offline::MigrationError;
+use crate::offline::new_data::{refused, sync};
+use crate::offline::zookeeper::{FENCE, Gathered, VERSION_2, read_in_place, write_fence};
+use crate::recovery::{self, PROGRESS_MS, RecoveryError};
+
+/// The note, in dataDir.
+const NOTE: &str = "ostler.took-over";
+
+/// What there is of ZooKeeper's.
+pub enum Zookeepers {
+    None,
+    Volume(Box<Volume>),
+    Unreadable(Box<MigrationError>),
+    /// This file, the note or a fence, shows that it has been taken over.
+    TakenBefore(PathBuf),
+}
+
+/// The data of a server of ZooKeeper, read.
+pub struct Volume {
+    pub age: Age,
+    gathered: Gathered,
+}
+
+/// Opens the directories of a server that is alone. If it has no data and is to take over that of ZooKeeper, it has it then.
+pub fn open_alone(config: &DataConfig, waits_for: &WaitsFor) -> Result<DataDir, RecoveryError> {
+    if !config.take_over_zookeeper {
+        return recovery::open(config);
+    }
+    let data_dir = recovery::open_beside_zookeeper(config)?;
+    let home = recovery::home(config);
+    let unborn = home.unborn_node(&data_dir)?;
+    if unborn.is_none() && !data_dir.is_fresh()? {
+        compare(config)?;
+        return Ok(data_dir);
+    }
+    let volume = match look(config, waits_for)? {
+        Zookeepers::None => return Ok(data_dir),
+        Zookeepers::Volume(volume) => volume,
+        Zookeepers::Unreadable(error) => return Err(RecoveryError::TakeOver(error)),
+        Zookeepers::TakenBefore(note) => return Err(RecoveryError::TakenOverAndLost(note)),
+    };
+    volume.found(BTreeMap::new(), |state| recovery::found_alone(&data_dir, unborn, state, config))?;
+    note(config)?;
+    Ok(data_dir)
+}
+
+/// Reads the files of ZooKeeper, if there are any and they are to be taken over.
+pub fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepers, RecoveryError> {
+    if !config.take_over_zookeeper || files(config)?.is_empty() {
+        return Ok(Zookeepers::None);
+    }
+    let note = config.data_dir.join(NOTE);
+    if note.try_exists().map_err(refused("look at", &note))? {
+        return Ok(Zookeepers::TakenBefore(note));
+    }
+    // The note is lost with dataDir. The log alone may still be a complete, outdated history.
+    let fence = log_dir(config).join(VERSION_2).join(FENCE);
+    if fence.exists() && !config.data_dir.join(VERSION_2).exists() {
+        return Ok(Zookeepers::TakenBefore(fence));
+    }
+    let mut told = Instant::now();
+    let read = read_in_place(&config.data_dir, log_dir(config), &mut |progress| {
+        if told.elapsed() >= Duration::from_millis(PROGRESS_MS) {
+            told = Instant::now();
+            tracing::info!("taking over the data of ZooKeeper: {progress}");
+            *waits_for.lock() = format!("this server takes over the data of ZooKeeper: {progress}");
+        }
+    });
+    Ok(match read {
+        Ok(Some(gathered)) => {
+            let zxid = gathered.state.last_zxid();
+            let epoch = current_epoch(&config.data_dir).max(zxid.0 >> 32);
+            Zookeepers::Volume(Box::new(Volume { age: Age { epoch, zxid }, gathered }))
+        }
+        Ok(None) => Zookeepers::None,
+        // This passes, and another start reads them again.
+        Err(error @ MigrationError::Running(_)) => return Err(RecoveryError::TakeOver(Box::new(error))),
+        Err(error) => Zookeepers::Unreadable(Box::new(error)),
+    })
+}
+
+impl Volume {
+    /// Has it written as the data that a cluster with these members begins with.
+    pub fn found<R>(
+        self,
+        members: BTreeMap<ServerId, Member>,
+        write: impl FnOnce(Box<State>) -> Result<R, RecoveryError>,
+    ) -> Result<R, RecoveryError> {
+        let Gathered { mut state, report } = self.gathered;
+        state.refound(members);
+        let written = write(Box::new(state))?;
+        tracing::info!(
+            zxid = %report.zxid,
+            snapshot = report.snapshot,
+            transactions = report.transactions,
+            znodes = report.znodes,
+            sessions = report.sessions,
+            digest_matches = report.tree_digest_matches,
+            "took over the data of ZooKeeper; its files in {VERSION_2} stay as they are, and are not read again"
+        );
+        for note in &report.notes {
+            tracing::warn!("taken over from ZooKeeper: {note}");
+        }
+        Ok(written)
+    }
+}
+
+/// Fences ZooKeeper's files, if there are any, and records their names. Must be done before the first write is acknowledged.
+pub fn note(config: &DataConfig) -> Result<(), RecoveryError> {
+    if !config.take_over_zookeeper {
+        return Ok(());
+    }
+    let files = files(config)?;
+    if files.is_empty() {
+        return Ok(());
+    }
+    fence(config)?;
+    Ok(write_note(config, files)?)
+}
+
+/// Makes sure that ZooKeeper has not gone on beside data of Ostler, and that it cannot.
+pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
+    if !config.take_over_zookeeper {
+        return Ok(());
+    }
+    let path = config.data_dir.join(NOTE);
+    let known = match fs::read_to_string(&path) {
+        Ok(known) => known,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            // Files that are older than the server's own data were read by an import, or by a start that was interrupted.
+            return match newer_than_own_data(config)? {
+                Some(file) => Err(RecoveryError::ZooKeeperDataAppeared(file)),
+                None => note(config),
+            };
+        }
+        Err(error) => return Err(refused("read", &path)(error).into()),
+    };
+    let known: BTreeSet<String> = known.lines().map(str::to_owned).collect();
+    let files = files(config)?;
+    if let Some(name) = files.difference(&known).next() {
+        return Err(RecoveryError::ZooKeeperWentOn(Path::new(VERSION_2).join(name)));
+    }
+    if files.is_empty() {
+        return Ok(());
+    }
+    // 0.2.0 wrote no fence, and an operator may have removed it. A server that has served before starts even if this fails.
+    let noted = if known.contains(FENCE) { Ok(()) } else { write_note(config, known) };
+    if let Err(error) = noted.map_err(RecoveryError::NoFence).and_then(|()| fence(config)) {
+        tracing::warn!("{error}");
+    }
+    Ok(())
+}
+
+/// A file of ZooKeeper that was written or copied here after the server's own data was created.
+fn newer_than_own_data(config: &DataConfig) -> Result<Option<PathBuf>, DiskError> {
+    // Copying can keep the time of modification, but not that of creation.
+    let time = |path: &Path| {
+        let metadata = fs::metadata(path).ok()?;
+        metadata.created().ok().max(metadata.modified().ok())
+    };
+    let Some(own) = time(&recovery::directories(config).0.join("identity")) else { return Ok(None) };
+    let (names, directories) = (files(config)?, directories(config));
+    let mut paths = directories.iter().flat_map(|dir| names.iter().map(|name| dir.join(name)));
+    Ok(paths.find(|path| time(path) > Some(own)))
+}
+
+/// Fences both directories, because either may be on a volume that a rollback does not bring back. One is enough to start.
+fn fence(config: &DataConfig) -> Result<(), RecoveryError> {
+    let results = directories(config).into_iter().filter(|dir| dir.is_dir()).map(|dir| write_fence(&dir));
+    let (written, failed): (Vec<_>, Vec<_>) = results.partition(Result::is_ok);
+    match failed.into_iter().find_map(Result::err).map(RecoveryError::NoFence) {
+        Some(error) if written.is_empty() => return Err(error),
+        Some(error) => tracing::warn!("{error}"),
+        None => {}
+    }
+    Ok(())
+}
+
+fn write_note(config: &DataConfig, mut names: BTreeSet<String>) -> Result<(), DiskError> {
+    // Otherwise 0.2.0 would take the fence for a log that ZooKeeper has written since.
+    names.insert(FENCE.to_owned());
+    let (path, temporary) = (config.data_dir.join(NOTE), config.data_dir.join("ostler.took-over.tmp"));
+    let text: String = names.iter().map(|name| format!("{name}\n")).collect();
+    let write = || {
+        fs::write(&temporary, text)?;
+        File::open(&temporary)?.sync_all()?;
+        fs::rename(&temporary, &path)
+    };
+    write().map_err(refused("write", &path))?;
+    sync(&config.data_dir)
+}
+
+/// The names of ZooKeeper's snapshots and logs. A server that starts begins a log of a new name.
+fn files(config: &DataConfig) -> Result<BTreeSet<String>, DiskError> {
+    let mut names = BTreeSet::new();
+    for dir in directories(config) {
+        let entries = match fs::read_dir(&dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            entries => entries.map_err(refused("list", &dir))?,
+        };
+        for entry in entries {
+            let name = entry.map_err(refused("list", &dir))?.file_name().to_string_lossy().into_owned();
+            if (name.starts_with("snapshot.") || name.starts_with("log.")) && name != FENCE {
+                names.insert(name);
+            }
+        }
+    }
+    Ok(names)
+}
+
+fn log_dir(config: &DataConfig) -> &Path {
+    config.take_over_log_dir.as_ref().unwrap_or(&config.data_log_dir)
+}
+
+/// ZooKeeper's directories for snapshots and for logs, which may be the same.
+fn directories(config: &DataConfig) -> [PathBuf; 2] {
+    [&config.data_dir, log_dir(config)].map(|dir| dir.join(VERSION_2))
+}
+
+/// The last epoch in which the old server has followed or led; 0 if it was alone.
+fn current_epoch(data_dir: &Path) -> i64 {
+    let text = fs::read_to_string(data_dir.join(VERSION_2).join("currentEpoch"));
+    text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use ostler_config::{Overrides, standalone_default};
+    use ostler_node::DataError;
+    use ostler_storage::{Identity, SUBDIRECTORY};
+    use ostler_types::Zxid;
+
+    use super::*;
+
+    /// A volume of a real server, which is to be taken over.
+    pub(crate) fn volume(name: &str) -> (tempfile::TempDir, DataConfig) {
+        let root = tempfile::tempdir().unwrap();
+        let golden =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden").join(name).join(VERSION_2);
+        fs::create_dir(root.path().join(VERSION_2)).unwrap();
+        for file in fs::read_dir(golden).unwrap().map(Result::unwrap) {
+            fs::copy(file.path(), root.path().join(VERSION_2).join(file.file_name())).unwrap();
+        }
+        let overrides = Overrides {
+            data_dir: Some(root.path().to_owned()),
+            take_over_zookeeper: true,
+            ..Overrides::default()
+        };
+        let config = standalone_default(&overrides).unwrap().config.data;
+        (root, DataConfig { segment_bytes: std::num::NonZeroU64::new(64 << 10).unwrap(), ..config })
+    }
+
+    fn start(config: &DataConfig) -> Result<Zxid, RecoveryError> {
+        let data_dir = open_alone(config, &WaitsFor::default())?;
+        let data = recovery::recover(data_dir, recovery::new_identity(), config)?.data;
+        assert!(data.identity.restricts_http(), "a take-over founds a new cluster");
+        Ok(data.state.last_zxid())
+    }
+
+    #[test]
+    fn a_volume_is_taken_over_once() {
+        let (root, config) = volume("stopped");
+        let zxid = start(&config).unwrap();
+        assert!(zxid > Zxid::ZERO);
+        assert_eq!(start(&config).unwrap(), zxid, "now there is data");
+        fs::remove_dir_all(root.path().join(SUBDIRECTORY)).unwrap();
+        let lost = start(&config).unwrap_err();
+        assert!(matches!(&lost, RecoveryError::TakenOverAndLost(note) if note.ends_with(NOTE)), "{lost}");
+        fs::remove_file(root.path().join(NOTE)).unwrap();
+        assert_eq!(start(&config).unwrap(), zxid, "somebody has said so");
+    }
+
+    #[test]
+    fn an_interrupted_import_begins_again() {
+        let (_root, config) = volume("killed");
+        let data_dir = recovery::open_beside_zookeeper(&config).unwrap();
+        let identity = Identity { cluster_id: 1, node_id: 7 };
+        recovery::home(&config).begin_birth(&data_dir, identity.node_id).unwrap();
+        let Zookeepers::Volume(half) = look(&config, &WaitsFor::default()).unwrap() else {
+            panic!("it is there")
+        };
+        let age = half.age;
+        let write =
+            |mut state: Box<State>| recovery::write_founding(&data_dir, identity, &mut state, &config);
+        half.found(BTreeMap::new(), write).unwrap();
+        drop(data_dir);
+        assert_eq!(start(&config).unwrap(), age.zxid);
+    }
+
+    #[test]
+    fn files_of_zookeeper_that_appear_beside_the_servers_own_data_are_refused() {
+        let (root, config) = volume("stopped");
+        let (version_2, aside) = (root.path().join(VERSION_2), root.path().join("aside"));
+        fs::rename(&version_2, &aside).unwrap();
+        assert_eq!(start(&config).unwrap(), Zxid::ZERO);
+        fs::rename(&aside, &version_2).unwrap();
+        let log = File::create(version_2.join("log.ffff")).unwrap();
+        log.set_modified(std::time::SystemTime::now() + Duration::from_secs(1)).unwrap();
+        let refused = start(&config).unwrap_err();
+        assert!(matches!(refused, RecoveryError::ZooKeeperDataAppeared(_)), "{refused}");
+        assert!(!version_2.join(FENCE).exists());
+    }
+
+    #[test]
+    fn what_zookeeper_has_written_since_is_not_passed_over() {
+        let (root, config) = volume("stopped");
+        start(&config).unwrap();
+        fs::write(root.path().join(VERSION_2).join("log.ffff"), "").unwrap();
+        let refused = start(&config).unwrap_err().to_string();
+        assert!(refused.contains("log.ffff") && refused.contains("Remedy"), "{refused}");
+        fs::remove_dir_all(root.path().join(VERSION_2)).unwrap();
+        start(&config).unwrap();
+    }
+
+    /// Moves the files whose names begin with `prefix` to `other/version-2`, and returns `other`.
+    fn split(root: &tempfile::TempDir, prefix: &str) -> PathBuf {
+        let other = root.path().join("other");
+        fs::create_dir_all(other.join(VERSION_2)).unwrap();
+        for file in fs::read_dir(root.path().join(VERSION_2)).unwrap().map(Result::unwrap) {
+            if file.file_name().to_string_lossy().starts_with(prefix) {
+                fs::rename(file.path(), other.join(VERSION_2).join(file.file_name())).unwrap();
+            }
+        }
+        other
+    }
+
+    #[test]
+    fn the_first_snapshot_without_its_log_is_refused() {
+        let (root, config) = volume("stopped");
+        fs::remove_file(root.path().join("version-2/snapshot.25")).unwrap();
+        let logs = split(&root, "log.");
+        let empty = root.path().join("empty");
+        for data_log_dir in [config.data_dir.clone(), empty.clone()] {
+            let refused = start(&DataConfig { data_log_dir, ..config.clone() }).unwrap_err().to_string();
+            assert!(refused.contains("no transaction log") && refused.contains("/datalog"), "{refused}");
+        }
+        let config = DataConfig { take_over_log_dir: Some(logs.clone()), ..config };
+        assert_eq!(start(&config).unwrap(), start(&volume("stopped").1).unwrap());
+        assert!(!logs.join(SUBDIRECTORY).exists(), "the new log is in dataLogDir");
+    }
+
+    #[test]
+    fn a_zookeeper_that_has_logged_nothing_into_its_own_log_directory_is_taken_over() {
+        let (root, config) = volume("stopped");
+        for name in ["snapshot.25", "log.1", "log.26"] {
+            fs::remove_file(root.path().join(VERSION_2).join(name)).unwrap();
+        }
+        let config = DataConfig { data_log_dir: split(&root, "log."), ..config };
+        assert_eq!(start(&config).unwrap(), Zxid::ZERO);
+    }
+
+    #[test]
+    fn files_in_the_wrong_directory_are_refused() {
+        // Swapped; all in dataLogDir; all in dataDir; one log left behind.
+        for moved in ["snapshot.", "", "nothing", "log.1"] {
+            let (root, config) = volume("stopped");
+            let config = DataConfig { data_log_dir: split(&root, moved), ..config };
+            let refused = start(&config).unwrap_err().to_string();
+            assert!(refused.contains("is in the wrong directory"), "{moved}: {refused}");
+        }
+    }
+
+    #[test]
+    fn both_directories_are_fenced_at_every_start() {
+        let (root, config) = volume("stopped");
+        let config = DataConfig { data_log_dir: split(&root, "log."), ..config };
+        let zxid = start(&config).unwrap();
+        let fences = directories(&config).map(|dir| dir.join(FENCE));
+        let note = root.path().join(NOTE);
+        let noted = fs::read_to_string(&note).unwrap();
+        assert!(noted.contains(FENCE), "0.2.0 refuses a log that the note lacks");
+        // As 0.2.0 has left it.
+        fences.iter().for_each(|fence| fs::remove_file(fence).unwrap());
+        fs::write(&note, noted.replace(&format!("{FENCE}\n"), "")).unwrap();
+        assert_eq!(start(&config).unwrap(), zxid);
+        assert!(fences.iter().all(|fence| fs::read_to_string(fence).unwrap().contains("export-zookeeper")));
+        assert_eq!(fs::read_to_string(&note).unwrap(), noted);
+    }
+
+    #[test]
+    fn a_fenced_log_is_not_taken_over_again_when_the_data_directory_is_lost() {
+        let (root, config) = volume("stopped");
+        let config = DataConfig { take_over_log_dir: Some(split(&root, "log.")), ..config };
+        start(&config).unwrap();
+        let new = root.path().join("new");
+        let lost = start(&DataConfig { data_dir: new.clone(), data_log_dir: new, ..config }).unwrap_err();
+        assert!(matches!(&lost, RecoveryError::TakenOverAndLost(file) if file.ends_with(FENCE)), "{lost}");
+    }
+
+    #[test]
+    fn no_start_serves_until_the_fence_is_written() {
+        let (root, config) = volume("stopped");
+        let obstacle = root.path().join("version-2/ostler-fence.tmp");
+        fs::create_dir(&obstacle).unwrap();
+        for _ in 0..2 {
+            assert!(matches!(start(&config), Err(RecoveryError::NoFence(_))));
+        }
+        fs::remove_dir(obstacle).unwrap();
+        assert!(start(&config).unwrap() > Zxid::ZERO);
+    }
+
+    #[test]
+    fn without_the_setting_nothing_is_taken_over() {
+        let (_root, config) = volume("stopped");
+        let config = DataConfig { take_over_zookeeper: false, ..config };
+        assert!(matches!(start(&config), Err(RecoveryError::Data(DataError::DataDir(_)))));
+    }
+}

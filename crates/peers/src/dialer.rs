@@ -1,0 +1,511 @@
+//! Dials one other server, for ever, and sends it what is queued.
+
+use std::cell::RefCell;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use ostler_types::ServerId;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::complaints::About;
+use crate::frame::FrameReader;
+use crate::greet::{self, Answer, GreetError, Said};
+use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode};
+use crate::judge::judge;
+use crate::links::{LinkEnd, LinkQueue};
+use crate::proof::{self, Mark, Transcript};
+use crate::question::Linked;
+use crate::shared::Shared;
+use crate::socket::{self, Stream};
+use crate::{PeerEvent, PeerTarget, Standing, secure};
+
+/// Pauses between attempts: none, then this, doubling up to [`LONGEST_PAUSE`].
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// While one of two servers is unborn they introduce themselves this often.
+const INTRODUCE_EVERY: Duration = Duration::from_millis(100);
+/// A link that lived this long was a good one: the next attempt begins without a pause.
+const GOOD_LINK: Duration = Duration::from_secs(1);
+
+/// See the module's documentation.
+pub(crate) struct Dialer {
+    shared: Rc<Shared>,
+    server_id: ServerId,
+    /// Where it is; this may change.
+    target: Rc<RefCell<PeerTarget>>,
+    kick: Rc<Notify>,
+    pause: Pause,
+    /// The address of the last link.
+    known_good: Option<SocketAddr>,
+    /// The node whose link is lost, while it is not known whether its process is gone.
+    missed: Option<u64>,
+}
+
+/// How an attempt ended.
+enum Attempt {
+    /// There was a link, for this long.
+    Linked(Duration),
+    /// One of the two is unborn.
+    Introduced,
+    Failed,
+    /// This server stops.
+    Stopped,
+}
+
+/// A connection whose other end has introduced itself.
+pub(crate) struct Introduced {
+    pub stream: Stream,
+    pub address: SocketAddr,
+    pub frames: FrameReader,
+    pub hello: Hello,
+    pub version: u16,
+    pub standing: Standing,
+    /// The third message, if its release waits for one, and the marks of later frames.
+    confirmation: Option<Vec<u8>>,
+    marks: Option<[Mark; 2]>,
+    /// It has no secret, and takes one.
+    wants_secret: bool,
+}
+
+impl Introduced {
+    fn is_proven(&self) -> bool {
+        self.marks.is_some()
+    }
+
+    /// Ends the introductions. Returns the marks for frames of this server and of the other one.
+    pub(crate) async fn confirm(&mut self) -> Result<[Option<Mark>; 2], GreetError> {
+        if let Some(message) = self.confirmation.take() {
+            greet::confirm(&mut self.stream, &message).await?;
+        }
+        Ok(self.marks.take().map_or([None, None], |marks| marks.map(Some)))
+    }
+}
+
+/// Why a server could not be reached.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DialError {
+    #[error("cannot look up {host}: {error}")]
+    LookUp { host: String, error: io::Error },
+    #[error("server {0} has no address, or its name stands for none")]
+    NoAddress(ServerId),
+    #[error("cannot connect to {address}: {error}")]
+    Connect { address: SocketAddr, error: io::Error },
+    #[error("connected to {address}, but {error}")]
+    Greet { address: SocketAddr, error: GreetError },
+    #[error("{address} refuses this server: {refusal}")]
+    RefusedByThem { address: SocketAddr, refusal: Refusal },
+    #[error("this server refuses {address}: {refusal}")]
+    RefusedByUs { address: SocketAddr, refusal: Refusal },
+    #[error("{address} did not know the secret of this ensemble and was told it just now")]
+    Told { address: SocketAddr },
+}
+
+impl Dialer {
+    pub fn new(
+        shared: Rc<Shared>,
+        server_id: ServerId,
+        target: Rc<RefCell<PeerTarget>>,
+        kick: Rc<Notify>,
+    ) -> Dialer {
+        Dialer { shared, server_id, target, kick, pause: Pause::default(), known_good: None, missed: None }
+    }
+
+    /// Runs until it is aborted or the server stops.
+    pub async fn run(mut self) {
+        loop {
+            let pause = match self.attempt().await {
+                Attempt::Linked(lived) => {
+                    self.pause.link_ended(lived);
+                    self.pause.next()
+                }
+                Attempt::Introduced => INTRODUCE_EVERY,
+                Attempt::Failed => self.pause.next(),
+                Attempt::Stopped => return,
+            };
+            if !pause.is_zero() {
+                // Kicked or not, it is time.
+                let _ = timeout(pause, self.kick.notified()).await;
+            }
+        }
+    }
+
+    async fn attempt(&mut self) -> Attempt {
+        let mut introduced = match self.dial().await {
+            Ok(introduced) => introduced,
+            Err(DialError::Told { .. }) => return Attempt::Introduced,
+            Err(error) => {
+                self.complain(&error);
+                return Attempt::Failed;
+            }
+        };
+        let is_trusted = introduced.is_proven() || !self.shared.trust.is_required();
+        let mark = match introduced.confirm().await {
+            Ok([mark, _]) => mark,
+            Err(error) => {
+                self.complain(&DialError::Greet { address: introduced.address, error });
+                return Attempt::Failed;
+            }
+        };
+        let unborn = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
+        if unborn || introduced.hello.from.cluster_id.is_none() {
+            self.good_news();
+            let Introduced { hello, standing, .. } = introduced;
+            self.shared.emit(PeerEvent::Heard { hello, standing: Some(standing), is_trusted });
+            return Attempt::Introduced;
+        }
+        self.link(introduced, mark).await
+    }
+
+    /// Sends until the link is lost.
+    async fn link(&mut self, introduced: Introduced, mark: Option<Mark>) -> Attempt {
+        let Introduced { stream, address, hello, version, standing, wants_secret, .. } = introduced;
+        let (server_id, node_id) = (self.server_id, hello.from.node_id);
+        if let Err(refusal) = self.shared.check_node_is_unique(&hello) {
+            self.complain(&DialError::RefusedByUs { address, refusal });
+            return Attempt::Failed;
+        }
+        self.shared.membership.met(&hello);
+        self.known_good = Some(address);
+        self.missed = None;
+        let began = Instant::now();
+        self.good_news();
+        tracing::debug!(server = server_id.get(), %address, "linked");
+        let mut link = OpenLink::new(&self.shared, server_id, node_id, wants_secret);
+        let linked = Linked { address, version, node_id, incarnation: hello.from.incarnation };
+        self.shared.links.linked.lock().insert(server_id, linked);
+        let is_proven = mark.is_some();
+        let number = link.queue.number;
+        self.shared.emit(PeerEvent::Up { hello, version, standing, link: number });
+        let end = tokio::select! {
+            end = link.queue.run(stream.split(), mark) => Some(end),
+            () = self.until_provable(), if !is_proven => None,
+        };
+        drop(link);
+        if let Some(LinkEnd::Stopped) = end {
+            return Attempt::Stopped;
+        }
+        self.missed = Some(node_id);
+        if let Some(end) = end
+            && self.shared.complaint_is_due(About::To(server_id), &format!("lost: {end}"))
+        {
+            tracing::warn!(server = server_id.get(), %address, "the link to a server is lost: {end}");
+        }
+        Attempt::Linked(began.elapsed())
+    }
+
+    /// Waits until the two servers know a secret in common. A link that is older than that begins anew then, for its frames
+    /// are not marked.
+    async fn until_provable(&self) {
+        let mut pause = Pause::default();
+        loop {
+            let mut changed = pin!(self.shared.trust.changed.notified());
+            changed.as_mut().enable();
+            if self.shared.trust.secrets().is_empty() {
+                changed.await;
+                continue;
+            }
+            let target = self.target.borrow().clone();
+            let reached = reach_any(&self.shared, &target, None, Purpose::Link).await;
+            if reached.is_ok_and(|introduced| introduced.is_proven()) {
+                return;
+            }
+            tokio::time::sleep(pause.next()).await;
+        }
+    }
+
+    /// Connects to one of the addresses, the last good one first, and introduces this server.
+    async fn dial(&mut self) -> Result<Introduced, DialError> {
+        let (shared, target) = (Rc::clone(&self.shared), &self.target.borrow().clone());
+        let mut tried = self.known_good;
+        let mut failed = None;
+        if let Some(address) = tried {
+            // A server without the secret may have to be told, which is done only where the membership says that it is.
+            match reach(&shared, target.server_id, address, Place::MayBeThere, Purpose::Link).await {
+                Ok(introduced) if introduced.wants_secret && shared.trust.to_hand_over().is_some() => {
+                    (self.known_good, tried) = (None, None);
+                }
+                Ok(introduced) => return Ok(introduced),
+                Err(DialError::RefusedByUs { refusal, .. }) if refusal.code == RefusalCode::Unproven => {
+                    (self.known_good, tried) = (None, None);
+                }
+                Err(error) => {
+                    if error.is_refused_connection()
+                        && let Some(node_id) = self.missed.take()
+                    {
+                        shared.emit(PeerEvent::Gone { server_id: target.server_id, node_id });
+                    }
+                    if self.missed.is_none() {
+                        // Names may stand for other addresses by now.
+                        self.known_good = None;
+                    }
+                    failed = Some(error);
+                }
+            }
+        }
+        match reach_any(&shared, target, tried, Purpose::Link).await {
+            Ok(introduced) => Ok(introduced),
+            Err(error) => Err(failed.unwrap_or(error)),
+        }
+    }
+
+    fn complain(&self, error: &DialError) {
+        let server_id = self.server_id;
+        let text = error.to_string();
+        if self.shared.complaint_is_due(About::To(server_id), &text) {
+            tracing::warn!(server = server_id.get(), "no link to a server: {text}");
+        }
+    }
+
+    /// Tells that what was complained about is over, if there was something.
+    fn good_news(&self) {
+        if self.shared.settle_complaints(About::To(self.server_id)) {
+            tracing::info!(server = self.server_id.get(), "the server is reached again");
+        }
+    }
+}
+
+/// A link that can be sent over; its end, however it comes, is reported.
+struct OpenLink<'a> {
+    queue: LinkQueue,
+    shared: &'a Shared,
+    server_id: ServerId,
+    node_id: u64,
+}
+
+impl OpenLink<'_> {
+    fn new(shared: &Shared, server_id: ServerId, node_id: u64, wants_secret: bool) -> OpenLink<'_> {
+        shared.open_links.update(|open| open + 1);
+        if wants_secret {
+            shared.without_secret.borrow_mut().insert(node_id);
+        }
+        OpenLink { queue: shared.links.open(node_id), shared, server_id, node_id }
+    }
+}
+
+impl Drop for OpenLink<'_> {
+    fn drop(&mut self) {
+        self.queue.close();
+        self.shared.links.linked.lock().remove(&self.server_id);
+        self.shared.without_secret.borrow_mut().remove(&self.node_id);
+        self.shared.emit(PeerEvent::Down { server_id: self.server_id, node_id: self.node_id });
+        self.shared.open_links.update(|open| open - 1);
+        self.shared.link_ended.notify_one();
+    }
+}
+
+impl DialError {
+    /// True if no process listens there.
+    fn is_refused_connection(&self) -> bool {
+        matches!(self, DialError::Connect { error, .. } if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+}
+
+/// Tries all addresses of a server but `tried`, until there is one at which it answers.
+///
+/// # Errors
+/// The first thing that went wrong.
+pub(crate) async fn reach_any(
+    shared: &Rc<Shared>,
+    target: &PeerTarget,
+    tried: Option<SocketAddr>,
+    purpose: Purpose,
+) -> Result<Introduced, DialError> {
+    let mut failed = None;
+    for configured in &target.addresses {
+        let found = match socket::look_up(configured).await {
+            Ok(found) => found,
+            Err(error) => {
+                failed.get_or_insert(DialError::LookUp { host: configured.host.clone(), error });
+                continue;
+            }
+        };
+        let place =
+            if shared.is_home(target.server_id, configured) { Place::Home } else { Place::MayBeThere };
+        for address in found.into_iter().filter(|&address| Some(address) != tried) {
+            match reach(shared, target.server_id, address, place, purpose).await {
+                Ok(introduced) => return Ok(introduced),
+                Err(error @ DialError::Told { .. }) => return Err(error),
+                Err(error) => {
+                    failed.get_or_insert(error);
+                }
+            }
+        }
+    }
+    Err(failed.unwrap_or(DialError::NoAddress(target.server_id)))
+}
+
+/// How sure it is that an address is a server's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Place {
+    /// The membership says that it is there.
+    Home,
+    /// It was, or says so itself.
+    MayBeThere,
+}
+
+/// Connects to `address`; then both sides introduce themselves and agree to talk, or not.
+pub async fn reach(
+    shared: &Rc<Shared>,
+    server_id: ServerId,
+    address: SocketAddr,
+    place: Place,
+    purpose: Purpose,
+) -> Result<Introduced, DialError> {
+    let stream = socket::connect(address, shared.settings.connect_timeout)
+        .await
+        .map_err(|error| DialError::Connect { address, error })?;
+    let greet = |error| DialError::Greet { address, error };
+    let mut stream = secure::connect(shared.handshakes.as_ref(), stream, address).await.map_err(greet)?;
+    let refuse = |refusal| DialError::RefusedByUs { address, refusal };
+    secure::judge(shared, &stream, address, server_id).await.map_err(refuse)?;
+    let mine = shared.hello(server_id, purpose);
+    let mut said = Greeting::Hello(mine.clone()).encode();
+    let secrets = shared.trust.secrets();
+    if shared.trust.is_able() {
+        proof::show_in_hello(&mut said, &secrets).map_err(|error| greet(error.into()))?;
+    }
+    greet::say(&mut stream, &said).await.map_err(greet)?;
+    let mut frames = FrameReader::new(MAX_GREETING_BYTES);
+    let Said { greeting, payload, shown } =
+        greet::hear_answer(&mut stream, &mut frames).await.map_err(greet)?;
+    let (hello, version, standing) = match greeting {
+        Answer::Yes { hello, version, standing } => (hello, version, standing),
+        Answer::No(refusal) => return Err(DialError::RefusedByThem { address, refusal }),
+    };
+    // By the same rules as over there, which may lag behind in what it knows.
+    let expected = if hello.from.server_id == server_id {
+        judge(&mine, &hello).map_err(refuse)?
+    } else {
+        return Err(refuse(Refusal::other_server(&mine, &hello)));
+    };
+    let common = shown.as_ref().and_then(|shown| shown.in_answer(&said, &payload, &secrets));
+    let transcript = Transcript::new(&said, &payload);
+    let wanted = shown.as_ref().and_then(|shown| shown.wants);
+    if let Some(secret) = common {
+        shared.confirmed(secret, hello.from.cluster_id);
+    } else if place == Place::Home
+        && let Some((key, secret)) = wanted.zip(shared.trust.to_hand_over())
+    {
+        let message = transcript.hand_over(&secret, key).map_err(|error| greet(error.into()))?;
+        greet::confirm(&mut stream, &message).await.map_err(greet)?;
+        return Err(DialError::Told { address });
+    } else {
+        shared.trust.admit_unproven(&mine, &hello, shown.as_ref()).map_err(refuse)?;
+    }
+    shared.standing(&hello).map_err(refuse)?;
+    if version != expected {
+        return Err(greet(GreetError::Version { chosen: version, expected }));
+    }
+    Ok(Introduced {
+        stream,
+        address,
+        frames,
+        hello,
+        version,
+        standing,
+        confirmation: shown
+            .map(|_| common.map_or_else(Transcript::nothing, |secret| transcript.confirm(secret))),
+        marks: common.map(|secret| transcript.marks(secret)),
+        wants_secret: wanted.is_some(),
+    })
+}
+
+/// How long to wait before the next attempt.
+#[derive(Default)]
+struct Pause {
+    /// Attempts since the last good link.
+    attempts: u32,
+    /// Links in a row that were no good ones.
+    short_links: u32,
+}
+
+impl Pause {
+    /// Short links in a row that are made again without a pause.
+    const SHORT_LINKS: u32 = 2;
+
+    fn link_ended(&mut self, lived: Duration) {
+        self.short_links = if lived >= GOOD_LINK { 0 } else { self.short_links + 1 };
+        if self.links_are_good() {
+            self.attempts = 0;
+        }
+    }
+
+    fn links_are_good(&self) -> bool {
+        self.short_links <= Self::SHORT_LINKS
+    }
+
+    fn next(&mut self) -> Duration {
+        let doublings = self.attempts;
+        self.attempts = self.attempts.saturating_add(1);
+        if doublings < 2 {
+            // The first attempt may meet a process that is just ending: its listener still accepts.
+            return Duration::ZERO;
+        }
+        let pause = SHORTEST_PAUSE.saturating_mul(1 << (doublings - 2).min(10)).min(LONGEST_PAUSE);
+        // Servers that lost each other at the same moment must not meet for ever. No randomness only means no jitter.
+        let jitter = getrandom::u32().unwrap_or(0) % 256;
+        pause * (256 + jitter) / 512 + pause / 4
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_begin_at_once_and_grow_to_half_a_second() {
+        let mut pause = Pause::default();
+        assert_eq!([pause.next(), pause.next()], [Duration::ZERO; 2]);
+        let about = |pause: Duration, expected| {
+            let range = expected * 3 / 4..=expected * 5 / 4;
+            assert!(range.contains(&pause), "{pause:?} is not about {expected:?}");
+        };
+        for expected in [10, 20, 40, 80, 160, 320, 500, 500] {
+            about(pause.next(), Duration::from_millis(expected));
+        }
+        for _ in 0..100 {
+            about(pause.next(), LONGEST_PAUSE);
+        }
+        pause.link_ended(GOOD_LINK);
+        assert_eq!(pause.next(), Duration::ZERO);
+    }
+
+    #[test]
+    fn links_that_never_last_are_not_made_without_pause() {
+        let mut pause = Pause::default();
+        let mut total = Duration::ZERO;
+        for _ in 0..20 {
+            pause.link_ended(Duration::ZERO);
+            total += pause.next();
+        }
+        assert!(total > LONGEST_PAUSE * 5, "{total:?}");
+        pause.link_ended(GOOD_LINK);
+        assert_eq!(pause.next(), Duration::ZERO);
+    }
+
+    #[tokio::test]
+    async fn a_link_that_ends_leaves_no_trace() {
+        let (shared, _events) = super::super::tests::shared();
+        let link = OpenLink::new(&shared, 2.into(), 7, true);
+        let linked = Linked { address: ([127, 0, 0, 1], 1).into(), version: 1, node_id: 7, incarnation: 1 };
+        shared.links.linked.lock().insert(2.into(), linked);
+        assert_eq!(shared.open_links.get(), 1);
+        drop(link);
+        assert!(shared.links.linked.lock().is_empty() && shared.without_secret.borrow().is_empty());
+        assert!(shared.open_links.get() == 0 && pin!(shared.link_ended.notified()).enable());
+    }
+
+    #[test]
+    fn only_a_refused_connection_shows_that_a_process_is_gone() {
+        let failed = |kind: io::ErrorKind| DialError::Connect {
+            address: ([127, 0, 0, 1], 1).into(),
+            error: kind.into(),
+        };
+        assert!(failed(io::ErrorKind::ConnectionRefused).is_refused_connection());
+        assert!(!failed(io::ErrorKind::TimedOut).is_refused_connection());
+    }
+}

@@ -1,0 +1,167 @@
+//! Introductions on a fresh connection, before anything else is said.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ostler_node::Standing;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
+
+use crate::frame::{FrameReader, ReadError, frame_header};
+use crate::hello::{BadGreeting, Greeting, Hello, MAGIC, Refusal};
+use crate::proof::{MAX_CONFIRM_BYTES, NoKey, Shown};
+
+/// How long the other side may take for its introduction.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Why there was no introduction.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum GreetError {
+    /// Connected, but it closed the connection or broke it.
+    #[error("it closed the connection instead of introducing itself")]
+    Closed,
+    #[error("it did not introduce itself within two seconds: it hangs, or is no Ostler server")]
+    Silent,
+    #[error("it does not speak Ostler's peer protocol; is this the quorum port of an Ostler server?")]
+    NotOstler,
+    #[error(
+        "it speaks TLS, which this server does not take from others; remedy: set portUnification=true and ssl.quorum.* here \
+         before sslQuorum=true there"
+    )]
+    UnexpectedTls,
+    #[error(
+        "it ended the TLS handshake: it is just stopping, or takes plain text only. Remedy, if this lasts: set portUnification=true \
+         and ssl.quorum.* there before sslQuorum=true here"
+    )]
+    TakesNoTls,
+    #[error("it did not finish the TLS handshake within five seconds")]
+    SlowHandshake,
+    #[error("{0}")]
+    Tls(String),
+    #[error(transparent)]
+    Bad(#[from] BadGreeting),
+    #[error("its introduction is damaged: {0}")]
+    Damaged(ReadError),
+    #[error("it introduced itself out of turn")]
+    OutOfTurn,
+    #[error(
+        "it has not proven what it said: somebody has repeated or changed the words of a server of this ensemble"
+    )]
+    NotConfirmed,
+    #[error(transparent)]
+    NoKey(#[from] NoKey),
+    #[error("it chose version {chosen} of the peer protocol, where {expected} was to be chosen")]
+    Version { chosen: u16, expected: u16 },
+    #[error(transparent)]
+    Io(io::Error),
+}
+
+impl From<io::Error> for GreetError {
+    fn from(error: io::Error) -> GreetError {
+        match error.kind() {
+            io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe | io::ErrorKind::UnexpectedEof => {
+                GreetError::Closed
+            }
+            _ => GreetError::Io(error),
+        }
+    }
+}
+
+/// An introduction, with its bytes.
+#[derive(Debug)]
+pub(crate) struct Said<T> {
+    pub(crate) greeting: T,
+    pub payload: Bytes,
+    /// The proofs behind it; `None` if the speaker's release has none.
+    pub shown: Option<Shown>,
+}
+
+/// What the server that was dialed answers.
+#[derive(Debug)]
+pub enum Answer {
+    Yes { hello: Hello, version: u16, standing: Standing },
+    No(Refusal),
+}
+
+/// Sends an introduction.
+pub async fn say(stream: &mut (impl AsyncWrite + Unpin), payload: &[u8]) -> Result<(), GreetError> {
+    write(stream, &[&MAGIC[..], &frame_header(payload), payload].concat()).await
+}
+
+/// Sends the third message of a connection.
+pub(crate) async fn confirm(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: &[u8],
+) -> Result<(), GreetError> {
+    write(stream, &[&frame_header(message), message].concat()).await
+}
+
+async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), GreetError> {
+    let written = async {
+        stream.write_all(bytes).await?;
+        // TLS may keep the end back.
+        stream.flush().await
+    };
+    timeout(PATIENCE, written).await.map_err(|_| GreetError::Silent)??;
+    Ok(())
+}
+
+/// Waits for the Hello of a server that has connected.
+pub(crate) async fn hear_hello<S: AsyncRead + Unpin>(
+    stream: &mut S,
+    frames: &mut FrameReader,
+) -> Result<Said<Hello>, GreetError> {
+    let Said { greeting, payload, shown } = hear(stream, frames).await?;
+    match greeting {
+        Greeting::Hello(greeting) => Ok(Said { greeting, payload, shown }),
+        Greeting::Answer { .. } | Greeting::Refusal(_) => Err(GreetError::OutOfTurn),
+    }
+}
+
+/// Waits for the answer to our Hello.
+pub(crate) async fn hear_answer<S: AsyncRead + Unpin>(
+    stream: &mut S,
+    frames: &mut FrameReader,
+) -> Result<Said<Answer>, GreetError> {
+    let Said { greeting, payload, shown } = hear(stream, frames).await?;
+    let greeting = match greeting {
+        Greeting::Answer { hello, version, standing } => Answer::Yes { hello, version, standing },
+        Greeting::Refusal(refusal) => Answer::No(refusal),
+        Greeting::Hello(_) => return Err(GreetError::OutOfTurn),
+    };
+    Ok(Said { greeting, payload, shown })
+}
+
+async fn hear<S: AsyncRead + Unpin>(
+    stream: &mut S,
+    frames: &mut FrameReader,
+) -> Result<Said<Greeting>, GreetError> {
+    let heard = async {
+        while !frames.skip(MAGIC).map_err(|_| GreetError::NotOstler)? {
+            frames.fill(stream).await.map_err(read_error)?;
+        }
+        let payload = frames.read(stream).await.map_err(read_error)?;
+        let (greeting, known) = Greeting::decode_known(&payload)?;
+        let shown = Shown::decode(&payload, known)?;
+        Ok(Said { greeting, payload, shown })
+    };
+    timeout(PATIENCE, heard).await.map_err(|_| GreetError::Silent)?
+}
+
+/// Waits for the third message of a connection.
+pub(crate) async fn hear_confirmation<S: AsyncRead + Unpin>(
+    stream: &mut S,
+    frames: &mut FrameReader,
+) -> Result<Bytes, GreetError> {
+    frames.limit_to(MAX_CONFIRM_BYTES);
+    timeout(PATIENCE, frames.read(stream)).await.map_err(|_| GreetError::Silent)?.map_err(read_error)
+}
+
+fn read_error(error: ReadError) -> GreetError {
+    match error {
+        ReadError::Closed | ReadError::Cut => GreetError::Closed,
+        ReadError::Io(error) => error.into(),
+        error @ ReadError::Bad(_) => GreetError::Damaged(error),
+    }
+}

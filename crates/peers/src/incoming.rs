@@ -1,0 +1,543 @@
+//! Connections that other servers have dialed: introductions, and the frames they send.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ostler_platform::log_rate_limit::{self, Line};
+use ostler_types::ServerId;
+use tokio::io::AsyncRead;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::{AbortHandle, spawn_local};
+
+use crate::complaints::About;
+use crate::frame::{FrameReader, MAX_FRAME_BYTES, ReadError};
+use crate::greet::{self, GreetError, Said};
+use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
+use crate::judge::judge;
+use crate::proof::{self, Mark, Transcript};
+use crate::question::{self, Linked};
+use crate::shared::Shared;
+use crate::socket::{self, Stream};
+use crate::{PeerEvent, Standing, secure, transfer};
+
+/// Connections that have not introduced themselves yet; for a further one the oldest is closed. An ensemble needs a few, and
+/// only while it starts.
+pub const STRANGERS: usize = 64;
+/// Pause after an error that the next accept would only meet again, as with too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The room that frames take until they are dealt with.
+#[derive(Debug)]
+pub struct Credit(#[expect(dead_code, reason = "it is given back when it is dropped")] OwnedSemaphorePermit);
+
+/// The servers whose links have come in. One per server id.
+#[derive(Default)]
+pub struct Connected {
+    by_server: HashMap<ServerId, Incoming>,
+    /// Of each server, a run of its process that a later one has replaced: node and incarnation.
+    replaced: HashMap<ServerId, (u64, u64)>,
+    counter: u64,
+}
+
+struct Incoming {
+    node_id: u64,
+    incarnation: u64,
+    address: SocketAddr,
+    is_proven: bool,
+    /// Ends the task that reads it.
+    task: AbortHandle,
+    /// Tells this connection from the next one of the same server.
+    number: u64,
+}
+
+impl Connected {
+    /// The server id and node id of each link.
+    pub fn nodes(&self) -> impl Iterator<Item = (ServerId, u64)> {
+        self.by_server.iter().map(|(&server_id, incoming)| (server_id, incoming.node_id))
+    }
+
+    /// Whether a server may connect besides the connected ones. Of two processes with one disk, the one that answers at the server's
+    /// address (`dialed`) is admitted, and otherwise the later one.
+    fn admit(&self, hello: &Hello, dialed: Option<&Linked>) -> Result<(), Refusal> {
+        let from = &hello.from;
+        let Some(first) = self.by_server.get(&from.server_id) else { return Ok(()) };
+        let refuse = |code, reason| Err(Refusal { code, reason });
+        if first.node_id != from.node_id {
+            return refuse(
+                RefusalCode::OtherDisk,
+                format!(
+                    "server {} is already connected from {} with another disk (node {:016x}, not {:016x}); remedy: \
+                     give each server its own myid, or stop the other one if this one is to take its place",
+                    from.server_id, first.address, first.node_id, from.node_id
+                ),
+            );
+        }
+        if first.incarnation != from.incarnation
+            && self.replaced.get(&from.server_id) == Some(&(from.node_id, from.incarnation))
+            && dialed.is_none_or(|dialed| dialed.incarnation != from.incarnation)
+        {
+            return refuse(
+                RefusalCode::Copied,
+                format!(
+                    "server {} runs twice with the disk of node {:016x}, also at {}: its data directory was copied; \
+                     remedy: stop one of the two and empty its dataDir and dataLogDir",
+                    from.server_id, from.node_id, first.address
+                ),
+            );
+        }
+        Ok(())
+    }
+
+    /// A link is in; one that the same server had before ends. Returns its number.
+    fn enter(&mut self, hello: &Hello, address: SocketAddr, is_proven: bool, task: AbortHandle) -> u64 {
+        self.counter += 1;
+        let (number, from) = (self.counter, &hello.from);
+        let Myself { node_id, incarnation, .. } = *from;
+        let incoming = Incoming { node_id, incarnation, address, is_proven, task, number };
+        if let Some(before) = self.by_server.insert(from.server_id, incoming) {
+            before.task.abort();
+            if before.incarnation != from.incarnation {
+                self.replaced.insert(from.server_id, (before.node_id, before.incarnation));
+            }
+        }
+        number
+    }
+
+    fn leave(&mut self, server_id: ServerId, number: u64) {
+        if self.by_server.get(&server_id).is_some_and(|incoming| incoming.number == number) {
+            self.by_server.remove(&server_id);
+        }
+    }
+
+    /// Ends the links of servers that have proven nothing.
+    pub(crate) fn close_unproven(&mut self) {
+        for (_, incoming) in self.by_server.extract_if(|_, incoming| !incoming.is_proven) {
+            incoming.task.abort();
+        }
+    }
+
+    /// Ends the links of all servers that are not `wanted`.
+    pub fn keep(&mut self, wanted: impl Fn(ServerId) -> bool) {
+        for (_, incoming) in self.by_server.extract_if(|&server, _| !wanted(server)) {
+            incoming.task.abort();
+        }
+    }
+
+    /// Ends all links that have come in.
+    pub(crate) fn close_all(&mut self) {
+        for (_, incoming) in self.by_server.drain() {
+            incoming.task.abort();
+        }
+    }
+}
+
+const TOO_MANY: Line = Line::warning(
+    "too many connections to the quorum port that do not introduce themselves: closing the oldest",
+);
+
+/// Connections that have not introduced themselves, by their number. Servers do so at once, so a crowd that says nothing
+/// cannot keep them out.
+#[derive(Default)]
+struct Strangers {
+    counter: Cell<u64>,
+    tasks: RefCell<BTreeMap<u64, AbortHandle>>,
+}
+
+/// One of them, until it is dropped.
+struct Stranger {
+    of: Rc<Strangers>,
+    number: u64,
+}
+
+impl Strangers {
+    fn next(self: &Rc<Self>) -> Stranger {
+        self.counter.update(|counter| counter + 1);
+        Stranger { of: Rc::clone(self), number: self.counter.get() }
+    }
+
+    /// The oldest one, if there is no room for another.
+    fn surplus(&self) -> Option<AbortHandle> {
+        let mut tasks = self.tasks.borrow_mut();
+        if tasks.len() < STRANGERS { None } else { tasks.pop_first().map(|(_, task)| task) }
+    }
+}
+
+impl Drop for Stranger {
+    fn drop(&mut self) {
+        self.of.tasks.borrow_mut().remove(&self.number);
+    }
+}
+
+/// Accepts connections for ever.
+pub async fn listen(shared: Rc<Shared>, listener: TcpListener) {
+    let strangers = Rc::new(Strangers::default());
+    loop {
+        match socket::accept(&listener).await {
+            Ok((stream, address)) => {
+                if let Some(oldest) = strangers.surplus() {
+                    oldest.abort();
+                    if let Some(text) = log_rate_limit::due(TOO_MANY) {
+                        tracing::warn!(%address, "{text}");
+                    }
+                }
+                let stranger = strangers.next();
+                let number = stranger.number;
+                let task = spawn_local(receive(Rc::clone(&shared), stream, address, stranger));
+                strangers.tasks.borrow_mut().insert(number, task.abort_handle());
+            }
+            Err(error) => {
+                if shared.complaint_is_due(About::Listening, &error.to_string()) {
+                    tracing::warn!(%error, "cannot accept a connection of another server");
+                }
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// A server that has connected and may stay.
+struct Guest {
+    hello: Hello,
+    we_are_born: bool,
+    is_trusted: bool,
+    /// The marks of its frames, and of ours.
+    marks: [Option<Mark>; 2],
+}
+
+/// One connection from its first byte to its last.
+async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, stranger: Stranger) {
+    let mut frames = FrameReader::new(MAX_GREETING_BYTES);
+    let (mut stream, guest) = match welcome(&shared, stream, &mut frames, address).await {
+        Ok(Some(met)) => met,
+        Ok(None) => return,
+        // It comes and goes without a word: somebody looks whether the port is open, or a server is just ending.
+        Err(GreetError::Closed) => return,
+        Err(error) => {
+            if let Some(text) = log_rate_limit::due(Line::warning("closed a connection to the quorum port")) {
+                tracing::warn!(%address, "{text}: {error}");
+            }
+            return;
+        }
+    };
+    drop(stranger);
+    let Guest { hello, we_are_born, is_trusted, marks: [theirs, ours] } = guest;
+    if admit(&shared, &hello).is_err() {
+        // Another one was faster. This one hears why when it tries again.
+        return;
+    }
+    let server_id = hello.from.server_id;
+    let they_are_born = hello.from.cluster_id.is_some();
+    if they_are_born {
+        // It lives, and may have news for an unborn server: no reason to wait before we dial it.
+        shared.kick(server_id);
+    }
+    if !(we_are_born && they_are_born) {
+        shared.emit(PeerEvent::Heard { hello, standing: None, is_trusted });
+        return;
+    }
+    shared.membership.met(&hello);
+    frames.expect(theirs);
+    match hello.purpose {
+        Purpose::Link => receive_frames(shared, stream, address, hello, frames).await,
+        Purpose::Snapshot => {
+            let Ok(_sending) = Arc::clone(&shared.sending).try_acquire_owned() else {
+                // It comes again.
+                return;
+            };
+            if socket::be_patient(&stream).is_ok() {
+                transfer::serve(&shared, &mut stream, &mut frames, ours, server_id).await;
+            }
+        }
+        Purpose::Question => question::answer(&shared, &mut stream, &mut frames, ours).await,
+    }
+}
+
+/// Whether a server may connect besides those that are connected now.
+fn admit(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
+    shared.check_node_is_unique(hello)?;
+    shared.connected.borrow().admit(hello, shared.links.linked.lock().get(&hello.from.server_id))
+}
+
+/// Secures a connection if it is to be, and exchanges introductions. `None` if the other server cannot stay.
+async fn welcome(
+    shared: &Shared,
+    stream: TcpStream,
+    frames: &mut FrameReader,
+    address: SocketAddr,
+) -> Result<Option<(Stream, Guest)>, GreetError> {
+    let mut stream = secure::accept(shared.handshakes.as_ref(), stream).await?;
+    let guest = meet(shared, &mut stream, frames, address).await?;
+    Ok(guest.map(|guest| (stream, guest)))
+}
+
+/// Exchanges introductions with a server that has connected. `None` if it cannot stay.
+async fn meet(
+    shared: &Shared,
+    stream: &mut Stream,
+    frames: &mut FrameReader,
+    address: SocketAddr,
+) -> Result<Option<Guest>, GreetError> {
+    let Said { greeting: hello, payload, shown } = greet::hear_hello(stream, frames).await?;
+    let mut mine = shared.hello(hello.from.server_id, hello.purpose);
+    let secrets = shared.trust.secrets();
+    let common = shown.as_ref().and_then(|shown| shown.in_hello(&payload, &secrets));
+    let secured = secure::judge(shared, stream, address, hello.from.server_id).await;
+    let judged = secured.and_then(|()| judge(&mine, &hello)).and_then(|version| {
+        if common.is_none() {
+            shared.trust.admit_unproven(&mine, &hello, shown.as_ref())?;
+        }
+        let standing = shared.standing(&hello)?;
+        admit(shared, &hello)?;
+        Ok((version, standing))
+    });
+    let is_trusted = common.is_some() || !shared.trust.is_required();
+    let (version, standing) = match judged {
+        Ok(agreed) => agreed,
+        Err(refusal) => {
+            if let (RefusalCode::OtherCluster, true, Some(cluster_id)) =
+                (refusal.code, is_trusted, hello.from.cluster_id)
+            {
+                shared.emit(PeerEvent::Elsewhere { server_id: hello.from.server_id, cluster_id });
+            }
+            refuse(shared, stream, address, &hello, refusal).await;
+            return Ok(None);
+        }
+    };
+    let we_are_born = mine.from.cluster_id.is_some();
+    let (identity, is_member) = (mine.from.identity(), standing == Standing::Member);
+    if !is_trusted {
+        // Only members learn addresses and the length of the log.
+        mine.from = Myself { members: String::new(), last_index: 0, last_term: 0, ..mine.from };
+    }
+    let mut answer = Greeting::Answer { hello: mine, version, standing }.encode();
+    let mut marks = [None, None];
+    if shown.is_some() {
+        let wants = common.is_none() && shared.trust.wants();
+        let wish = proof::show_in_answer(&mut answer, &payload, common, wants)?;
+        greet::say(stream, &answer).await?;
+        let message = greet::hear_confirmation(stream, frames).await?;
+        let transcript = Transcript::new(&payload, &answer);
+        if let Some(secret) = common {
+            if !transcript.is_confirmed(secret, &message) {
+                return Err(GreetError::NotConfirmed);
+            }
+            marks = transcript.marks(secret).map(Some);
+        } else if let Some(secret) = wish.and_then(|wish| transcript.take_over(&message, wish)) {
+            shared.trust.bring(secret);
+            // That server knows whether it is the ensemble's.
+            shared.kick(hello.from.server_id);
+            return Ok(None);
+        }
+    } else {
+        greet::say(stream, &answer).await?;
+    }
+    // A change ends the links that are in, and this one was not yet. The other server comes again, and hears what holds now.
+    let has_left = is_member && !matches!(shared.standing(&hello), Ok(Standing::Member));
+    if has_left || shared.identity() != identity {
+        return Ok(None);
+    }
+    Ok(Some(Guest { hello, we_are_born, is_trusted, marks }))
+}
+
+/// Tells a server why it cannot stay.
+async fn refuse(shared: &Shared, stream: &mut Stream, address: SocketAddr, hello: &Hello, refusal: Refusal) {
+    let server_id = hello.from.server_id;
+    if shared.complaint_is_due(About::From(server_id), &refusal.reason)
+        && let Some(text) = log_rate_limit::due(Line::warning("refused a server"))
+    {
+        tracing::warn!(server = server_id.get(), %address, "{text}: {refusal}");
+    }
+    // Whether it hears the reason or not, the connection ends.
+    let _ = greet::say(stream, &Greeting::Refusal(refusal).encode()).await;
+}
+
+/// Takes in frames until the link ends.
+async fn receive_frames(
+    shared: Rc<Shared>,
+    mut stream: Stream,
+    address: SocketAddr,
+    hello: Hello,
+    mut frames: FrameReader,
+) {
+    let (server_id, node_id) = (hello.from.server_id, hello.from.node_id);
+    let is_proven = frames.is_marked();
+    let task = spawn_local({
+        let shared = Rc::clone(&shared);
+        async move {
+            frames.limit_to(MAX_FRAME_BYTES);
+            // Frames that are not dealt with, before no more is read.
+            let unread_bytes = 2 * shared.settings.queue_bytes;
+            let emit = |frames, credit| shared.emit(PeerEvent::Frames { server_id, node_id, frames, credit });
+            let error = pass_on(&mut stream, &mut frames, unread_bytes, emit).await;
+            match error {
+                ReadError::Bad(error) => {
+                    if shared.complaint_is_due(About::From(server_id), &error.to_string()) {
+                        tracing::error!(
+                            server = server_id.get(),
+                            %address,
+                            "damaged bytes came from a server, closing the connection: {error}; if this comes again, \
+                             look for faulty memory or network hardware between the two"
+                        );
+                    }
+                }
+                // Its own link to us tells the same, louder.
+                error => {
+                    tracing::debug!(server = server_id.get(), %address, "the link from a server ended: {error}")
+                }
+            }
+        }
+    });
+    let number = shared.connected.borrow_mut().enter(&hello, address, is_proven, task.abort_handle());
+    if shared.settle_complaints(About::From(server_id)) {
+        tracing::info!(server = server_id.get(), %address, "the server is let in again");
+    }
+    // Aborted or ended, it is over.
+    let _ = task.await;
+    shared.connected.borrow_mut().leave(server_id, number);
+}
+
+/// Passes frames on as they come, while those not dealt with leave room.
+async fn pass_on(
+    stream: &mut (impl AsyncRead + Unpin),
+    reader: &mut FrameReader,
+    room_bytes: usize,
+    emit: impl Fn(Vec<Bytes>, Credit),
+) -> ReadError {
+    let room = Arc::new(Semaphore::new(room_bytes));
+    loop {
+        let mut frames = Vec::new();
+        let mut bytes = 0;
+        let ended = loop {
+            match reader.next() {
+                Ok(Some(frame)) => {
+                    bytes += frame.len();
+                    frames.push(frame);
+                }
+                Ok(None) => break None,
+                Err(error) => break Some(error),
+            }
+        };
+        if !frames.is_empty() {
+            let bytes = bytes.min(room_bytes) as u32;
+            let permit = Arc::clone(&room).acquire_many_owned(bytes).await.expect("nobody closes it");
+            emit(frames, Credit(permit));
+        }
+        if let Some(error) = ended {
+            return error.into();
+        }
+        if let Err(error) = reader.fill(stream).await {
+            return error;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt;
+    use tokio::task::yield_now;
+
+    use super::super::frame::frame_header;
+    use super::*;
+
+    #[tokio::test]
+    async fn what_is_not_dealt_with_takes_room() {
+        // One frame at a time fits between the two, and two into the room.
+        let payload = [7; 40];
+        let (mut theirs, mut ours) = tokio::io::duplex(48);
+        let passed = RefCell::new(Vec::new());
+        let mut reader = FrameReader::new(100);
+        let passes =
+            pass_on(&mut ours, &mut reader, 100, |frames, credit| passed.borrow_mut().push((frames, credit)));
+        let deals = async {
+            for _ in 0..8 {
+                theirs.write_all(&frame_header(&payload)).await.unwrap();
+                theirs.write_all(&payload).await.unwrap();
+                for _ in 0..100 {
+                    yield_now().await;
+                }
+                let waiting = passed.borrow().len();
+                assert!(waiting <= 2, "{waiting} frames were passed on");
+                if passed.borrow().len() == 2 {
+                    // The next one is read, and waits.
+                    theirs.write_all(&frame_header(&payload)).await.unwrap();
+                    theirs.write_all(&payload).await.unwrap();
+                    for _ in 0..100 {
+                        yield_now().await;
+                    }
+                    assert_eq!(passed.borrow().len(), 2);
+                    let (frames, _) = passed.borrow_mut().remove(0);
+                    assert_eq!(frames, [&payload[..]]);
+                    for _ in 0..100 {
+                        yield_now().await;
+                    }
+                    assert_eq!(passed.borrow().len(), 2, "room for the one that waited");
+                    passed.borrow_mut().clear();
+                }
+            }
+        };
+        tokio::select! {
+            error = passes => panic!("{error}"),
+            () = deals => {}
+        }
+    }
+
+    fn endless() -> AbortHandle {
+        tokio::spawn(std::future::pending::<()>()).abort_handle()
+    }
+
+    #[tokio::test]
+    async fn links_end_that_have_proven_nothing_or_are_not_wanted_any_more() {
+        let (mut connected, tasks) = (Connected::default(), [(); 3].map(|()| endless()));
+        for (id, task) in (1..).zip(&tasks) {
+            connected.enter(&crate::testing::hello(id, ""), ([127, 0, 0, 1], 1).into(), id > 1, task.clone());
+        }
+        let ended = async || {
+            yield_now().await;
+            tasks.each_ref().map(AbortHandle::is_finished)
+        };
+        connected.close_unproven();
+        assert_eq!(ended().await, [true, false, false]);
+        connected.keep(|server| server == 3.into());
+        assert_eq!(ended().await, [true, true, false]);
+    }
+
+    #[tokio::test]
+    async fn a_link_that_has_proven_nothing_ends_some_time_after_a_secret_is_agreed() {
+        let agree = |renewed_after| {
+            let (mut shared, _) = crate::tests::shared();
+            shared.renewed_after = renewed_after;
+            let (shared, link) = (Rc::new(shared), tokio::spawn(std::future::pending::<()>()));
+            let (hello, address) = (crate::testing::hello(2, ""), ([127, 0, 0, 1], 1).into());
+            shared.connected.borrow_mut().enter(&hello, address, false, link.abort_handle());
+            shared.has_agreed();
+            link
+        };
+        let test = async {
+            let [early, late] = [Duration::from_secs(3_600), Duration::from_millis(1)].map(agree);
+            let ended = tokio::time::timeout(ostler_platform::testing::FAILED, late).await;
+            assert!(ended.unwrap().unwrap_err().is_cancelled() && !early.is_finished());
+        };
+        tokio::task::LocalSet::new().run_until(test).await;
+    }
+
+    #[tokio::test]
+    async fn the_oldest_stranger_gives_way_and_who_has_introduced_himself_is_none() {
+        let strangers = Rc::new(Strangers::default());
+        let come = |_| {
+            let (stranger, task) = (strangers.next(), endless());
+            strangers.tasks.borrow_mut().insert(stranger.number, task.clone());
+            (stranger, task)
+        };
+        let mut crowd: Vec<_> = (0..STRANGERS).map(come).collect();
+        crowd.remove(0);
+        assert!(strangers.surplus().is_none());
+        crowd.push(come(0));
+        assert_eq!(strangers.surplus().unwrap().id(), crowd[0].1.id());
+    }
+}

@@ -1,0 +1,576 @@
+//! The sending ends of all links, shared between the sending threads and the peers' thread.
+//!
+//! A thread that sends writes to the socket itself, for to wake another one costs more than the write. It never waits: what is
+//! long, what the socket does not take at once, and what comes behind that is left to the link's task. There is one [`Pen`] for
+//! each link, and only who has it writes. So frames stay in order, and nobody holds a lock during a system call.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use ostler_types::ServerId;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Notify;
+
+use crate::frame::{FRAME_HEADER, MAX_FRAME_BYTES, frame_header};
+use crate::proof::{MARK, Mark};
+use crate::question::Linked;
+use crate::socket::Writer;
+
+/// Frames up to this size are gathered into one write; longer ones are written from where they are.
+const GATHER_BYTES: usize = 32 << 10;
+/// Bytes gathered for one write.
+const WRITE_BYTES: usize = 256 << 10;
+/// The most that a sending thread writes itself. To copy and mark more takes it longer than to wake the link's task.
+const AT_ONCE_BYTES: usize = 64 << 10;
+
+/// What it means if a frame cannot be queued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// It is dropped; the link stays.
+    MayDrop,
+    /// The link is broken, so that [`PeerEvent::Down`](super::PeerEvent::Down) tells that something is missing.
+    OrBreak,
+}
+
+/// Whether frames are on their way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sent {
+    /// They arrive, unless the link breaks.
+    Queued,
+    /// There is no link, or it is breaking. Up or Down tell when that changes.
+    NoLink,
+    /// Too much waits for that server already. With [`Delivery::OrBreak`] the link is closed now.
+    Full,
+}
+
+/// See the module's documentation.
+pub(crate) struct Links {
+    by_node: Mutex<HashMap<u64, Arc<Link>>>,
+    /// How many links there have been.
+    opened: AtomicU64,
+    queue_bytes: usize,
+    /// Where the servers are to which there is a link.
+    pub linked: Mutex<BTreeMap<ServerId, Linked>>,
+    /// Snapshots that other servers have got.
+    pub snapshots_sent: Arc<AtomicU64>,
+}
+
+/// What the sending threads and the link's task share.
+struct Link {
+    /// Which of the links there have been.
+    number: u64,
+    outbox: Mutex<Outbox>,
+    /// Told when there is something for the task to do.
+    work: Notify,
+    /// Told when something that must not be lost found no room.
+    overflow: Notify,
+}
+
+#[derive(Default)]
+struct Outbox {
+    /// Frames that nobody has begun to write.
+    frames: Vec<Bytes>,
+    /// Bytes not yet written, headers included.
+    queued: usize,
+    /// Not here while somebody writes.
+    pen: Option<Pen>,
+    /// No more frames are taken.
+    is_closed: bool,
+    /// Why the link must end, whatever is queued.
+    broken: Option<LinkEnd>,
+}
+
+/// The right to write to a link, and what that takes.
+struct Pen {
+    writer: Writer,
+    mark: Option<Mark>,
+    /// Frames with their headers and marks, not written yet.
+    bytes: Vec<u8>,
+    /// How much of [`Outbox::queued`] they are.
+    counted: usize,
+}
+
+/// The task's end of a link. While it exists frames can be sent.
+pub(crate) struct LinkQueue {
+    node_id: u64,
+    /// As in [`PeerEvent::Up`](super::PeerEvent::Up).
+    pub number: u64,
+    link: Arc<Link>,
+    links: Arc<Links>,
+}
+
+/// Why a link ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LinkEnd {
+    #[error("the other side closed it")]
+    Closed,
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("the other side sent something, which it must not")]
+    Spoke,
+    #[error("it takes frames more slowly than they come, and one that must not be lost found no room")]
+    Overflow,
+    #[error("this server stops")]
+    Stopped,
+}
+
+impl Links {
+    pub fn new(queue_bytes: usize) -> Links {
+        Links {
+            by_node: Mutex::default(),
+            opened: AtomicU64::new(0),
+            queue_bytes,
+            linked: Mutex::default(),
+            snapshots_sent: Arc::default(),
+        }
+    }
+
+    /// Opens a link to a node that has none. Frames wait until it [runs](LinkQueue::run).
+    pub fn open(self: &Arc<Links>, node_id: u64) -> LinkQueue {
+        let number = self.opened.fetch_add(1, Ordering::Relaxed) + 1;
+        let link =
+            Arc::new(Link { number, outbox: Mutex::default(), work: Notify::new(), overflow: Notify::new() });
+        let before = self.by_node.lock().insert(node_id, Arc::clone(&link));
+        if let Some(before) = before {
+            before.close();
+        }
+        LinkQueue { node_id, number, link, links: Arc::clone(self) }
+    }
+
+    /// See [`Peers::send`](super::Peers::send) and [`Peers::send_on`](super::Peers::send_on).
+    pub fn send(&self, node_id: u64, link: Option<u64>, frames: Vec<Bytes>, delivery: Delivery) -> Sent {
+        let fits = |frame: &Bytes| (1..=MAX_FRAME_BYTES).contains(&frame.len());
+        assert!(frames.iter().all(fits), "a frame has 1 to {MAX_FRAME_BYTES} bytes");
+        let open = self.by_node.lock().get(&node_id).cloned();
+        match open.filter(|open| link.is_none_or(|number| number == open.number)) {
+            Some(open) => open.send(frames, delivery, self.queue_bytes),
+            None => Sent::NoLink,
+        }
+    }
+
+    /// Bytes that wait to be written to a node.
+    #[cfg(test)]
+    pub fn queued(&self, node_id: u64) -> usize {
+        self.by_node.lock().get(&node_id).map_or(0, |link| link.outbox.lock().queued)
+    }
+
+    /// Takes no more frames; what is queued is still written.
+    pub fn close(&self) {
+        let all = std::mem::take(&mut *self.by_node.lock());
+        all.into_values().for_each(|link| link.close());
+    }
+}
+
+impl Link {
+    /// `room` is how many bytes may be queued.
+    fn send(&self, frames: Vec<Bytes>, delivery: Delivery, room: usize) -> Sent {
+        let bytes: usize = frames.iter().map(|frame| FRAME_HEADER + frame.len()).sum();
+        let mut outbox = self.outbox.lock();
+        if outbox.is_closed {
+            return Sent::NoLink;
+        }
+        // An empty queue takes anything, or a frame longer than the bound could never be sent.
+        if outbox.queued > 0 && outbox.queued + bytes > room {
+            if delivery == Delivery::OrBreak {
+                // Whatever came after the missing frame would be out of order.
+                outbox.is_closed = true;
+                outbox.broken = Some(LinkEnd::Overflow);
+                drop(outbox);
+                self.overflow.notify_one();
+            }
+            return Sent::Full;
+        }
+        outbox.queued += bytes;
+        if let Some(pen) = outbox.pen_for_sender(bytes) {
+            drop(outbox);
+            self.write_at_once(pen, &frames);
+            return Sent::Queued;
+        }
+        outbox.frames.extend(frames);
+        // Whoever has the pen looks here again.
+        let is_idle = outbox.pen.is_some();
+        drop(outbox);
+        if is_idle {
+            self.work.notify_one();
+        }
+        Sent::Queued
+    }
+
+    /// Writes these frames, as far as the socket takes them.
+    fn write_at_once(&self, mut pen: Pen, frames: &[Bytes]) {
+        frames.iter().for_each(|frame| pen.add(frame));
+        let written = pen.writer.write_at_once(&pen.bytes);
+        let mut outbox = self.outbox.lock();
+        match written {
+            Ok(written) => {
+                pen.bytes.drain(..written);
+                if pen.bytes.is_empty() {
+                    outbox.queued -= std::mem::take(&mut pen.counted);
+                }
+            }
+            Err(error) => {
+                outbox.is_closed = true;
+                outbox.broken = Some(error.into());
+            }
+        }
+        let is_done = pen.bytes.is_empty() && outbox.frames.is_empty() && !outbox.is_closed;
+        outbox.pen = Some(pen);
+        drop(outbox);
+        if !is_done {
+            self.work.notify_one();
+        }
+    }
+
+    /// Takes no more frames; what is queued is still written.
+    fn close(&self) {
+        self.outbox.lock().is_closed = true;
+        self.work.notify_one();
+    }
+
+    /// Writes what is left to the link's task, until the link ends.
+    async fn write_rest(&self) -> LinkEnd {
+        loop {
+            let next = {
+                let mut outbox = self.outbox.lock();
+                if let Some(end) = outbox.broken.take() {
+                    return end;
+                }
+                outbox.pen_for_task()
+            };
+            let Some((mut pen, frames)) = next else {
+                self.work.notified().await;
+                continue;
+            };
+            let is_end = pen.bytes.is_empty() && frames.is_empty();
+            let written = if is_end {
+                pen.writer.stream().shutdown().await
+            } else {
+                self.write(&mut pen, frames).await
+            };
+            match written {
+                Ok(()) if is_end => return LinkEnd::Stopped,
+                Ok(()) => self.outbox.lock().pen = Some(pen),
+                Err(error) => return error.into(),
+            }
+        }
+    }
+
+    /// Writes all of this, as much as there is with one write.
+    async fn write(&self, pen: &mut Pen, frames: Vec<Bytes>) -> io::Result<()> {
+        for frame in frames {
+            if frame.len() > GATHER_BYTES {
+                let mark = pen.begin(&frame);
+                pen.writer.stream().write_all(&pen.bytes).await?;
+                pen.bytes.clear();
+                pen.writer.stream().write_all(&frame).await?;
+                pen.end(mark);
+                self.flush(pen).await?;
+            } else {
+                pen.add(&frame);
+                if pen.bytes.len() >= WRITE_BYTES {
+                    self.flush(pen).await?;
+                }
+            }
+        }
+        self.flush(pen).await
+    }
+
+    async fn flush(&self, pen: &mut Pen) -> io::Result<()> {
+        let stream = pen.writer.stream();
+        stream.write_all(&pen.bytes).await?;
+        stream.flush().await?;
+        pen.bytes.clear();
+        self.outbox.lock().queued -= std::mem::take(&mut pen.counted);
+        Ok(())
+    }
+}
+
+impl Outbox {
+    /// The pen, if a thread that sends so many bytes can write them itself.
+    fn pen_for_sender(&mut self, bytes: usize) -> Option<Pen> {
+        let is_next = self.frames.is_empty() && bytes <= AT_ONCE_BYTES;
+        self.pen.take_if(|pen| is_next && pen.bytes.is_empty() && pen.writer.writes_at_once())
+    }
+
+    /// The pen and what to write with it, if there is something. Nothing at all means that the link is to end.
+    fn pen_for_task(&mut self) -> Option<(Pen, Vec<Bytes>)> {
+        let is_work = self.is_closed || !self.frames.is_empty();
+        let pen = self.pen.take_if(|pen| is_work || !pen.bytes.is_empty())?;
+        Some((pen, std::mem::take(&mut self.frames)))
+    }
+}
+
+impl Pen {
+    fn new(writer: Writer, mark: Option<Mark>) -> Pen {
+        Pen { writer, mark, bytes: Vec::new(), counted: 0 }
+    }
+
+    fn add(&mut self, frame: &Bytes) {
+        let mark = self.begin(frame);
+        self.bytes.extend_from_slice(frame);
+        self.end(mark);
+    }
+
+    /// Adds what goes before a frame. Returns what goes behind it.
+    fn begin(&mut self, frame: &Bytes) -> Option<[u8; MARK]> {
+        self.bytes.extend_from_slice(&frame_header(frame));
+        self.counted += FRAME_HEADER + frame.len();
+        self.mark.as_mut().map(|mark| mark.next(frame))
+    }
+
+    fn end(&mut self, mark: Option<[u8; MARK]>) {
+        if let Some(mark) = mark {
+            self.bytes.extend_from_slice(&mark);
+        }
+    }
+}
+
+impl LinkQueue {
+    /// Takes no more frames, and writes none.
+    pub fn close(&mut self) {
+        let mut by_node = self.links.by_node.lock();
+        // The entry may be gone already, or be another link's.
+        if by_node.get(&self.node_id).is_some_and(|link| Arc::ptr_eq(link, &self.link)) {
+            by_node.remove(&self.node_id);
+        }
+        drop(by_node);
+        let mut outbox = self.link.outbox.lock();
+        outbox.is_closed = true;
+        // The other side hears of the end now, and not when this server has dealt with it.
+        outbox.pen = None;
+    }
+
+    /// Sends over this connection until the link ends, each frame with its `mark` if there is one.
+    pub async fn run(
+        &mut self,
+        (mut reader, writer): (impl AsyncRead + Unpin, Writer),
+        mark: Option<Mark>,
+    ) -> LinkEnd {
+        self.link.outbox.lock().pen = Some(Pen::new(writer, mark));
+        let hears = async {
+            match reader.read(&mut [0; 1]).await {
+                Ok(0) => LinkEnd::Closed,
+                Ok(_) => LinkEnd::Spoke,
+                Err(error) => error.into(),
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.link.overflow.notified() => LinkEnd::Overflow,
+            end = hears => end,
+            end = self.link.write_rest() => end,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::net::Ipv4Addr;
+    use std::pin::pin;
+
+    use ostler_platform::testing::FAILED;
+    use tokio::io::{DuplexStream, ReadHalf};
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::task::yield_now;
+    use tokio::time::timeout;
+
+    use super::super::frame::FrameReader;
+    use super::super::proof::mark_for_tests;
+    use super::super::socket::Stream;
+    use super::*;
+
+    const NODE: u64 = 7;
+
+    fn open(queue_bytes: usize) -> (Arc<Links>, LinkQueue) {
+        let links = Arc::new(Links::new(queue_bytes));
+        let queue = links.open(NODE);
+        (links, queue)
+    }
+
+    fn frame(len: usize) -> Vec<Bytes> {
+        vec![vec![1; len].into()]
+    }
+
+    /// For the task alone, like TLS.
+    fn halves(stream: DuplexStream) -> (ReadHalf<DuplexStream>, Writer) {
+        let (reader, writer) = tokio::io::split(stream);
+        (reader, Writer::Task(Box::new(writer)))
+    }
+
+    async fn connection() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let ours = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        (ours, listener.accept().await.unwrap().0)
+    }
+
+    /// Lets the link's task go as far as it can now.
+    async fn turn(task: &mut (impl Future<Output = LinkEnd> + Unpin)) {
+        tokio::select! {
+            biased;
+            end = task => panic!("{end}"),
+            () = yield_now() => {}
+        }
+    }
+
+    #[test]
+    fn the_bound_is_of_bytes_with_their_headers_and_an_empty_queue_takes_anything() {
+        let (links, _queue) = open(1000);
+        assert_eq!(links.send(8, None, frame(1), Delivery::MayDrop), Sent::NoLink);
+        assert_eq!(links.send(NODE, None, frame(992), Delivery::MayDrop), Sent::Queued);
+        assert_eq!(links.queued(NODE), 1000);
+        assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::Full);
+        assert_eq!(links.queued(NODE), 1000);
+        let (links, _queue) = open(1000);
+        assert_eq!(
+            [1, 983].map(|len| links.send(NODE, None, frame(len), Delivery::MayDrop)),
+            [Sent::Queued; 2]
+        );
+        let (links, _queue) = open(1000);
+        assert_eq!(links.send(NODE, None, frame(5000), Delivery::MayDrop), Sent::Queued);
+        assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::Full);
+    }
+
+    #[test]
+    fn a_queue_that_is_replaced_does_not_close_its_successor() {
+        let (links, mut first) = open(1000);
+        let mut second = links.open(NODE);
+        first.close();
+        assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::Queued);
+        second.close();
+        assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::NoLink);
+    }
+
+    #[test]
+    fn what_belongs_on_a_lost_link_does_not_go_on_the_next_one() {
+        let (links, first) = open(1000);
+        assert_eq!(links.send(NODE, Some(first.number), frame(1), Delivery::OrBreak), Sent::Queued);
+        let second = links.open(NODE);
+        assert_eq!(links.send(NODE, Some(first.number), frame(1), Delivery::OrBreak), Sent::NoLink);
+        assert_eq!(links.send(NODE, Some(second.number), frame(1), Delivery::OrBreak), Sent::Queued);
+    }
+
+    #[tokio::test]
+    async fn a_gap_is_no_orderly_end_even_if_all_before_it_was_written() {
+        let (links, mut queue) = open(1000);
+        assert_eq!(links.send(NODE, None, frame(900), Delivery::OrBreak), Sent::Queued);
+        assert_eq!(links.send(NODE, None, frame(900), Delivery::OrBreak), Sent::Full);
+        assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::NoLink);
+        // The link was just being written to, and found its queue closed before it saw why.
+        queue.link.overflow.notified().await;
+        let (ours, _theirs) = tokio::io::duplex(1 << 20);
+        assert!(matches!(queue.run(halves(ours), None).await, LinkEnd::Overflow));
+    }
+
+    #[tokio::test]
+    async fn a_closed_queue_is_written_to_its_end() {
+        let (links, mut queue) = open(1 << 20);
+        for len in [1, GATHER_BYTES, GATHER_BYTES + 1, 300_000, 5] {
+            assert_eq!(links.send(NODE, None, frame(len), Delivery::MayDrop), Sent::Queued);
+        }
+        let queued = links.queued(NODE);
+        links.close();
+        let (ours, mut theirs) = tokio::io::duplex(1 << 20);
+        assert!(matches!(queue.run(halves(ours), None).await, LinkEnd::Stopped));
+        let mut written = Vec::new();
+        theirs.read_to_end(&mut written).await.unwrap();
+        assert_eq!(written.len(), queued);
+        assert_eq!(queue.link.outbox.lock().queued, 0);
+    }
+
+    #[tokio::test]
+    async fn senders_write_themselves_until_the_socket_is_full_and_again_when_it_is_not() {
+        let (links, mut queue) = open(1 << 30);
+        let (ours, mut theirs) = connection().await;
+        let mut task = pin!(queue.run(Stream::Plain(ours).split(), Some(mark_for_tests())));
+        turn(&mut task).await;
+        let sent = Cell::new(0_u32);
+        // Returns what the sender has not written.
+        let send = |len| {
+            let number = Bytes::copy_from_slice(&sent.replace(sent.get() + 1).to_le_bytes());
+            let frames = vec![number, vec![1; len].into()];
+            assert_eq!(links.send(NODE, None, frames, Delivery::OrBreak), Sent::Queued);
+            links.queued(NODE)
+        };
+        let mut reader = FrameReader::new(MAX_FRAME_BYTES);
+        reader.expect(Some(mark_for_tests()));
+        for _ in 0..2 {
+            let first = sent.get();
+            while send(1) > 0 {
+                turn(&mut task).await;
+            }
+            while send(GATHER_BYTES) == 0 {}
+            let left = send(1);
+            assert_eq!(send(AT_ONCE_BYTES), left + 4 + AT_ONCE_BYTES + 2 * FRAME_HEADER);
+            let reads = async {
+                for expected in first..sent.get() {
+                    assert_eq!(reader.read(&mut theirs).await.unwrap(), expected.to_le_bytes()[..]);
+                    reader.read(&mut theirs).await.unwrap();
+                }
+            };
+            tokio::select! {
+                end = &mut task => panic!("{end}"),
+                () = reads => {}
+            }
+        }
+        // What is long is the task's.
+        assert!(send(AT_ONCE_BYTES) > 0);
+        while links.queued(NODE) > 0 {
+            turn(&mut task).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_sender_that_cannot_write_ends_the_link() {
+        let (links, mut queue) = open(1000);
+        let (ours, theirs) = connection().await;
+        let (_, writer) = Stream::Plain(ours).split();
+        // Nobody hears that the other side has gone.
+        let (silent, _other) = tokio::io::duplex(1);
+        let mut task = pin!(queue.run((silent, writer), None));
+        turn(&mut task).await;
+        drop(theirs);
+        while links.send(NODE, None, frame(1), Delivery::MayDrop) == Sent::Queued {}
+        assert_eq!(links.send(NODE, None, frame(1), Delivery::OrBreak), Sent::NoLink);
+        assert!(matches!(task.await, LinkEnd::Io(_)));
+    }
+
+    #[tokio::test]
+    async fn the_task_writes_what_a_sender_has_left_although_nothing_comes_after_it() {
+        let (links, mut queue) = open(1 << 30);
+        let ((ours, mut theirs), mut sent) = (connection().await, 1);
+        let mut task = pin!(queue.run(Stream::Plain(ours).split(), None));
+        // Senders write only to a socket that is known to take bytes.
+        links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
+        while links.queued(NODE) > 0 {
+            turn(&mut task).await;
+        }
+        while links.queued(NODE) == 0 {
+            turn(&mut task).await;
+            links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
+            sent += 1;
+        }
+        let mut all = vec![0; sent * (FRAME_HEADER + GATHER_BYTES)];
+        tokio::select! {
+            end = task => panic!("{end}"),
+            read = timeout(FAILED, theirs.read_exact(&mut all)) => read.unwrap().unwrap(),
+        };
+    }
+
+    #[tokio::test]
+    async fn a_link_keeps_nothing_back_and_ends_when_another_takes_its_place() {
+        let ((links, mut queue), (ours, mut theirs)) = (open(1000), tokio::io::duplex(1000));
+        let (reader, writer) = tokio::io::split(ours);
+        let mut task =
+            pin!(queue.run((reader, Writer::Task(Box::new(tokio::io::BufWriter::new(writer)))), None));
+        links.send(NODE, None, frame(1), Delivery::MayDrop);
+        turn(&mut task).await;
+        assert_eq!(timeout(FAILED, theirs.read(&mut [0; 100])).await.unwrap().unwrap(), FRAME_HEADER + 1);
+        let _next = links.open(NODE);
+        assert!(matches!(timeout(FAILED, task).await, Ok(LinkEnd::Stopped)));
+    }
+}

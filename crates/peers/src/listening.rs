@@ -1,0 +1,127 @@
+//! The ports on which other servers reach this one: first those of its start, then also those of a reconfig.
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
+use std::rc::Rc;
+use std::time::Duration;
+
+use ostler_config::ListenAddress;
+use ostler_platform::listen::{self, ListenError, PortUse};
+use tokio::net::TcpListener;
+use tokio::task::{AbortHandle, spawn_blocking, spawn_local};
+
+use crate::shared::Shared;
+use crate::socket::look_up;
+use crate::{PeerAddress, incoming};
+
+/// Servers that the kernel keeps waiting.
+pub const BACKLOG: i32 = 128;
+/// Pause before a port that could not be opened is tried again: whoever has it may go, and a name may come to stand for
+/// this machine.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// See the module's documentation. Ports stay open until the end: a server that does not know the new ones yet comes to
+/// the old ones.
+pub(crate) struct Listening {
+    open: Rc<Open>,
+    /// What tries to open further ones.
+    opening: Option<AbortHandle>,
+}
+
+struct Open {
+    shared: Rc<Shared>,
+    ports: RefCell<Vec<(SocketAddr, AbortHandle)>>,
+}
+
+impl Listening {
+    pub fn new(shared: Rc<Shared>, listeners: Vec<std::net::TcpListener>) -> Listening {
+        let open = Rc::new(Open { shared, ports: RefCell::default() });
+        listeners.into_iter().for_each(|listener| open.add(listener));
+        Listening { open, opening: None }
+    }
+
+    /// Listens at these addresses as well, as soon as they can be opened.
+    pub(crate) fn also(&mut self, addresses: Vec<ListenAddress>) {
+        self.stop_opening();
+        let open = Rc::clone(&self.open);
+        let addresses = addresses.into_iter().map(|address| (address, false)).collect();
+        self.opening = Some(spawn_local(open.open_all(addresses)).abort_handle());
+    }
+
+    /// Accepts nobody any more.
+    pub fn stop(&mut self) {
+        self.stop_opening();
+        self.open.ports.borrow().iter().for_each(|(_, task)| task.abort());
+    }
+
+    fn stop_opening(&mut self) {
+        if let Some(opening) = self.opening.take() {
+            opening.abort();
+        }
+    }
+}
+
+impl Open {
+    fn add(&self, listener: std::net::TcpListener) {
+        let listener =
+            TcpListener::from_std(listener).expect("this is a runtime with I/O, and the socket is ready");
+        let address = listener.local_addr().expect("it listens somewhere");
+        let task = spawn_local(incoming::listen(Rc::clone(&self.shared), listener)).abort_handle();
+        self.ports.borrow_mut().push((address, task));
+    }
+
+    /// Goes on until all are open. With each address comes whether the log says already that it is not.
+    async fn open_all(self: Rc<Self>, mut closed: Vec<(ListenAddress, bool)>) {
+        loop {
+            let mut failed = Vec::new();
+            for (address, is_told) in closed {
+                match self.open(address.clone()).await {
+                    Ok(false) => {}
+                    Ok(true) => tracing::info!(
+                        %address,
+                        "listening for other servers here as well: this is where the ensemble's membership says that \
+                         this server is"
+                    ),
+                    Err(error) => {
+                        if !is_told {
+                            tracing::warn!(
+                                "{error}. The ensemble's membership says that this server is there, so the others will \
+                                 look for it there: it goes on listening where it did, and tries again"
+                            );
+                        }
+                        failed.push((address, true));
+                    }
+                }
+            }
+            if failed.is_empty() {
+                return;
+            }
+            closed = failed;
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Opens a port, and returns whether that was necessary.
+    async fn open(&self, address: ListenAddress) -> Result<bool, ListenError> {
+        let found = match &address.host {
+            // What cannot be looked up cannot be opened either, and the error then says so.
+            Some(host) => {
+                look_up(&PeerAddress { host: host.clone(), port: address.port }).await.unwrap_or_default()
+            }
+            None => Vec::new(),
+        };
+        let is_open = |(open, _): &(SocketAddr, AbortHandle)| {
+            let is_everywhere = open.port() == address.port && open.ip().is_unspecified();
+            is_everywhere || found.contains(open)
+        };
+        if self.ports.borrow().iter().any(is_open) {
+            return Ok(false);
+        }
+        let once = NonZeroU32::new(1);
+        let bound = spawn_blocking(move || listen::bind(PortUse::Servers, &address, BACKLOG, once)).await;
+        let listeners = bound.expect("it is neither aborted nor does it panic")?;
+        listeners.into_iter().for_each(|listener| self.add(listener));
+        Ok(true)
+    }
+}

@@ -1,0 +1,352 @@
+//! How two servers show each other that they know the secret, without telling it: the bytes behind the introductions, and
+//! the third message of a connection. `docs/reference/peer-protocol.md`, "Proof", describes them.
+
+use std::fmt;
+
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
+use ring::hmac;
+use ring::rand::SystemRandom;
+
+use crate::hello::BadGreeting;
+use crate::secret::{AGREED_BYTES, Secret};
+
+const NONCE: usize = 32;
+const PUBLIC: usize = 32;
+const MAC: usize = 32;
+/// Secrets that a server shows at most; it computes as many proofs for each introduction that it hears.
+pub(crate) const MOST_SECRETS: usize = 8;
+/// The longest third message.
+pub(crate) const MAX_CONFIRM_BYTES: usize = 1 + PUBLIC + AGREED_BYTES + 16;
+
+/// The first bytes under each proof, one for each purpose, so that no proof can serve another one.
+mod purpose {
+    pub(crate) const HELLO: &[u8] = b"ostler peer hello\0";
+    pub(crate) const ANSWER: &[u8] = b"ostler peer answer\0";
+    pub(crate) const CONFIRM: &[u8] = b"ostler peer confirm\0";
+    pub(crate) const HAND_OVER: &[u8] = b"ostler peer secret\0";
+    pub(crate) const FROM_DIALER: &[u8] = b"ostler peer frames from the server that dialed\0";
+    pub(crate) const FROM_DIALED: &[u8] = b"ostler peer frames from the server that was dialed\0";
+}
+
+/// The proofs behind the fields of a Hello or an answer.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Shown {
+    /// The key to encrypt a secret for, if the speaker has none and takes one.
+    pub(crate) wants: Option<[u8; PUBLIC]>,
+    /// One for each secret that the speaker has; in an answer for the one that both have.
+    proofs: Vec<[u8; MAC]>,
+    /// Bytes of the introduction that the proofs are about.
+    proven: usize,
+}
+
+impl fmt::Debug for Shown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Shown({} proofs, wants one: {})", self.proofs.len(), self.wants.is_some())
+    }
+}
+
+impl Shown {
+    /// Reads the bytes behind the known fields of `payload`, which are `known` bytes long. `None` if the speaker is of a
+    /// release that shows nothing.
+    pub fn decode(payload: &[u8], known: usize) -> Result<Option<Shown>, BadGreeting> {
+        let cut = BadGreeting("its proofs are cut off");
+        let rest = payload.get(known..).unwrap_or_default();
+        if rest.is_empty() {
+            return Ok(None);
+        }
+        let (&wants, rest) = rest.get(NONCE..).and_then(|rest| rest.split_first()).ok_or(cut)?;
+        let (wants, rest) = match wants {
+            0 => (None, rest),
+            _ => {
+                let (key, rest) = rest.split_first_chunk::<PUBLIC>().ok_or(cut)?;
+                (Some(*key), rest)
+            }
+        };
+        let (&count, rest) = rest.split_first().ok_or(cut)?;
+        let proofs = rest.as_chunks::<MAC>().0.get(..usize::from(count)).ok_or(cut)?;
+        if proofs.len() > MOST_SECRETS {
+            return Err(BadGreeting("it shows more secrets than a server can have"));
+        }
+        Ok(Some(Shown { wants, proofs: proofs.to_vec(), proven: payload.len() - rest.len() }))
+    }
+
+    /// True if the speaker has a secret.
+    pub(crate) fn has_secret(&self) -> bool {
+        !self.proofs.is_empty()
+    }
+
+    /// The first of `secrets` that the server that said `hello` has shown.
+    pub(crate) fn in_hello<'s>(&self, hello: &[u8], secrets: &'s [Secret]) -> Option<&'s Secret> {
+        self.find(&[purpose::HELLO, &hello[..self.proven]], secrets)
+    }
+
+    /// The first of `secrets` that the server that answered `hello` has shown.
+    pub(crate) fn in_answer<'s>(
+        &self,
+        hello: &[u8],
+        answer: &[u8],
+        secrets: &'s [Secret],
+    ) -> Option<&'s Secret> {
+        let parts = [purpose::ANSWER, &length(hello), hello, &answer[..self.proven]];
+        self.find(&parts, secrets)
+    }
+
+    fn find<'s>(&self, parts: &[&[u8]], secrets: &'s [Secret]) -> Option<&'s Secret> {
+        let message = parts.concat();
+        secrets.iter().find(|secret| {
+            // In constant time.
+            self.proofs.iter().any(|proof| hmac::verify(secret.key(), &message, proof).is_ok())
+        })
+    }
+}
+
+fn length(bytes: &[u8]) -> [u8; 4] {
+    (bytes.len() as u32).to_le_bytes()
+}
+
+fn sign(key: &hmac::Key, parts: &[&[u8]]) -> hmac::Tag {
+    let mut context = hmac::Context::with_key(key);
+    parts.iter().for_each(|part| context.update(part));
+    context.sign()
+}
+
+/// The system has no random numbers, or a key of the other side's is none.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("a key could not be made or agreed on")]
+pub(crate) struct NoKey;
+
+/// The private half of the key in [`Shown::wants`].
+pub(crate) struct Wish(EphemeralPrivateKey);
+
+/// Appends this server's proofs to a Hello.
+pub(crate) fn show_in_hello(hello: &mut Vec<u8>, secrets: &[Secret]) -> Result<(), NoKey> {
+    show(hello, secrets.len(), None)?;
+    let proofs: Vec<_> = secrets.iter().map(|secret| sign(secret.key(), &[purpose::HELLO, hello])).collect();
+    proofs.iter().for_each(|proof| hello.extend_from_slice(proof.as_ref()));
+    Ok(())
+}
+
+/// Appends to an answer to `hello` the proof for the common secret, or the wish for one.
+pub(crate) fn show_in_answer(
+    answer: &mut Vec<u8>,
+    hello: &[u8],
+    common: Option<&Secret>,
+    wants: bool,
+) -> Result<Option<Wish>, NoKey> {
+    let wish = wants.then(|| EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()));
+    let wish = wish.transpose().map_err(|_| NoKey)?;
+    let public = wish.as_ref().map(|key| key.compute_public_key()).transpose().map_err(|_| NoKey)?;
+    show(answer, common.iter().len(), public.as_ref().map(AsRef::as_ref))?;
+    if let Some(secret) = common {
+        let proof = sign(secret.key(), &[purpose::ANSWER, &length(hello), hello, answer]);
+        answer.extend_from_slice(proof.as_ref());
+    }
+    Ok(wish.map(Wish))
+}
+
+/// All but the proofs.
+fn show(out: &mut Vec<u8>, proofs: usize, wants: Option<&[u8]>) -> Result<(), NoKey> {
+    let mut nonce = [0; NONCE];
+    getrandom::fill(&mut nonce).map_err(|_| NoKey)?;
+    out.extend_from_slice(&nonce);
+    out.push(u8::from(wants.is_some()));
+    out.extend_from_slice(wants.unwrap_or_default());
+    out.push(proofs as u8);
+    Ok(())
+}
+
+/// Both introductions of a connection, with their proofs. The third message and all frames are bound to them.
+pub(crate) struct Transcript {
+    bytes: Vec<u8>,
+}
+
+impl Transcript {
+    pub fn new(hello: &[u8], answer: &[u8]) -> Transcript {
+        Transcript { bytes: [&length(hello), hello, answer].concat() }
+    }
+
+    /// The third message of a server that has nothing to prove.
+    pub(crate) fn nothing() -> Vec<u8> {
+        vec![0]
+    }
+
+    /// The confirmation of a server that has the secret.
+    pub(crate) fn confirm(&self, secret: &Secret) -> Vec<u8> {
+        let mut out = vec![1];
+        out.extend_from_slice(sign(secret.key(), &[purpose::CONFIRM, &self.bytes]).as_ref());
+        out
+    }
+
+    /// Whether `message` is that.
+    pub(crate) fn is_confirmed(&self, secret: &Secret, message: &[u8]) -> bool {
+        let signed = [purpose::CONFIRM, &self.bytes].concat();
+        matches!(message, [1, proof @ ..] if hmac::verify(secret.key(), &signed, proof).is_ok())
+    }
+
+    /// The message that brings `secret` to a server that wants one.
+    pub fn hand_over(&self, secret: &Secret, wants: [u8; PUBLIC]) -> Result<Vec<u8>, NoKey> {
+        let own = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(|_| NoKey)?;
+        let public = own.compute_public_key().map_err(|_| NoKey)?;
+        let key = self.shared_key(own, &wants, public.as_ref())?;
+        let mut sealed = secret.text().as_bytes().to_vec();
+        key.seal_in_place_append_tag(only_nonce(), Aad::empty(), &mut sealed).map_err(|_| NoKey)?;
+        Ok([&[2][..], public.as_ref(), &sealed].concat())
+    }
+
+    /// The secret in that message.
+    pub fn take_over(&self, message: &[u8], wish: Wish) -> Option<Secret> {
+        let (&[2], rest) = message.split_first_chunk()? else { return None };
+        let (public, sealed) = rest.split_first_chunk::<PUBLIC>()?;
+        let key = self.shared_key(wish.0, public, public).ok()?;
+        let mut sealed = sealed.to_vec();
+        Secret::agreed(key.open_in_place(only_nonce(), Aad::empty(), &mut sealed).ok()?)
+    }
+
+    /// A key for one message; `giver` is the public half of the server that has the secret.
+    fn shared_key(&self, own: EphemeralPrivateKey, other: &[u8], giver: &[u8]) -> Result<LessSafeKey, NoKey> {
+        agree_ephemeral(own, &UnparsedPublicKey::new(&X25519, other), |shared| {
+            let shared = hmac::Key::new(hmac::HMAC_SHA256, shared);
+            let key = sign(&shared, &[purpose::HAND_OVER, giver, &self.bytes]);
+            UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).map(LessSafeKey::new)
+        })
+        .and_then(|key| key)
+        .map_err(|_| NoKey)
+    }
+
+    /// The marks for frames of the server that dialed, and of the other one.
+    pub(crate) fn marks(&self, secret: &Secret) -> [Mark; 2] {
+        [purpose::FROM_DIALER, purpose::FROM_DIALED].map(|from| {
+            let key = sign(secret.key(), &[from, &self.bytes]);
+            let key = UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).expect("both have 32 bytes");
+            Mark { key: LessSafeKey::new(key), frames: 0 }
+        })
+    }
+}
+
+/// Each key encrypts one message.
+fn only_nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; NONCE_LEN])
+}
+
+/// Bytes of the mark behind a frame.
+pub const MARK: usize = 16;
+
+/// Marks the frames of one direction of one connection, so that none can be changed, left out, repeated or put in.
+#[derive(Debug)]
+pub struct Mark {
+    key: LessSafeKey,
+    /// How many there have been.
+    frames: u64,
+}
+
+impl Mark {
+    /// The mark of the next frame.
+    pub fn next(&mut self, payload: &[u8]) -> [u8; MARK] {
+        let mut nonce = [0; NONCE_LEN];
+        nonce[..8].copy_from_slice(&self.frames.to_le_bytes());
+        self.frames += 1;
+        // Several times as fast as an HMAC where the processor has no instructions for SHA-256.
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let tag = self.key.seal_in_place_separate_tag(nonce, Aad::from(payload), &mut []);
+        *tag.expect("a frame is short enough").as_ref().first_chunk().expect("a tag has 16 bytes")
+    }
+}
+
+#[cfg(test)]
+pub(crate) fn mark_for_tests() -> Mark {
+    let [mark, _] = Transcript::new(b"", b"").marks(&Secret::new("a secret"));
+    mark
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn secret(letter: &str) -> Secret {
+        Secret::new(&letter.repeat(AGREED_BYTES))
+    }
+
+    fn shown(payload: &[u8], known: usize) -> Shown {
+        Shown::decode(payload, known).unwrap().unwrap()
+    }
+
+    #[test]
+    fn both_find_the_secret_that_they_have_in_common() {
+        let (a, b, c) = (secret("a"), secret("b"), secret("c"));
+        let mut hello = b"hello".to_vec();
+        show_in_hello(&mut hello, &[a, b.clone()]).unwrap();
+        let theirs = shown(&hello, 5);
+        assert_eq!(theirs.in_hello(&hello, std::slice::from_ref(&c)), None);
+        let both = [c, b.clone()];
+        let common = theirs.in_hello(&hello, &both);
+        assert_eq!(common, Some(&b));
+        let mut answer = b"answer".to_vec();
+        assert!(show_in_answer(&mut answer, &hello, common, false).unwrap().is_none());
+        let ours = shown(&answer, 6);
+        assert_eq!(ours.in_answer(&hello, &answer, &both), common);
+        assert_eq!(ours.in_answer(&answer, &answer, &both), None, "the answer to another Hello");
+        hello[0] ^= 1;
+        assert_eq!(theirs.in_hello(&hello, &both), None, "a proof is about all that was said");
+        let transcript = Transcript::new(&hello, &answer);
+        let confirmed = transcript.confirm(&b);
+        assert!(confirmed.len() <= MAX_CONFIRM_BYTES);
+        assert!(transcript.is_confirmed(&b, &confirmed));
+        assert!(!transcript.is_confirmed(&both[0], &confirmed));
+        assert!(!Transcript::new(&answer, &hello).is_confirmed(&b, &confirmed), "another connection's");
+        assert!(!transcript.is_confirmed(&b, &Transcript::nothing()));
+    }
+
+    #[test]
+    fn a_secret_goes_only_to_whom_it_is_for() {
+        let given = secret("f");
+        let mut answer = b"answer".to_vec();
+        let wish = show_in_answer(&mut answer, b"hello", None, true).unwrap().unwrap();
+        let wants = shown(&answer, 6).wants.unwrap();
+        let transcript = Transcript::new(b"hello", &answer);
+        let message = transcript.hand_over(&given, wants).unwrap();
+        assert_eq!(message.len(), MAX_CONFIRM_BYTES);
+        assert!(!message.windows(4).any(|part| part == b"ffff"), "it is encrypted");
+        let other = show_in_answer(&mut Vec::new(), b"", None, true).unwrap().unwrap();
+        assert_eq!(transcript.take_over(&message, other), None);
+        assert_eq!(transcript.take_over(&message, wish), Some(given));
+    }
+
+    #[test]
+    fn no_two_introductions_are_the_same_and_a_transcript_knows_where_the_first_ends() {
+        let [one, other] = [(); 2].map(|()| {
+            let mut hello = Vec::new();
+            show_in_hello(&mut hello, &vec![secret("a"); MOST_SECRETS]).unwrap();
+            hello
+        });
+        assert!(one != other && shown(&one, 0).has_secret());
+        assert_eq!(Transcript::new(b"ab", b"c").bytes, b"\x02\0\0\0abc");
+        assert_eq!(Transcript::nothing(), [0]);
+    }
+
+    #[test]
+    fn marks_tell_place_direction_and_connection() {
+        let marks = |hello: &[u8]| Transcript::new(hello, b"answer").marks(&secret("a"));
+        let ([mut one, mut back], [mut other, _]) = (marks(b"1"), marks(b"2"));
+        let first = one.next(b"frame");
+        let all = [first, one.next(b"frame"), back.next(b"frame"), other.next(b"frame")];
+        assert!((1..4).all(|at| all[at] != first));
+        assert_eq!(marks(b"1")[0].next(b"frame"), first);
+    }
+
+    proptest! {
+        #[test]
+        fn hostile_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..400), known in 0..100usize) {
+            let known_here = [secret("a")];
+            if let Ok(Some(shown)) = Shown::decode(&bytes, known) {
+                prop_assert!(shown.proofs.len() <= MOST_SECRETS);
+                prop_assert_eq!(shown.in_hello(&bytes, &known_here), None);
+                prop_assert_eq!(shown.in_answer(&bytes, &bytes, &known_here), None);
+            }
+            let transcript = Transcript::new(&bytes, &bytes);
+            prop_assert!(!transcript.is_confirmed(&known_here[0], &bytes));
+        }
+    }
+}

@@ -1,0 +1,250 @@
+//! The secret of an ensemble, in memory and in files. Reasons: `docs/internals/decisions/0012-servers-share-a-secret.md`.
+
+use std::fmt;
+use std::io::{self, Write};
+use std::num::NonZeroU32;
+use std::path::{Path, PathBuf};
+
+pub use ostler_node::SECRET_FILE;
+use ring::{hmac, pbkdf2};
+
+/// The least characters of a secret that an operator chose: an attacker can try as many as he likes.
+const SHORTEST: usize = 32;
+/// A secret that servers agree on, in random bytes; it is written as hexadecimal digits.
+const RANDOM_BYTES: usize = 32;
+/// The length of its text.
+pub(crate) const AGREED_BYTES: usize = 2 * RANDOM_BYTES;
+/// Rounds that make it dear to try passwords: some 50 ms each.
+const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).unwrap();
+/// Secrets that a file may have: an old one and a new one, and room for a mistake.
+const MOST: usize = 4;
+
+/// A secret. Neither its text nor anything made from it can be printed.
+#[derive(Clone)]
+pub struct Secret {
+    text: Box<str>,
+    key: hmac::Key,
+}
+
+/// Why a file of secrets cannot be used. Never shows what is in it.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretError {
+    /// It cannot be read.
+    #[error("{}: {error}", .path.display())]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// The reason.
+        error: io::Error,
+    },
+    /// It has no line with a secret.
+    #[error("{}: there is no secret in it; remedy: `openssl rand -hex 32 > FILE` makes one", .0.display())]
+    Empty(PathBuf),
+    /// A secret could be guessed.
+    #[error(
+        "{}:{line}: a secret has at least {SHORTEST} characters; remedy: `openssl rand -hex 32` prints a good one",
+        .path.display()
+    )]
+    Short {
+        /// The file.
+        path: PathBuf,
+        /// Which line, from 1.
+        line: usize,
+    },
+    /// It has more secrets than a change from one to the next needs.
+    #[error("{}: more than {MOST} secrets; remedy: remove those that no server shows any more", .0.display())]
+    Many(PathBuf),
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(..)")
+    }
+}
+
+impl PartialEq for Secret {
+    fn eq(&self, other: &Secret) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Secret {
+    pub fn new(text: &str) -> Secret {
+        Secret { text: text.into(), key: hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes()) }
+    }
+
+    /// A new one, for all servers of this ensemble.
+    pub fn random() -> Result<Secret, getrandom::Error> {
+        let mut bytes = [0; RANDOM_BYTES];
+        getrandom::fill(&mut bytes)?;
+        Ok(Secret::of_bytes(&bytes))
+    }
+
+    fn of_bytes(bytes: &[u8]) -> Secret {
+        let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        Secret::new(&digits)
+    }
+
+    /// The secret of servers that know this name and password. The password may be short, so it takes long to make the
+    /// secret of it.
+    pub fn of_login(name: &str, password: &str) -> Secret {
+        let salt = ["ostler quorum.auth\0", name].concat();
+        let mut bytes = [0; RANDOM_BYTES];
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, salt.as_bytes(), password.as_bytes(), &mut bytes);
+        Secret::of_bytes(&bytes)
+    }
+
+    /// One that another server has brought.
+    pub(crate) fn agreed(text: &[u8]) -> Option<Secret> {
+        let is_whole = text.len() == AGREED_BYTES && text.iter().all(u8::is_ascii_hexdigit);
+        Some(Secret::new(std::str::from_utf8(text).ok().filter(|_| is_whole)?))
+    }
+
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    pub fn key(&self) -> &hmac::Key {
+        &self.key
+    }
+
+    /// The secrets in an operator's file, one a line. Empty lines and those that begin with `#` are none.
+    ///
+    /// # Errors
+    /// See [`SecretError`].
+    pub fn read_all(path: &Path) -> Result<Vec<Secret>, SecretError> {
+        let text = std::fs::read_to_string(path)
+            .map_err(|error| SecretError::Unreadable { path: path.to_owned(), error })?;
+        let mut secrets = Vec::new();
+        for (line, secret) in (1..).zip(text.lines().map(str::trim)) {
+            if secret.is_empty() || secret.starts_with('#') {
+                continue;
+            }
+            if secret.chars().count() < SHORTEST {
+                return Err(SecretError::Short { path: path.to_owned(), line });
+            }
+            secrets.push(Secret::new(secret));
+        }
+        if let Some(warning) = ostler_tls::exposed(path, "the secret of the ensemble") {
+            tracing::warn!(file = %path.display(), "{warning}");
+        }
+        match secrets.len() {
+            0 => Err(SecretError::Empty(path.to_owned())),
+            1..=MOST => Ok(secrets),
+            _ => Err(SecretError::Many(path.to_owned())),
+        }
+    }
+
+    /// The secret that the servers have agreed on, if this one has been told.
+    pub fn load(directory: &Path) -> io::Result<Option<Secret>> {
+        match std::fs::read(directory.join(SECRET_FILE)) {
+            Ok(text) => match Secret::kept(text.trim_ascii()) {
+                Some(secret) => Ok(Some(secret)),
+                None => {
+                    tracing::warn!(
+                        file = %directory.join(SECRET_FILE).display(),
+                        "this file is damaged; another server will bring the secret that belongs there"
+                    );
+                    Ok(None)
+                }
+            },
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What [`Secret::store`] has written. A changed digit would be another secret. Files of earlier builds have no checksum.
+    fn kept(text: &[u8]) -> Option<Secret> {
+        let (secret, checksum) = text.split_at_checked(AGREED_BYTES)?;
+        let secret = Secret::agreed(secret)?;
+        (checksum.is_empty() || checksum == secret.checksum().as_bytes()).then_some(secret)
+    }
+
+    /// What follows it in its file.
+    fn checksum(&self) -> String {
+        format!(" {:08x}", crc32c::crc32c(self.text.as_bytes()))
+    }
+
+    /// Keeps it there, for its owner's eyes only.
+    pub fn store(&self, directory: &Path) -> io::Result<()> {
+        let temporary = directory.join("quorum-secret.tmp");
+        // A file left by an interrupted attempt may be readable by others.
+        match std::fs::remove_file(&temporary) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let mut options = std::fs::File::options();
+        options.write(true).create_new(true);
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let mut file = options.open(&temporary)?;
+        writeln!(file, "{}{}", self.text, self.checksum())?;
+        file.sync_all()?;
+        std::fs::rename(&temporary, directory.join(SECRET_FILE))?;
+        std::fs::File::open(directory)?.sync_all()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agreed_secret_is_kept_for_its_owner_alone() {
+        let root = tempfile::tempdir().unwrap();
+        assert!(Secret::load(root.path()).unwrap().is_none());
+        let secret = Secret::random().unwrap();
+        secret.store(root.path()).unwrap();
+        secret.store(root.path()).unwrap();
+        assert_eq!(Secret::load(root.path()).unwrap(), Some(secret.clone()));
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::PermissionsExt;
+            let mode = root.path().join(SECRET_FILE).metadata().unwrap().permissions().mode();
+            assert_eq!(mode & 0o777, 0o600);
+        }
+        assert_eq!(format!("{secret:?}"), "Secret(..)");
+        let whole = std::fs::read_to_string(root.path().join(SECRET_FILE)).unwrap();
+        let digit = if whole.starts_with('0') { "1" } else { "0" };
+        for damaged in ["cut off", &whole[..AGREED_BYTES / 2], [digit, &whole[1..]].concat().as_str()] {
+            std::fs::write(root.path().join(SECRET_FILE), damaged).unwrap();
+            assert!(Secret::load(root.path()).unwrap().is_none(), "{damaged}");
+        }
+        std::fs::write(root.path().join(SECRET_FILE), secret.text()).unwrap();
+        assert_eq!(Secret::load(root.path()).unwrap(), Some(secret));
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_is_not_taken_for_none() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join(SECRET_FILE)).unwrap();
+        assert!(Secret::load(root.path()).is_err());
+    }
+
+    #[test]
+    fn only_what_a_server_would_make_is_taken_for_an_agreed_secret_and_no_two_are_the_same() {
+        let texts = ["a".repeat(AGREED_BYTES), "a".repeat(AGREED_BYTES - 1), "x".repeat(AGREED_BYTES)];
+        assert_eq!(texts.map(|text| Secret::agreed(text.as_bytes()).is_some()), [true, false, false]);
+        assert_ne!(Secret::random().unwrap(), Secret::random().unwrap());
+    }
+
+    #[test]
+    fn a_file_of_an_operators_may_have_two_for_the_time_of_a_change() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("secrets");
+        let read = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            Secret::read_all(&path).map_err(|error| error.to_string())
+        };
+        let (old, new) = ("o".repeat(SHORTEST), "n".repeat(SHORTEST));
+        let secrets = read(&format!("# since May\n{new}\r\n\n {old}\n")).unwrap();
+        assert_eq!(secrets, [Secret::new(&new), Secret::new(&old)]);
+        let refused = read("# none\n").unwrap_err();
+        assert!(refused.contains("there is no secret in it"), "{refused}");
+        let refused = read(&format!("{old}\nhunter2\n")).unwrap_err();
+        assert!(refused.contains("secrets:2: a secret has at least 32") && !refused.contains("hunter2"));
+        assert!(read(&format!("{old}\n").repeat(5)).unwrap_err().contains("more than 4 secrets"));
+        std::fs::remove_file(&path).unwrap();
+        assert!(matches!(Secret::read_all(&path), Err(SecretError::Unreadable { .. })));
+    }
+}

@@ -1,0 +1,363 @@
+//! TLS between servers: which connections have it, and whose a certificate is.
+//!
+//! A handshake costs a millisecond of processor time, and any stranger can ask for one. So handshakes have a thread of their
+//! own, "ostler-peers-tls", and heartbeats never wait for them. What comes behind a handshake is read and written on the peers'
+//! thread, like plain text.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use ostler_config::{NameCheck, NameChecks, QuorumSecurity};
+use ostler_platform::tls::{CertificateEnds, FIRST_BYTE, tell};
+use ostler_tls::rustls::{self, ClientConfig, InvalidMessage, ServerConfig};
+use ostler_tls::{ClientAuth, Reloader, Side, TlsError, explain, host_names, is_for_host, may_be_server};
+use ostler_types::ServerId;
+use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use crate::complaints::About;
+use crate::greet::GreetError;
+use crate::hello::{Refusal, RefusalCode};
+use crate::shared::Shared;
+use crate::socket::{Encrypted, Stream, look_up};
+use crate::{PeerAddress, PeerSettings};
+
+/// How long a handshake may take.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// A server that is refused has this long to read why.
+const LINGER: Duration = Duration::from_secs(1);
+/// How often the files are looked at. A change counts at the second look.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// In warnings about the end of a certificate.
+const SHOWN_TO: &str = "other servers";
+/// How long the names of a certificate may be looked up: the other server waits for an answer.
+const LOOKUP: Duration = Duration::from_secs(1);
+/// Names of a certificate that are looked up at most.
+const MOST_NAMES: usize = 8;
+
+/// Keys for connections between servers, and which of them must have TLS.
+#[derive(Debug)]
+pub struct PeerTls {
+    /// This server connects with TLS.
+    connects: bool,
+    /// It takes plain text too.
+    takes_plain: bool,
+    /// Nobody gets in without a good certificate.
+    pub is_closed: bool,
+    names: NameChecks,
+    /// For messages.
+    trust_store: Arc<str>,
+    keys: Mutex<Keys>,
+    watch: Mutex<(Reloader<ServerConfig>, Reloader<ClientConfig>)>,
+    /// [`LOOK_EVERY`], except in tests.
+    pub(crate) look_every: Duration,
+    ends: Arc<CertificateEnds>,
+}
+
+/// What the next handshakes use.
+#[derive(Clone, Debug)]
+struct Keys {
+    accepting: Arc<ServerConfig>,
+    connecting: Arc<ClientConfig>,
+}
+
+impl PeerTls {
+    /// Reads the files. `None` if the configuration has no TLS between servers. `ends` is told of the certificates that they are shown.
+    ///
+    /// # Errors
+    /// They cannot be used.
+    pub fn load(
+        config: &QuorumSecurity,
+        ends: Arc<CertificateEnds>,
+    ) -> Result<Option<Arc<PeerTls>>, TlsError> {
+        let QuorumSecurity { has_tls, is_unified, names, .. } = *config;
+        let Some(settings) = config.tls.as_ref().filter(|_| has_tls || is_unified) else { return Ok(None) };
+        let (accepting, of_accepting) = Reloader::server(settings.clone())?;
+        let (connecting, of_connecting) = Reloader::client(settings.clone())?;
+        tell(&accepting, if has_tls { "TLS between servers" } else { "other servers may connect with TLS" });
+        ends.shows(SHOWN_TO, &accepting);
+        if is_unified {
+            tracing::warn!(
+                "portUnification=true: servers without TLS are let in too; set it to false when all have sslQuorum=true"
+            );
+        }
+        let trust_store = settings.trust_store.as_ref().map(|store| store.path.display().to_string());
+        Ok(Some(Arc::new(PeerTls {
+            connects: has_tls,
+            takes_plain: is_unified || !has_tls,
+            is_closed: has_tls && !is_unified && settings.client_auth == ClientAuth::Need,
+            names,
+            trust_store: trust_store.unwrap_or_default().into(),
+            keys: Mutex::new(Keys { accepting: accepting.config, connecting: connecting.config }),
+            watch: Mutex::new((of_accepting, of_connecting)),
+            look_every: LOOK_EVERY,
+            ends,
+        })))
+    }
+
+    /// Takes up new files. Connections keep what they began with.
+    pub fn look(&self) {
+        let mut watch = self.watch.lock();
+        let (accepting, connecting) = (watch.0.check(), watch.1.check());
+        let mut keys = self.keys.lock();
+        match accepting {
+            Some(Ok(loaded)) => {
+                tell(&loaded, "new connections between servers use the new key and trust stores");
+                self.ends.shows(SHOWN_TO, &loaded);
+                keys.accepting = loaded.config;
+            }
+            Some(Err(error)) => tracing::error!(
+                "the new key and trust stores for other servers cannot be used, the old ones stay: {error}"
+            ),
+            None => {}
+        }
+        // It is made of the same files, of which the log tells already.
+        if let Some(Ok(loaded)) = connecting {
+            keys.connecting = loaded.config;
+        }
+    }
+}
+
+/// Where handshakes are made. Dropped, it ends their thread.
+pub struct Handshakes {
+    tls: Arc<PeerTls>,
+    thread: Handle,
+    /// Nothing is ever sent: the thread hears that this is gone.
+    _stop: oneshot::Sender<()>,
+}
+
+impl Handshakes {
+    /// `None` without TLS.
+    pub fn start(settings: &PeerSettings) -> io::Result<Option<Handshakes>> {
+        let Some(tls) = settings.tls.clone() else { return Ok(None) };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        let (stop, stopped) = oneshot::channel::<()>();
+        let thread = runtime.handle().clone();
+        let log = tracing::dispatcher::get_default(tracing::Dispatch::clone);
+        let watched = Arc::clone(&tls);
+        std::thread::Builder::new().name("ostler-peers-tls".to_owned()).spawn(move || {
+            let _log = tracing::dispatcher::set_default(&log);
+            runtime.block_on(async {
+                let looks = async {
+                    loop {
+                        tokio::time::sleep(watched.look_every).await;
+                        watched.look();
+                        watched.ends.warn(SystemTime::now());
+                    }
+                };
+                tokio::select! {
+                    () = looks => {}
+                    _ = stopped => {}
+                }
+            });
+        })?;
+        Ok(Some(Handshakes { tls, thread, _stop: stop }))
+    }
+
+    /// Runs a handshake on the thread, unless nobody waits for it any more.
+    async fn run(
+        &self,
+        handshake: impl Future<Output = Result<Encrypted, GreetError>> + Send + 'static,
+    ) -> Result<Stream, GreetError> {
+        let (mut sender, done) = oneshot::channel();
+        self.thread.spawn(async move {
+            let result = tokio::select! {
+                result = timeout(PATIENCE, handshake) => result.unwrap_or(Err(GreetError::SlowHandshake)),
+                () = sender.closed() => return,
+            };
+            // See above.
+            let _ = sender.send(result);
+        });
+        // The thread ends only with the server.
+        let encrypted = done.await.map_err(|_| GreetError::Closed)??;
+        Ok(Stream::Tls(Box::new(encrypted)))
+    }
+}
+
+/// Finds out whether a server that has connected speaks TLS, and makes the handshake if so.
+pub async fn accept(handshakes: Option<&Handshakes>, stream: TcpStream) -> Result<Stream, GreetError> {
+    let mut first = [0];
+    let peeked = timeout(PATIENCE, stream.peek(&mut first)).await.map_err(|_| GreetError::Silent)?;
+    if peeked? == 0 {
+        return Err(GreetError::Closed);
+    }
+    if first != [FIRST_BYTE] {
+        // Whether that is enough is judged when it has said who it is, so that it hears the reason.
+        return Ok(Stream::Plain(stream));
+    }
+    let handshakes = handshakes.ok_or(GreetError::UnexpectedTls)?;
+    let (config, trust_store) =
+        (handshakes.tls.keys.lock().accepting.clone(), handshakes.tls.trust_store.clone());
+    let handshake = async move {
+        match TlsAcceptor::from(config).accept(stream).into_fallible().await {
+            Ok(stream) => Ok(Encrypted { stream: stream.into(), side: Side::Server, trust_store }),
+            Err((error, stream)) => {
+                linger(stream).await;
+                Err(failed(&error, Side::Server, &trust_store))
+            }
+        }
+    };
+    handshakes.run(handshake).await
+}
+
+/// Secures a connection to another server, if this server connects with TLS.
+pub async fn connect(
+    handshakes: Option<&Handshakes>,
+    stream: TcpStream,
+    address: SocketAddr,
+) -> Result<Stream, GreetError> {
+    let Some(handshakes) = handshakes.filter(|handshakes| handshakes.tls.connects) else {
+        return Ok(Stream::Plain(stream));
+    };
+    let tls = &handshakes.tls;
+    let (config, trust_store) = (tls.keys.lock().connecting.clone(), tls.trust_store.clone());
+    let handshake = async move {
+        match TlsConnector::from(config).connect(address.ip().into(), stream).await {
+            Ok(stream) => Ok(Encrypted { stream: stream.into(), side: Side::Client, trust_store }),
+            Err(error) => Err(failed(&error, Side::Client, &trust_store)),
+        }
+    };
+    handshakes.run(handshake).await
+}
+
+/// Closing with unread input would destroy the alert that tells the other server why.
+async fn linger(mut stream: TcpStream) {
+    if stream.shutdown().await.is_err() {
+        return;
+    }
+    let reads_out = async {
+        let mut scratch = [0; 1 << 10];
+        while matches!(stream.read(&mut scratch).await, Ok(1..)) {}
+    };
+    // It has had its time.
+    let _ = timeout(LINGER, reads_out).await;
+}
+
+fn failed(error: &io::Error, side: Side, trust_store: &str) -> GreetError {
+    match tls_error(error) {
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => GreetError::TakesNoTls,
+        Some(error) => GreetError::Tls(between_servers(error, side, trust_store)),
+        // Without an alert only a port for plain text closes, or a server that stops.
+        None if side == Side::Client => GreetError::TakesNoTls,
+        None => GreetError::Closed,
+    }
+}
+
+fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// A connection's error, with cause and remedy if it is one of TLS: a server that refuses the other one's certificate says so behind the
+/// handshake.
+pub(crate) fn explained(error: io::Error, side: Side, trust_store: &str) -> io::Error {
+    match tls_error(&error) {
+        Some(tls) => io::Error::other(between_servers(tls, side, trust_store)),
+        None => error,
+    }
+}
+
+/// The words for clients and servers, where both are servers.
+fn between_servers(error: &rustls::Error, side: Side, trust_store: &str) -> String {
+    let text = explain(error, side, trust_store);
+    match side {
+        Side::Server => text.replace("the client", "the other server"),
+        Side::Client => text.replace("the server", "the other server").replace("this client", "this server"),
+    }
+}
+
+/// Whether server `server_id` may be at the other end of `stream`.
+///
+/// # Errors
+/// The connection should be encrypted, or has the certificate of another server.
+pub async fn judge(
+    shared: &Shared,
+    stream: &Stream,
+    address: SocketAddr,
+    server_id: ServerId,
+) -> Result<(), Refusal> {
+    let Some(Handshakes { tls, .. }) = &shared.handshakes else { return Ok(()) };
+    let Stream::Tls(encrypted) = stream else {
+        if tls.takes_plain {
+            return Ok(());
+        }
+        let me = shared.server_id();
+        let reason = format!(
+            "server {server_id} speaks plain text, and server {me} takes only TLS; remedy: set sslQuorum=true on server \
+             {server_id}, or portUnification=true on server {me} until that is done"
+        );
+        return Err(Refusal { code: RefusalCode::Tls, reason });
+    };
+    let Some(certificate) = encrypted.certificate() else { return Ok(()) };
+    if !may_be_server(certificate) {
+        let reason = format!(
+            "the certificate of server {server_id} is a client's: its extended key usage lacks server authentication; remedy: issue \
+             another"
+        );
+        return Err(Refusal { code: RefusalCode::Tls, reason });
+    }
+    let check = match encrypted.side {
+        Side::Server => tls.names.accepting,
+        Side::Client => tls.names.connecting,
+    };
+    if check == NameCheck::Off {
+        return Ok(());
+    }
+    let homes = shared.membership.homes(server_id);
+    // Of a server that nobody knows yet nothing is expected. It gets no place among the members either.
+    if homes.is_empty() || homes.iter().any(|home| is_for_host(certificate, &home.host)) {
+        return Ok(());
+    }
+    let names = host_names(certificate);
+    let reason = mismatch(server_id, &names, &homes);
+    if check == NameCheck::Told && !shared.complaint_is_due(About::Certificate(server_id), &reason) {
+        return Ok(());
+    }
+    let is_same = timeout(LOOKUP, is_same_host(&names, &homes, address.ip()));
+    if tls.names.looks_up && is_same.await == Ok(true) {
+        return Ok(());
+    }
+    if check == NameCheck::Told {
+        tracing::warn!(
+            server = server_id.get(),
+            "{reason}. With ssl.quorum.hostnameVerification=true it would be refused"
+        );
+        return Ok(());
+    }
+    let reason = format!("{reason}, or set ssl.quorum.hostnameVerification=false");
+    Err(Refusal { code: RefusalCode::Tls, reason })
+}
+
+fn mismatch(server_id: ServerId, names: &[String], homes: &[PeerAddress]) -> String {
+    let shown: Vec<_> = names.iter().take(MOST_NAMES).map(|name| name.escape_debug().to_string()).collect();
+    let hosts: Vec<_> = homes.iter().map(|home| home.host.as_str()).collect();
+    format!(
+        "the certificate of server {server_id} is for {}, and the membership says that this server is at {}; remedy: issue one for \
+         that host",
+        if shown.is_empty() { "nobody".to_owned() } else { shown.join(", ") },
+        hosts.join(", ")
+    )
+}
+
+/// Whether one of a certificate's names stands for the host that a server connects from, and that is a home of it. So a certificate with a
+/// name fits a line with an address, and the reverse.
+async fn is_same_host(names: &[String], homes: &[PeerAddress], ip: IpAddr) -> bool {
+    let names = names.iter().map(String::as_str).filter(|name| !name.contains('*'));
+    leads_to(ip, homes.iter().map(|home| home.host.as_str())).await && leads_to(ip, names).await
+}
+
+async fn leads_to<'h>(ip: IpAddr, hosts: impl Iterator<Item = &'h str>) -> bool {
+    for host in hosts.take(MOST_NAMES) {
+        let found = look_up(&PeerAddress { host: host.to_owned(), port: 0 }).await.unwrap_or_default();
+        if found.iter().any(|address| address.ip().to_canonical() == ip.to_canonical()) {
+            return true;
+        }
+    }
+    false
+}

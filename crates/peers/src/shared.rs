@@ -1,0 +1,352 @@
+//! What the tasks of the peers' thread share, and the loop that follows the owner's commands.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ostler_config::ListenAddress;
+use ostler_platform::bandwidth_limit::Pace;
+use ostler_storage::SnapshotStore;
+use ostler_types::ServerId;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::timeout;
+
+use crate::complaints::{About, Complaints};
+use crate::dialer::Dialer;
+use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
+use crate::incoming::Connected;
+use crate::links::Links;
+use crate::listening::Listening;
+use crate::question::{self, Answering, QUESTIONS, Question};
+use crate::secret::Secret;
+use crate::secure::Handshakes;
+use crate::transfer::{self, Fetch};
+use crate::trust::Trust;
+use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, PeerTarget, Standing};
+
+/// When the server stops, what is queued gets this long to be written.
+const LAST_WORDS: Duration = Duration::from_secs(1);
+
+/// Snapshots sent at a time; they share one rate.
+pub const TRANSFERS: usize = 8;
+
+/// How often a server looks whether it is time to agree on a secret.
+const AGREE_EVERY: Duration = Duration::from_millis(250);
+/// A link that is older than the secret begins anew when both ends know it. After this long the remaining ones are strangers'.
+const RENEWED_AFTER: Duration = Duration::from_secs(10);
+
+/// What the owner wants.
+pub enum Command {
+    Targets(Vec<PeerTarget>),
+    Myself(Myself),
+    Members(String),
+    Listen(Vec<ListenAddress>),
+    Snapshots(SnapshotStore),
+    Fetch(Box<Fetch>),
+    Ask(Question),
+    AnswerWith(Arc<Answering>),
+    Stop,
+}
+
+/// See the module's documentation. All of it belongs to one thread.
+pub struct Shared {
+    pub settings: PeerSettings,
+    myself: RefCell<Myself>,
+    pub membership: Arc<dyn KnownServers>,
+    on_event: Box<dyn Fn(PeerEvent)>,
+    pub trust: Rc<Trust>,
+    /// Where TLS begins, if there is some.
+    pub handshakes: Option<Handshakes>,
+    /// Nodes that this server has a link to, and that had no secret when it began.
+    pub(crate) without_secret: RefCell<HashSet<u64>>,
+    pub links: Arc<Links>,
+    pub connected: RefCell<Connected>,
+    /// [`RENEWED_AFTER`], except in tests.
+    pub(crate) renewed_after: Duration,
+    complaints: RefCell<Complaints>,
+    /// Cuts short the pause before the next attempt to dial a server.
+    kicks: RefCell<HashMap<ServerId, Rc<Notify>>>,
+    /// What other servers may fetch.
+    pub snapshots: RefCell<Option<SnapshotStore>>,
+    /// How fast they get it.
+    pub pace: RefCell<Pace>,
+    /// How many at a time.
+    pub(crate) sending: Arc<Semaphore>,
+    /// What answers the questions of other servers.
+    pub answering: RefCell<Option<Arc<Answering>>>,
+    /// How many at a time.
+    pub answers: Arc<Semaphore>,
+    /// How many this server asks at a time.
+    pub asking: Semaphore,
+    /// Links that can be sent over.
+    pub(crate) open_links: Cell<usize>,
+    /// Told when one of them ends.
+    pub(crate) link_ended: Notify,
+}
+
+impl Shared {
+    pub fn new(
+        settings: PeerSettings,
+        (trust, handshakes): (Trust, Option<Handshakes>),
+        myself: Myself,
+        membership: Arc<dyn KnownServers>,
+        on_event: Box<dyn Fn(PeerEvent)>,
+        links: Arc<Links>,
+    ) -> Shared {
+        Shared {
+            pace: RefCell::new(Pace::new(settings.snapshot_bytes_per_second)),
+            settings,
+            myself: RefCell::new(myself),
+            membership,
+            on_event,
+            trust: Rc::new(trust),
+            handshakes,
+            without_secret: RefCell::default(),
+            links,
+            connected: RefCell::default(),
+            renewed_after: RENEWED_AFTER,
+            complaints: RefCell::default(),
+            kicks: RefCell::default(),
+            snapshots: RefCell::default(),
+            sending: Arc::new(Semaphore::new(TRANSFERS)),
+            answering: RefCell::default(),
+            answers: Arc::new(Semaphore::new(QUESTIONS)),
+            asking: Semaphore::new(QUESTIONS),
+            open_links: Cell::new(0),
+            link_ended: Notify::new(),
+        }
+    }
+
+    pub(crate) fn emit(&self, event: PeerEvent) {
+        (self.on_event)(event);
+    }
+
+    pub fn server_id(&self) -> ServerId {
+        self.myself.borrow().server_id
+    }
+
+    pub fn identity(&self) -> Identity {
+        self.myself.borrow().identity()
+    }
+
+    /// Our Hello to a server.
+    pub fn hello(&self, to_server_id: ServerId, purpose: Purpose) -> Hello {
+        Hello {
+            from: self.myself.borrow().clone(),
+            versions: self.settings.versions,
+            to_server_id,
+            purpose,
+            software: concat!("ostler ", env!("CARGO_PKG_VERSION")).to_owned(),
+        }
+    }
+
+    /// What the server that says `hello` is to this one.
+    ///
+    /// # Errors
+    /// It must not be talked to.
+    pub fn standing(&self, hello: &Hello) -> Result<Standing, Refusal> {
+        if self.myself.borrow().cluster_id.is_none() {
+            return Ok(Standing::Unborn);
+        }
+        self.membership.standing(hello)
+    }
+
+    /// Frames are addressed by node id, so one node must not be connected under two server ids. The first connection stays.
+    ///
+    /// # Errors
+    /// Another server is connected with this node id, in either direction.
+    pub(crate) fn check_node_is_unique(&self, hello: &Hello) -> Result<(), Refusal> {
+        let (from, linked, connected) = (&hello.from, self.links.linked.lock(), self.connected.borrow());
+        let outgoing = linked.iter().map(|(&server_id, linked)| (server_id, linked.node_id));
+        let mut all = outgoing.chain(connected.nodes());
+        match all.find(|&(server_id, node_id)| node_id == from.node_id && server_id != from.server_id) {
+            Some((first, _)) => Err(Refusal::copied(first, from)),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the membership says that the server is there. A secret goes nowhere else.
+    pub fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {
+        self.membership.is_home(server_id, address)
+    }
+
+    /// A server of that cluster was dialed and has shown this secret.
+    pub(crate) fn confirmed(self: &Rc<Self>, secret: &Secret, cluster_id: Option<u64>) {
+        let is_member = self.myself.borrow().cluster_id.is_some();
+        if self.trust.confirmed(secret, cluster_id, is_member) {
+            self.has_agreed();
+        }
+    }
+
+    /// There is a secret that was not there before.
+    pub(crate) fn has_agreed(self: &Rc<Self>) {
+        self.keep_secret();
+        let shared = Rc::clone(self);
+        spawn_local(async move {
+            tokio::time::sleep(shared.renewed_after).await;
+            shared.connected.borrow_mut().close_unproven();
+        });
+    }
+
+    /// An empty server keeps nothing: it may come to belong to another ensemble.
+    fn keep_secret(&self) {
+        if self.myself.borrow().cluster_id.is_some() {
+            spawn_local(Rc::clone(&self.trust).store());
+        }
+    }
+
+    /// Makes the secret of the ensemble if it has none and this server is the one to do it: when all members are there and
+    /// each has shown that it can take one.
+    async fn agree(self: Rc<Self>) {
+        while self.trust.wants() {
+            let others = self.membership.to_agree_with();
+            let is_time = others.is_some_and(|nodes| {
+                let without = self.without_secret.borrow();
+                nodes.iter().all(|node| without.contains(node))
+            });
+            if is_time && let Ok(secret) = Secret::random() {
+                self.trust.agree_on(secret);
+                self.has_agreed();
+            }
+            tokio::time::sleep(AGREE_EVERY).await;
+        }
+    }
+
+    /// Whether to log `cause` now.
+    pub(crate) fn complaint_is_due(&self, about: About, cause: &str) -> bool {
+        self.complaints.borrow_mut().is_due(about, cause)
+    }
+
+    /// Whether there were complaints that are settled now.
+    pub(crate) fn settle_complaints(&self, about: About) -> bool {
+        self.complaints.borrow_mut().settle(about)
+    }
+
+    async fn all_links_ended(&self) {
+        while self.open_links.get() > 0 {
+            self.link_ended.notified().await;
+        }
+    }
+
+    /// There is reason to dial this server at once.
+    pub(crate) fn kick(&self, server_id: ServerId) {
+        if let Some(kick) = self.kicks.borrow().get(&server_id) {
+            kick.notify_one();
+        }
+    }
+}
+
+/// Everything, until told to stop or the handle is dropped.
+pub async fn run(
+    shared: Shared,
+    listeners: Vec<std::net::TcpListener>,
+    mut commands: UnboundedReceiver<Command>,
+) {
+    let shared = Rc::new(shared);
+    let mut listening = Listening::new(Rc::clone(&shared), listeners);
+    let mut dialers = Dialers { shared: Rc::clone(&shared), running: HashMap::new() };
+    let mut fetching: Option<JoinHandle<()>> = None;
+    spawn_local(Rc::clone(&shared).agree());
+    while let Some(command) = commands.recv().await {
+        match command {
+            Command::Targets(targets) => {
+                // A server that is not wanted any more comes again, and then hears what it is.
+                let wanted = |server| targets.iter().any(|target| target.server_id == server);
+                shared.connected.borrow_mut().keep(wanted);
+                dialers.set(targets);
+            }
+            Command::Myself(myself) => {
+                let changed = myself.identity() != shared.identity();
+                let joined = myself.cluster_id.filter(|_| shared.myself.borrow().cluster_id.is_none());
+                *shared.myself.borrow_mut() = myself;
+                if joined.is_some_and(|cluster_id| shared.trust.join(cluster_id)) {
+                    shared.has_agreed();
+                }
+                if changed {
+                    shared.connected.borrow_mut().close_all();
+                    dialers.restart();
+                }
+            }
+            Command::Members(members) => shared.myself.borrow_mut().members = members,
+            Command::Listen(addresses) => listening.also(addresses),
+            Command::Snapshots(store) => *shared.snapshots.borrow_mut() = Some(store),
+            Command::Fetch(fetch) => {
+                if let Some(before) = fetching.take() {
+                    before.abort();
+                }
+                let dialing = dialers.running.get(&fetch.server_id);
+                let target = dialing.map(|dialing| dialing.target.borrow().clone());
+                fetching = Some(spawn_local(transfer::fetch(Rc::clone(&shared), target, *fetch)));
+            }
+            Command::Ask(question) => drop(spawn_local(question::ask(Rc::clone(&shared), question))),
+            Command::AnswerWith(answering) => *shared.answering.borrow_mut() = Some(answering),
+            Command::Stop => {
+                listening.stop();
+                shared.links.close();
+                if timeout(LAST_WORDS, shared.all_links_ended()).await.is_err() {
+                    tracing::debug!("not everything could be sent to the other servers before the end");
+                }
+                break;
+            }
+        }
+    }
+    // The rest ends with the runtime.
+}
+
+/// One task per server to dial.
+struct Dialers {
+    shared: Rc<Shared>,
+    running: HashMap<ServerId, Dialing>,
+}
+
+struct Dialing {
+    /// The dialer looks at it at each attempt.
+    target: Rc<RefCell<PeerTarget>>,
+    task: JoinHandle<()>,
+}
+
+impl Dialers {
+    fn set(&mut self, targets: Vec<PeerTarget>) {
+        let me = self.shared.myself.borrow().server_id;
+        let mut before = std::mem::take(&mut self.running);
+        for target in targets.into_iter().filter(|target| target.server_id != me) {
+            match before.remove(&target.server_id) {
+                // A link that is there is as good as one to the new address, and all servers may get another one at once.
+                Some(dialing) => {
+                    let server_id = target.server_id;
+                    if dialing.target.replace(target) != *dialing.target.borrow() {
+                        self.shared.kick(server_id);
+                    }
+                    self.running.insert(server_id, dialing);
+                }
+                None => self.dial(target),
+            }
+        }
+        for (server_id, dialing) in before {
+            dialing.task.abort();
+            self.shared.kicks.borrow_mut().remove(&server_id);
+        }
+    }
+
+    fn restart(&mut self) {
+        for (_, Dialing { target, task }) in std::mem::take(&mut self.running) {
+            task.abort();
+            let target = target.borrow().clone();
+            self.dial(target);
+        }
+    }
+
+    fn dial(&mut self, target: PeerTarget) {
+        let kick = Rc::new(Notify::new());
+        self.shared.kicks.borrow_mut().insert(target.server_id, Rc::clone(&kick));
+        let server_id = target.server_id;
+        let target = Rc::new(RefCell::new(target));
+        let dialer = Dialer::new(Rc::clone(&self.shared), server_id, Rc::clone(&target), kick);
+        let task = spawn_local(dialer.run());
+        self.running.insert(server_id, Dialing { target, task });
+    }
+}

@@ -1,0 +1,55 @@
+//! Servers in one process, over real sockets on loopback.
+
+mod faults;
+mod links;
+mod questions;
+mod refusals;
+mod secrets;
+mod snapshots;
+mod tls;
+
+use std::io::Write;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::Receiver;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use ostler_platform::testing::{FAILED, Log};
+
+use crate::testing::*;
+use crate::*;
+
+/// What the tasks of server 1 share, for a test that runs one of them itself, and their events.
+pub(crate) fn shared() -> (Shared, Receiver<PeerEvent>) {
+    let ((sender, events), trust) =
+        (std::sync::mpsc::channel(), Trust::new(Secrets::default(), PROTOCOL).unwrap());
+    let (everybody, links) = (Arc::new(Everybody(Ok(Standing::Member))), Arc::new(Links::new(1)));
+    let on_event = Box::new(move |event| drop(sender.send(event)));
+    (Shared::new(PeerSettings::default(), (trust, None), myself(1), everybody, on_event, links), events)
+}
+
+/// With the secret that an operator has given to all.
+fn with_a_secret() -> PeerSettings {
+    let secrets = Secrets { configured: vec![Secret::new(&"s".repeat(32))], directory: None };
+    PeerSettings { secrets, ..PeerSettings::default() }
+}
+
+/// Waits for a connection that is dialed to a test.
+fn accept(listener: &TcpListener) -> TcpStream {
+    listener.set_nonblocking(true).unwrap();
+    let given_up = Instant::now() + FAILED;
+    loop {
+        match listener.accept() {
+            Ok((stream, _)) => {
+                stream.set_nonblocking(false).unwrap();
+                stream.set_read_timeout(Some(FAILED)).unwrap();
+                return stream;
+            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                assert!(Instant::now() < given_up, "nobody connects");
+                std::thread::yield_now();
+            }
+            Err(error) => panic!("{error}"),
+        }
+    }
+}

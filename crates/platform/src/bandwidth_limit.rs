@@ -1,0 +1,53 @@
+//! Limits the speed at which snapshots are sent.
+
+use std::num::NonZeroU64;
+use std::time::{Duration, Instant};
+
+/// Bytes that the sender may catch up on at once after a pause.
+const BURST: Duration = Duration::from_millis(50);
+
+/// Spreads all transfers that share it evenly over time.
+pub struct Pace {
+    /// `None` is no limit.
+    bytes_per_second: Option<NonZeroU64>,
+    next: Instant,
+}
+
+impl Pace {
+    pub fn new(bytes_per_second: Option<NonZeroU64>) -> Pace {
+        Pace { bytes_per_second, next: Instant::now() }
+    }
+
+    /// The limit.
+    pub fn bytes_per_second(&self) -> Option<NonZeroU64> {
+        self.bytes_per_second
+    }
+
+    /// When so many bytes may be sent; the next ones come after them.
+    pub fn reserve(&mut self, bytes: u64, now: Instant) -> Instant {
+        let Some(rate) = self.bytes_per_second else { return now };
+        let at = self.next.max(now.checked_sub(BURST).unwrap_or(now));
+        self.next = at + Duration::from_secs_f64(bytes as f64 / rate.get() as f64);
+        at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_holds_over_any_time_and_a_pause_is_not_made_up_for() {
+        let mut pace = Pace::new(NonZeroU64::new(1_000));
+        let start = Instant::now();
+        let seconds = |at: Instant| at.saturating_duration_since(start).as_secs_f64().round();
+        let first = pace.reserve(1_000, start);
+        assert_eq!(seconds(first), 0.0);
+        for n in 1..10 {
+            assert_eq!(seconds(pace.reserve(1_000, start)), f64::from(n));
+        }
+        let later = start + Duration::from_secs(100);
+        assert!(pace.reserve(1_000, later) <= later);
+        assert_eq!(seconds(pace.reserve(1_000, later)), 101.0);
+    }
+}

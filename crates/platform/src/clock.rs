@@ -1,0 +1,31 @@
+//! The server's two clocks.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustix::time::ClockId;
+
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::Boottime;
+/// On macOS this clock also runs while the machine sleeps.
+#[cfg(not(target_os = "linux"))]
+const CLOCK: ClockId = ClockId::Monotonic;
+
+/// Milliseconds on the clock of [`now`].
+type Millis = u64;
+
+/// Milliseconds since boot, suspends included: sessions must not outlive a suspend by its length
+/// unnoticed. The ordinary monotonic clock stands still while the machine sleeps.
+pub fn now() -> Millis {
+    let time = rustix::time::clock_gettime(CLOCK);
+    time.tv_sec as Millis * 1_000 + time.tv_nsec as Millis / 1_000_000
+}
+
+/// Unix milliseconds; 0 for a clock set before 1970.
+pub fn wall_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+/// How long to wait for `deadline`, from `now`.
+pub fn until(deadline: Millis, now: Millis) -> Duration {
+    Duration::from_millis(deadline.saturating_sub(now))
+}

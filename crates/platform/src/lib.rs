@@ -1,0 +1,17 @@
+//! Services of the operating system and the process that the crates of the server share: clocks, listening sockets, logging, limits
+//! and exit codes.
+
+pub mod address;
+pub mod bandwidth_limit;
+pub mod clock;
+pub mod listen;
+pub mod log_rate_limit;
+pub mod logging;
+pub mod open_files;
+pub mod process;
+pub mod random;
+pub mod side_task;
+pub mod startup;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod tls;

@@ -1,0 +1,295 @@
+//! Opening ports, and why one cannot be opened.
+
+use std::collections::BTreeSet;
+use std::io::{Error, ErrorKind};
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use ostler_types::ServerId;
+use socket2::{Domain, Protocol, Socket, Type};
+
+use crate::address::ListenAddress;
+
+/// Why a port cannot be opened.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot listen on {address}{}: {source}; {}{}",
+    port_use.purpose(), remedy(*port_use, source), other_number(*member, source)
+)]
+pub struct ListenError {
+    port_use: PortUse,
+    address: String,
+    source: Error,
+    /// The number of this server among several.
+    member: Option<ServerId>,
+}
+
+impl ListenError {
+    /// The error for server `id` of an ensemble, whose addresses depend on that number.
+    pub fn of_member(self, id: ServerId) -> ListenError {
+        ListenError { member: Some(id), ..self }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum PortUse {
+    /// `clientPort`.
+    Clients,
+    /// `linearizableClientPort`.
+    Linearizable,
+    /// `secureClientPort`.
+    Secure,
+    /// `metricsProvider.httpPort`.
+    Metrics,
+    /// `admin.serverPort`.
+    Admin,
+    /// The quorum port.
+    Servers,
+}
+
+impl PortUse {
+    fn purpose(self) -> &'static str {
+        match self {
+            PortUse::Clients => "",
+            PortUse::Linearizable => " for linearizable reads",
+            PortUse::Secure => " for TLS",
+            PortUse::Metrics => " for metrics",
+            PortUse::Admin => " for admin HTTP",
+            PortUse::Servers => " for other servers",
+        }
+    }
+
+    /// The settings that choose the port, and the address.
+    fn settings(self) -> (&'static str, &'static str) {
+        match self {
+            PortUse::Clients => ("clientPort or --listen", "clientPortAddress or --listen"),
+            PortUse::Linearizable => ("linearizableClientPort", "clientPortAddress or --listen"),
+            PortUse::Secure => ("secureClientPort", "secureClientPortAddress"),
+            PortUse::Metrics => ("metricsProvider.httpPort", "metricsProvider.httpHost"),
+            PortUse::Admin => ("admin.serverPort", "admin.serverAddress"),
+            PortUse::Servers => ("this server's server.N line", "this server's server.N line"),
+        }
+    }
+}
+
+fn remedy(port_use: PortUse, error: &Error) -> String {
+    let (port, address) = port_use.settings();
+    match error.kind() {
+        ErrorKind::AddrInUse if matches!(port_use, PortUse::Admin) => {
+            format!(
+                "another program is running there: choose another port with {port}, or set admin.enableServer=false"
+            )
+        }
+        ErrorKind::AddrInUse => {
+            format!("another server is running there: stop it, or choose another port with {port}")
+        }
+        ErrorKind::PermissionDenied => {
+            format!("ports below 1024 need privileges: choose another with {port}")
+        }
+        _ => {
+            let everywhere = if let PortUse::Servers = port_use { "0.0.0.0" } else { "none" };
+            format!("{address} must name an address of this machine, or {everywhere} for every interface")
+        }
+    }
+}
+
+/// A copied `myid` makes a server take the addresses of another one, which runs there, or is another machine.
+fn other_number(member: Option<ServerId>, error: &Error) -> String {
+    match (member, error.kind()) {
+        (Some(id), ErrorKind::AddrInUse | ErrorKind::AddrNotAvailable) => format!(
+            ". Or this is not server {id}, as myid in dataDir or --id says: if myid was copied from that server, write this \
+             server's own number into it"
+        ),
+        _ => String::new(),
+    }
+}
+
+/// Time between two attempts to listen.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Attempts between two lines about what is being waited for.
+const REMIND: u32 = 10;
+/// A port that the system chose for one address may be taken at the next one: then it chooses again.
+const CHOICES: u32 = 16;
+
+/// Opens a port at every address of its host, not blocking; the kernel queues at most `backlog` connections at each.
+/// A name that is not known yet, or an address that this machine has not yet, is tried as often as `attempts` says.
+pub fn bind(
+    port_use: PortUse,
+    address: &ListenAddress,
+    backlog: i32,
+    attempts: Option<NonZeroU32>,
+) -> Result<Vec<TcpListener>, ListenError> {
+    let mut tried = 0;
+    loop {
+        let (source, may_come) = match bind_all(address, backlog) {
+            Ok(listeners) => return Ok(listeners),
+            Err(Failure::NotHere(source)) => (source, true),
+            Err(Failure::Other(source)) => (source, false),
+        };
+        tried += 1;
+        if !may_come || attempts.is_some_and(|most| tried >= most.get()) {
+            return Err(ListenError { port_use, address: address.to_string(), source, member: None });
+        }
+        if tried % REMIND == 1 {
+            tracing::warn!(
+                %address,
+                error = %source,
+                attempts = attempts.map_or(0, NonZeroU32::get),
+                "cannot listen there yet, trying again every second (electionPortBindRetry; 0 is without end)"
+            );
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+/// Why nothing listens.
+#[derive(Debug)]
+enum Failure {
+    /// The name is not known, or no address of it is one of this machine.
+    NotHere(Error),
+    Other(Error),
+}
+
+fn bind_all(address: &ListenAddress, backlog: i32) -> Result<Vec<TcpListener>, Failure> {
+    let Some(host) = &address.host else {
+        return everywhere(address.port, backlog).map(|listener| vec![listener]).map_err(Failure::Other);
+    };
+    let found: BTreeSet<SocketAddr> =
+        (host.as_str(), address.port).to_socket_addrs().map_err(Failure::NotHere)?.collect();
+    let mut choices = CHOICES;
+    loop {
+        match bind_each(&found, backlog) {
+            Err(Failure::Other(error))
+                if error.kind() == ErrorKind::AddrInUse && address.port == 0 && choices > 0 =>
+            {
+                choices -= 1;
+            }
+            other => return other,
+        }
+    }
+}
+
+/// Listens at all of `addresses` where that is possible, on the same port, which must be free at each.
+fn bind_each(addresses: &BTreeSet<SocketAddr>, backlog: i32) -> Result<Vec<TcpListener>, Failure> {
+    let mut listeners: Vec<TcpListener> = Vec::new();
+    let mut failed = Failure::NotHere(Error::new(ErrorKind::NotFound, "the host has no address"));
+    for &address in addresses {
+        let mut address = address;
+        if let Some(first) = listeners.first() {
+            address.set_port(first.local_addr().map_err(Failure::Other)?.port());
+        }
+        match open(address, true, backlog) {
+            Ok(listener) => listeners.push(listener),
+            Err(error) if error.kind() == ErrorKind::AddrInUse => return Err(Failure::Other(error)),
+            Err(error) if is_not_here(&error) => failed = Failure::NotHere(error),
+            Err(error) => failed = Failure::Other(error),
+        }
+    }
+    if listeners.is_empty() { Err(failed) } else { Ok(listeners) }
+}
+
+/// One socket for both families where the system has IPv6 and lets this process use it.
+fn everywhere(port: u16, backlog: i32) -> Result<TcpListener, Error> {
+    match open(SocketAddr::from(([0u16; 8], port)), false, backlog) {
+        Err(error) if error.kind() != ErrorKind::AddrInUse => {
+            open(SocketAddr::from(([0u8; 4], port)), false, backlog)
+        }
+        other => other,
+    }
+}
+
+/// Whether this machine lacks the address, or its whole family.
+fn is_not_here(error: &Error) -> bool {
+    let no_family = rustix::io::Errno::AFNOSUPPORT.raw_os_error();
+    error.kind() == ErrorKind::AddrNotAvailable || error.raw_os_error() == Some(no_family)
+}
+
+fn open(address: SocketAddr, only_v6: bool, backlog: i32) -> Result<TcpListener, Error> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    if address.is_ipv6() {
+        socket.set_only_v6(only_v6)?;
+    }
+    socket.bind(&address.into())?;
+    socket.listen(backlog)?;
+    socket.set_nonblocking(true)?;
+    Ok(TcpListener::from(socket))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listen(host: Option<&str>, port: u16) -> Result<Vec<TcpListener>, ListenError> {
+        let address = ListenAddress { host: host.map(str::to_owned), port };
+        bind(PortUse::Clients, &address, 1, NonZeroU32::new(1))
+    }
+
+    #[test]
+    fn every_address_of_a_host_is_listened_on_at_one_port() {
+        let addresses = ["127.0.0.1:0", "127.0.0.2:0", "192.0.2.1:0"].map(|address| address.parse().unwrap());
+        let listeners = bind_each(&addresses.into(), 1).unwrap();
+        let bound: Vec<SocketAddr> =
+            listeners.iter().map(|listener| listener.local_addr().unwrap()).collect();
+        let port = bound[0].port();
+        let expected = ["127.0.0.1", "127.0.0.2"].map(|host| SocketAddr::new(host.parse().unwrap(), port));
+        assert_eq!(bound, expected, "192.0.2.1 is nobody's");
+    }
+
+    #[test]
+    fn an_address_that_cannot_be_used_does_not_keep_the_others_closed() {
+        // A link-local address says nothing without its interface.
+        let addresses = ["127.0.0.1:0", "[fe80::1]:0"].map(|address| address.parse().unwrap());
+        assert_eq!(bind_each(&addresses.into(), 1).unwrap().len(), 1);
+    }
+
+    #[test]
+    fn a_port_that_is_taken_at_one_address_is_taken() {
+        let taken = TcpListener::bind("127.0.0.2:0").unwrap();
+        let port = taken.local_addr().unwrap().port();
+        let addresses = ["127.0.0.1", "127.0.0.2"].map(|host| SocketAddr::new(host.parse().unwrap(), port));
+        let refused = bind_each(&addresses.into(), 1).unwrap_err();
+        assert!(
+            matches!(&refused, Failure::Other(error) if error.kind() == ErrorKind::AddrInUse),
+            "{refused:?}"
+        );
+        assert!(listen(None, port).is_err());
+    }
+
+    #[test]
+    fn no_host_is_every_address_of_both_families() {
+        let listeners = listen(None, 0).unwrap();
+        let port = listeners[0].local_addr().unwrap().port();
+        std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+        if TcpListener::bind("[::1]:0").is_ok() {
+            std::net::TcpStream::connect(("::1", port)).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_copied_myid_is_named_where_it_may_be_the_cause() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = taken.local_addr().unwrap().port();
+        let error = |host, port| listen(Some(host), port).unwrap_err();
+        assert!(!error("127.0.0.1", port).to_string().contains("myid"), "a server alone has none");
+        assert!(
+            error("127.0.0.1", port)
+                .of_member(2.into())
+                .to_string()
+                .contains("this is not server 2, as myid")
+        );
+        // An address for documentation, which no machine has.
+        assert!(error("192.0.2.1", 0).of_member(2.into()).to_string().contains("myid was copied"));
+    }
+
+    #[test]
+    fn who_is_not_there_is_said_with_the_settings_to_correct() {
+        let refused = listen(Some("192.0.2.1"), 1).unwrap_err().to_string();
+        assert!(refused.starts_with("cannot listen on 192.0.2.1:1: "), "{refused}");
+        assert!(
+            refused.contains("clientPortAddress or --listen must name an address of this machine"),
+            "{refused}"
+        );
+    }
+}

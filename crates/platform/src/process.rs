@@ -1,0 +1,67 @@
+//! Exit codes, and ending or restarting the process.
+
+use std::os::unix::process::CommandExt as _;
+
+use crate::logging;
+
+/// Exit code: the server was told to stop.
+pub const EXIT_SUCCESS: i32 = 0;
+/// Exit code: the server could not start or go on, and the log says why.
+pub const EXIT_FAILURE: i32 = 1;
+/// Exit code: the command line or the configuration is wrong.
+pub const EXIT_USAGE: i32 = 2;
+/// Exit code: the data directory cannot be used, or the disk failed.
+pub const EXIT_DATA: i32 = 3;
+
+/// The name of the user that runs this process, or the uid if it has no name.
+pub fn user_name() -> String {
+    std::env::var("USER").unwrap_or_else(|_| {
+        let uid = rustix::process::getuid().to_string();
+        let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+        let is_ours = |line: &&str| line.split(':').nth(2) == Some(&*uid);
+        users.lines().find(is_ours).and_then(|line| line.split(':').next()).map_or(uid.clone(), str::to_owned)
+    })
+}
+
+/// Ends the process: going on would break a promise.
+pub fn die(code: i32, why: std::fmt::Arguments<'_>) -> ! {
+    tracing::error!("{why}");
+    exit(code)
+}
+
+/// Puts a new start of this program in the place of the running one. All that is durable stays, as after a crash.
+pub fn start_again(why: std::fmt::Arguments<'_>) -> ! {
+    tracing::warn!("{why}");
+    logging::finish();
+    let mut words = std::env::args_os();
+    if let (Ok(program), Some(name)) = (std::env::current_exe(), words.next()) {
+        let _ = std::process::Command::new(program).arg0(name).args(words).exec();
+    }
+    // Whoever supervises the process starts it again.
+    std::process::exit(EXIT_FAILURE)
+}
+
+/// Ends the process when its log is written.
+pub fn exit(code: i32) -> ! {
+    #[cfg(any(test, feature = "testing"))]
+    if IS_EXIT_CAUGHT.get() {
+        std::panic::panic_any(code);
+    }
+    logging::finish();
+    std::process::exit(code)
+}
+
+#[cfg(any(test, feature = "testing"))]
+thread_local! {
+    /// Any other exit ends the tests: a panic on a thread that nobody joins would pass unnoticed.
+    static IS_EXIT_CAUGHT: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// The code with which this would have ended the process.
+#[cfg(any(test, feature = "testing"))]
+pub fn exit_code<T>(work: impl FnOnce() -> T) -> Option<i32> {
+    IS_EXIT_CAUGHT.set(true);
+    let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
+    IS_EXIT_CAUGHT.set(false);
+    Some(*ended.err()?.downcast().unwrap_or_else(|other| std::panic::resume_unwind(other)))
+}

@@ -1,0 +1,373 @@
+//! The audit log (`audit.enable`): who changed what, and with which result, in files of limited size.
+//!
+//! Threads that serve clients hand over entries and go on. A thread of its own writes them, so a slow disk slows nobody.
+//! Entries that find the queue full, or that cannot be written, are lost. Their lines are counted, and a line tells how many.
+
+mod files;
+mod line;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::time::Duration;
+
+use ostler_config::{AuditConfig, DataConfig};
+use ostler_engine::{Audit, AuditEntry, AuditResult, AuditedAct};
+use ostler_platform::clock;
+use ostler_platform::log_rate_limit::{self, Line};
+use parking_lot::Mutex;
+
+use self::files::{Files, Unwritten};
+use self::line::Lines;
+
+/// Memory of an act besides its texts, bytes.
+const ACT_BYTES: usize = size_of::<AuditedAct>() + 32;
+/// Failed logins that are written in a minute; the others are counted. Anybody can cause them, and they must not push everything else
+/// out of the files.
+const LOGINS_PER_MINUTE: u64 = 100;
+const MINUTE_MS: i64 = 60_000;
+/// The last entries have this long to be written when the server stops.
+const LAST_ENTRIES: Duration = Duration::from_secs(5);
+
+/// Why there would be no audit log.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the audit log {} cannot be written: {source}; make its directory, let this user write there, or name another file in \
+     ostler.audit.file", file.display()
+)]
+pub struct AuditError {
+    file: PathBuf,
+    source: std::io::Error,
+}
+
+/// What other threads share with the one that writes.
+#[derive(Debug, Default)]
+pub struct AuditStats {
+    /// Bytes of entries that wait.
+    waiting: AtomicUsize,
+    lost: AtomicU64,
+}
+
+impl AuditStats {
+    /// Lines lost since the start.
+    pub fn lost(&self) -> u64 {
+        self.lost.load(Ordering::Relaxed)
+    }
+}
+
+/// How entries get to the thread that writes them.
+#[derive(Debug)]
+pub struct AuditLog {
+    messages: Sender<Message>,
+    stats: Arc<AuditStats>,
+    /// Memory that entries may take while they wait to be written, bytes.
+    most_waiting: usize,
+}
+
+enum Message {
+    Entry(Queued),
+    End,
+}
+
+struct Queued {
+    /// Unix time.
+    at_ms: i64,
+    entries: Box<dyn Iterator<Item = AuditEntry> + Send>,
+    bytes: usize,
+}
+
+impl AuditLog {
+    pub fn stats(&self) -> Arc<AuditStats> {
+        self.stats.clone()
+    }
+}
+
+impl Audit for AuditLog {
+    fn record(&self, entry: AuditEntry) {
+        let bytes = bytes_of(&entry);
+        self.record_many(Box::new(std::iter::once(entry)), bytes);
+    }
+
+    fn record_many(&self, entries: Box<dyn Iterator<Item = AuditEntry> + Send>, bytes: usize) {
+        let before = self.stats.waiting.fetch_add(bytes, Ordering::Relaxed);
+        // One entry alone may be larger: the end of a session with very many ephemerals.
+        if before > 0 && before + bytes > self.most_waiting {
+            self.stats.waiting.fetch_sub(bytes, Ordering::Relaxed);
+            self.stats.lost.fetch_add(entries.map(|entry| entry.acts.len() as u64).sum(), Ordering::Relaxed);
+            return;
+        }
+        // The thread ends after everybody who has something to tell.
+        let _ = self.messages.send(Message::Entry(Queued { at_ms: clock::wall_ms(), entries, bytes }));
+    }
+}
+
+/// The memory of an entry, about. Identities are shared with the connection.
+fn bytes_of(entry: &AuditEntry) -> usize {
+    let texts = |act: &AuditedAct| {
+        act.znode.as_ref().map_or(0, |path| path.len()) + act.acl.as_ref().map_or(0, |acl| acl.len())
+    };
+    let reason = if let AuditResult::Failure(reason) = &entry.result { reason.len() } else { 0 };
+    size_of::<Queued>()
+        + size_of::<AuditEntry>()
+        + reason
+        + entry.acts.iter().map(|act| ACT_BYTES + texts(act)).sum::<usize>()
+}
+
+/// The running thread. When this is dropped, the last entries are written.
+pub struct AuditThread {
+    log: Arc<AuditLog>,
+    /// Hears nothing; it closes when the thread ends. In a mutex, so that threads may share the server.
+    ended: Mutex<Receiver<()>>,
+}
+
+impl AuditThread {
+    /// Opens the file and starts the thread. The file may be the first in `dataDir`.
+    pub fn start(
+        config: &AuditConfig,
+        data: &DataConfig,
+        most_waiting: usize,
+    ) -> Result<AuditThread, AuditError> {
+        if data.create_missing && config.file.parent() == Some(&data.data_dir) {
+            // If it cannot be made, the file cannot either, and that says why.
+            let _ = std::fs::create_dir_all(&data.data_dir);
+        }
+        let (messages, received) = channel();
+        let (alive, ended) = channel();
+        let stats = Arc::new(AuditStats::default());
+        let error = |source| AuditError { file: config.file.clone(), source };
+        let files = Files::open(config).map_err(error)?;
+        let lines = Lines::new(config.format, ostler_platform::process::user_name());
+        let mut writer = Writer::new(files, lines, stats.clone());
+        let run = move || {
+            // Dropped with this closure, when the thread ends.
+            let _alive = &alive;
+            writer.run(&received);
+        };
+        ostler_platform::side_task::spawn("audit", run).map_err(error)?;
+        Ok(AuditThread {
+            log: Arc::new(AuditLog { messages, stats, most_waiting }),
+            ended: Mutex::new(ended),
+        })
+    }
+
+    pub fn log(&self) -> Arc<AuditLog> {
+        self.log.clone()
+    }
+
+    /// The server has been started, or could not be.
+    pub fn started(&self, error: Option<String>) {
+        let result = error.map_or(AuditResult::Success, |error| AuditResult::Failure(error.into()));
+        self.log.record(AuditEntry::of_server("serverStart", result));
+    }
+
+    /// The server is about to stop.
+    pub fn stopping(&self) {
+        self.log.record(AuditEntry::of_server("serverStop", AuditResult::Invoked));
+    }
+}
+
+impl Drop for AuditThread {
+    fn drop(&mut self) {
+        // It fails only if the thread has panicked.
+        let _ = self.log.messages.send(Message::End);
+        if self.ended.get_mut().recv_timeout(LAST_ENTRIES) == Err(RecvTimeoutError::Timeout) {
+            tracing::error!("the disk does not take the last lines of the audit log; they may be lost");
+        }
+    }
+}
+
+/// What the thread works with.
+struct Writer {
+    files: Files,
+    lines: Lines,
+    stats: Arc<AuditStats>,
+    /// Lost lines that the audit log tells of.
+    told: u64,
+    /// Since when failed logins are counted, Unix time, and how many there were.
+    logins_since_ms: i64,
+    logins: u64,
+}
+
+impl Writer {
+    fn new(files: Files, lines: Lines, stats: Arc<AuditStats>) -> Writer {
+        Writer { files, lines, stats, told: 0, logins_since_ms: 0, logins: 0 }
+    }
+
+    fn run(&mut self, messages: &Receiver<Message>) {
+        loop {
+            let first = match messages.recv_timeout(Duration::from_millis(MINUTE_MS.unsigned_abs())) {
+                Ok(first) => first,
+                Err(RecvTimeoutError::Timeout) => {
+                    self.end_minute(clock::wall_ms());
+                    self.flush();
+                    continue;
+                }
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+            self.tell_lost();
+            let mut next = Some(first);
+            while let Some(message) = next {
+                let Message::Entry(Queued { at_ms, entries, bytes }) = message else {
+                    self.end_minute(i64::MAX);
+                    return self.flush();
+                };
+                self.end_minute(at_ms);
+                for entry in entries {
+                    let is_left_out = entry.is_login() && {
+                        self.logins += 1;
+                        self.logins > LOGINS_PER_MINUTE
+                    };
+                    for act in entry.acts.iter().filter(|_| !is_left_out) {
+                        let line = self.lines.line(at_ms, &entry, act);
+                        let written = self.files.push(line);
+                        self.judge(written);
+                    }
+                }
+                self.stats.waiting.fetch_sub(bytes, Ordering::Relaxed);
+                next = messages.try_recv().ok();
+            }
+            self.flush();
+        }
+    }
+
+    /// Tells how many failed logins were left out, when their minute is over.
+    fn end_minute(&mut self, now_ms: i64) {
+        // A clock that was set back ends it too.
+        if (0..MINUTE_MS).contains(&now_ms.saturating_sub(self.logins_since_ms)) {
+            return;
+        }
+        self.logins_since_ms = now_ms;
+        let more = std::mem::take(&mut self.logins).saturating_sub(LOGINS_PER_MINUTE);
+        if more > 0 {
+            let reason = format!("{more} more in a minute");
+            let entry = AuditEntry::of_server("login", AuditResult::Failure(reason.into()));
+            let written = self.files.push(self.lines.line(clock::wall_ms(), &entry, &entry.acts[0]));
+            self.judge(written);
+        }
+    }
+
+    fn flush(&mut self) {
+        let flushed = self.files.flush();
+        self.judge(flushed);
+    }
+
+    /// Counts what could not be written.
+    fn judge(&self, written: Result<(), Unwritten>) {
+        let Err(Unwritten { lines, error }) = written else { return };
+        self.stats.lost.fetch_add(lines, Ordering::Relaxed);
+        if let Some(text) = log_rate_limit::due(Line::warning("the audit log cannot be written")) {
+            tracing::error!(file = %self.files.path().display(), %error, "{text}, and its lines are lost until it can");
+        }
+    }
+
+    /// Has the audit log say where lines are missing, once it can be written again.
+    fn tell_lost(&mut self) {
+        let lost = self.stats.lost();
+        if lost == self.told {
+            return;
+        }
+        let lines = lost - self.told;
+        let entry = AuditEntry::of_server("linesLost", AuditResult::Failure(format!("{lines} lines").into()));
+        let line = self.lines.line(clock::wall_ms(), &entry, &entry.acts[0]);
+        if self.files.push(line).and_then(|()| self.files.flush()).is_ok() {
+            self.told = lost;
+            let file = self.files.path().display();
+            tracing::warn!(%file, lines, "lines of the audit log were lost: its disk was too slow, or took none");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::num::NonZeroU64;
+
+    use super::*;
+
+    const MOST_WAITING: usize = 32 << 20;
+    use ostler_config::AuditFormat;
+
+    fn entry(path: &str) -> AuditEntry {
+        let act = AuditedAct { operation: "delete", znode: Some(path.into()), ..AuditedAct::default() };
+        AuditEntry { acts: vec![act], ..AuditEntry::of_server("", AuditResult::Success) }
+    }
+
+    #[test]
+    fn a_disk_that_takes_nothing_costs_lines_and_nobody_waits() {
+        let (messages, received) = channel();
+        let stats = Arc::<AuditStats>::default();
+        let log = AuditLog { messages, stats: stats.clone(), most_waiting: MOST_WAITING };
+        let path = "x".repeat(1 << 20);
+        // Nobody writes them.
+        for _ in 0..100 {
+            log.record(entry(&path));
+        }
+        let lost = stats.lost();
+        assert!((60..75).contains(&lost), "{lost}");
+        assert_eq!(received.try_iter().count() as u64, 100 - lost);
+    }
+
+    #[test]
+    fn a_crowd_of_strangers_leaves_few_lines_and_their_number() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = format!("dataDir={}\nclientPort=1\naudit.enable=true", dir.path().display());
+        let config = ostler_config::parse("f", text.as_bytes(), &Default::default()).unwrap().config;
+        let audit = config.audit.unwrap();
+        let thread = AuditThread::start(&audit, &config.data, MOST_WAITING).unwrap();
+        for _ in 0..5_000 {
+            thread.log().record(AuditEntry::of_stranger([10, 0, 0, 8].into(), "nobody knows it"));
+        }
+        thread.log().record(entry("/evidence"));
+        drop(thread);
+        let text = std::fs::read_to_string(audit.file).unwrap();
+        let lines = text.lines().filter(|line| line.contains("nobody knows it")).count() as u64;
+        let more =
+            text.lines().filter_map(|line| line.split_once("reason=")?.1.strip_suffix(" more in a minute"));
+        assert!((LOGINS_PER_MINUTE..=2 * LOGINS_PER_MINUTE).contains(&lines), "{lines}");
+        assert_eq!(lines + more.map(|more| more.parse::<u64>().unwrap()).sum::<u64>(), 5_000);
+        assert!(text.contains("znode=/evidence"));
+    }
+
+    #[test]
+    fn lost_lines_are_told_when_the_log_can_be_written_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("logs/audit.log");
+        let config = AuditConfig {
+            file: file.clone(),
+            file_bytes: NonZeroU64::new(1 << 20).unwrap(),
+            files: 2.try_into().unwrap(),
+            format: AuditFormat::Text,
+        };
+        let data = ostler_config::standalone_default(&Default::default()).unwrap().config.data;
+        let error = AuditThread::start(&config, &data, MOST_WAITING).err().unwrap().to_string();
+        assert!(error.contains("ostler.audit.file") && error.contains("logs/audit.log"), "{error}");
+
+        std::fs::create_dir(dir.path().join("logs")).unwrap();
+        let files = Files::open(&config).unwrap();
+        let stats = Arc::<AuditStats>::default();
+        let lines = Lines::new(AuditFormat::Text, "zk".into());
+        let mut writer = Writer::new(files, lines, stats.clone());
+        let write = |writer: &mut Writer| {
+            let entry = entry("/a");
+            writer.tell_lost();
+            let pushed = writer.files.push(writer.lines.line(0, &entry, &entry.acts[0]));
+            let written = pushed.and_then(|()| writer.files.flush());
+            writer.judge(written);
+        };
+        std::fs::remove_dir_all(dir.path().join("logs")).unwrap();
+        write(&mut writer);
+        write(&mut writer);
+        assert_eq!(stats.lost(), 2);
+        std::fs::create_dir(dir.path().join("logs")).unwrap();
+        write(&mut writer);
+        let text = std::fs::read_to_string(&file).unwrap();
+        let lines: Vec<_> = text.lines().map(|line| line.split_once("user=").unwrap().1).collect();
+        assert_eq!(
+            lines,
+            [
+                "zk\toperation=linesLost\tresult=failure\treason=2 lines",
+                "zk\toperation=delete\tznode=/a\tresult=success"
+            ]
+        );
+    }
+}

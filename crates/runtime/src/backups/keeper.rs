@@ -1,0 +1,280 @@
+//! Has a snapshot made when one is due, copies it to the store, checks it there, and removes what is too old.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use ostler_backup::{SavedSnapshot, Store, StoreError, retention};
+use ostler_engine::SnapshotRead;
+use ostler_node::DataError;
+use ostler_platform::bandwidth_limit::Pace;
+use ostler_platform::clock;
+use ostler_storage::{SnapshotError, SnapshotFile, SnapshotInfo};
+use ostler_types::ErrorCode;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
+
+use super::check::{self, Checked};
+use super::duty::Duty;
+use super::office::Office;
+use crate::disk::snapshot_download::{ArchiveEvent, Asker};
+
+/// Pause between two looks at the store.
+const LOOK: Duration = Duration::from_secs(60);
+/// Least pause between two snapshots, whatever asks for them, and after a look that has failed.
+const REST: Duration = Duration::from_secs(10);
+/// Pauses after snapshots that were in vain.
+const PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3_600));
+/// For how long a server whose turn it is not leaves a snapshot to the others: half an interval, and at least this time.
+const PATIENCE: Duration = Duration::from_secs(600);
+const POLL: Duration = Duration::from_millis(100);
+
+pub(super) struct Keeper {
+    office: Arc<Office>,
+    store: Option<Store>,
+    started_ms: i64,
+    /// When to look next.
+    look_at: Option<Instant>,
+    /// Whether this server wrote at the last look.
+    was_writer: bool,
+    /// Snapshots that were in vain since the last good one.
+    failed: u32,
+    /// Since when a snapshot has been due and none was made, in Unix milliseconds.
+    due_since_ms: Option<u64>,
+    /// Whether expired files remain to be removed after the last snapshot.
+    must_clear: bool,
+    /// No snapshot is made before.
+    not_before: Option<Instant>,
+    pace: Pace,
+}
+
+/// Why there is no new backup.
+#[derive(Debug, thiserror::Error)]
+enum BackupError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// Its log says why.
+    #[error("this server could not write a snapshot ({0:?}); its log says why")]
+    NotWritten(ErrorCode),
+    #[error("the snapshot cannot be read: {0}")]
+    Snapshot(#[from] SnapshotError),
+    #[error("the snapshot is gone before it was copied")]
+    Gone,
+    /// What is in the store is not what was sent.
+    #[error("the copy in the store is not good, and was removed: {0}")]
+    Bad(DataError),
+    #[error("the server stops")]
+    Stopped,
+}
+
+/// What matters here of the description of a snapshot.
+#[derive(Deserialize)]
+struct Written {
+    index: u64,
+}
+
+impl Keeper {
+    pub(super) fn new(office: Arc<Office>) -> Keeper {
+        let pace = Pace::new(office.server.config.snapshot_bytes_per_second);
+        Keeper {
+            office,
+            store: None,
+            started_ms: clock::wall_ms(),
+            look_at: None,
+            was_writer: false,
+            failed: 0,
+            due_since_ms: None,
+            must_clear: false,
+            not_before: None,
+            pace,
+        }
+    }
+
+    /// To be called about once a second.
+    pub(super) fn turn(&mut self, stopped: &Receiver<()>, now: Instant) {
+        let is_writer = self.office.is_writer.load(Ordering::Relaxed);
+        let is_called = is_writer && (!self.was_writer || self.office.is_snapshot_wanted());
+        let is_early = |at: Option<Instant>| at.is_some_and(|at| now < at);
+        if is_early(self.not_before) || is_early(self.look_at) && !is_called {
+            return;
+        }
+        if self.office.duty() == Duty::Nobodys {
+            return;
+        }
+        self.was_writer = is_writer;
+        self.look_at = Some(now + LOOK.min(self.office.config.interval));
+        match self.keep(stopped, is_writer) {
+            Ok(true) => self.office.stats.snapshot_is_well(),
+            Ok(false) | Err(BackupError::Stopped) => {}
+            Err(error) => {
+                self.not_before = self.not_before.max(Some(Instant::now() + REST));
+                self.office.stats.snapshot_failed(&error.to_string());
+            }
+        }
+    }
+
+    /// Returns whether backups are known to work. A successful listing alone does not show that.
+    fn keep(&mut self, stopped: &Receiver<()>, is_writer: bool) -> Result<bool, BackupError> {
+        if self.office.has_other_history.load(Ordering::Relaxed) {
+            return Err(StoreError::OtherHistory.into());
+        }
+        let store = match &self.store {
+            Some(store) => store.clone(),
+            None => self.store.insert(self.office.open()?).clone(),
+        };
+        let snapshots = store.snapshots(self.office.identity.cluster_id)?;
+        // One with a date to come would hold up the next one until then.
+        let now_ms = clock::wall_ms() as u64;
+        let newest = snapshots.iter().filter(|saved| saved.is_checked && saved.is_dated_by(now_ms)).max();
+        if let Some(newest) = newest {
+            self.office.stats.seen(newest);
+        }
+        if !self.is_due(is_writer, newest) {
+            if self.must_clear {
+                self.clear(&store)?;
+                self.must_clear = false;
+            }
+            // Another server may have made the snapshot that failed here.
+            return Ok(newest.is_some_and(|newest| Some(newest.created_ms) >= self.due_since_ms));
+        }
+        self.due_since_ms.get_or_insert(now_ms);
+        // A store that is full may have old ones. If they cannot be removed, there may be room all the same.
+        let _ = self.clear(&store);
+        self.office.leave_room(newest.map_or(0, |newest| newest.bytes))?;
+        self.office.begin_snapshot();
+        let saved = self.save(&store, stopped);
+        let pause = match &saved {
+            Ok(()) => REST,
+            Err(_) => {
+                // The hole, if there is one, is still there.
+                self.office.want_snapshot();
+                self.failed += 1;
+                PAUSES.0.saturating_mul(2u32.saturating_pow(self.failed - 1)).min(PAUSES.1)
+            }
+        };
+        self.not_before = Some(Instant::now() + pause.min(self.office.config.interval));
+        saved?;
+        (self.failed, self.due_since_ms, self.must_clear) = (0, None, true);
+        self.clear(&store)?;
+        self.must_clear = false;
+        Ok(true)
+    }
+
+    fn is_due(&self, is_writer: bool, newest: Option<&SavedSnapshot>) -> bool {
+        let interval = self.office.config.interval;
+        let since_ms = newest.map_or(self.started_ms, |newest| newest.created_ms as i64);
+        let age = Duration::from_millis(clock::wall_ms().saturating_sub(since_ms).max(0) as u64);
+        if is_writer {
+            newest.is_none() || self.office.is_snapshot_wanted() || age >= interval
+        } else {
+            age >= interval + (interval / 2).max(PATIENCE)
+        }
+    }
+
+    /// Makes a snapshot, copies it, and checks the copy.
+    fn save(&mut self, store: &Store, stopped: &Receiver<()>) -> Result<(), BackupError> {
+        let started = Instant::now();
+        let file = self.snapshot(stopped)?;
+        let SnapshotInfo { meta, file_bytes, digest, .. } = file.info().clone();
+        let saved = SavedSnapshot {
+            cluster_id: meta.identity.cluster_id,
+            index: meta.index,
+            // As its name tells it.
+            created_ms: meta.created_ms / 1_000 * 1_000,
+            bytes: file_bytes,
+            is_checked: true,
+        };
+        store.write(&saved.name(), &mut Source { file, at: 0, pace: &mut self.pace, stopped })?;
+        let copied = started.elapsed();
+        let checked = match check::check(store.place(), &saved, self.office.buffer_bytes, |info| {
+            self.office.has_memory_for(info)
+        }) {
+            Ok(checked) => checked,
+            Err(error) => {
+                // Nobody should trust it. If it cannot be removed it lacks the note that it is good.
+                let _ = store.remove(&saved.name());
+                return Err(BackupError::Bad(error));
+            }
+        };
+        let note = json!({
+            "checked_ms": clock::wall_ms(),
+            "restored": checked == Checked::Restored,
+            "digest": format!("{digest:032x}"),
+        });
+        store.write(&saved.checked_name(), &mut format!("{note}\n").as_bytes())?;
+        let check_took = started.elapsed() - copied;
+        self.office.stats.saved(&saved, copied, check_took);
+        tracing::info!(
+            name = saved.name(),
+            bytes = file_bytes,
+            took_ms = copied.as_millis() as u64,
+            check_took_ms = check_took.as_millis() as u64,
+            restored = checked == Checked::Restored,
+            "backup made and checked"
+        );
+        Ok(())
+    }
+
+    /// A new snapshot of this server's state.
+    fn snapshot(&self, stopped: &Receiver<()>) -> Result<SnapshotFile, BackupError> {
+        let (sender, mut answer) = oneshot::channel();
+        let asked = ArchiveEvent::Asked(Asker::Operator(sender), SnapshotRead::New);
+        self.office.server.archive.send(asked).map_err(|_| BackupError::Stopped)?;
+        let written = loop {
+            match answer.try_recv() {
+                Ok(written) => break written.map_err(BackupError::NotWritten)?,
+                Err(TryRecvError::Closed) => return Err(BackupError::Stopped),
+                Err(TryRecvError::Empty) => pause(stopped, POLL)?,
+            }
+        };
+        let Written { index } = serde_json::from_slice(&written).expect("the archive describes it");
+        self.office.server.snapshots.open_file_at(index)?.ok_or(BackupError::Gone)
+    }
+
+    /// Removes what is too old.
+    fn clear(&self, store: &Store) -> Result<(), BackupError> {
+        let contents = store.contents(self.office.identity.cluster_id)?;
+        if !contents.is_whole() {
+            self.office.want_snapshot();
+        }
+        let (keep, interval) = (self.office.config.keep, self.office.config.interval);
+        let going = retention::expired(&contents, keep, interval, clock::wall_ms() as u64);
+        going.iter().try_for_each(|name| store.remove(name))?;
+        store.tidy(self.office.identity.cluster_id);
+        if !going.is_empty() {
+            tracing::info!(files = going.len(), "removed old backups");
+        }
+        Ok(())
+    }
+}
+
+/// Waits, unless the server stops.
+fn pause(stopped: &Receiver<()>, time: Duration) -> Result<(), BackupError> {
+    match stopped.recv_timeout(time) {
+        Err(RecvTimeoutError::Timeout) => Ok(()),
+        _ => Err(BackupError::Stopped),
+    }
+}
+
+/// A snapshot file as a stream, no faster than it may be sent, which ends with an error when the server stops.
+struct Source<'s> {
+    file: SnapshotFile,
+    at: u64,
+    pace: &'s mut Pace,
+    stopped: &'s Receiver<()>,
+}
+
+impl Read for Source<'_> {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let read = self.file.read_at(buf, self.at).map_err(io::Error::other)?;
+        let now = Instant::now();
+        let at = self.pace.reserve(read as u64, now);
+        pause(self.stopped, at.saturating_duration_since(now)).map_err(io::Error::other)?;
+        self.at += read as u64;
+        Ok(read)
+    }
+}

@@ -1,0 +1,172 @@
+//! What both threads of backups know.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Weak};
+
+use ostler_backup::{Store, StoreAddress, StoreError};
+use ostler_config::{BackupConfig, ServerConfig};
+use ostler_datadir::recovery;
+use ostler_datadir::snapshot_purge::RoomMaker;
+use ostler_engine::SharedState;
+use ostler_peers::Peers;
+use ostler_storage::{Disk as _, Identity, LogReader, RealDisk, SnapshotInfo, SnapshotStore};
+use ostler_types::ServerId;
+
+use super::duty::{self, Duty};
+use super::stats::BackupStats;
+use crate::disk::snapshot_download::ArchiveEvent;
+use crate::limits::admission::Gate;
+use crate::limits::memory::{Sizes, tree_bytes};
+use crate::stats::ServerStatus;
+
+/// The parts of the running server that backups read.
+pub struct BackupSources {
+    pub config: ServerConfig,
+    pub id: ServerId,
+    pub state: SharedState,
+    pub status: Arc<dyn ServerStatus>,
+    pub gate: Arc<Gate>,
+    /// Weak, so that a backup that waits for its store does not keep the peer port open after a stop.
+    pub peers: Weak<Peers>,
+    pub archive: Sender<ArchiveEvent>,
+    pub snapshots: SnapshotStore,
+}
+
+pub(super) struct Office {
+    pub(super) server: BackupSources,
+    pub(super) identity: Identity,
+    pub(super) config: BackupConfig,
+    pub(super) stats: Arc<BackupStats>,
+    /// Bytes of entries in one file, before compression and without the last entry. Also the size of reads from the store.
+    pub(super) buffer_bytes: usize,
+    log_dir: PathBuf,
+    /// Whether this server archives the log: a snapshot that is begun then is continued without a hole.
+    pub(super) is_writer: AtomicBool,
+    /// The store has a history of this cluster that is not this server's.
+    pub(super) has_other_history: AtomicBool,
+    /// There is a hole in the archived log, behind which a snapshot is needed.
+    is_snapshot_wanted: AtomicBool,
+}
+
+impl Office {
+    pub(super) fn new(
+        server: BackupSources,
+        identity: Identity,
+        config: BackupConfig,
+        stats: Arc<BackupStats>,
+    ) -> Office {
+        let (_, log_dir) = recovery::directories(&server.config.data);
+        let (is_writer, has_other_history, is_snapshot_wanted) = Default::default();
+        let buffer_bytes = Sizes::new(&server.config).backup;
+        Office {
+            server,
+            identity,
+            config,
+            stats,
+            buffer_bytes,
+            log_dir,
+            is_writer,
+            has_other_history,
+            is_snapshot_wanted,
+        }
+    }
+
+    /// Opens the store. That may fail now and succeed later, for instance because there are no credentials yet.
+    pub(super) fn open(&self) -> Result<Store, StoreError> {
+        Store::at(&self.config.to, &self.config.settings)
+    }
+
+    /// Fails if a file of so many bytes would take room from the server's own data.
+    pub(super) fn leave_room(&self, bytes: u64) -> Result<(), StoreError> {
+        let StoreAddress::Directory(store) = &self.config.to else { return Ok(()) };
+        let data = &self.server.config.data;
+        // If that cannot be told, the attempt will.
+        let needed = RoomMaker::new(self.server.snapshots.clone(), data).needed().unwrap_or(0);
+        leave_room(store, [&data.data_dir, &data.data_log_dir], needed.saturating_add(bytes))
+    }
+
+    fn linked(&self) -> Vec<ServerId> {
+        self.server.peers.upgrade().map(|peers| peers.connected()).unwrap_or_default()
+    }
+
+    /// Whether no other server is up.
+    pub(super) fn is_alone(&self) -> bool {
+        self.linked().is_empty()
+    }
+
+    pub(super) fn duty(&self) -> Duty {
+        let status = self.server.status.core();
+        let leader = status.leader.and_then(|node| {
+            let state = self.server.state.read();
+            let membership = state.membership();
+            Some(membership.id_of(membership.server_of(node)?))
+        });
+        duty::judge(self.server.status.mode(), self.server.id, leader, &self.linked())
+    }
+
+    /// The last entry that this server has applied: it is committed, and in the log on the disk.
+    pub(super) fn applied(&self) -> u64 {
+        self.server.state.read().applied_index().0
+    }
+
+    /// Reads this server's log from this entry on.
+    pub(super) fn log_from(&self, next: u64) -> LogReader {
+        LogReader::new(Arc::new(RealDisk), &self.log_dir, self.identity, next)
+    }
+
+    /// Whether there is memory for the tree of this snapshot, besides the one that is served.
+    pub(super) fn has_memory_for(&self, snapshot: &SnapshotInfo) -> bool {
+        // ACLs take several times as much memory as their records.
+        let needed =
+            tree_bytes(snapshot.records, snapshot.raw_bytes).max(self.server.state.read().footprint());
+        // Clients must not notice: with less than this to spare the tree may not grow any more.
+        let room = self.server.gate.memory().room();
+        room.is_none_or(|room| needed <= room.left().saturating_sub(room.reserve() * 2))
+    }
+
+    pub(super) fn want_snapshot(&self) {
+        self.is_snapshot_wanted.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether somebody wants one.
+    pub(super) fn is_snapshot_wanted(&self) -> bool {
+        self.is_snapshot_wanted.load(Ordering::Relaxed)
+    }
+
+    /// A snapshot is about to be begun.
+    pub(super) fn begin_snapshot(&self) {
+        self.is_snapshot_wanted.store(false, Ordering::Relaxed);
+    }
+}
+
+/// Fails if a store is on the disk of one of these directories, and that has less than `needed` bytes.
+fn leave_room(store: &Path, data: [&Path; 2], needed: u64) -> Result<(), StoreError> {
+    // The store's directory may not be there yet.
+    let disk = |path: &Path| path.ancestors().find_map(|path| Some(path.metadata().ok()?.dev()));
+    let beside = data.into_iter().find(|directory| disk(directory) == disk(store));
+    match beside.and_then(|directory| RealDisk.free_bytes(directory).ok()) {
+        Some(free) if free < needed => {
+            Err(StoreError::Crowded { store: store.display().to_string(), free_mib: free >> 20 })
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backups_on_the_disk_of_the_data_leave_room_for_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let [store, data] = ["new/backups", "data"].map(|name| dir.path().join(name));
+        std::fs::create_dir(&data).unwrap();
+        assert!(leave_room(&store, [&data, &data], 1).is_ok());
+        let error = leave_room(&store, [&data, &data], u64::MAX).unwrap_err().to_string();
+        assert!(error.contains("new/backups") && error.contains("ostler.backup.keep"), "{error}");
+        assert!(leave_room(Path::new("/proc"), [&data, &data], u64::MAX).is_ok(), "it is another disk");
+    }
+}

@@ -1,0 +1,201 @@
+//! How backups are doing, for metrics and reports.
+
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+use ostler_backup::SavedSnapshot;
+use ostler_platform::clock;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+/// What fails for a shorter time may pass by itself.
+const NEWS_AFTER_MS: i64 = 300_000;
+
+/// Characters of an error that are told.
+const LONGEST: usize = 400;
+
+/// What one server knows of the store.
+#[derive(Debug)]
+pub struct BackupStats {
+    /// `ostler.backup.interval`.
+    interval: Duration,
+    started_ms: i64,
+    /// When the newest good snapshot was begun; 0 if there is none.
+    newest_ms: AtomicI64,
+    newest_bytes: AtomicU64,
+    /// Of the last one that this server has made, milliseconds.
+    copy_ms: AtomicU64,
+    check_ms: AtomicU64,
+    /// Everything committed before this time is in the store.
+    archived_ms: AtomicI64,
+    archived_index: AtomicU64,
+    failures: AtomicU64,
+    snapshot_trouble: Mutex<Option<Trouble>>,
+    log_trouble: Mutex<Option<Trouble>>,
+}
+
+#[derive(Clone, Debug)]
+struct Trouble {
+    since_ms: i64,
+    text: String,
+}
+
+/// The state of backups, as `/api/v1` shows it.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub struct BackupState {
+    /// When the newest good snapshot was begun, if there is one.
+    pub(crate) snapshot_ms: Option<i64>,
+    pub snapshot_bytes: u64,
+    /// Everything committed before this time can be brought back.
+    pub archived_ms: i64,
+}
+
+impl BackupStats {
+    pub fn new(interval: Duration) -> BackupStats {
+        let started_ms = clock::wall_ms();
+        BackupStats {
+            interval,
+            started_ms,
+            newest_ms: AtomicI64::new(0),
+            newest_bytes: AtomicU64::new(0),
+            copy_ms: AtomicU64::new(0),
+            check_ms: AtomicU64::new(0),
+            archived_ms: AtomicI64::new(started_ms),
+            archived_index: AtomicU64::new(0),
+            failures: AtomicU64::new(0),
+            snapshot_trouble: Mutex::new(None),
+            log_trouble: Mutex::new(None),
+        }
+    }
+
+    /// There is a good snapshot in the store.
+    pub(super) fn seen(&self, snapshot: &SavedSnapshot) {
+        self.newest_ms.store(snapshot.created_ms as i64, Ordering::Relaxed);
+        self.newest_bytes.store(snapshot.bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn saved(&self, snapshot: &SavedSnapshot, copied: Duration, checked: Duration) {
+        self.seen(snapshot);
+        self.copy_ms.store(copied.as_millis() as u64, Ordering::Relaxed);
+        self.check_ms.store(checked.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// What was committed before this time is in the store, up to this entry.
+    pub(super) fn archived(&self, before_ms: i64, index: u64) {
+        self.archived_ms.fetch_max(before_ms, Ordering::Relaxed);
+        self.archived_index.fetch_max(index, Ordering::Relaxed);
+    }
+
+    pub(super) fn snapshot_failed(&self, text: &str) {
+        self.failed(&self.snapshot_trouble, "backups fail, and are tried again", text);
+    }
+
+    pub(super) fn log_failed(&self, text: &str) {
+        self.failed(&self.log_trouble, "the log cannot be archived, and it is tried again", text);
+    }
+
+    pub(super) fn snapshot_is_well(&self) {
+        if self.snapshot_trouble.lock().take().is_some() {
+            tracing::info!("backups work again");
+        }
+    }
+
+    pub(super) fn log_is_well(&self) {
+        if self.log_trouble.lock().take().is_some() {
+            tracing::info!("the log is archived again");
+        }
+    }
+
+    fn failed(&self, trouble: &Mutex<Option<Trouble>>, what: &str, text: &str) {
+        self.failures.fetch_add(1, Ordering::Relaxed);
+        // Answers of stores may have many lines, and reports have one for each thing.
+        let text: String =
+            text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(LONGEST).collect();
+        let mut trouble = trouble.lock();
+        if let Some(known) = &mut *trouble {
+            // Said once, until it works again. Reports have the newest cause.
+            tracing::debug!(error = text, "{what}");
+            known.text = text;
+            return;
+        }
+        tracing::warn!(error = text, "{what}");
+        *trouble = Some(Trouble { since_ms: clock::wall_ms(), text });
+    }
+
+    /// Seconds since the newest good snapshot was begun, or since the start if there is none.
+    pub fn age_seconds(&self) -> i64 {
+        let newest_ms = self.newest_ms.load(Ordering::Relaxed);
+        seconds_since(if newest_ms == 0 { self.started_ms } else { newest_ms })
+    }
+
+    /// Seconds of changes that would be lost with all servers.
+    pub fn log_age_seconds(&self) -> i64 {
+        seconds_since(self.archived_ms.load(Ordering::Relaxed))
+    }
+
+    pub fn interval(&self) -> Duration {
+        self.interval
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.newest_bytes.load(Ordering::Relaxed)
+    }
+
+    /// How long it took to copy the last snapshot, and to check it, in milliseconds.
+    pub fn took_ms(&self) -> [u64; 2] {
+        [&self.copy_ms, &self.check_ms].map(|took| took.load(Ordering::Relaxed))
+    }
+
+    pub fn failures(&self) -> u64 {
+        self.failures.load(Ordering::Relaxed)
+    }
+
+    pub fn reset(&self) {
+        self.failures.store(0, Ordering::Relaxed);
+    }
+
+    /// What has failed for some time.
+    pub fn trouble(&self) -> Option<String> {
+        let now_ms = clock::wall_ms();
+        let lasts = |trouble: &Trouble| now_ms - trouble.since_ms >= NEWS_AFTER_MS;
+        let told = |trouble: &Mutex<Option<Trouble>>, what: &str| {
+            let trouble = trouble.lock().clone().filter(lasts)?;
+            let minutes = (now_ms - trouble.since_ms) / 60_000;
+            Some(format!("{what} for {minutes} minutes: {}", trouble.text))
+        };
+        told(&self.snapshot_trouble, "backups have failed")
+            .or_else(|| told(&self.log_trouble, "the log could not be archived"))
+    }
+
+    pub fn state(&self) -> BackupState {
+        let newest_ms = self.newest_ms.load(Ordering::Relaxed);
+        BackupState {
+            snapshot_ms: (newest_ms > 0).then_some(newest_ms),
+            snapshot_bytes: self.bytes(),
+            archived_ms: self.archived_ms.load(Ordering::Relaxed),
+        }
+    }
+}
+
+fn seconds_since(at_ms: i64) -> i64 {
+    (clock::wall_ms().saturating_sub(at_ms) / 1_000).max(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trouble_is_news_when_it_lasts_and_over_when_it_works_again() {
+        let stats = BackupStats::new(Duration::from_secs(60));
+        stats.log_failed("no such host");
+        stats.log_failed("no such host");
+        assert_eq!((stats.failures(), stats.trouble()), (2, None));
+        stats.log_trouble.lock().as_mut().unwrap().since_ms -= 2 * NEWS_AFTER_MS;
+        let told = "the log could not be archived for 10 minutes: no such host";
+        assert_eq!(stats.trouble().as_deref(), Some(told));
+        stats.log_is_well();
+        assert_eq!(stats.trouble(), None);
+    }
+}

@@ -1,0 +1,5 @@
+//! Opens the data and the peer port, and bootstraps or joins a cluster.
+
+mod discovery;
+pub mod ensemble;
+pub mod quorum_logins;

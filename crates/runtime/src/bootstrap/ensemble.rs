@@ -1,0 +1,402 @@
+//! A server's way into its ensemble: its port for the others, and data that belongs to a cluster.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+use ostler_config::{EnsembleConfig, ServerConfig};
+use ostler_datadir::member::Member;
+use ostler_datadir::recovery::{self, Recovered, RecoveryError};
+use ostler_datadir::{new_tree, take_over};
+use ostler_node::{Birth, DataError, Past, Place, Start, Unborn};
+use ostler_peers::{Myself, PROTOCOL, PeerSettings, PeerTls, Peers, Secret, Secrets, Versions};
+use ostler_platform::listen::{self, PortUse};
+use ostler_platform::startup::WaitsFor;
+use ostler_platform::tls::CertificateEnds;
+use ostler_replication::Nodes;
+use ostler_storage::Identity;
+
+use crate::bootstrap::{discovery, quorum_logins};
+use crate::core::combiner::CoreSender;
+use crate::core::core_thread::CoreEvent;
+use crate::core::peer_addresses::Roster;
+use crate::limits::memory::Sizes;
+
+/// The feature levels this release can apply (`Settings::feature_level`).
+const FEATURES: Versions = Versions { oldest: 1, newest: 1 };
+
+/// Why the server could not open its data or reach its ensemble.
+#[derive(Debug, thiserror::Error)]
+pub enum BootstrapError {
+    #[error(transparent)]
+    Listen(#[from] listen::ListenError),
+    #[error(transparent)]
+    Recovery(#[from] RecoveryError),
+    #[error(transparent)]
+    Secret(#[from] ostler_peers::SecretError),
+    #[error(transparent)]
+    QuorumLogins(#[from] quorum_logins::QuorumLoginsError),
+    #[error(transparent)]
+    PeerTls(ostler_tls::TlsError),
+    #[error(transparent)]
+    System(#[from] std::io::Error),
+}
+
+/// What a server goes on from.
+pub struct Opened {
+    pub recovered: Recovered,
+    /// The other servers, unless there can be none.
+    pub peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    /// Voters and learners at the snapshot that the state was restored from.
+    pub membership: Nodes,
+}
+
+/// Opens the port for the other servers, if there can be any, and the data directory; a server without data becomes part of a
+/// cluster first. A standalone server has such a port only if its data says that there are others.
+pub fn open(
+    config: &ServerConfig,
+    sender: &CoreSender,
+    events: &Receiver<CoreEvent>,
+    waits_for: &WaitsFor,
+    certificates: &Arc<CertificateEnds>,
+) -> Result<Opened, BootstrapError> {
+    let (directory, _) = recovery::directories(&config.data);
+    let home = recovery::home(&config.data);
+    if let Some(ensemble) = config.ensemble.as_ref().filter(|ensemble| ensemble.servers.len() > 1) {
+        let mut member = Member::new(&config.data, ensemble.server_id, waits_for);
+        return match member.start()? {
+            Start::Unborn(unborn) => {
+                be_born(config, ensemble, (member, unborn), (sender, events), waits_for, certificates)
+            }
+            Start::Data(recovered) => go_on(config, ensemble, &directory, sender, certificates, recovered),
+        };
+    }
+    let data_dir = take_over::open_alone(&config.data, waits_for)?;
+    let mut unborn = home.unborn_node(&data_dir).map_err(RecoveryError::from)?;
+    let is_empty = unborn.is_some() || data_dir.is_fresh().map_err(RecoveryError::from)?;
+    if is_empty && !config.data.root_owners.is_empty() {
+        let state = Box::new(new_tree::state(BTreeMap::new(), &config.data));
+        recovery::found_alone(&data_dir, unborn.take(), state, &config.data)?;
+    }
+    if config.is_standalone() {
+        if unborn.is_some() {
+            home.end_birth(&directory).map_err(RecoveryError::from)?;
+        }
+        let recovered = recovery::recover(data_dir, recovery::new_identity(), &config.data)?;
+        if !recovered.data.has_others().map_err(RecoveryError::from)? {
+            let membership = recovered.data.membership(false);
+            return Ok(Opened { recovered, peers: None, membership });
+        }
+        let Some(ensemble) = &config.ensemble else {
+            return Err(RecoveryError::NoServerLines(directory).into());
+        };
+        return go_on(config, ensemble, &directory, sender, certificates, recovered);
+    }
+    let ensemble = config.ensemble.as_ref().expect("a server without server lines is a standalone one");
+    if let Some(node) = unborn {
+        let unborn = Unborn { node, past: Past::New, place: Place::Empty(data_dir) };
+        let member = Member::new(&config.data, ensemble.server_id, waits_for);
+        return be_born(config, ensemble, (member, unborn), (sender, events), waits_for, certificates);
+    }
+    home.withdraw_word().map_err(RecoveryError::from)?;
+    let recovered = recovery::recover(data_dir, recovery::new_identity(), &config.data)?;
+    go_on(config, ensemble, &directory, sender, certificates, recovered)
+}
+
+/// Waits until this server belongs to a cluster, and makes the data of its life there.
+fn be_born(
+    config: &ServerConfig,
+    ensemble: &EnsembleConfig,
+    (mut member, unborn): (Member<'_>, Unborn),
+    (sender, events): (&CoreSender, &Receiver<CoreEvent>),
+    waits_for: &WaitsFor,
+    certificates: &Arc<CertificateEnds>,
+) -> Result<Opened, BootstrapError> {
+    let (node, home) = (unborn.node, recovery::home(&config.data));
+    let (directory, _) = recovery::directories(&config.data);
+    let introduction = Introduction { ensemble, incarnation: ostler_platform::random::random_id() };
+    let says = ostler_node::introduction(&ensemble.servers, ensemble.server_id, &unborn.past);
+    let myself = introduction.of(None, node, (0, 0), says);
+    let (peers, roster) = begin_to_talk(config, ensemble, &directory, myself, sender, certificates)?;
+    roster.tell(&peers);
+    let ended = |_| {
+        RecoveryError::from(DataError::Inconsistent("stopped before it belonged to a cluster".to_owned()))
+    };
+    let announce = |text| peers.set_members(text);
+    let birth =
+        discovery::wait((node, &unborn.past), ensemble, &home, events, waits_for, announce).map_err(ended)?;
+    let volume = member.volume.take();
+    let recovered = match birth {
+        Some(Birth::Founded(identity, members)) => {
+            let recovered = match volume {
+                Some(volume) => {
+                    volume.found(members, |state| member.begin_life(unborn, identity, Some(state)))?
+                }
+                None => {
+                    let state = new_tree::state(members, &config.data);
+                    member.begin_life(unborn, identity, Some(Box::new(state)))?
+                }
+            };
+            tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "founded a cluster");
+            recovered
+        }
+        Some(Birth::Joined(identity)) => {
+            // Another server's is at least as new.
+            drop(volume);
+            tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "joined a cluster");
+            member.begin_life(unborn, identity, None)?
+        }
+        None => ostler_platform::process::die(
+            ostler_platform::process::EXIT_FAILURE,
+            format_args!(
+                "somebody has brought other data, or removed the mark of what was lost: start this server again"
+            ),
+        ),
+    };
+    take_over::note(&config.data)?;
+    peers.set_myself(introduction.of_data(&recovered.data));
+    let membership = recovered.data.membership(ensemble.servers.len() > 1);
+    Ok(Opened { recovered, peers: Some((Arc::new(peers), roster)), membership })
+}
+
+/// Goes on as the member of a cluster that the data is of.
+fn go_on(
+    config: &ServerConfig,
+    ensemble: &EnsembleConfig,
+    directory: &Path,
+    sender: &CoreSender,
+    certificates: &Arc<CertificateEnds>,
+    recovered: Recovered,
+) -> Result<Opened, BootstrapError> {
+    let introduction = Introduction { ensemble, incarnation: ostler_platform::random::random_id() };
+    let (peers, roster) = begin_to_talk(
+        config,
+        ensemble,
+        directory,
+        introduction.of_data(&recovered.data),
+        sender,
+        certificates,
+    )?;
+    let membership = recovered.data.membership(ensemble.servers.len() > 1);
+    Ok(Opened { recovered, peers: Some((Arc::new(peers), roster)), membership })
+}
+
+/// What this process says of itself to other servers.
+struct Introduction<'a> {
+    ensemble: &'a EnsembleConfig,
+    incarnation: u64,
+}
+
+impl Introduction<'_> {
+    fn of(
+        &self,
+        identity: Option<Identity>,
+        node_id: u64,
+        (last_index, last_term): (u64, u64),
+        members: String,
+    ) -> Myself {
+        Myself {
+            cluster_id: identity.map(|identity| identity.cluster_id),
+            node_id,
+            server_id: self.ensemble.server_id,
+            incarnation: self.incarnation,
+            last_index,
+            last_term,
+            features: FEATURES,
+            members,
+        }
+    }
+
+    fn of_data(&self, recovered: &ostler_node::Recovered) -> Myself {
+        let identity = recovered.identity;
+        let members = ostler_node::members_text(&self.ensemble.servers, self.ensemble.this());
+        self.of(Some(identity), identity.node_id, recovered.last(), members)
+    }
+}
+
+fn begin_to_talk(
+    config: &ServerConfig,
+    ensemble: &EnsembleConfig,
+    directory: &Path,
+    myself: Myself,
+    sender: &CoreSender,
+    certificates: &Arc<CertificateEnds>,
+) -> Result<(Peers, Arc<Roster>), BootstrapError> {
+    let roster = Arc::new(Roster::new(ensemble.clone()));
+    let settings = peer_settings(config, directory, certificates)?;
+    // Not earlier: secrets of passwords take a while, and others would wait for an answer.
+    let mut listeners = Vec::new();
+    for address in ensemble.quorum_listen() {
+        listeners.extend(listen::bind(
+            PortUse::Servers,
+            &address,
+            ostler_peers::BACKLOG,
+            config.listen.bind_attempts,
+        )?);
+    }
+    let on_event = {
+        let sender = sender.clone();
+        move |event| {
+            // The core ends with the process.
+            let _ = sender.put(CoreEvent::Peer(event));
+            sender.turn(None);
+        }
+    };
+    let peers = Peers::start(settings, listeners, myself, roster.clone(), on_event)?;
+    Ok((peers, roster))
+}
+
+fn peer_settings(
+    config: &ServerConfig,
+    directory: &Path,
+    certificates: &Arc<CertificateEnds>,
+) -> Result<PeerSettings, BootstrapError> {
+    let configured = match (&config.quorum.secret_file, &config.quorum.logins) {
+        (Some(file), _) => Secret::read_all(file)?,
+        (None, Some(logins)) => quorum_logins::secrets(logins)?,
+        (None, None) => Vec::new(),
+    };
+    let secrets = Secrets { configured, directory: Some(directory.to_owned()) };
+    let versions = config.peer_versions.as_ref();
+    Ok(PeerSettings {
+        versions: versions
+            .map_or(PROTOCOL, |range| Versions { oldest: *range.start(), newest: *range.end() }),
+        queue_bytes: Sizes::new(config).queue,
+        snapshot_bytes_per_second: config.snapshot_bytes_per_second,
+        secrets,
+        tls: PeerTls::load(&config.quorum, certificates.clone()).map_err(BootstrapError::PeerTls)?,
+        ..PeerSettings::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_config::Overrides;
+    use ostler_node::WORD;
+    use ostler_platform::testing::FAILED;
+    use ostler_testkit::ports::Ports;
+    use ostler_types::NodeId;
+    use tempfile::TempDir;
+
+    use super::*;
+
+    /// The directories and ports of servers 1 and 2.
+    struct Two([TempDir; 2], Ports);
+
+    impl Two {
+        fn new() -> Two {
+            Two([(); 2].map(|()| tempfile::tempdir().unwrap()), Ports::reserve(4).unwrap())
+        }
+
+        /// Of this server, with the lines of so many.
+        fn config(&self, id: u8, lines: usize, settings: &str) -> ServerConfig {
+            let Two(dirs, ports) = self;
+            let line = |at| format!("server.{}=127.0.0.1:{}:{}\n", at + 1, ports[at], ports[at + 2]);
+            let text = format!(
+                "clientPort=0\npreAllocSize=64\n{}{settings}",
+                String::from_iter((0..lines).map(line))
+            );
+            let data_dir = Some(dirs[usize::from(id) - 1].path().to_owned());
+            let overrides =
+                Overrides { data_dir, server_id: (lines > 0).then(|| id.into()), ..Overrides::default() };
+            ostler_config::parse("test.cfg", text.as_bytes(), &overrides).unwrap().config
+        }
+    }
+
+    fn opened(config: &ServerConfig) -> Result<Opened, BootstrapError> {
+        let (sender, events) = CoreSender::new();
+        open(config, &sender, &events, &WaitsFor::default(), &Arc::default())
+    }
+
+    fn own_node(opened: &Opened) -> NodeId {
+        NodeId(opened.recovered.data.identity.node_id)
+    }
+
+    #[test]
+    fn one_server_founds_and_the_other_joins_and_neither_goes_on_alone() {
+        let (two, (opens, open)) = (Two::new(), std::sync::mpsc::channel());
+        for id in [1, 2] {
+            let (config, opens) = (two.config(id, 2, ""), opens.clone());
+            std::thread::spawn(move || drop(opens.send(opened(&config).unwrap())));
+        }
+        let Opened { recovered, peers, membership } = open.recv_timeout(FAILED).unwrap();
+        let (peers, roster) = peers.unwrap();
+        let state = recovered.data.state;
+        roster.set_state(Arc::new(state.into()));
+        let joined = open.recv_timeout(FAILED).unwrap();
+        assert!(membership.voters.len() == 2 && membership.voters.contains(&own_node(&joined)));
+        assert_eq!(joined.membership.voters, [], "only the leader can tell");
+        for peers in [peers, joined.peers.unwrap().0] {
+            Arc::into_inner(peers).unwrap().stop();
+        }
+        drop((joined.recovered, recovered.data.data_dir, recovered.data.log, recovered.data.snapshots));
+
+        assert_eq!(opened(&two.config(2, 2, "")).unwrap().membership.voters, []);
+        let without_lines = opened(&two.config(1, 0, ""));
+        assert!(matches!(without_lines, Err(BootstrapError::Recovery(RecoveryError::NoServerLines(_)))));
+        let with_one_line = opened(&two.config(1, 1, "")).unwrap();
+        assert!(with_one_line.peers.is_some() && with_one_line.membership == membership);
+    }
+
+    #[test]
+    fn a_server_with_one_line_decides_alone_and_has_a_port_for_others_if_it_may_grow() {
+        for (may_grow, was_unborn) in [(false, false), (false, true), (true, false), (true, true)] {
+            let two = Two::new();
+            let config = two.config(1, 1, &format!("reconfigEnabled={may_grow}"));
+            let (home, word) = (recovery::home(&config.data), config.data.data_dir.join(WORD));
+            std::fs::write(&word, "").unwrap();
+            if was_unborn {
+                home.begin_birth(&home.open().unwrap(), 7).unwrap();
+            }
+            let opened = opened(&config).unwrap();
+            assert_eq!(opened.membership.voters, [own_node(&opened)]);
+            assert_eq!([opened.peers.is_some(), !word.exists()], [may_grow; 2]);
+            assert_eq!(own_node(&opened) == NodeId(7), may_grow && was_unborn);
+            assert!(!opened.recovered.data.data_dir.snapshot_dir().join("unborn").exists());
+        }
+    }
+
+    #[test]
+    fn files_of_zookeeper_are_history_after_a_birth() {
+        let (two, waits_for, (sender, events)) = (Two::new(), WaitsFor::default(), CoreSender::new());
+        let mut config = two.config(1, 1, "reconfigEnabled=true");
+        config.data.take_over_zookeeper = true;
+        let (home, old) = (recovery::home(&config.data), config.data.data_dir.join("version-2"));
+        let data_dir = home.open().unwrap();
+        home.begin_birth(&data_dir, 7).unwrap();
+        std::fs::create_dir(&old).unwrap();
+        std::fs::write(old.join("log.1"), "").unwrap();
+        let unborn = Unborn { node: 7, past: Past::New, place: Place::Empty(data_dir) };
+        let (ensemble, member) =
+            (config.ensemble.as_ref().unwrap(), Member::new(&config.data, 1.into(), &waits_for));
+        be_born(&config, ensemble, (member, unborn), (&sender, &events), &waits_for, &Arc::default())
+            .unwrap();
+        assert!(matches!(
+            take_over::look(&config.data, &waits_for),
+            Ok(take_over::Zookeepers::TakenBefore(_))
+        ));
+    }
+
+    #[test]
+    fn the_peers_get_what_is_configured_for_them() {
+        let two = Two::new();
+        let (dir, secret) = (two.0[0].path(), two.0[0].path().join("secret"));
+        std::fs::write(&secret, "s".repeat(40)).unwrap();
+        let lines = format!(
+            "ostler.test.peerVersions=2..3\nostler.snapshotBytesPerSecond=7\nmemoryLimit=64M\nquorum.secretFile={}",
+            secret.display()
+        );
+        let mut config = two.config(1, 2, &lines);
+        let settings = peer_settings(&config, dir, &Arc::default()).unwrap();
+        assert_eq!(settings.versions, Versions { oldest: 2, newest: 3 });
+        assert_eq!((settings.queue_bytes, settings.snapshot_bytes_per_second.unwrap().get()), (4 << 20, 7));
+        assert_eq!(
+            (settings.secrets.configured.len(), settings.secrets.directory.as_deref()),
+            (1, Some(dir))
+        );
+        // Without keys.
+        (config.quorum.has_tls, config.quorum.tls) = (true, Some(Default::default()));
+        assert!(matches!(peer_settings(&config, dir, &Arc::default()), Err(BootstrapError::PeerTls(_))));
+    }
+}

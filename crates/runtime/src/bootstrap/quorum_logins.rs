@@ -1,0 +1,123 @@
+//! `quorum.auth.*`: the names and passwords by which ZooKeeper's servers log in to each other, as secrets between servers.
+//!
+//! ZooKeeper's servers log in by SASL DIGEST-MD5 and go on in plain text. Here both sides prove that they know the same name and password, and
+//! what they say is protected as with every secret (`docs/internals/decisions/0012-servers-share-a-secret.md`).
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use ostler_config::QuorumLogins;
+use ostler_peers::Secret;
+use ostler_sasl::jaas::Section;
+
+use crate::client_io::logins::{self, LoginsError};
+
+/// What begins the name of a user's option.
+const USER: &str = "user_";
+/// Users that count beside the server's own: an introduction has room for eight proofs, and one is for the secret on which servers agree. All
+/// servers take the same of a longer list, and two need one in common.
+const MOST: usize = 6;
+
+/// Why servers could not log in to each other.
+#[derive(Debug, thiserror::Error)]
+pub enum QuorumLoginsError {
+    /// The file cannot be read.
+    #[error(transparent)]
+    File(#[from] LoginsError),
+    /// A section is not there or has no passwords.
+    #[error(
+        "quorum.auth.enableSasl: {}, which ostler.jaasFile names, has no section {section:?} with {expected}",
+        .file.display()
+    )]
+    Section {
+        file: PathBuf,
+        /// Its name.
+        section: String,
+        /// What belongs there.
+        expected: &'static str,
+    },
+}
+
+/// A secret for each name and password in the sections for servers, this server's own first. None if they ask for Kerberos.
+pub(crate) fn secrets(config: &QuorumLogins) -> Result<Vec<Secret>, QuorumLoginsError> {
+    let file = logins::jaas_file(&config.jaas_file)?;
+    let missing = |section: &String, expected| QuorumLoginsError::Section {
+        file: config.jaas_file.clone(),
+        section: section.clone(),
+        expected,
+    };
+    let (own, users) = (file.section(&config.learner), file.section(&config.server));
+    if [own, users].into_iter().flatten().any(asks_for_kerberos) {
+        tracing::warn!(
+            "quorum.auth.enableSasl has no effect: the JAAS file asks for Kerberos, which there is none of between servers; they prove to \
+             each other that they know a secret, on which they agree by themselves or which quorum.secretFile names"
+        );
+        return Ok(Vec::new());
+    }
+    let own = own.and_then(own_login).ok_or_else(|| missing(&config.learner, "username and password"))?;
+    let users: BTreeSet<_> = users.into_iter().flat_map(all_users).collect();
+    if users.is_empty() {
+        return Err(missing(&config.server, "user_NAME=\"password\""));
+    }
+    let others = users.into_iter().filter(|user| *user != own).take(MOST);
+    Ok([own].into_iter().chain(others).map(|(name, password)| Secret::of_login(name, password)).collect())
+}
+
+fn asks_for_kerberos(section: &Section) -> bool {
+    section.modules.iter().any(|module| module.class.ends_with(".Krb5LoginModule"))
+}
+
+fn own_login(section: &Section) -> Option<(&str, &str)> {
+    section.modules.iter().find_map(|module| module.option("username").zip(module.option("password")))
+}
+
+fn all_users(section: &Section) -> impl Iterator<Item = (&str, &str)> {
+    let options = section.modules.iter().flat_map(|module| module.options());
+    options.filter_map(|(name, password)| Some((name.strip_prefix(USER)?, password)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<Vec<Secret>, String> {
+        let root = tempfile::tempdir().unwrap();
+        let jaas_file = root.path().join("jaas.conf");
+        std::fs::write(&jaas_file, text).unwrap();
+        let config = QuorumLogins {
+            jaas_file,
+            learner: "QuorumLearner".to_owned(),
+            server: "QuorumServer".to_owned(),
+        };
+        secrets(&config).map_err(|error| error.to_string())
+    }
+
+    const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+
+    #[test]
+    fn servers_with_a_login_in_common_have_a_secret_in_common() {
+        let sections = |own: &str, users: &str| {
+            read(&format!("QuorumServer {{ {MODULE} {users}; }};\nQuorumLearner {{ {MODULE} {own}; }};"))
+        };
+        let one = sections("username=\"a\" password=\"1\"", "user_a=\"1\" user_b=\"2\"").unwrap();
+        let other = sections("username=\"b\" password=\"2\"", "user_a=\"1\" user_b=\"2\"").unwrap();
+        assert_eq!([one.len(), other.len()], [2, 2]);
+        assert_eq!([&one[0], &one[1]], [&other[1], &other[0]]);
+        let stranger = sections("username=\"a\" password=\"2\"", "user_a=\"2\"").unwrap();
+        assert!(!one.contains(&stranger[0]));
+        let each_its_own: String = (1..=9).map(|user| format!("user_{user}=\"p{user}\" ")).collect();
+        let [first, last] = [1, 9]
+            .map(|id| sections(&format!("username=\"{id}\" password=\"p{id}\""), &each_its_own).unwrap());
+        assert!(first.len() <= 7 && first.iter().any(|secret| last.contains(secret)));
+    }
+
+    #[test]
+    fn what_is_missing_is_named_and_kerberos_is_left_out() {
+        let missing = read(&format!("QuorumServer {{ {MODULE} user_a=\"hunter2\"; }};")).unwrap_err();
+        assert!(missing.contains("no section \"QuorumLearner\" with username and password"), "{missing}");
+        assert!(!missing.contains("hunter2"));
+        let kerberos = "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true;";
+        let both = format!("QuorumServer {{ {kerberos} }};\nQuorumLearner {{ {kerberos} }};");
+        assert_eq!(read(&both).unwrap(), []);
+    }
+}

@@ -1,0 +1,364 @@
+//! The listening socket: admits connections and deals them out to the workers.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use mio::{Events, Interest, Poll, Token, Waker};
+use ostler_config::{ListenAddress, ListenConfig};
+use ostler_platform::listen::{ListenError, PortUse, bind};
+use ostler_platform::log_rate_limit::{self, Line};
+use ostler_storage::Obstacle;
+use socket2::{SockRef, TcpKeepalive};
+
+use crate::client_io::tls::{Beginner, Handshakes};
+use crate::client_io::worker::{Arrival, Dealer};
+use crate::limits::admission::{Door, Gate};
+use crate::stats::ServerStatus;
+
+const WAKE: Token = Token(0);
+/// The first listener; the others follow.
+const LISTENER: usize = 1;
+/// Connections the kernel keeps waiting for us; it caps this at `net.core.somaxconn`. ZooKeeper leaves it at
+/// Java's 50, which a reconnect storm overruns at once.
+const DEFAULT_BACKLOG: i32 = 4096;
+/// Connections accepted before the workers are woken: when thousands wait, a wake-up for each would take longer than all
+/// else.
+const ACCEPTED_AT_ONCE: usize = 32;
+/// After running out of file descriptors.
+const BACK_OFF: Duration = Duration::from_millis(100);
+
+/// The client ports, open but not yet served.
+#[derive(Debug)]
+pub struct Listener {
+    /// One for each address; there is at least one.
+    clients: Vec<std::net::TcpListener>,
+    /// Ports whose clients read linearizably.
+    linearizable: Vec<std::net::TcpListener>,
+    /// Ports for TLS alone.
+    secure: Vec<std::net::TcpListener>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Port {
+    Plain,
+    Linearizable,
+    Secure,
+}
+
+impl Listener {
+    /// Opens the ports. Until [`Acceptor::run`] the kernel queues who connects.
+    pub fn bind(config: &ListenConfig) -> Result<Listener, ListenError> {
+        let backlog = config.backlog.map_or(DEFAULT_BACKLOG, |n| n.get() as i32);
+        let open = |port, address: &Option<ListenAddress>| match address {
+            Some(address) => bind(port, address, backlog, config.bind_attempts),
+            None => Ok(Vec::new()),
+        };
+        let clients = open(PortUse::Clients, &config.client)?;
+        let linearizable = open(PortUse::Linearizable, &config.linearizable)?;
+        let secure = open(PortUse::Secure, &config.secure)?;
+        for socket in clients.iter().chain(&linearizable).chain(&secure) {
+            // What is accepted inherits both. Neither matters for correctness.
+            let socket = SockRef::from(socket);
+            let _ = socket.set_tcp_nodelay(true);
+            if config.tcp_keep_alive {
+                let _ = socket.set_tcp_keepalive(&TcpKeepalive::new());
+            }
+        }
+        Ok(Listener { clients, linearizable, secure })
+    }
+
+    /// Where clients connect in plain text, if they can.
+    pub fn address(&self) -> std::io::Result<Option<SocketAddr>> {
+        first_address(&self.clients)
+    }
+
+    /// Where reads are linearizable, if there is such a port.
+    pub fn linearizable_address(&self) -> std::io::Result<Option<SocketAddr>> {
+        first_address(&self.linearizable)
+    }
+
+    /// Where clients connect with TLS, if there is such a port.
+    pub fn secure_address(&self) -> std::io::Result<Option<SocketAddr>> {
+        first_address(&self.secure)
+    }
+
+    /// Whether only this machine can connect. A host name may stand for other addresses besides the first.
+    pub fn is_local(&self) -> std::io::Result<bool> {
+        let mut all = self.all().map(|(socket, _)| socket.local_addr());
+        all.try_fold(true, |is_local, address| Ok(is_local && address?.ip().is_loopback()))
+    }
+
+    /// Copies of the ports, for clients that connect before this server serves; each says whether it is for TLS alone.
+    pub fn ports(&self) -> std::io::Result<Vec<(std::net::TcpListener, bool)>> {
+        self.all().map(|(socket, port)| Ok((socket.try_clone()?, port == Port::Secure))).collect()
+    }
+
+    fn all(&self) -> impl Iterator<Item = (&std::net::TcpListener, Port)> {
+        let Listener { clients, linearizable, secure } = self;
+        let plain = clients.iter().map(|socket| (socket, Port::Plain));
+        let linearizable = linearizable.iter().map(|socket| (socket, Port::Linearizable));
+        plain.chain(linearizable).chain(secure.iter().map(|socket| (socket, Port::Secure)))
+    }
+}
+
+fn first_address(sockets: &[std::net::TcpListener]) -> std::io::Result<Option<SocketAddr>> {
+    sockets.first().map(std::net::TcpListener::local_addr).transpose()
+}
+
+/// Where connections to the port for TLS go.
+pub struct SecureDoor {
+    /// `None` if there is no such port.
+    pub handshakes: Option<Arc<Handshakes>>,
+    /// Knows whether this server serves, if nobody gets in otherwise.
+    pub only_while_serving: Option<Arc<dyn ServerStatus>>,
+}
+
+impl SecureDoor {
+    fn is_open(&self) -> bool {
+        self.only_while_serving.as_ref().is_none_or(|status| status.mode().is_some())
+    }
+}
+
+/// See the module's documentation.
+pub struct Acceptor {
+    poll: Poll,
+    listeners: Vec<(mio::net::TcpListener, Port)>,
+    gate: Arc<Gate>,
+    dealer: Dealer,
+    secure: SecureDoor,
+    stop: Arc<AtomicBool>,
+}
+
+/// Stops the acceptor.
+pub struct AcceptorHandle {
+    stop: Arc<AtomicBool>,
+    waker: Waker,
+}
+
+impl AcceptorHandle {
+    pub fn stop(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+        // Fails only if the acceptor is gone.
+        let _ = self.waker.wake();
+    }
+}
+
+impl Acceptor {
+    pub fn new(
+        listener: Listener,
+        gate: Arc<Gate>,
+        dealer: Dealer,
+        secure: SecureDoor,
+    ) -> std::io::Result<(Acceptor, AcceptorHandle)> {
+        let poll = Poll::new()?;
+        let waker = Waker::new(poll.registry(), WAKE)?;
+        let mut listeners = Vec::new();
+        for (index, (socket, port)) in listener.all().enumerate() {
+            let mut socket = mio::net::TcpListener::from_std(socket.try_clone()?);
+            poll.registry().register(&mut socket, Token(LISTENER + index), Interest::READABLE)?;
+            listeners.push((socket, port));
+        }
+        let stop = Arc::new(AtomicBool::new(false));
+        let acceptor = Acceptor { poll, listeners, gate, dealer, secure, stop: stop.clone() };
+        Ok((acceptor, AcceptorHandle { stop, waker }))
+    }
+
+    /// Accepts until told to stop.
+    pub fn run(mut self) {
+        let mut events = Events::with_capacity(4);
+        let mut retry = None;
+        while !self.stop.load(Ordering::Relaxed) {
+            if let Err(error) = self.poll.poll(&mut events, retry)
+                && error.kind() != ErrorKind::Interrupted
+            {
+                tracing::error!(%error, "cannot wait for connections, stopping");
+                ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
+            }
+            retry = None;
+            for index in 0..self.listeners.len() {
+                if !self.accept_all(index) {
+                    retry = Some(BACK_OFF);
+                }
+            }
+        }
+    }
+
+    /// Accepts the connections that wait at a port; returns whether that was possible.
+    fn accept_all(&mut self, index: usize) -> bool {
+        loop {
+            let waiting = self.accept_some(index);
+            self.dealer.wake();
+            match waiting {
+                Ok(true) => {}
+                Ok(false) => return true,
+                Err(error) => {
+                    // Tried ten times a second.
+                    if let Some(text) = log_rate_limit::due(Line::warning("cannot accept connections")) {
+                        tracing::error!(%error, "{text}; {}", Obstacle::of(&error).remedy());
+                    }
+                    return false;
+                }
+            }
+        }
+    }
+
+    /// Accepts some of the waiting connections, and returns whether more may be waiting.
+    fn accept_some(&mut self, index: usize) -> std::io::Result<bool> {
+        for _ in 0..ACCEPTED_AT_ONCE {
+            let (listener, port) = &self.listeners[index];
+            let port = *port;
+            match listener.accept() {
+                Ok((stream, peer)) => self.admit(stream, peer, port),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
+                // Or the client was gone before we came to it.
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::ConnectionAborted) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(true)
+    }
+
+    fn admit(&mut self, stream: mio::net::TcpStream, peer: SocketAddr, port: Port) {
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        let door = if port == Port::Secure { Door::Secure } else { Door::Plain };
+        let place = match self.gate.admit(door, peer.ip()) {
+            Ok(place) => place,
+            Err(refusal) => {
+                refusal.tell(peer);
+                // A reset tells the client at once, and leaves nothing behind here.
+                let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
+                return;
+            }
+        };
+        let (stream, is_linearizable) = (stream.into(), port == Port::Linearizable);
+        match &self.secure.handshakes {
+            Some(_) if port == Port::Secure && !self.secure.is_open() => {}
+            Some(handshakes) if port == Port::Secure => {
+                handshakes.begin(Beginner { stream, peer, place, is_linearizable, received: Vec::new() });
+            }
+            _ => {
+                let (secured, identities) = (None, Vec::new());
+                self.dealer.give(Arrival { stream, peer, place, is_linearizable, secured, identities });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::sync::mpsc::Receiver;
+
+    use ostler_platform::testing::{FAILED, Log};
+
+    use super::*;
+    use crate::client_io::worker::{WorkerHandle, WorkerMessage};
+
+    #[test]
+    fn ports_are_local_if_all_their_addresses_are() {
+        let open = |host| std::net::TcpListener::bind((host, 0)).unwrap();
+        let mut listener = Listener {
+            clients: vec![open("127.0.0.1"), open("127.0.0.2")],
+            linearizable: vec![],
+            secure: vec![],
+        };
+        assert!(listener.is_local().unwrap());
+        listener.clients.push(open("0.0.0.0"));
+        assert!(!listener.is_local().unwrap());
+    }
+
+    /// With a port of each kind.
+    fn three_ports() -> ListenConfig {
+        let local = || Some(ListenAddress { host: Some("127.0.0.1".into()), port: 0 });
+        ListenConfig {
+            client: local(),
+            linearizable: local(),
+            secure: local(),
+            ..crate::limits::admission::tests::listen()
+        }
+    }
+
+    /// For so many connections, and for one worker that waits at `poll`.
+    fn acceptor(
+        listener: Listener,
+        poll: &Poll,
+        places: Option<usize>,
+    ) -> (Acceptor, AcceptorHandle, Receiver<WorkerMessage>) {
+        let ((worker, messages), gate) = (WorkerHandle::waking(poll), Gate::new(&three_ports(), places, 0));
+        let secure = SecureDoor { handshakes: None, only_while_serving: None };
+        let (acceptor, handle) =
+            Acceptor::new(listener, gate.into(), Dealer::new(vec![worker]), secure).unwrap();
+        (acceptor, handle, messages)
+    }
+
+    #[test]
+    fn all_who_wait_go_to_a_worker_who_is_told_at_which_port_they_came() {
+        let (listener, mut poll) = (Listener::bind(&three_ports()).unwrap(), Poll::new().unwrap());
+        let addresses = [listener.address(), listener.linearizable_address(), listener.secure_address()];
+        let addresses = addresses.map(|address| address.unwrap().unwrap());
+        let copies = listener.ports().unwrap();
+        let copies = copies.iter().map(|(port, is_secure)| (port.local_addr().unwrap(), *is_secure));
+        assert!(copies.eq(addresses.into_iter().zip([false, false, true])));
+
+        let connect = |at: usize| (std::net::TcpStream::connect(addresses[at]).unwrap(), at == 1);
+        let clients: Vec<_> = [0; ACCEPTED_AT_ONCE + 1].into_iter().chain([1]).map(connect).collect();
+        let (acceptor, handle, messages) = acceptor(listener, &poll, None);
+        let thread = std::thread::spawn(move || acceptor.run());
+        let arrive = |_| match messages.recv_timeout(FAILED) {
+            Ok(WorkerMessage::Accepted(arrival)) => (arrival.peer, arrival.is_linearizable),
+            _ => panic!("one is left waiting"),
+        };
+        let arrived: BTreeSet<_> = clients.iter().map(arrive).collect();
+        assert_eq!(arrived, clients.iter().map(|(client, is)| (client.local_addr().unwrap(), *is)).collect());
+        let mut woken = Events::with_capacity(1);
+        poll.poll(&mut woken, Some(FAILED)).unwrap();
+        assert!(!woken.is_empty());
+        handle.stop();
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn one_too_many_is_reset() {
+        let (listener, poll) = (Listener::bind(&three_ports()).unwrap(), Poll::new().unwrap());
+        let mut client = std::net::TcpStream::connect(listener.address().unwrap().unwrap()).unwrap();
+        let (log, (mut acceptor, ..)) = (Log::start(), acceptor(listener, &poll, Some(0)));
+        while acceptor.gate.rejected() == 0 {
+            assert!(acceptor.accept_all(0));
+        }
+        let refused = std::io::Read::read(&mut client, &mut [0]).unwrap_err();
+        assert_eq!((refused.kind(), log.count("too many connections")), (ErrorKind::ConnectionReset, 1));
+    }
+
+    #[test]
+    fn a_port_that_fails_is_tried_again_without_a_new_connection() {
+        let listener =
+            Listener::bind(&ListenConfig { linearizable: None, secure: None, ..three_ports() }).unwrap();
+        SockRef::from(&listener.clients[0]).shutdown(std::net::Shutdown::Both).unwrap();
+        let (log, poll) = (Log::start(), Poll::new().unwrap());
+        let (acceptor, handle, _) = acceptor(listener, &poll, None);
+        let to_log = tracing::dispatcher::get_default(tracing::Dispatch::clone);
+        let thread =
+            std::thread::spawn(move || tracing::dispatcher::with_default(&to_log, || acceptor.run()));
+        log.wait_times("cannot accept connections", 2);
+        handle.stop();
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn what_is_accepted_has_the_options_of_its_port() {
+        for tcp_keep_alive in [true, false] {
+            let listener = Listener::bind(&ListenConfig { tcp_keep_alive, ..three_ports() }).unwrap();
+            for (socket, _) in listener.all() {
+                let _client = std::net::TcpStream::connect(socket.local_addr().unwrap()).unwrap();
+                socket.set_nonblocking(false).unwrap();
+                let (accepted, _) = socket.accept().unwrap();
+                assert!(accepted.nodelay().unwrap());
+                assert_eq!(SockRef::from(&accepted).keepalive().unwrap(), tcp_keep_alive);
+            }
+        }
+    }
+}

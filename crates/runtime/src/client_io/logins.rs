@@ -1,0 +1,154 @@
+//! The users who log in by SASL, as the JAAS file has them, and the threads for logins that take their time.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+
+use ostler_config::{SaslConfig, ServerConfig};
+use ostler_engine::{FrontendId, LoginStep, SaslSettings};
+use ostler_sasl::jaas::{self, JaasError, JaasFile};
+use ostler_sasl::{Mechanism, SectionError, ServerSettings};
+use parking_lot::Mutex;
+use rustix::fs::Access;
+
+use crate::client_io::worker::{WorkerHandle, WorkerMessage};
+
+const REPLAY_CACHE_DIRECTORY: &str = "KRB5RCACHEDIR";
+
+/// Why nobody could log in by SASL.
+#[derive(Debug, thiserror::Error)]
+#[error("ostler.jaasFile names {}: {cause}", .file.display())]
+pub struct LoginsError {
+    file: PathBuf,
+    cause: Cause,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Cause {
+    #[error("it cannot be read: {0}")]
+    Read(#[from] io::Error),
+    #[error(transparent)]
+    Syntax(#[from] JaasError),
+    #[error(
+        "it has no section {wanted:?} with a login module: add one, or name another in sasl.serverconfig; its sections: {found}"
+    )]
+    NoSection { wanted: String, found: String },
+    #[error(transparent)]
+    Section(#[from] SectionError),
+}
+
+/// Reads the file. It is not read again: new users need a restart.
+pub fn open(config: &SaslConfig) -> Result<SaslSettings, LoginsError> {
+    let mechanism =
+        mechanism(config).map_err(|cause| LoginsError { file: config.jaas_file.clone(), cause })?;
+    Ok(SaslSettings { mechanism, super_users: config.super_users.clone(), keeps_failed: config.keeps_failed })
+}
+
+/// Returns a variable that Kerberos logins need and the environment lacks, with its value. The Kerberos library finds its files
+/// only through the environment, so the caller restarts the program with it. A value that the operator has set is kept.
+pub fn missing_environment(config: &ServerConfig) -> Option<(&'static str, String)> {
+    // A pipe can be read only once.
+    let sasl =
+        config.auth.sasl.as_ref().filter(|sasl| cfg!(feature = "gssapi") && sasl.jaas_file.is_file())?;
+    match mechanism(sasl) {
+        Err(Cause::Section(SectionError::Environment { variable, value, .. })) => {
+            std::env::var_os(variable).is_none().then_some((variable, value))
+        }
+        Ok(mechanism)
+            if mechanism.name() == "GSSAPI" && lacks_replay_cache(&|name| std::env::var_os(name)) =>
+        {
+            Some((REPLAY_CACHE_DIRECTORY, config.data.data_dir.to_str()?.to_owned()))
+        }
+        _ => None,
+    }
+}
+
+/// Whether the default directory of MIT Kerberos' replay cache is missing or read-only, as in a container with a read-only root.
+/// The library records every login there, and refuses the login if it cannot.
+fn lacks_replay_cache(variable: &dyn Fn(&str) -> Option<OsString>) -> bool {
+    let is_chosen = [REPLAY_CACHE_DIRECTORY, "KRB5RCACHENAME", "KRB5RCACHETYPE"]
+        .into_iter()
+        .any(|name| variable(name).is_some());
+    let directory = variable("TMPDIR").unwrap_or_else(|| "/var/tmp".into());
+    !is_chosen && rustix::fs::access(directory, Access::WRITE_OK).is_err()
+}
+
+fn mechanism(config: &SaslConfig) -> Result<Mechanism, Cause> {
+    let file = parse(&config.jaas_file)?;
+    let section = file
+        .section(&config.section)
+        .ok_or_else(|| Cause::NoSection { wanted: config.section.clone(), found: file.sections_found() })?;
+    let settings = ServerSettings {
+        super_password: config.super_password.as_ref().map(|password| password.as_str().to_owned()),
+        auth_to_local: config.auth_to_local.clone(),
+        remove_host: config.removes_host,
+        remove_realm: config.removes_realm,
+    };
+    Ok(Mechanism::of_server(section, &settings)?)
+}
+
+/// The sections of a JAAS file.
+pub(crate) fn jaas_file(path: &Path) -> Result<JaasFile, LoginsError> {
+    parse(path).map_err(|cause| LoginsError { file: path.to_owned(), cause })
+}
+
+fn parse(path: &Path) -> Result<JaasFile, Cause> {
+    let file = JaasFile::parse(&jaas::text(File::open(path)?)?, &|_property| None)?;
+    if file.has_passwords()
+        && let Some(warning) = ostler_tls::exposed(path, "the passwords of clients")
+    {
+        tracing::warn!(file = %path.display(), "{warning}");
+    }
+    Ok(file)
+}
+
+/// A step of a login, and the frontend that has the connection.
+pub(crate) type SlowStep = (FrontendId, LoginStep);
+
+/// Logins that may wait for files or for the network, as those by Kerberos, which must not hold up other clients.
+#[derive(Clone)]
+pub struct SlowLogins {
+    steps: Arc<Mutex<Receiver<SlowStep>>>,
+    workers: Arc<[WorkerHandle]>,
+}
+
+impl SlowLogins {
+    /// How many may wait at a time.
+    pub const THREADS: usize = 4;
+
+    pub fn new(steps: Receiver<SlowStep>, workers: Vec<WorkerHandle>) -> SlowLogins {
+        SlowLogins { steps: Arc::new(Mutex::new(steps)), workers: workers.into() }
+    }
+
+    /// Takes steps until the workers have ended.
+    pub fn run(&self) {
+        loop {
+            let next = self.steps.lock().recv();
+            let Ok((frontend, step)) = next else { return };
+            self.workers[usize::from(frontend.0)].send(WorkerMessage::Login(step.take()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_replay_cache_moves_only_if_its_default_directory_is_unusable() {
+        let root = tempfile::tempdir().unwrap();
+        let missing = root.path().join("missing");
+        let lacks = |set: &[(&str, &Path)]| {
+            lacks_replay_cache(&|name| {
+                set.iter().find(|(key, _)| *key == name).map(|(_, value)| value.into())
+            })
+        };
+        assert!(!lacks(&[("TMPDIR", root.path())]));
+        assert!(lacks(&[("TMPDIR", &missing)]));
+        assert!(!lacks(&[("TMPDIR", &missing), ("KRB5RCACHEDIR", &missing)]));
+        assert!(!lacks(&[("TMPDIR", &missing), ("KRB5RCACHETYPE", Path::new("none"))]));
+    }
+}

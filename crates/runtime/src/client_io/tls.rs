@@ -1,0 +1,72 @@
+//! TLS on the client ports.
+//!
+//! ```text
+//!  acceptor --TLS port---------------------> ostler-tls-N: handshakes --connection and its identities--> ostler-io-N:
+//!     |                                           ^                                                       records between
+//!     '-plain port--> ostler-io-N --looks like TLS'                                                       socket and frontend
+//!  ostler-keys: looks for new key and trust stores
+//! ```
+//!
+//! A handshake costs a millisecond of processor time, as much as a hundred reads. So it has threads of its own, which give way
+//! to all others: ten thousand clients that come back at once wait for each other, and nobody else waits for them.
+
+mod encryption;
+mod handshake;
+mod judge;
+mod keys;
+mod lookup;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+pub(crate) use encryption::SEAL_BYTES;
+pub use encryption::{Encryption, Failure, Reading};
+pub(crate) use handshake::Beginner;
+pub use handshake::{HandshakeThread, Handshakes};
+pub use judge::identities_of;
+pub use keys::{KeyWatch, Keys};
+pub use lookup::NameLookup;
+
+/// A connection whose handshake is over.
+pub struct Secured {
+    pub encryption: Encryption,
+    /// What the client has sent already, decrypted.
+    pub early: Vec<u8>,
+}
+
+/// What is counted, for the metrics.
+#[derive(Debug, Default)]
+pub struct TlsStats {
+    outstanding: AtomicU64,
+    exceeded: AtomicU64,
+    failed: AtomicU64,
+    refused: AtomicU64,
+}
+
+impl TlsStats {
+    /// Handshakes in progress.
+    pub fn outstanding(&self) -> u64 {
+        self.outstanding.load(Ordering::Relaxed)
+    }
+
+    /// Connections closed because there were too many handshakes in progress.
+    pub fn exceeded(&self) -> u64 {
+        self.exceeded.load(Ordering::Relaxed)
+    }
+
+    /// Handshakes that failed.
+    pub fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
+    }
+
+    /// Failed handshakes in which the client's certificate was refused, or missing.
+    pub fn refused(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
+    }
+
+    /// Sets the counters back.
+    pub fn reset(&self) {
+        for counter in [&self.exceeded, &self.failed, &self.refused] {
+            counter.store(0, Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The server's key and the certificates it trusts, as new connections get them.
+
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, SystemTime};
+
+use ostler_platform::tls::{CertificateEnds, tell};
+use ostler_tls::rustls::ServerConfig;
+use ostler_tls::{Reloader, TlsError, TlsSettings};
+use parking_lot::Mutex;
+
+/// How often the files are looked at. A change counts at the second look.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// What the next handshake uses. Connections keep what they began with.
+pub struct Keys {
+    current: Mutex<Arc<ServerConfig>>,
+    /// For messages.
+    trust_store: String,
+}
+
+/// Notices new files.
+pub struct KeyWatch {
+    keys: Arc<Keys>,
+    reloader: Reloader<ServerConfig>,
+    ends: Arc<CertificateEnds>,
+}
+
+impl Keys {
+    /// `ends` is told of the certificates that clients are shown.
+    pub fn load(
+        settings: &TlsSettings,
+        ends: Arc<CertificateEnds>,
+    ) -> Result<(Arc<Keys>, KeyWatch), TlsError> {
+        let (loaded, reloader) = Reloader::server(settings.clone())?;
+        tell(&loaded, "TLS for clients");
+        ends.shows("clients", &loaded);
+        let trust_store = settings.trust_store.as_ref().map(|store| store.path.display().to_string());
+        let keys = Arc::new(Keys {
+            current: Mutex::new(loaded.config),
+            trust_store: trust_store.unwrap_or_else(|| "(none)".to_owned()),
+        });
+        Ok((keys.clone(), KeyWatch { keys, reloader, ends }))
+    }
+
+    pub fn current(&self) -> Arc<ServerConfig> {
+        self.current.lock().clone()
+    }
+
+    pub(crate) fn trust_store(&self) -> &str {
+        &self.trust_store
+    }
+}
+
+impl KeyWatch {
+    /// Looks until `stop` is dropped.
+    pub fn run(&mut self, stop: &Receiver<()>) {
+        while stop.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout) {
+            self.look();
+            self.ends.warn(SystemTime::now());
+        }
+    }
+
+    fn look(&mut self) {
+        match self.reloader.check() {
+            Some(Ok(loaded)) => {
+                tell(&loaded, "new connections use the new key and trust stores");
+                self.ends.shows("clients", &loaded);
+                *self.keys.current.lock() = loaded.config;
+            }
+            Some(Err(error)) => {
+                tracing::error!("the new key and trust stores cannot be used, the old ones stay: {error}");
+            }
+            None => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_tls::{Authority, ClientAuth, StoreFile};
+
+    use super::*;
+
+    #[test]
+    fn new_files_count_for_new_connections_and_broken_ones_for_none() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("server.pem");
+        let authority = Authority::new("Test", Duration::from_secs(3_600)).unwrap();
+        let write = |name: &str| {
+            let issued = authority.server(&[name.to_owned()], Duration::from_secs(3_600)).unwrap();
+            std::fs::write(&file, issued.pem().reveal()).unwrap();
+        };
+        write("a");
+        let settings = TlsSettings {
+            key_store: Some(StoreFile::new(&file)),
+            client_auth: ClientAuth::None,
+            ..TlsSettings::default()
+        };
+        let (keys, mut watch) = Keys::load(&settings, Arc::default()).unwrap();
+        let first = keys.current();
+        watch.look();
+        assert!(Arc::ptr_eq(&first, &keys.current()), "nothing has changed");
+        let left = watch.ends.seconds_left(SystemTime::now()).unwrap();
+        assert!((3_000..=3_600).contains(&left), "{left}");
+        write("b");
+        watch.look();
+        watch.look();
+        let second = keys.current();
+        assert!(!Arc::ptr_eq(&first, &second));
+        std::fs::write(&file, "half a fi").unwrap();
+        watch.look();
+        watch.look();
+        assert!(Arc::ptr_eq(&second, &keys.current()));
+    }
+}

@@ -1,0 +1,61 @@
+//! Deals new connections to the workers.
+
+use std::net::SocketAddr;
+
+use ostler_types::AuthId;
+
+use super::WorkerHandle;
+use crate::client_io::tls::Secured;
+use crate::limits::admission::Place;
+
+/// A connection on its way to a worker.
+pub struct Arrival {
+    pub stream: std::net::TcpStream,
+    /// Where it comes from.
+    pub peer: SocketAddr,
+    pub place: Place,
+    /// Whether it came to the port for linearizable reads.
+    pub is_linearizable: bool,
+    /// Its TLS, if it has any.
+    pub secured: Option<Box<Secured>>,
+    /// What the client has proved already: by its certificate, or over HTTP.
+    pub identities: Vec<AuthId>,
+}
+
+/// Deals connections out to the workers.
+#[derive(Clone)]
+pub struct Dealer {
+    workers: Vec<WorkerHandle>,
+    /// Which have been given connections that they do not know of yet.
+    given: Vec<bool>,
+    next: usize,
+}
+
+impl Dealer {
+    /// To these workers, of which there is at least one.
+    pub fn new(workers: Vec<WorkerHandle>) -> Dealer {
+        Dealer { given: vec![false; workers.len()], workers, next: 0 }
+    }
+
+    /// Gives a connection to the worker that has fewest, among equals in turn. It learns of it when it is
+    /// [woken](Self::wake).
+    pub fn give(&mut self, arrival: Arrival) {
+        let count = self.workers.len();
+        let chosen = (0..count)
+            .map(|i| (self.next + i) % count)
+            .min_by_key(|&i| self.workers[i].connections())
+            .expect("there is a worker");
+        self.next = (chosen + 1) % count;
+        self.given[chosen] = true;
+        self.workers[chosen].give(arrival);
+    }
+
+    /// Wakes the workers that have new connections.
+    pub fn wake(&mut self) {
+        for (worker, is_given) in self.workers.iter().zip(&mut self.given) {
+            if std::mem::take(is_given) {
+                worker.wake();
+            }
+        }
+    }
+}

@@ -1,0 +1,297 @@
+//! Workers whose turns and clock are in the hands of the test. Their sockets are pairs of Unix sockets: there the other end has
+//! the bytes when a write returns.
+
+mod ends;
+mod threads;
+mod traffic;
+
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::sync::mpsc::{channel, sync_channel};
+
+use mio::Events;
+use ostler_engine::{AuthSettings, CHILDREN_AT_ONCE, FrontendSettings, Lease};
+use ostler_platform::testing::{FAILED, Log};
+use ostler_tls::rustls::ClientConnection;
+use ostler_tls::{Authority, ClientAuth, StoreFile, TlsSettings};
+use ostler_types::{AuthId, SessionId, Xid, Zxid};
+use ostler_wire::{ConnectRequest, ReplyHeader, Request, frame};
+use socket2::SockRef;
+
+use super::*;
+use crate::client_io::tls::Secured;
+use crate::core::core_thread::tests::Server;
+use crate::limits::admission::{Door, Gate};
+
+const TIMEOUT_MS: u32 = 600_000;
+/// More than a socket holds.
+const MUCH: usize = 4 * FLUSH_BYTES;
+
+/// The worker of a standalone server, and the other ends of its channels.
+struct Desk {
+    worker: Box<Worker>,
+    handle: WorkerHandle,
+    room: Room,
+    now: Millis,
+    questions: Receiver<Question>,
+    archive: Receiver<ArchiveEvent>,
+}
+
+struct Client {
+    stream: UnixStream,
+    tls: Option<ClientConnection>,
+    /// Whether it has read to the end.
+    has_ended: bool,
+}
+
+/// A connection in plain text, and its client.
+fn arrival() -> (Arrival, Client) {
+    let (ours, theirs) = UnixStream::pair().unwrap();
+    for end in [&ours, &theirs] {
+        end.set_nonblocking(true).unwrap();
+    }
+    // The kernel doubles it.
+    SockRef::from(&ours).set_send_buffer_size(FLUSH_BYTES * 3 / 4).unwrap();
+    let peer = SocketAddr::from(([127, 0, 0, 1], 7));
+    let place = gate().admit(Door::Plain, peer.ip()).unwrap();
+    let stream = OwnedFd::from(ours).into();
+    let arrival =
+        Arrival { stream, peer, place, is_linearizable: false, secured: None, identities: Vec::new() };
+    (arrival, Client { stream: theirs, tls: None, has_ended: false })
+}
+
+/// A connection whose handshake is over, and its client. What he does `early` is read with the end of the handshake.
+fn encrypted(early: impl FnOnce(&mut Client)) -> (Arrival, Client) {
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("test", FAILED * 60).unwrap());
+    let store = |name: &str, pem: &str| {
+        std::fs::write(dir.path().join(name), pem).unwrap();
+        Some(StoreFile::new(dir.path().join(name)))
+    };
+    let keys = authority.server(&["localhost".to_owned()], FAILED * 60).unwrap();
+    let settings = TlsSettings {
+        key_store: store("keys.pem", keys.pem().reveal()),
+        trust_store: store("trust.pem", &authority.trust_pem()),
+        client_auth: ClientAuth::None,
+        ..TlsSettings::default()
+    };
+    let (mut arrival, mut client) = arrival();
+    let tls = ClientConnection::new(settings.client().unwrap().config, "localhost".try_into().unwrap());
+    client.tls = Some(tls.unwrap());
+    let encryption = Encryption::new(settings.server().unwrap().config).unwrap();
+    let (mut secured, mut scratch) = (Secured { encryption, early: Vec::new() }, vec![0; READ_BYTES]);
+    client.send(b"");
+    while client.tls.as_ref().unwrap().is_handshaking() {
+        assert!(secured.encryption.read(&mut arrival.stream, &mut scratch, &mut secured.early).is_ok());
+        secured.encryption.flush(&mut arrival.stream).unwrap();
+        client.take();
+        client.send(b"");
+    }
+    early(&mut client);
+    assert!(secured.encryption.read(&mut arrival.stream, &mut scratch, &mut secured.early).is_ok());
+    arrival.secured = Some(Box::new(secured));
+    (arrival, client)
+}
+
+/// A connection of each kind.
+fn both() -> [(Arrival, Client); 2] {
+    [arrival(), encrypted(|_| {})]
+}
+
+fn gate() -> Arc<Gate> {
+    Arc::new(Gate::new(&crate::limits::admission::tests::listen(), None, 0))
+}
+
+fn write() -> Request<'static> {
+    Request::SetData { path: "/".into(), data: None, version: -1 }
+}
+
+fn read(path: &str) -> Request<'_> {
+    Request::GetData { path: path.into(), watch: false }
+}
+
+impl Client {
+    fn send(&mut self, bytes: &[u8]) {
+        let Some(tls) = &mut self.tls else { return self.stream.write_all(bytes).unwrap() };
+        tls.set_buffer_limit(None);
+        tls.writer().write_all(bytes).unwrap();
+        while tls.wants_write() {
+            tls.write_tls(&mut self.stream).unwrap();
+        }
+    }
+
+    fn ask(&mut self, requests: &[Request<'_>]) {
+        let mut bytes = Vec::new();
+        requests.iter().for_each(|request| request.encode(Xid(1), &mut bytes));
+        self.send(&bytes);
+    }
+
+    /// Without a word of TLS.
+    fn end(&self) {
+        self.stream.shutdown(Shutdown::Write).unwrap();
+    }
+
+    /// All that has come.
+    fn take(&mut self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        let ended = self.stream.read_to_end(&mut bytes);
+        self.has_ended = !ended.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        let Some(tls) = &mut self.tls else { return bytes };
+        let (mut records, mut plain) = (&bytes[..], Vec::new());
+        while !records.is_empty() {
+            tls.read_tls(&mut records).unwrap();
+            tls.process_new_packets().unwrap();
+            // It would block when it has given what there is.
+            let _ = tls.reader().read_to_end(&mut plain);
+        }
+        plain
+    }
+
+    /// The errors of the replies that have come, 0 for none.
+    fn replies(&mut self) -> Vec<i32> {
+        errors(&self.take())
+    }
+}
+
+fn errors(mut replies: &[u8]) -> Vec<i32> {
+    let mut errors = Vec::new();
+    while let frame::Scan::Frame(range) = frame::scan(replies, usize::MAX) {
+        errors.push(ReplyHeader::decode(&replies[range.clone()]).unwrap().0.err);
+        replies = &replies[range.end..];
+    }
+    errors
+}
+
+impl Desk {
+    fn new() -> Desk {
+        Desk::of(Server::serving())
+    }
+
+    fn of(server: Server) -> Desk {
+        let (reached, state, inbox) = server.for_a_worker();
+        let settings = FrontendSettings {
+            server: 1.into(),
+            max_frame: MUCH,
+            limits: Default::default(),
+            session_timeout_ms: TIMEOUT_MS..=TIMEOUT_MS,
+            outstanding_limit: 1_000,
+            held_limit: MUCH,
+            unsent_limit: 64 * MUCH,
+            sessionless_timeout_ms: TIMEOUT_MS.into(),
+            auth: AuthSettings::default(),
+            admission: gate(),
+            lease: Arc::new(Lease::alone()),
+            availability_zone: None,
+            read_only_mode: false,
+            recorder: Arc::default(),
+            audit: None,
+            children_at_once: CHILDREN_AT_ONCE,
+            read_memory: ostler_engine::ReadMemory::new(4 << 20, 4 << 20),
+            draw_secret: Box::new(|| [1; 16]),
+        };
+        let (id, (to_reporter, questions), (to_archive, archive)) = (FrontendId(0), channel(), channel());
+        let frontend = |now| Frontend::new(id, settings, state, inbox, Arc::default(), now);
+        let (worker, handle) =
+            Worker::new(id, reached, to_reporter, (to_archive, channel().0), None, frontend).unwrap();
+        let room = Room { events: Events::with_capacity(EVENTS), scratch: vec![0; READ_BYTES] };
+        Desk { worker: Box::new(worker), handle, room, now: clock::now(), questions, archive }
+    }
+
+    /// One turn, which does not wait.
+    fn turn(&mut self) -> Next {
+        self.worker.has_messages = true;
+        self.worker.turn(&mut self.room, || self.now)
+    }
+
+    /// Takes turns until it would rest.
+    fn settle(&mut self) {
+        for _ in 0..1_000 {
+            self.turn();
+            if !self.worker.rest(self.now).is_zero() {
+                return;
+            }
+        }
+        panic!("it never rests");
+    }
+
+    fn pass(&mut self, ms: Millis) {
+        self.now += ms;
+        self.settle();
+    }
+
+    /// Does what the log's thread does.
+    fn write_log(&mut self) {
+        self.worker.log.begin().unwrap().write();
+        self.worker.core.turn(None);
+    }
+
+    /// Has what was sent carried out and answered.
+    fn commit(&mut self) {
+        self.settle();
+        self.write_log();
+        self.settle();
+    }
+
+    fn admit(&mut self, (arrival, client): (Arrival, Client)) -> Client {
+        self.handle.give(arrival);
+        self.settle();
+        client
+    }
+
+    fn with_session(&mut self, connection: (Arrival, Client)) -> Client {
+        let (mut client, mut bytes) = (self.admit(connection), Vec::new());
+        ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: Zxid::ZERO,
+            timeout_ms: TIMEOUT_MS as i32,
+            session: SessionId::NONE,
+            password: Some(&[0; 16]),
+            read_only: None,
+        }
+        .encode(&mut bytes);
+        client.send(&bytes);
+        self.commit();
+        assert!(!client.take().is_empty(), "it has its session");
+        client
+    }
+
+    /// Answers the four-letter word that was sent with so many bytes, which the worker has not seen yet.
+    fn answer(&mut self, bytes: usize) {
+        self.settle();
+        let Question { connection, .. } = self.questions.try_recv().expect("a word has come");
+        self.handle.send(WorkerMessage::Answer(connection, vec![7; bytes]));
+    }
+
+    /// A client whose four-letter word has an answer of so many bytes.
+    fn answered(&mut self, connection: (Arrival, Client), bytes: usize) -> Client {
+        let mut client = self.admit(connection);
+        client.send(b"ruok");
+        self.answer(bytes);
+        client
+    }
+
+    /// Lets a client read until nothing more comes.
+    fn pour(&mut self, client: &mut Client) -> Vec<u8> {
+        let mut all = Vec::new();
+        loop {
+            self.settle();
+            let part = client.take();
+            if part.is_empty() {
+                return all;
+            }
+            all.extend(part);
+        }
+    }
+
+    /// Of which its handle and its frontend know.
+    #[track_caller]
+    fn connections(&self) -> usize {
+        assert_eq!(self.handle.connections(), self.worker.frontend.connection_ids().len());
+        self.handle.connections()
+    }
+
+    /// Whether it was woken since the last look.
+    fn is_woken(&mut self) -> bool {
+        self.worker.poll.poll(&mut self.room.events, Some(Duration::ZERO)).unwrap();
+        self.room.events.iter().any(|event| event.token() == WAKE)
+    }
+}

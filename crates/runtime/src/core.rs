@@ -1,0 +1,6 @@
+//! Runs `ostler_engine::Core` and connects it to the other threads.
+
+pub mod combiner;
+pub mod core_thread;
+pub mod peer_addresses;
+pub mod rejoin;

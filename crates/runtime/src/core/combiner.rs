@@ -1,0 +1,298 @@
+//! Who takes the core's turns.
+//!
+//! The core has a thread of its own, for its timers and for what takes long. But to wake a thread takes longer than the core needs
+//! for a request. So whoever brings an event takes the turn himself while nobody else is at it: an I/O worker with a request, the
+//! log with a durable round, the peers' thread with frames. Under load somebody is always at it, and the events of the others
+//! wait for the next turn, as in any channel.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
+
+use ostler_engine::FrontendId;
+use ostler_platform::clock;
+use parking_lot::Mutex;
+
+use crate::core::core_thread::{By, CoreEvent, CoreThread};
+
+/// So many turns a visitor takes one after the other, as long as others bring events. Then the core's own thread goes on.
+const VISITOR_TURNS: usize = 4;
+
+/// How the other threads reach the core.
+#[derive(Clone)]
+pub struct CoreSender {
+    events: Sender<CoreEvent>,
+    desk: Arc<Desk>,
+}
+
+/// The core has ended, and with it the server.
+#[derive(Clone, Copy, Debug)]
+pub struct Ended;
+
+#[derive(Default)]
+struct Desk {
+    /// Not before its thread runs, and not after its end.
+    core: Mutex<Option<CoreThread>>,
+    /// Whether events may have come since the last turn began. Always swapped, so that who takes it back has seen the events.
+    has_new: AtomicBool,
+    /// When the core's thread looks by itself. Changed by whoever is at the core.
+    looks_at: AtomicU64,
+    thread: OnceLock<Thread>,
+}
+
+/// What a visitor's turns have left for him to do.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Turned {
+    /// His own frontend has something in its inbox, and nobody else wakes it.
+    pub(crate) has_mail: bool,
+    /// The log has rounds to write, and nobody else wakes it.
+    pub(crate) has_rounds: bool,
+}
+
+impl CoreSender {
+    /// With what the core will receive.
+    pub fn new() -> (CoreSender, Receiver<CoreEvent>) {
+        let (events, receiver) = channel();
+        (CoreSender { events, desk: Arc::default() }, receiver)
+    }
+
+    /// Has the core's thread deal with an event.
+    ///
+    /// # Errors
+    /// The core has ended.
+    pub fn send(&self, event: CoreEvent) -> Result<(), Ended> {
+        self.put(event)?;
+        self.see_to_it();
+        Ok(())
+    }
+
+    /// Puts an event down. Whoever does must then [`turn`](Self::turn) or [`see_to_it`](Self::see_to_it).
+    ///
+    /// # Errors
+    /// The core has ended.
+    pub(crate) fn put(&self, event: CoreEvent) -> Result<(), Ended> {
+        self.events.send(event).map_err(|_| Ended)?;
+        self.desk.has_new.swap(true, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Wakes the core's thread, unless somebody is at the core. He looks for new events before he goes.
+    pub(crate) fn see_to_it(&self) {
+        fence(Ordering::SeqCst);
+        if !self.desk.core.is_locked() {
+            self.desk.wake();
+        }
+    }
+
+    /// Takes the core's turn here and now, if nobody else is at it. A visitor of this frontend does himself what is left.
+    pub(crate) fn turn(&self, visitor: Option<FrontendId>) -> Turned {
+        let desk = &self.desk;
+        let mut left = Turned::default();
+        for _ in 0..VISITOR_TURNS {
+            fence(Ordering::SeqCst);
+            let Some(mut place) = desk.core.try_lock() else { return left };
+            let Some(core) = &mut *place else { return left };
+            desk.has_new.swap(false, Ordering::SeqCst);
+            let turned = ostler_platform::side_task::critical(|| core.turn(By::Visitor(visitor)));
+            left.has_mail |= turned.has_mail;
+            left.has_rounds |= turned.has_rounds;
+            let deadline = core.next_turn();
+            let is_earlier = deadline < desk.looks_at.load(Ordering::Relaxed);
+            if is_earlier {
+                desk.looks_at.store(deadline, Ordering::Relaxed);
+            }
+            drop(place);
+            if is_earlier {
+                desk.wake();
+            }
+            if !desk.has_new() {
+                return left;
+            }
+        }
+        desk.wake();
+        left
+    }
+
+    /// The core's own thread: puts the core in its place and sees to it until it is told to stop.
+    pub fn run(&self, core: CoreThread) {
+        let desk = &self.desk;
+        // There is one such thread.
+        let _ = desk.thread.set(std::thread::current());
+        *desk.core.lock() = Some(core);
+        loop {
+            let mut place = desk.core.lock();
+            let Some(core) = &mut *place else { return };
+            desk.has_new.swap(false, Ordering::SeqCst);
+            core.turn(By::ItsThread);
+            if core.is_over() {
+                let core = place.take();
+                drop(place);
+                // Other threads end when it drops its senders.
+                drop(core);
+                return;
+            }
+            let deadline = core.next_turn();
+            desk.looks_at.store(deadline, Ordering::Relaxed);
+            drop(place);
+            if !desk.has_new() {
+                std::thread::park_timeout(clock::until(deadline, clock::now()));
+            }
+        }
+    }
+}
+
+impl Desk {
+    /// Whether there may be events that the core has not taken, now that it was left. Either this sees them, or whoever brought them
+    /// has found nobody at the core.
+    fn has_new(&self) -> bool {
+        fence(Ordering::SeqCst);
+        self.has_new.load(Ordering::SeqCst)
+    }
+
+    fn wake(&self) {
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::sync::mpsc::sync_channel;
+
+    use ostler_platform::testing::FAILED;
+
+    use super::*;
+    use crate::core::core_thread::tests::{Server, new_session};
+
+    /// A thread that does nothing but wait to be woken.
+    pub(crate) struct Sleeper {
+        thread: Thread,
+        woken: Receiver<()>,
+    }
+
+    impl Sleeper {
+        /// In the place of another thread.
+        pub(crate) fn at(place: &OnceLock<Thread>) -> Sleeper {
+            let (wakes, woken) = channel();
+            let sleep = move || {
+                std::thread::park();
+                wakes.send(())
+            };
+            let thread = std::thread::spawn(sleep).thread().clone();
+            place.set(thread.clone()).unwrap();
+            Sleeper { thread, woken }
+        }
+
+        #[track_caller]
+        pub(crate) fn wait_until_woken(self) {
+            self.woken.recv_timeout(FAILED).expect("it is woken");
+        }
+    }
+
+    impl Drop for Sleeper {
+        fn drop(&mut self) {
+            self.thread.unpark();
+        }
+    }
+
+    impl CoreSender {
+        pub(crate) fn sleeper(&self) -> Sleeper {
+            Sleeper::at(&self.desk.thread)
+        }
+
+        /// Puts a core in its place, without a thread of its own.
+        pub(crate) fn seat(&self, core: CoreThread) {
+            *self.desk.core.lock() = Some(core);
+        }
+    }
+
+    #[test]
+    fn the_cores_thread_takes_what_came_before_it_and_ends_when_it_is_told_to() {
+        let Server { core, sender, .. } = Server::serving();
+        let (reply, replies) = sync_channel(1);
+        sender.send(CoreEvent::Pulse(reply)).unwrap();
+        sender.turn(None);
+        assert!(replies.try_recv().is_err(), "there is no core yet");
+        let desk = sender.clone();
+        let thread = std::thread::spawn(move || desk.run(core));
+        replies.recv_timeout(FAILED).unwrap();
+        // Its turn is over then.
+        drop(sender.desk.core.lock());
+        assert!(!sender.desk.has_new() && sender.desk.looks_at.load(Ordering::Relaxed) > 0);
+        assert_eq!(sender.desk.thread.get().unwrap().id(), thread.thread().id());
+        sender.send(CoreEvent::Stop).unwrap();
+        thread.join().unwrap();
+        assert!(sender.send(CoreEvent::Stop).is_err(), "the core is dropped, which ends the other threads");
+    }
+
+    #[test]
+    fn an_event_that_is_sent_wakes_the_cores_thread() {
+        let (sender, _events) = CoreSender::new();
+        let thread = sender.sleeper();
+        sender.send(CoreEvent::Stop).unwrap();
+        thread.wait_until_woken();
+    }
+
+    #[test]
+    fn an_event_that_finds_somebody_at_the_core_is_left_for_him_to_see() {
+        let Server { core, sender, .. } = Server::serving();
+        let mut place = sender.desk.core.lock();
+        *place = Some(core);
+        sender.send(new_session()).unwrap();
+        assert!(!sender.turn(None).has_rounds && sender.desk.has_new());
+        drop(place);
+        assert!(sender.turn(Some(FrontendId(0))).has_rounds && !sender.desk.has_new());
+    }
+
+    #[test]
+    fn a_visitor_wakes_the_cores_thread_for_what_he_leaves_to_it() {
+        let Server { core, sender, .. } = Server::serving();
+        sender.seat(core);
+        sender.desk.looks_at.store(clock::now(), Ordering::Relaxed);
+        let thread = sender.sleeper();
+        sender.put(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
+        sender.turn(None);
+        thread.wait_until_woken();
+        assert_eq!(sender.desk.looks_at.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_visitor_takes_a_few_turns_while_events_come_and_then_wakes_the_cores_thread() {
+        let (Server { core, sender, .. }, most) = (Server::serving(), ostler_node::CoreTurns::events(true));
+        sender.seat(core);
+        // A turn waits for each reply to be taken.
+        let ((reply, replies), thread) = (sync_channel(0), sender.sleeper());
+        (0..VISITOR_TURNS * most).for_each(|_| sender.put(CoreEvent::Pulse(reply.clone())).unwrap());
+        let visitor = sender.clone();
+        std::thread::spawn(move || visitor.turn(None));
+        for taken in 0..VISITOR_TURNS * most {
+            replies.recv_timeout(FAILED).unwrap();
+            if taken % most == 0 {
+                sender.put(CoreEvent::ResetProposals).unwrap();
+            }
+        }
+        thread.wait_until_woken();
+    }
+
+    #[test]
+    fn a_worker_that_takes_the_turn_hears_of_his_mail() {
+        let mut server = Server::serving();
+        server.hear(new_session());
+        server.write_log();
+        server.sender.seat(server.core);
+        assert!(server.sender.turn(Some(FrontendId(0))).has_mail);
+    }
+
+    #[test]
+    fn the_logs_thread_takes_the_turn_after_a_write() {
+        let Server { core, sender, log_writer, serving, .. } = Server::alone();
+        sender.seat(core);
+        sender.turn(None);
+        let thread = std::thread::spawn(move || log_writer.unwrap().run());
+        serving.recv_timeout(FAILED).unwrap();
+        drop(sender.desk.core.lock().take());
+        thread.join().unwrap();
+    }
+}

@@ -1,0 +1,647 @@
+//! The core with everything it works with: turns of [`ostler_engine::Core`], whose decisions go to the other threads.
+//! [`CoreSender`](crate::core::combiner::CoreSender) says who takes the turns. A turn waits for no client and for no fsync, so
+//! neither stops heartbeats.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, SyncSender};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ostler_diagnosis::Cause;
+use ostler_engine::{
+    Core, CoreEffect, CoreError, CoreStatus, FrontendId, FrontendRequests, Millis, News, Recorder,
+    SessionEnd, SharedState,
+};
+use ostler_node::{CoreTurns, SnapshotRequest, ticket_from};
+use ostler_peers::{Delivery, PeerEvent, Peers, Sent, Standing};
+use ostler_platform::clock;
+use ostler_replication::SnapshotOffer;
+use ostler_storage::SnapshotStore;
+use ostler_tree::{EndCause, State};
+use ostler_types::{LogIndex, NodeId, ServerId, SessionId};
+use parking_lot::Mutex;
+
+use crate::client_io::worker::WorkerHandle;
+use crate::core::combiner::Turned;
+use crate::core::peer_addresses::Roster;
+use crate::core::rejoin::Rejoin;
+use crate::disk::log_writer::LogWriterHandle;
+use crate::disk::membership_writer::MembershipWatch;
+use crate::disk::snapshot_download::{ArchiveEvent, Asker};
+use crate::disk::snapshots::SnapshotJob;
+use crate::limits::admission::Gate;
+use crate::session_log::{self, QuotaLog};
+use crate::stats::CoreStats;
+
+/// A stopping leader tries to hand over for this long.
+const HAND_OVER_MS: Millis = 1_500;
+
+/// A stop waits at most this long for the log, once every client has its answer.
+const STOP_MS: Millis = 3_000;
+
+/// An event for the core.
+pub enum CoreEvent {
+    /// A frontend has requests.
+    Frontend(FrontendRequests),
+    /// Something happened between this server and the others.
+    Peer(PeerEvent),
+    /// Rounds up to this number are durable.
+    Persisted(u64),
+    /// The log writer was told to stop and found the disk full; it has ended.
+    LogGivenUp,
+    /// A snapshot is durable and validated, or failed; the next one may be begun.
+    SnapshotDone {
+        /// The snapshot that other servers can be offered, if it is durable.
+        offer: Option<SnapshotOffer>,
+        /// Snapshots cover the log up to this index.
+        log_may_go_up_to: Option<u64>,
+    },
+    /// The last snapshot failed, and another attempt may succeed.
+    SnapshotWanted,
+    /// A client wants a snapshot of the present state.
+    SaveSnapshot(Asker),
+    /// A snapshot from another server is durable and restored, or has failed and was logged.
+    SnapshotRestored { index: LogIndex, state: Option<Box<State>> },
+    /// When sessions expire, for `dump`: milliseconds from now.
+    Deadlines(SyncSender<Vec<(Millis, SessionId)>>),
+    /// Answer, and nothing else.
+    Pulse(SyncSender<()>),
+    /// Forget what this server has proposed (`srst`).
+    ResetProposals,
+    /// Hand leadership to another server, if this one has it; answered when that is done or given up.
+    HandOver(SyncSender<()>),
+    /// Every worker has ended; finish what is in the log and end.
+    Stop,
+}
+
+/// Who takes a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum By {
+    ItsThread,
+    /// Another thread. An I/O worker names its frontend: it sees to its inbox and to the log itself.
+    Visitor(Option<FrontendId>),
+}
+
+/// Parts of the core.
+pub struct CoreParts {
+    pub events: Receiver<CoreEvent>,
+    pub core: Core,
+    pub log: LogWriterHandle,
+    pub snapshots: Sender<SnapshotJob>,
+    /// Receives the news of requested snapshots.
+    pub archive: Sender<ArchiveEvent>,
+    pub store: SnapshotStore,
+    pub state: SharedState,
+    /// Knows how much memory there is, and hears of other servers that are short of it.
+    pub gate: Arc<Gate>,
+    /// One per frontend, by its id.
+    pub workers: Vec<WorkerHandle>,
+    /// The other servers, unless there can be none.
+    pub peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    /// Notices changes of the membership.
+    pub membership: MembershipWatch,
+    /// State of this server, for reports.
+    pub status: Arc<Mutex<CoreStatus>>,
+    /// Counters of this thread, for reports.
+    pub stats: Arc<CoreStats>,
+    /// Knows the connections of sessions that have ended.
+    pub recorder: Arc<Recorder>,
+    /// The unit of raft's clock.
+    pub tick_ms: Millis,
+    /// Told once, when sessions can be served.
+    pub serving: SyncSender<()>,
+    pub rejoin: Rejoin,
+}
+
+pub struct CoreThread {
+    events: Receiver<CoreEvent>,
+    /// Whether events are left for the next turn.
+    has_events: bool,
+    by: By,
+    /// What is left for a visitor.
+    turned: Turned,
+    /// What its own thread is to do, because it may take long.
+    later: Vec<CoreEffect>,
+    /// Who asks when sessions expire, likewise.
+    deadline_askers: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
+    turns: CoreTurns,
+    is_stopping: bool,
+    /// Then it ends, whatever the log does.
+    stop_by: Option<Millis>,
+    core: Core,
+    log: LogWriterHandle,
+    snapshots: Sender<SnapshotJob>,
+    archive: Sender<ArchiveEvent>,
+    /// Clients that wait for the next snapshot, and clients that wait for the one being written.
+    snapshot_askers: Vec<Asker>,
+    snapshot_written_for: Vec<Asker>,
+    store: SnapshotStore,
+    state: SharedState,
+    gate: Arc<Gate>,
+    workers: Vec<WorkerHandle>,
+    peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    membership: MembershipWatch,
+    status: Arc<Mutex<CoreStatus>>,
+    stats: Arc<CoreStats>,
+    recorder: Arc<Recorder>,
+    /// The time of the newest log entry that was applied, Unix milliseconds.
+    newest_ms: i64,
+    /// Told once, when sessions can be served.
+    serving: Option<SyncSender<()>>,
+    /// The receiver of the news that leadership was handed over, and the deadline.
+    handing_over: Option<(Millis, SyncSender<()>)>,
+    log_given_up: bool,
+    /// Snapshots in a row that were not completed.
+    failed_snapshots: u32,
+    /// Server ids of the nodes heard from.
+    servers: BTreeMap<NodeId, ServerId>,
+    /// The links that the deciding core knows to be up, by node.
+    links: BTreeMap<NodeId, u64>,
+    quota_log: QuotaLog,
+    rejoin: Rejoin,
+}
+
+impl CoreThread {
+    pub fn new(parts: CoreParts) -> CoreThread {
+        let CoreParts {
+            events,
+            core,
+            log,
+            snapshots,
+            archive,
+            store,
+            state,
+            gate,
+            workers,
+            peers,
+            membership,
+            status,
+            stats,
+            recorder,
+            tick_ms,
+            serving,
+            rejoin,
+        } = parts;
+        if peers.is_some() {
+            stats.leader(false, clock::now());
+        }
+        CoreThread {
+            events,
+            has_events: false,
+            by: By::ItsThread,
+            turned: Turned::default(),
+            later: Vec::new(),
+            deadline_askers: Vec::new(),
+            turns: CoreTurns::new(tick_ms, clock::now()),
+            is_stopping: false,
+            stop_by: None,
+            core,
+            log,
+            snapshots,
+            archive,
+            snapshot_askers: Vec::new(),
+            snapshot_written_for: Vec::new(),
+            store,
+            state,
+            gate,
+            workers,
+            peers,
+            membership,
+            status,
+            stats,
+            recorder,
+            newest_ms: i64::MAX,
+            serving: Some(serving),
+            handing_over: None,
+            log_given_up: false,
+            failed_snapshots: 0,
+            servers: BTreeMap::new(),
+            links: BTreeMap::new(),
+            quota_log: QuotaLog::default(),
+            rejoin,
+        }
+    }
+
+    /// Handles what has come, lets the core decide, and passes its decisions on.
+    pub(crate) fn turn(&mut self, by: By) -> Turned {
+        (self.by, self.turned) = (by, Turned::default());
+        let now = clock::now();
+        let is_visitor = by != By::ItsThread;
+        let mut most = CoreTurns::events(is_visitor);
+        while most > 0
+            && let Ok(event) = self.events.try_recv()
+        {
+            self.is_stopping |= self.handle(event, now);
+            most -= 1;
+        }
+        self.has_events = most == 0;
+        let is_tick = self.turns.tick(&mut self.core, is_visitor, now);
+        if is_tick {
+            self.judge_memory(now);
+            self.judge_disk(now);
+        }
+        // A snapshot in the middle of the replay would free only a part of the log.
+        let is_replayed = self.core.is_serving() || !self.core.has_backlog();
+        if is_replayed && self.log.budget().is_snapshot_due(self.core.applied().0, now) {
+            self.core.ask_for_snapshot();
+        }
+        if !is_visitor {
+            std::mem::take(&mut self.later).into_iter().for_each(|effect| self.perform(effect));
+            std::mem::take(&mut self.deadline_askers)
+                .iter()
+                .for_each(|reply| self.tell_deadlines(reply, now));
+        }
+        self.advance(now);
+        self.hand_over(now);
+        if is_tick {
+            *self.status.lock() = self.core.status();
+            self.watch_membership();
+            if let Some((peers, roster)) = &self.peers {
+                roster.tell(peers);
+            }
+        }
+        if self.turned.has_rounds && !matches!(by, By::Visitor(Some(_))) {
+            self.log.wake();
+        }
+        self.turned
+    }
+
+    /// When its own thread must take a turn, even if nothing happens.
+    pub(crate) fn next_turn(&self) -> Millis {
+        let has_long_work = !self.later.is_empty() || !self.deadline_askers.is_empty();
+        if self.has_events || has_long_work {
+            return 0;
+        }
+        let now = clock::now();
+        let next = self.turns.next(&self.core, now);
+        if self.is_stopping { next.min(now + 1) } else { next }
+    }
+
+    /// Whether it was told to stop and the log is done.
+    pub fn is_over(&mut self) -> bool {
+        if !self.is_stopping {
+            return false;
+        }
+        let now = clock::now();
+        let stop_by = *self.stop_by.get_or_insert(now + STOP_MS);
+        // The leader may go on sending: entries that are not durable count nowhere yet.
+        self.core.is_durable() || self.log_given_up || now >= stop_by
+    }
+
+    /// Handles one event; returns whether it is time to stop.
+    fn handle(&mut self, event: CoreEvent, now: Millis) -> bool {
+        match event {
+            CoreEvent::Frontend(requests) => self.core.receive(requests, now),
+            CoreEvent::Peer(event) => self.peer(event, now),
+            CoreEvent::Persisted(number) => self.core.persisted(number),
+            CoreEvent::SaveSnapshot(asker) => {
+                self.snapshot_askers.push(asker);
+                self.core.ask_for_snapshot();
+            }
+            CoreEvent::SnapshotDone { offer, log_may_go_up_to } => {
+                if !self.snapshot_written_for.is_empty() {
+                    let askers = std::mem::take(&mut self.snapshot_written_for);
+                    let index = offer.as_ref().map(|offer| offer.index);
+                    // It ends with the server.
+                    let _ = self.archive.send(ArchiveEvent::Written(askers, index));
+                }
+                self.log.budget().snapshot_ended(offer.as_ref().map(|offer| offer.index.0), now);
+                self.log.wake();
+                self.failed_snapshots =
+                    if offer.is_some() { 0 } else { self.failed_snapshots.saturating_add(1) };
+                match offer {
+                    Some(offer) => self.core.snapshot_written(offer),
+                    None => self.core.snapshot_failed(),
+                }
+                if let Some(up_to) = log_may_go_up_to {
+                    self.log.purge(up_to);
+                }
+            }
+            CoreEvent::SnapshotWanted => self.core.ask_for_snapshot(),
+            CoreEvent::SnapshotRestored { index, state } => match state {
+                Some(state) => {
+                    let fetched = self.core.snapshot_fetched(index, state);
+                    self.or_die(fetched);
+                }
+                None => self.core.fetch_failed(index),
+            },
+            CoreEvent::Deadlines(reply) => self.deadline_askers.push(reply),
+            CoreEvent::Pulse(reply) => {
+                let _ = reply.send(());
+            }
+            CoreEvent::ResetProposals => {
+                self.core.reset_proposals();
+                *self.status.lock() = self.core.status();
+            }
+            CoreEvent::HandOver(reply) => self.handing_over = Some((now + HAND_OVER_MS, reply)),
+            CoreEvent::Stop => {
+                self.log.give_up_if_full();
+                return true;
+            }
+            CoreEvent::LogGivenUp => self.log_given_up = true,
+        }
+        false
+    }
+
+    fn tell_deadlines(&self, reply: &SyncSender<Vec<(Millis, SessionId)>>, now: Millis) {
+        let deadlines = self.core.deadlines(now);
+        let from_now = deadlines.into_iter().map(|(at, session)| (at.saturating_sub(now), session));
+        // The asking thread may have given up.
+        let _ = reply.send(from_now.collect());
+    }
+
+    fn peer(&mut self, event: PeerEvent, now: Millis) {
+        match event {
+            PeerEvent::Up { hello, link, version, standing } => {
+                let (node, server) = (NodeId(hello.from.node_id), hello.from.server_id);
+                self.servers.insert(node, server);
+                tracing::info!(
+                    server = server.get(),
+                    %node,
+                    version,
+                    "link to server is up"
+                );
+                self.links.insert(node, link);
+                self.rejoin.is_here(server);
+                self.core.link_up(node, server, version, now);
+                if let Standing::NotMember { index } = standing {
+                    self.core.told_not_member(LogIndex(index));
+                }
+            }
+            PeerEvent::Down { server_id, node_id } => {
+                tracing::info!(server = server_id.get(), "link to server is down");
+                self.links.remove(&NodeId(node_id));
+                self.core.link_down(NodeId(node_id), false, now);
+            }
+            PeerEvent::Gone { server_id, node_id } => {
+                tracing::info!(server = server_id.get(), "no process listens at that server any more");
+                if let Some((_, roster)) = &self.peers {
+                    roster.is_gone(server_id);
+                }
+                self.core.link_down(NodeId(node_id), true, now);
+            }
+            PeerEvent::Heard { hello, is_trusted, .. } => {
+                let from = &hello.from;
+                match (from.cluster_id, is_trusted) {
+                    (None, true)
+                        if !ostler_node::may_join(from.server_id, &from.members, &self.state.read()) => {}
+                    (None, true) => self.core.unborn(from.server_id, NodeId(from.node_id), now),
+                    (None, false) => self.core.stranger(from.server_id, now),
+                    (Some(_), _) => {}
+                }
+            }
+            PeerEvent::Elsewhere { server_id, cluster_id } => {
+                self.rejoin.is_elsewhere(server_id, cluster_id, &self.core.status());
+            }
+            PeerEvent::Frames { server_id, node_id, frames, credit } => {
+                let node = NodeId(node_id);
+                self.servers.insert(node, server_id);
+                for frame in frames {
+                    let taken = self.core.frame(node, frame, now);
+                    self.or_die(taken);
+                }
+                drop(credit);
+            }
+            PeerEvent::SnapshotProgress { ticket, received, .. } => tracing::info!(
+                index = ticket.index,
+                received,
+                of = ticket.file_bytes,
+                "fetching the leader's snapshot"
+            ),
+            PeerEvent::SnapshotFetched { ticket, file, .. } => {
+                let (file, gate) = (Box::new(file), self.gate.clone());
+                let _ = self.snapshots.send(SnapshotJob::Restore { ticket, file, gate });
+            }
+            PeerEvent::SnapshotFailed { ticket, error, .. } => {
+                tracing::warn!(index = ticket.index, %error, "cannot fetch the leader's snapshot; it offers another");
+                self.core.fetch_failed(LogIndex(ticket.index));
+            }
+        }
+    }
+
+    /// Has the core tell the other servers, and hears of them.
+    fn judge_memory(&mut self, now: Millis) {
+        let memory = self.gate.memory();
+        self.core.judge_memory(memory.is_short(), now);
+        self.core.limit_replay(memory.for_replay());
+        memory.set_elsewhere(self.core.short_of_memory());
+    }
+
+    /// Exchanges the state of the log's disk with the other servers.
+    fn judge_disk(&mut self, now: Millis) {
+        match self.core.judge_disk(!self.gate.has_room(), now) {
+            Some(true) => tracing::warn!(
+                "the log cannot grow here, and a quorum of other servers has space: clients are disconnected so that they \
+                 move there"
+            ),
+            Some(false) => tracing::info!("clients are accepted again"),
+            None => {}
+        }
+        self.gate.set_log_full_elsewhere(self.core.full_voter_in_quorum());
+    }
+
+    fn watch_membership(&mut self) {
+        let Some((_, roster)) = &self.peers else { return };
+        let state = self.state.read();
+        if self.membership.look(state.membership(), state.last_zxid()) {
+            roster.look_again();
+        }
+    }
+
+    fn hand_over(&mut self, now: Millis) {
+        if let Some((until, reply)) = &self.handing_over
+            && (!self.core.hand_over() || now >= *until)
+        {
+            // The asking thread may have given up.
+            let _ = reply.send(());
+            self.handing_over = None;
+        }
+    }
+
+    /// Lets the core decide, and passes its decisions on.
+    fn advance(&mut self, now: Millis) {
+        let applied = self.core.applied();
+        let is_visitor = self.by != By::ItsThread;
+        let advanced = CoreTurns::advance(&mut self.core, is_visitor, now, clock::wall_ms());
+        self.or_die(advanced);
+        if self.core.applied() != applied {
+            self.note_propagation();
+        }
+        let effects = self.core.take_effects();
+        // Published before the frontends are woken: a client that gets the reply to a reconfig may ask for the role next.
+        if effects.iter().any(changes_role) {
+            *self.status.lock() = self.core.status();
+        }
+        let mut outgoing: Option<(NodeId, Delivery, Vec<Bytes>)> = None;
+        for effect in effects {
+            if let CoreEffect::Send { node, frame, must_deliver } = effect {
+                let delivery = if must_deliver { Delivery::OrBreak } else { Delivery::MayDrop };
+                match &mut outgoing {
+                    Some((to, how, frames)) if (*to, *how) == (node, delivery) => frames.push(frame),
+                    _ => {
+                        self.send(outgoing.replace((node, delivery, vec![frame])));
+                    }
+                }
+                continue;
+            }
+            self.send(outgoing.take());
+            self.perform(effect);
+        }
+        self.send(outgoing);
+        let over_quota = self.core.take_over_quota();
+        if !over_quota.is_empty() && self.core.is_serving() {
+            self.quota_log.exceeded(&over_quota, now);
+            if self.status.lock().is_leader && self.state.read().settings().enforce_quota {
+                self.stats.over_quota(&over_quota);
+            }
+        }
+        if self.core.is_serving()
+            && let Some(serving) = self.serving.take()
+        {
+            *self.status.lock() = self.core.status();
+            // The main thread waits only for this.
+            let _ = serving.send(());
+        }
+    }
+
+    /// Notes how long ago the newest log entry was proposed that is applied now.
+    fn note_propagation(&mut self) {
+        let time_ms = self.state.read().time_ms();
+        // Some entries have no time of their own, and during replay all are old.
+        let is_new = std::mem::replace(&mut self.newest_ms, time_ms) < time_ms;
+        if is_new && self.core.is_serving() {
+            let took_ms = clock::wall_ms().saturating_sub(time_ms);
+            // The leader's clock may be ahead.
+            self.stats.propagation.record(Duration::from_millis(took_ms.try_into().unwrap_or(0)));
+        }
+    }
+
+    fn send(&mut self, outgoing: Option<(NodeId, Delivery, Vec<Bytes>)>) {
+        let (Some((node, delivery, frames)), Some((peers, _))) = (outgoing, &self.peers) else { return };
+        let Some(&link) = self.links.get(&node) else { return };
+        if peers.send_on(link, node.0, frames, delivery) == Sent::Full {
+            self.core.unreachable(node);
+        }
+    }
+
+    fn perform(&mut self, effect: CoreEffect) {
+        match effect {
+            CoreEffect::Send { .. } => unreachable!("sent together"),
+            CoreEffect::Persist(round) => {
+                self.log.push(round);
+                self.turned.has_rounds = true;
+            }
+            CoreEffect::Wake(frontend) if self.by == By::Visitor(Some(frontend)) => {
+                self.turned.has_mail = true;
+            }
+            CoreEffect::Wake(frontend) => self.workers[frontend.0 as usize].wake(),
+            CoreEffect::WriteSnapshot { term, index, membership } => {
+                // From here on apply keeps old records until the walk has reached them.
+                let mut state = self.state.write();
+                let request = SnapshotRequest::begin(&mut state, (index, term), membership);
+                state.limit_stash(self.gate.memory().for_stash(self.failed_snapshots));
+                drop(state);
+                self.log.budget().snapshot_began(clock::now());
+                self.snapshot_written_for.append(&mut self.snapshot_askers);
+                // The snapshot thread ends after this one.
+                let _ = self.snapshots.send(SnapshotJob::Write(request));
+            }
+            // It makes a file.
+            effect @ CoreEffect::FetchSnapshot { .. } if self.by != By::ItsThread => self.later.push(effect),
+            CoreEffect::FetchSnapshot { node, offer } => self.fetch(node, &offer),
+            CoreEffect::Discard(state) => {
+                // Dropping millions of znodes takes a while.
+                let _ = self.snapshots.send(SnapshotJob::Discard(state));
+            }
+            CoreEffect::News(news) => self.tell(news),
+        }
+    }
+
+    fn fetch(&mut self, node: NodeId, offer: &SnapshotOffer) {
+        let server = self.servers.get(&node).copied();
+        let ready = self
+            .peers
+            .as_ref()
+            .zip(server)
+            .and_then(|((peers, _), server)| Some((peers, server, ticket_from(offer)?)));
+        let Some((peers, server, ticket)) = ready else {
+            return self.core.fetch_failed(offer.index);
+        };
+        // Its thread ends after this one.
+        let _ = self.snapshots.send(SnapshotJob::MakeRoom(ticket.file_bytes));
+        match self.store.receive(ticket.index) {
+            Ok(file) => peers.fetch_snapshot(server, node.0, ticket, file),
+            Err(error) => {
+                tracing::error!(%error, "cannot make a file for the leader's snapshot");
+                self.core.fetch_failed(offer.index);
+            }
+        }
+    }
+
+    fn tell(&mut self, news: News) {
+        if let Some((_, roster)) = &self.peers
+            && matches!(news, News::Nodes(_) | News::Installed { .. })
+        {
+            roster.look_again();
+        }
+        if let News::Installed { index } = &news {
+            self.log.budget().snapshot_installed(index.0);
+            self.log.wake();
+        }
+        // During replay this is old news, which an earlier run has logged.
+        if let News::SessionEnded(end) = &news {
+            if self.core.is_serving() {
+                session_log::session_ended(end);
+                self.count_end(end);
+            }
+            return;
+        }
+        if let News::PeerDiverged { .. } = &news {
+            self.stats.differs();
+        }
+        if let News::Leader { leader, .. } = &news
+            && self.peers.is_some()
+        {
+            self.stats.leader(leader.is_some(), clock::now());
+        }
+        session_log::news(&news);
+        if matches!(news, News::Removed) {
+            self.rejoin.removed();
+        }
+        if let News::Diverged { index, ours, expected } = news {
+            let why = format!(
+                "after log entry {index} this server's state (digest {ours:016x}) differs from that of most servers \
+                 ({expected:016x}), so nothing more is served from it; please report this as a bug, with a copy of the data"
+            );
+            self.rejoin.die(&why);
+        }
+    }
+
+    /// Ends the process if the core cannot go on.
+    fn or_die(&self, result: Result<(), CoreError>) {
+        if let Err(error) = result {
+            self.rejoin.stopped(&error);
+        }
+    }
+
+    fn count_end(&self, end: &SessionEnd) {
+        if self.status.lock().is_leader {
+            self.stats.session_ended(end.cause);
+        }
+        if end.cause == EndCause::Expired && end.owner == self.recorder.server() {
+            let last_end = self.recorder.last_end(end.session);
+            self.stats.session_expired(last_end.map_or(Cause::Unknown, Cause::of_last_end));
+        }
+    }
+}
+
+fn changes_role(effect: &CoreEffect) -> bool {
+    matches!(
+        effect,
+        CoreEffect::News(News::Nodes(_) | News::Leader { .. } | News::Installed { .. } | News::Removed)
+    )
+}
+
+#[cfg(test)]
+pub mod tests;

@@ -1,0 +1,84 @@
+//! What ends the process, and whether the next start may use the data.
+
+use ostler_datadir::lost_data;
+use ostler_platform::process::{EXIT_DATA, EXIT_FAILURE, exit_code};
+
+use super::*;
+
+impl Server {
+    /// From now on it is as after a start with the lines of three servers.
+    fn configure_with_others(&mut self) {
+        self.config.ensemble = Some(config_of(2, &["a:1:9", "b:1:9", "c:1:9"]));
+        self.core.rejoin = Rejoin::new(&self.config).unwrap();
+    }
+
+    fn has_given_its_data_up(&self) -> bool {
+        lost_data::find(&self.config.data.data_dir).unwrap().is_some_and(|lost| lost.is_void)
+    }
+}
+
+/// The third server of this ensemble as it was at the founding, without links.
+fn old_copy(ensemble: &Ensemble) -> Server {
+    let state = ensemble.servers[2].founded_by(&[1, 2, 3]);
+    let mut old = Server::new(3, state, (1..=3).map(node).collect(), CoreSender::new(), None);
+    old.configure_with_others();
+    old
+}
+
+#[test]
+fn a_server_whose_state_differs_ends_and_gives_its_data_up_if_there_are_others() {
+    let mut server = Server::serving();
+    for (code, is_given_up) in [(EXIT_DATA, false), (EXIT_FAILURE, true)] {
+        let news = News::Diverged { index: LogIndex(1), ours: 1, expected: 2 };
+        assert_eq!(exit_code(|| server.core.tell(news)), Some(code));
+        assert_eq!(server.has_given_its_data_up(), is_given_up);
+        server.configure_with_others();
+    }
+}
+
+#[test]
+fn a_server_that_has_lost_what_it_had_acknowledged_gives_its_data_up() {
+    let mut ensemble = Ensemble::serving();
+    ensemble.until("the leader to know", |servers| {
+        servers[0].status().peers.iter().all(|peer| peer.matched > LogIndex(1))
+    });
+    let mut old = old_copy(&ensemble);
+    std::mem::swap(&mut old.core.events, &mut ensemble.servers[2].core.events);
+    std::mem::swap(&mut old, &mut ensemble.servers[2]);
+    assert_eq!(exit_code(|| ensemble.until("its end", |_| false)), Some(EXIT_FAILURE));
+    assert!(ensemble.servers[2].has_given_its_data_up());
+}
+
+#[test]
+fn an_entry_that_cannot_be_applied_ends_the_server_and_its_data_stays() {
+    let mut server = Server::serving();
+    server.configure_with_others();
+    let mut commands = end(SessionId(1), EndCause::Killed).commands.take_bytes().to_vec();
+    commands.iter_mut().rev().take(12).for_each(|byte| *byte = 0xff);
+    let frame = PeerFrame::Forward { term: server.status().term, commands: commands.into() };
+    server.core.core.frame(node(2), frame.encode(), clock::now()).unwrap();
+    assert_eq!(exit_code(|| server.settle()), Some(EXIT_DATA));
+    assert!(!server.has_given_its_data_up());
+}
+
+#[test]
+fn a_founder_gives_its_data_up_while_most_others_have_another_cluster() {
+    let mut founder = old_copy(&Ensemble::serving());
+    let elsewhere = |id: u8| CoreEvent::Peer(PeerEvent::Elsewhere { server_id: id.into(), cluster_id: 9 });
+    for event in [elsewhere(1), link_to_leader(1, Standing::Member), elsewhere(2)] {
+        founder.core.handle(event, clock::now());
+    }
+    assert_eq!(exit_code(|| founder.core.handle(elsewhere(1), clock::now())), Some(EXIT_FAILURE));
+    assert!(founder.has_given_its_data_up());
+}
+
+#[test]
+fn a_server_that_is_removed_ends_only_if_an_earlier_start_has_asked_for_its_replacement() {
+    let mut server = Server::serving();
+    for code in [None, Some(EXIT_FAILURE)] {
+        server.configure_with_others();
+        assert_eq!(exit_code(|| server.core.tell(News::Removed)), code);
+        assert_eq!(server.has_given_its_data_up(), code.is_some());
+        lost_data::mark(&server.config.data.data_dir, false, "a bit flipped").unwrap();
+    }
+}

@@ -1,0 +1,396 @@
+//! Cores whose turns, ticks, log and snapshots are in the hands of the test. Those of an ensemble talk over sockets on loopback.
+
+mod alone;
+mod ends;
+mod ensemble;
+mod snapshots;
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{channel, sync_channel};
+use std::time::Instant;
+
+use ostler_config::{Overrides, ServerConfig, standalone_default};
+use ostler_datadir::testing::store_on;
+use ostler_engine::{
+    ConnId, ConnToken, CoreSettings, Handshake, Inbox, Lease, PEER_VERSION, PeerFrame, RecorderSettings,
+    Replica, ReplicaSettings,
+};
+use ostler_node::Recovered;
+use ostler_peers::testing::hello;
+use ostler_peers::{Myself, PeerSettings};
+use ostler_platform::testing::{FAILED, Log};
+use ostler_replication::{Nodes, Replicator, Settings};
+use ostler_storage::{DataDir, ExpectIdentity, Identity, LogOptions, SimDisk};
+use ostler_tree::{Command, EndCondition, Member};
+use ostler_types::Slot;
+use ostler_types::member::ServerSpec;
+use tempfile::TempDir;
+
+use super::*;
+use crate::core::combiner::CoreSender;
+use crate::core::peer_addresses::tests::config_of;
+use crate::disk::log_writer::{LogSharer, LogWriter};
+use crate::disk::session_records::SessionRecords;
+use crate::disk::snapshots::SnapshotWriter;
+
+/// Longer than any test, in milliseconds or in ticks.
+const NEVER: Millis = 1_000_000;
+const TIMEOUT_MS: u32 = 600_000;
+const CLUSTER: u64 = 0xc07e;
+pub(crate) const CONNECTION: ConnToken = ConnToken { id: ConnId(0), serial: 1 };
+
+/// A core, and the other ends of its channels.
+pub(crate) struct Server {
+    pub(crate) core: CoreThread,
+    pub(crate) sender: CoreSender,
+    pub(crate) log_writer: Option<LogWriter>,
+    pub(crate) serving: Receiver<()>,
+    /// Who takes the turns when it is [left to itself](Server::settle).
+    by: By,
+    identity: Identity,
+    config: ServerConfig,
+    pub(crate) log_disk: SimDisk,
+    snapshot_disk: SimDisk,
+    jobs: Receiver<SnapshotJob>,
+    archive: Receiver<ArchiveEvent>,
+    /// Of frontend 0.
+    inbox: Arc<Inbox>,
+    /// Of its two workers.
+    polls: [mio::Poll; 2],
+    _data_dir: TempDir,
+}
+
+/// Servers 1 to 3 at the places 0 to 2.
+struct Ensemble {
+    servers: Vec<Server>,
+    /// Rings when one of them has heard something.
+    bell: Receiver<()>,
+}
+
+fn node(server: u8) -> NodeId {
+    NodeId(100 + u64::from(server))
+}
+
+/// What frontend 0 says when it has nothing to say.
+fn no_requests() -> FrontendRequests {
+    FrontendRequests {
+        frontend: FrontendId(0),
+        commands: Default::default(),
+        handshakes: Vec::new(),
+        touches: Vec::new(),
+        heard_through: clock::now(),
+        barrier: None,
+        installs: 0,
+    }
+}
+
+/// A client of frontend 0 wants a session.
+pub(crate) fn new_session() -> CoreEvent {
+    let (connection, received) = (CONNECTION, clock::now());
+    let create = Handshake::Create { connection, timeout_ms: TIMEOUT_MS, secret_hash: [1; 32], received };
+    CoreEvent::Frontend(FrontendRequests { handshakes: vec![create], ..no_requests() })
+}
+
+fn link_to_leader(link: u64, standing: Standing) -> CoreEvent {
+    CoreEvent::Peer(PeerEvent::Up { hello: hello(1, ""), version: PEER_VERSION, standing, link })
+}
+
+/// Frontend 0 has a session of server 2 ended.
+fn end(session: SessionId, cause: EndCause) -> FrontendRequests {
+    let (mut requests, condition, owner) = (no_requests(), EndCondition::Always, Slot(2));
+    requests.commands.push_command(&Command::EndSession {
+        session,
+        condition,
+        cause,
+        last_heard_ms: 0,
+        owner,
+    });
+    requests
+}
+
+impl Server {
+    /// A standalone server that has taken no turn yet.
+    pub(crate) fn alone() -> Server {
+        Server::new(1, State::new(), vec![node(1)], CoreSender::new(), None)
+    }
+
+    /// A standalone server that starts again with this log, and has replayed it.
+    pub(crate) fn replaying(log_disk: &SimDisk) -> Server {
+        let mut server = Server::on(log_disk.fork(), 1, State::new(), vec![node(1)], CoreSender::new(), None);
+        server.settle();
+        assert!(server.status().serving);
+        server
+    }
+
+    /// A standalone server that serves.
+    pub(crate) fn serving() -> Server {
+        let mut server = Server::alone();
+        server.settle();
+        server
+    }
+
+    /// Goes on from `state`. Server 1 stands for election at once, and no other ever by itself.
+    fn new(
+        id: u8,
+        state: State,
+        voters: Vec<NodeId>,
+        channel: (CoreSender, Receiver<CoreEvent>),
+        peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    ) -> Server {
+        Server::on(SimDisk::new(1), id, state, voters, channel, peers)
+    }
+
+    fn on(
+        log_disk: SimDisk,
+        id: u8,
+        state: State,
+        voters: Vec<NodeId>,
+        (sender, events): (CoreSender, Receiver<CoreEvent>),
+        peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    ) -> Server {
+        let data_dir = tempfile::tempdir().unwrap();
+        let overrides = Overrides { data_dir: Some(data_dir.path().to_owned()), ..Overrides::default() };
+        let config = standalone_default(&overrides).unwrap().config;
+        let identity = Identity { cluster_id: CLUSTER, node_id: node(id).0 };
+        let is_standalone = peers.is_none() && state.membership().members.is_empty();
+
+        let snapshot_disk = SimDisk::new(1);
+        let dir = DataDir::open(Arc::new(log_disk.clone()), Path::new("/d"), Path::new("/d")).unwrap();
+        let options = LogOptions::with_segment_bytes(64 << 10);
+        let mut state = state;
+        if state.applied_index() > LogIndex(0) {
+            ostler_node::write_founding(&dir, identity, &mut state, options, 1).unwrap();
+        }
+        let data = dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap();
+        let Recovered { log, log_tail, snapshots, .. } =
+            Recovered::read(dir, data, 7, &mut |_, _| ()).unwrap();
+        let gate = Arc::new(Gate::new(&config.listen, None, 0));
+        let links = peers.as_ref().map(|(peers, _)| peers.clone());
+        let budget = crate::disk::disk_budget::tests::budget(&log, snapshots);
+        let (log_writer, log) =
+            LogWriter::new(log, budget, sender.clone(), links, gate.clone(), Arc::default(), FAILED);
+
+        let (state, store): (SharedState, _) = (Arc::new(state.into()), store_on(&snapshot_disk));
+        if let Some((peers, roster)) = &peers {
+            roster.set_state(state.clone());
+            peers.serve_snapshots(store.clone());
+        }
+        let recorder =
+            Arc::new(Recorder::new(RecorderSettings { server: id.into(), ended: 10, ended_ms: 60_000 }));
+        let replica = ReplicaSettings {
+            server: id.into(),
+            nonce: id.into(),
+            snap_count: NEVER,
+            snap_bytes: None,
+            recorder: recorder.clone(),
+            audit: None,
+        };
+        let inbox = Arc::<Inbox>::default();
+        let replica = Replica::new(replica, state.clone(), vec![inbox.clone(), Arc::default()]);
+        let settings =
+            Settings { election_ticks: NEVER as usize, heartbeat_ticks: 1, ..Settings::new(node(id)) };
+        let mut replicator =
+            Replicator::new(settings, log_tail, &Nodes { voters, learners: Vec::new() }).unwrap();
+        if id == 1 && peers.is_some() {
+            replicator.campaign();
+        }
+        let settings = CoreSettings {
+            replicated: ostler_tree::Settings { enforce_quota: true, ..Default::default() },
+            cleaner: Default::default(),
+            expiry: Default::default(),
+            own_members: BTreeMap::new(),
+            is_standalone,
+            queue_bytes: 1 << 20,
+        };
+        // It outlasts a test. A longer one would make sessions last longer too.
+        let lease = Arc::new(Lease::new(Millis::from(TIMEOUT_MS) / 3));
+        let core = Core::new(settings, replicator, replica, lease, 2, clock::now());
+
+        let ((snapshots, jobs), (to_archive, archive)) = (channel(), channel());
+        let (to_serving, serving) = sync_channel(1);
+        let polls = [(); 2].map(|()| mio::Poll::new().unwrap());
+        let core = CoreThread::new(CoreParts {
+            events,
+            status: Arc::new(Mutex::new(core.status())),
+            core,
+            log,
+            snapshots,
+            archive: to_archive,
+            store,
+            state,
+            gate,
+            workers: polls.iter().map(|poll| WorkerHandle::waking(poll).0).collect(),
+            peers,
+            membership: crate::disk::membership_writer::watch(&config, id.into()).0,
+            stats: Arc::default(),
+            recorder,
+            tick_ms: NEVER,
+            serving: to_serving,
+            rejoin: Rejoin::new(&config).unwrap(),
+        });
+        Server {
+            core,
+            sender,
+            log_writer: Some(log_writer),
+            serving,
+            by: By::ItsThread,
+            identity,
+            config,
+            log_disk,
+            snapshot_disk,
+            jobs,
+            archive,
+            inbox,
+            polls,
+            _data_dir: data_dir,
+        }
+    }
+
+    /// Leaves its turns to visitors. Returns what the worker of frontend 0 needs.
+    pub(crate) fn for_a_worker(self) -> ((CoreSender, LogSharer), SharedState, Arc<Inbox>) {
+        let (log, state) = (self.core.log.sharer(), self.core.state.clone());
+        self.sender.seat(self.core);
+        ((self.sender, log), state, self.inbox)
+    }
+
+    fn put(&self, event: CoreEvent) {
+        self.sender.put(event).unwrap();
+    }
+
+    /// One turn of its own thread, after this event.
+    pub(crate) fn hear(&mut self, event: CoreEvent) {
+        self.put(event);
+        self.core.turn(By::ItsThread);
+    }
+
+    /// A turn in which it is time for a tick.
+    fn tick(&mut self) {
+        self.core.turns = CoreTurns::new(0, 0);
+        self.core.turn(self.by);
+        self.core.turns = CoreTurns::new(NEVER, clock::now());
+    }
+
+    pub(crate) fn write_log(&self) {
+        self.core.log.sharer().begin().unwrap().write();
+    }
+
+    /// Takes turns and writes the log until all is durable.
+    fn settle(&mut self) {
+        loop {
+            self.write_log();
+            if !self.core.turn(self.by).has_rounds {
+                return;
+            }
+        }
+    }
+
+    /// Does what the thread of snapshots does.
+    fn work(&self, job: SnapshotJob) {
+        let (core, data) = (&self.core, &self.config.data);
+        let records = Arc::new(SessionRecords::open(core.recorder.clone(), data));
+        let (store, state, sender) = (core.store.clone(), core.state.clone(), self.sender.clone());
+        let (to_jobs, jobs) = channel();
+        to_jobs.send(job).unwrap();
+        drop(to_jobs);
+        SnapshotWriter::new(store, self.identity, state, sender, Arc::default(), records, data).run(jobs);
+    }
+
+    /// How it stands now, which reports learn later.
+    fn status(&self) -> CoreStatus {
+        self.core.core.status()
+    }
+
+    pub(crate) fn stats(&self) -> Arc<CoreStats> {
+        self.core.stats.clone()
+    }
+
+    /// The state of a cluster that was founded just now by these of its members.
+    fn founded_by(&self, servers: &[u8]) -> State {
+        let state = self.core.state.read();
+        let member = |&id: &u8| (id.into(), state.membership().members[&Slot(id)].clone());
+        ostler_node::founded(servers.iter().map(member).collect(), 7, 1)
+    }
+
+    pub(crate) fn sessions(&self) -> Vec<SessionId> {
+        self.core.state.read().sessions().map(|(session, _)| session).collect()
+    }
+}
+
+impl Ensemble {
+    /// Three voters, of which the first leads. Those after the first `founders` have joined, and have no data yet.
+    fn new(founders: u8) -> Ensemble {
+        let listeners = [1, 2, 3].map(|id: u8| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
+        let lines = listeners.each_ref().map(|(_, listener)| format!("{}:9", listener.local_addr().unwrap()));
+        let member = |(id, line): (u8, &String)| {
+            (id.into(), Member { node: Some(node(id)), spec: ServerSpec::parse(line).unwrap() })
+        };
+        let members: BTreeMap<ServerId, Member> = (1..=3).zip(&lines).map(member).collect();
+        let ((ring, bell), links) = (channel(), Arc::new(AtomicUsize::new(0)));
+        let start = |(id, listener): (u8, TcpListener)| {
+            let (sender, events) = CoreSender::new();
+            let (to_core, ring, links) = (sender.clone(), ring.clone(), links.clone());
+            let on_event = move |event| {
+                let is_up = matches!(event, PeerEvent::Up { .. });
+                // The test may be over.
+                let _ = to_core.put(CoreEvent::Peer(event));
+                links.fetch_add(is_up.into(), Ordering::SeqCst);
+                let _ = ring.send(());
+            };
+            let roster = Arc::new(Roster::new(config_of(id, &lines)));
+            let myself = Myself { cluster_id: Some(CLUSTER), ..hello(id, "").from };
+            let peers =
+                Peers::start(PeerSettings::default(), vec![listener], myself, roster.clone(), on_event);
+            let (state, voters) = if id <= founders {
+                (ostler_node::founded(members.clone(), 7, 1), (1..=3).map(node).collect())
+            } else {
+                (State::new(), Vec::new())
+            };
+            Server::new(id, state, voters, (sender, events), Some((Arc::new(peers.unwrap()), roster)))
+        };
+        let mut ensemble = Ensemble { servers: listeners.map(start).into(), bell };
+        // The only request for votes must find the links up.
+        for (peers, roster) in ensemble.servers.iter().flat_map(|server| &server.core.peers) {
+            roster.tell(peers);
+        }
+        while links.load(Ordering::SeqCst) < 6 {
+            ensemble.bell.recv_timeout(FAILED).unwrap();
+        }
+        ensemble.until("a leader", |servers| servers[0].core.core.is_serving());
+        ensemble
+    }
+
+    /// Three voters that serve.
+    fn serving() -> Ensemble {
+        let mut ensemble = Ensemble::new(3);
+        ensemble.until("all to serve", |servers| servers.iter().all(|server| server.core.core.is_serving()));
+        ensemble
+    }
+
+    /// Lets the servers work until this holds. Their clocks tick while they have nothing to say.
+    fn until(&mut self, what: &str, mut holds: impl FnMut(&[Server]) -> bool) {
+        let since = Instant::now();
+        loop {
+            self.bell.try_iter().for_each(drop);
+            self.servers.iter_mut().for_each(Server::settle);
+            if holds(&self.servers) {
+                return;
+            }
+            assert!(since.elapsed() < FAILED, "waited for {what}");
+            if self.bell.recv_timeout(Duration::from_millis(20)).is_err() {
+                self.servers.iter_mut().for_each(Server::tick);
+            }
+        }
+    }
+
+    /// The next job for the thread of snapshots of the server at this place.
+    fn job(&mut self, at: usize) -> SnapshotJob {
+        let mut job = None;
+        self.until("a job", |servers| {
+            job = servers[at].jobs.try_recv().ok();
+            job.is_some()
+        });
+        job.unwrap()
+    }
+}

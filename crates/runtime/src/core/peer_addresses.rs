@@ -1,0 +1,468 @@
+//! Who the other servers are and where: by the replicated membership once there is one, by the configuration before.
+//!
+//! A reconfig may give servers other addresses, even all of them at once, and none must be lost while some know of that
+//! and some do not. So each server opens its new ports as soon as the change is proposed and keeps the old ones, those
+//! that dial it try every address that it has had, and it says itself where it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ostler_config::{EnsembleConfig, is_everywhere};
+use ostler_engine::{KNOWS_LARGE_REMOVALS, SharedState, TELLS_TIME};
+use ostler_peers::{Hello, KnownServers, PeerAddress, PeerTarget, Peers, Refusal, RefusalCode, Standing};
+use ostler_tree::{PendingChange, Settings, State};
+use ostler_types::member::ServerSpec;
+use ostler_types::{NodeId, ServerId};
+use parking_lot::Mutex;
+
+/// Addresses to try for one server at most.
+const MOST_ADDRESSES: usize = 8;
+
+/// See the module's documentation.
+pub struct Roster {
+    config: EnsembleConfig,
+    /// The replicated state; none while this server is unborn.
+    state: Mutex<Option<SharedState>>,
+    /// Where servers of this cluster that have introduced themselves say that they are.
+    callers: Mutex<BTreeMap<ServerId, Vec<PeerAddress>>>,
+    /// What the peers were told last.
+    told: Mutex<Told>,
+    is_stale: AtomicBool,
+}
+
+#[derive(Default)]
+struct Told {
+    /// Whom to dial.
+    targets: Vec<PeerTarget>,
+    /// This server's own lines, the newest first.
+    own: Vec<ServerSpec>,
+    /// The others that had a line.
+    members: BTreeSet<ServerId>,
+}
+
+impl Roster {
+    pub fn new(config: EnsembleConfig) -> Roster {
+        Roster {
+            config,
+            state: Mutex::new(None),
+            callers: Mutex::new(BTreeMap::new()),
+            told: Mutex::new(Told::default()),
+            is_stale: AtomicBool::new(true),
+        }
+    }
+
+    /// From now on the membership in `state` counts.
+    pub fn set_state(&self, state: SharedState) {
+        *self.state.lock() = Some(state);
+        self.look_again();
+    }
+
+    /// The membership may have changed.
+    pub(crate) fn look_again(&self) {
+        self.is_stale.store(true, Ordering::Release);
+    }
+
+    /// Tells the peers whom to dial, and where this server is, if that has changed.
+    pub fn tell(&self, peers: &Peers) {
+        if !self.is_stale.swap(false, Ordering::AcqRel) {
+            return;
+        }
+        let mut lines = match &*self.state.lock() {
+            Some(state) => lines(&state.read()),
+            None => BTreeMap::new(),
+        };
+        let own = lines.remove(&self.config.server_id).unwrap_or_default();
+        let mut told = self.told.lock();
+        // A server that was removed is dialed no more; it calls again, and then hears what it is.
+        self.callers.lock().retain(|server, _| lines.contains_key(server) || !told.members.contains(server));
+        told.members = lines.keys().copied().collect();
+        let targets = self.targets(lines, &own, &told.targets);
+        if told.targets != targets {
+            told.targets.clone_from(&targets);
+            peers.set_targets(targets);
+        }
+        if told.own != own {
+            let newest = own.iter().find(|line| !line.has_wildcard());
+            let newest = newest.unwrap_or(self.config.this());
+            peers.set_members(ostler_node::members_text(&self.config.servers, newest));
+            peers.listen_also(own.iter().flat_map(|line| self.config.quorum_listen_of(line)).collect());
+            told.own = own;
+        }
+    }
+
+    /// The addresses of the others, whose lines are `lines`: first what the membership says, then what they say
+    /// themselves, then where they have been. `own` is where this server is, `before` what was dialed until now.
+    fn targets(
+        &self,
+        lines: BTreeMap<ServerId, Vec<ServerSpec>>,
+        own: &[ServerSpec],
+        before: &[PeerTarget],
+    ) -> Vec<PeerTarget> {
+        let configured = self.config.servers.iter().filter(|(server, _)| **server != self.config.server_id);
+        let configured: BTreeMap<ServerId, Vec<PeerAddress>> =
+            configured.map(|(&server, spec)| (server, quorum_addresses(spec))).collect();
+        let is_known = !lines.is_empty() || !own.is_empty();
+        let mut now: BTreeMap<ServerId, Vec<PeerAddress>> = if is_known {
+            lines
+                .iter()
+                .map(|(&server, lines)| (server, lines.iter().flat_map(quorum_addresses).collect()))
+                .collect()
+        } else {
+            configured.clone()
+        };
+        for (&server, addresses) in &*self.callers.lock() {
+            now.entry(server).or_default().extend(addresses.iter().cloned());
+        }
+        let taken: Vec<PeerAddress> =
+            now.values().flatten().cloned().chain(own.iter().flat_map(quorum_addresses)).collect();
+        let target = |(server_id, addresses): (ServerId, Vec<PeerAddress>)| {
+            let dialed = before.iter().filter(|target| target.server_id == server_id);
+            let past = dialed
+                .flat_map(|target| &target.addresses)
+                .chain(configured.get(&server_id).into_iter().flatten());
+            // Another server may have got its old address.
+            let past = past.filter(|address| !taken.contains(address)).cloned();
+            let mut unique = Vec::new();
+            for address in addresses.into_iter().chain(past) {
+                if !unique.contains(&address) && unique.len() < MOST_ADDRESSES {
+                    unique.push(address);
+                }
+            }
+            // A server that has grown into an ensemble may be a member as 0.0.0.0, which leads to the dialing host.
+            unique.sort_by_key(|address| is_everywhere(&address.host));
+            PeerTarget { server_id, addresses: unique }
+        };
+        now.into_iter().map(target).collect()
+    }
+
+    /// No process listens there any more. One that comes back calls again.
+    pub(crate) fn is_gone(&self, server: ServerId) {
+        if self.callers.lock().remove(&server).is_some() {
+            self.look_again();
+        }
+    }
+}
+
+/// The lines of each server, the newest first: that of a change under way, and that of the membership.
+fn lines(state: &State) -> BTreeMap<ServerId, Vec<ServerSpec>> {
+    let membership = state.membership();
+    let target = match membership.pending.as_ref().map(|pending| &pending.change) {
+        Some(PendingChange::Reconfig { target, .. }) => Some(target),
+        Some(PendingChange::Replace { .. }) | None => None,
+    };
+    let mut lines: BTreeMap<ServerId, Vec<ServerSpec>> = BTreeMap::new();
+    for (&slot, member) in target.into_iter().chain([&membership.members]).flatten() {
+        let of_server = lines.entry(membership.id_of(slot)).or_default();
+        if !of_server.contains(&member.spec) {
+            of_server.push(member.spec.clone());
+        }
+    }
+    lines
+}
+
+fn quorum_addresses(spec: &ServerSpec) -> Vec<PeerAddress> {
+    let address = |one: &ostler_types::member::PeerAddress| PeerAddress {
+        host: one.host.clone(),
+        port: one.quorum_port,
+    };
+    spec.addresses.iter().map(address).collect()
+}
+
+/// The oldest version of the peer protocol whose servers can apply every entry that the log has, or may get at any time.
+fn oldest_version(state: &State) -> u16 {
+    match state.settings().feature_level {
+        Settings::LARGE_REMOVALS.. => KNOWS_LARGE_REMOVALS,
+        Settings::CERTIFICATES.. => TELLS_TIME,
+        _ if state.witnessed_ms().is_some() => TELLS_TIME,
+        _ => 0,
+    }
+}
+
+impl KnownServers for Roster {
+    fn standing(&self, hello: &Hello) -> Result<Standing, Refusal> {
+        let from = &hello.from;
+        let shared = self.state.lock().clone();
+        let Some(state) = shared else { return Ok(Standing::Unborn) };
+        if hello.versions.newest < oldest_version(&state.read()) {
+            let reason = format!(
+                "server {} ({}) cannot read the log of this ensemble, which has entries of a newer release; remedy: \
+                 upgrade that server",
+                from.server_id, hello.software
+            );
+            return Err(Refusal { code: RefusalCode::Versions, reason });
+        }
+        let (node, is_born) = (NodeId(from.node_id), from.cluster_id.is_some());
+        let state = state.read();
+        let membership = state.membership();
+        match membership.server_of(node).map(|slot| membership.id_of(slot)) {
+            Some(owner) if owner != from.server_id => Err(Refusal::copied(owner, from)),
+            _ => Ok(Standing::of(from.server_id, node, is_born, &state)),
+        }
+    }
+
+    /// A server of this cluster has introduced itself. If this one lags behind it may not know the other, which may lead by
+    /// now, or where it is: it is dialed where it says that it is, or what it sends could never be answered.
+    fn met(&self, hello: &Hello) {
+        let server = hello.from.server_id;
+        let Some(spec) = ostler_node::own_line(&hello.from.members) else { return };
+        if server == self.config.server_id || spec.has_wildcard() {
+            return;
+        }
+        let addresses = quorum_addresses(&spec);
+        let told = self.told.lock();
+        let dialed = told.targets.iter().find(|target| target.server_id == server);
+        if dialed.is_some_and(|target| addresses.iter().all(|address| target.addresses.contains(address))) {
+            return;
+        }
+        drop(told);
+        self.callers.lock().insert(server, addresses);
+        self.look_again();
+    }
+
+    fn homes(&self, server_id: ServerId) -> Vec<PeerAddress> {
+        let state = self.state.lock().clone();
+        let known = state.and_then(|state| lines(&state.read()).remove(&server_id));
+        let known = known.or_else(|| Some(vec![self.config.servers.get(&server_id)?.clone()]));
+        let addresses = known.iter().flatten().flat_map(quorum_addresses);
+        addresses.filter(|address| !is_everywhere(&address.host)).collect()
+    }
+
+    fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {
+        let Some(state) = self.state.lock().clone() else { return false };
+        let lines = lines(&state.read());
+        lines.get(&server_id).into_iter().flatten().any(|line| quorum_addresses(line).contains(address))
+    }
+
+    fn to_agree_with(&self) -> Option<Vec<u64>> {
+        let state = self.state.lock().clone()?;
+        let state = state.read();
+        let membership = state.membership();
+        // One server alone decides, so that there is one secret: the first that votes. Not while that may be changing.
+        let members = membership.by_id(&membership.members);
+        let first = members.iter().find(|(_, member)| member.spec.votes()).map(|(&server, _)| server);
+        if first != Some(self.config.server_id) || membership.pending.is_some() {
+            return None;
+        }
+        let others = members.iter().filter(|(server, _)| **server != self.config.server_id);
+        others.map(|(_, member)| Some(member.node?.0)).collect()
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::net::TcpListener;
+    use std::sync::Arc;
+
+    use ostler_peers::Versions;
+    use ostler_peers::testing::hello;
+    use ostler_testkit::ports::Ports;
+    use ostler_tree::{Command, Member, Moment};
+    use ostler_types::{LogIndex, Slot, Term};
+
+    use super::*;
+
+    fn spec(line: &str) -> ServerSpec {
+        ServerSpec::parse(line).unwrap()
+    }
+
+    /// Of one of the servers with these lines, whose numbers begin with 1.
+    pub(crate) fn config_of(server: u8, lines: &[impl AsRef<str>]) -> EnsembleConfig {
+        EnsembleConfig {
+            server_id: server.into(),
+            servers: (1..=u8::MAX).zip(lines).map(|(id, line)| (id.into(), spec(line.as_ref()))).collect(),
+            listen_on_all: false,
+            config_file: None,
+            dynamic_file: None,
+            version: ostler_types::Zxid::ZERO,
+        }
+    }
+
+    impl Roster {
+        pub(crate) fn dialed(&self) -> Vec<ServerId> {
+            self.told.lock().targets.iter().map(|target| target.server_id).collect()
+        }
+    }
+
+    fn roster() -> Roster {
+        Roster::new(config_of(1, &["a:1:9", "b:1:9", "c:1:9"]))
+    }
+
+    /// A state whose members have these lines. The first `joined` of them have a node.
+    fn state_with(lines: &[impl AsRef<str>], joined: u8) -> SharedState {
+        let member = |(id, line): (u8, &str)| {
+            let node = (id <= joined).then(|| NodeId(100 + u64::from(id)));
+            (id.into(), Member { node, spec: spec(line) })
+        };
+        let members = (1..=u8::MAX).zip(lines.iter().map(AsRef::as_ref)).map(member).collect();
+        Arc::new(ostler_node::founded(members, 7, 1).into())
+    }
+
+    /// Each server with the addresses to try.
+    fn shown(targets: &[PeerTarget]) -> Vec<String> {
+        let show = |target: &PeerTarget| {
+            let addresses =
+                target.addresses.iter().map(|address| format!("{}:{}", address.host, address.port));
+            format!("{} {}", target.server_id, addresses.collect::<Vec<_>>().join(" "))
+        };
+        targets.iter().map(show).collect()
+    }
+
+    #[test]
+    fn an_address_that_changes_is_tried_beside_the_old_one() {
+        let roster = roster();
+        let lines = |two: &[&str], three: &str| {
+            BTreeMap::from([
+                (2.into(), two.iter().map(|line| spec(line)).collect()),
+                (3.into(), vec![spec(three)]),
+            ])
+        };
+        let own = [spec("a:1:9")];
+        let before = roster.targets(BTreeMap::new(), &[], &[]);
+        assert_eq!(shown(&before), ["2 b:1", "3 c:1"], "as configured, while nothing else is known");
+        let proposed = roster.targets(lines(&["b:2:9", "b:1:9"], "c:1:9"), &own, &before);
+        assert_eq!(shown(&proposed), ["2 b:2 b:1", "3 c:1"]);
+        let done = roster.targets(lines(&["b:2:9"], "c:1:9"), &own, &proposed);
+        assert_eq!(done, proposed, "a server may not have opened the new one yet");
+        let swapped = roster.targets(lines(&["c:1:9"], "b:1:9"), &own, &done);
+        assert_eq!(shown(&swapped), ["2 c:1 b:2", "3 b:1"], "the old one is another server's by now");
+        let removed = roster.targets(BTreeMap::from([(3.into(), vec![spec("b:1:9")])]), &own, &swapped);
+        assert_eq!(shown(&removed), ["3 b:1 c:1"]);
+        assert_eq!(roster.targets(BTreeMap::new(), &own, &removed), [], "it is the only member");
+    }
+
+    #[test]
+    fn a_release_that_cannot_read_the_log_is_refused() {
+        let (roster, state) = (roster(), SharedState::default());
+        roster.set_state(state.clone());
+        let hello = |newest| Hello { versions: Versions { oldest: 1, newest }, ..hello(3, "") };
+        assert_eq!(roster.standing(&hello(TELLS_TIME - 1)), Ok(Standing::Unknown));
+        let now = Moment { time_ms: 1, witnessed_ms: 1 };
+        state.write().begin_witnessed_entry(Term(1), LogIndex(1), now);
+        let raised = SharedState::default();
+        let settings = Settings { feature_level: Settings::CERTIFICATES, ..Settings::default() };
+        raised.write().apply(&Command::Configure(settings), None);
+        for state in [state, raised] {
+            roster.set_state(state);
+            assert_eq!(roster.standing(&hello(TELLS_TIME)), Ok(Standing::Unknown));
+            let Err(Refusal { code: RefusalCode::Versions, reason }) =
+                roster.standing(&hello(TELLS_TIME - 1))
+            else {
+                panic!("it could not read what it would be sent")
+            };
+            assert!(reason.starts_with("server 3 (ostler 0.1.0) cannot read the log"), "{reason}");
+        }
+        let newest = SharedState::default();
+        newest.write().apply(
+            &Command::Configure(Settings { feature_level: Settings::LARGE_REMOVALS, ..settings }),
+            None,
+        );
+        roster.set_state(newest);
+        let is_admitted = |version| roster.standing(&hello(version)).is_ok();
+        assert_eq!([KNOWS_LARGE_REMOVALS - 1, KNOWS_LARGE_REMOVALS].map(is_admitted), [false, true]);
+    }
+
+    #[test]
+    fn a_server_is_looked_for_where_it_says_that_it_is() {
+        let roster = roster();
+        let says = |line: &str| roster.callers.lock().insert(3.into(), quorum_addresses(&spec(line)));
+        says("c:5:9");
+        let lines = BTreeMap::from([(2.into(), vec![spec("b:1:9")]), (3.into(), vec![spec("c:1:9")])]);
+        assert_eq!(shown(&roster.targets(lines, &[spec("a:1:9")], &[])), ["2 b:1", "3 c:1 c:5"]);
+    }
+
+    #[test]
+    fn a_server_that_has_called_is_dialed_until_it_is_gone_or_removed() {
+        let (one, _two) = ostler_peers::testing::pair();
+        let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [b, c, elsewhere] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let lines = [one.peers.addresses()[0], b, c].map(|address| format!("{address}:9"));
+        let roster = Roster::new(config_of(1, &lines[..2]));
+        let dialed = || {
+            roster.tell(&one.peers);
+            shown(&roster.told.lock().targets)
+        };
+        let call = |server, line: &str| roster.met(&hello(server, &format!("self={line}")));
+        let only_b = [format!("2 {b}")];
+        assert_eq!(dialed(), only_b);
+        call(2, &lines[1]);
+        assert!(roster.callers.lock().is_empty(), "it is dialed there anyway");
+        call(1, &lines[2]);
+        call(3, &format!("0.0.0.0:{}:9", c.port()));
+        assert_eq!(dialed(), only_b, "neither says where another server is");
+        call(3, &lines[2]);
+        assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c}")], "it may lead by now");
+        roster.is_gone(3.into());
+        assert_eq!(dialed(), only_b);
+
+        roster.set_state(state_with(&lines, 3));
+        assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c}")]);
+        call(3, &format!("{elsewhere}:9"));
+        assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c} {elsewhere}")]);
+        roster.set_state(state_with(&lines[..2], 2));
+        assert_eq!(dialed(), only_b);
+    }
+
+    #[test]
+    fn a_server_with_the_node_of_another_member_is_refused() {
+        let roster = roster();
+        roster.set_state(state_with(&["a:1:9", "b:1:9", "c:1:9"], 3));
+        let mut copy = hello(2, "");
+        assert_eq!(roster.standing(&copy), Ok(Standing::Member));
+        copy.from.server_id = 3.into();
+        let refusal = roster.standing(&copy).unwrap_err();
+        assert_eq!(refusal.code, RefusalCode::Copied);
+        assert!(refusal.reason.starts_with("server 2 and server 3 both run with the disk"), "{refusal}");
+    }
+
+    #[test]
+    fn only_the_membership_vouches_for_an_address() {
+        let roster = roster();
+        let at = |host: &str| PeerAddress { host: host.to_owned(), port: 1 };
+        assert_eq!(roster.standing(&hello(2, "")), Ok(Standing::Unborn));
+        assert_eq!(roster.homes(2.into()), [at("b")]);
+        assert!(!roster.is_home(2.into(), &at("b")), "it is only configured");
+        roster.set_state(state_with(&["a:1:9", "x:1:9", "0.0.0.0:1:9"], 3));
+        roster.met(&hello(2, "self=y:1:9"));
+        assert_eq!([2, 3, 4].map(|id: u8| roster.homes(id.into())), [vec![at("x")], vec![], vec![]]);
+        assert_eq!(
+            ["x", "b", "y", "a"].map(|host| roster.is_home(2.into(), &at(host))),
+            [true, false, false, false]
+        );
+    }
+
+    #[test]
+    fn only_the_first_voter_makes_a_secret_and_only_for_members_that_are_settled() {
+        let lines = ["a:1:9:observer", "b:1:9", "c:1:9"];
+        let agrees = |server, state: SharedState| {
+            let roster = Roster::new(config_of(server, &lines));
+            roster.set_state(state);
+            roster.to_agree_with()
+        };
+        assert_eq!([1, 2, 3].map(|id| agrees(id, state_with(&lines, 3))), [None, Some(vec![101, 103]), None]);
+        assert_eq!(agrees(2, state_with(&lines, 2)), None, "one has not come yet");
+        let changing = state_with(&lines, 3);
+        changing.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(7) }, None);
+        assert_eq!(agrees(2, changing), None);
+    }
+
+    #[test]
+    fn a_server_whose_line_changes_opens_its_new_port_and_says_where_it_is() {
+        let ((one, mut two), ports) = (ostler_peers::testing::pair(), Ports::reserve(1).unwrap());
+        let mut lines = [&one, &two].map(|server| format!("{}:9", server.peers.addresses()[0]));
+        let roster = Roster::new(config_of(1, &lines));
+        lines[0] = format!("127.0.0.1:{}:9", ports[0]);
+        roster.set_state(state_with(&lines, 2));
+        roster.tell(&one.peers);
+        let moved = PeerTarget { server_id: 1.into(), addresses: quorum_addresses(&spec(&lines[0])) };
+        two.peers.set_targets(Vec::new());
+        two.peers.set_targets(vec![moved]);
+        assert_eq!(ostler_node::own_line(&two.wait_up(1).from.members), Some(spec(&lines[0])));
+    }
+
+    #[test]
+    fn only_so_many_addresses_of_a_server_are_tried() {
+        let many = (1..=20).map(|port| spec(&format!("b:{port}:99"))).collect();
+        let targets = roster().targets(BTreeMap::from([(2.into(), many)]), &[], &[]);
+        assert_eq!(targets[0].addresses.len(), MOST_ADDRESSES);
+    }
+}

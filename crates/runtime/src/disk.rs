@@ -1,0 +1,8 @@
+//! The threads that write and read the data directory.
+
+pub mod disk_budget;
+pub mod log_writer;
+pub mod membership_writer;
+pub mod session_records;
+pub mod snapshot_download;
+pub mod snapshots;

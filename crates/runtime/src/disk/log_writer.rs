@@ -1,0 +1,751 @@
+//! Makes the core's rounds durable: one write and one fsync for all that wait.
+//!
+//! The log has a thread of its own, so that nobody waits for a disk. An I/O worker that has nothing else to do spares its wake-up
+//! and [writes himself](LogSharer).
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use ostler_engine::Persist;
+use ostler_node::Rounds;
+use ostler_peers::{Delivery, Peers};
+use ostler_storage::{AppendError, Log, Obstacle, Shortage, Space};
+use ostler_types::NodeId;
+use parking_lot::{Mutex, MutexGuard};
+
+use crate::core::combiner::CoreSender;
+use crate::core::core_thread::CoreEvent;
+use crate::disk::disk_budget::DiskBudget;
+use crate::limits::admission::Gate;
+use crate::stats::Series;
+
+/// How often a full disk is looked at again.
+const RETRY: Duration = Duration::from_millis(500);
+/// A worker writes himself only while that takes no longer, microseconds.
+const QUICK_US: u64 = 1_000;
+/// After so many bytes of entries, the core's work is left to its own thread, so that the next write can begin.
+const BULK_BYTES: usize = 64 << 10;
+/// The setting that says where the log is.
+const LOG_DIR: &str = "dataLogDir";
+
+/// What all who may write share.
+struct Desk {
+    /// Handed over by the core, and not taken by a writer yet.
+    handed: Mutex<Vec<Persist>>,
+    writer: Mutex<Writer>,
+    budget: Arc<DiskBudget>,
+    /// Snapshots cover the log up to this index. 0 if it is purged.
+    purge_up_to: AtomicU64,
+    /// How long the last write took, microseconds.
+    took_us: AtomicU64,
+    thread: OnceLock<Thread>,
+    /// The core has ended: what it has asked for is done, and then the log's thread ends.
+    is_deserted: AtomicBool,
+    /// See [`LogWriterHandle::give_up_if_full`].
+    gives_up: AtomicBool,
+}
+
+struct Writer {
+    log: Log,
+    rounds: Rounds,
+    core: CoreSender,
+    /// Sends the frames that had to wait for a durable round.
+    peers: Option<Arc<Peers>>,
+    gate: Arc<Gate>,
+    stats: Arc<LogStats>,
+    fsync_warning: Duration,
+    /// Whether the log of this server says that the disk is full.
+    has_told: bool,
+}
+
+/// How the core reaches the log. Dropped, it ends the log's thread.
+pub struct LogWriterHandle(Arc<Desk>);
+
+/// How an I/O worker reaches the log.
+#[derive(Clone)]
+pub struct LogSharer(Arc<Desk>);
+
+/// The log's thread, not yet running.
+pub struct LogWriter(Arc<Desk>);
+
+/// The right to write.
+pub struct Turn<'d> {
+    desk: &'d Desk,
+    writer: Option<MutexGuard<'d, Writer>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Written {
+    Nothing,
+    Done {
+        is_bulk: bool,
+    },
+    /// There is no room. The rounds stay.
+    Not,
+}
+
+impl LogWriterHandle {
+    /// Takes a round. Whoever lets the core decide sees to it that somebody writes it.
+    pub fn push(&self, round: Persist) {
+        self.0.handed.lock().push(round);
+    }
+
+    /// Has the log's thread write.
+    pub fn wake(&self) {
+        self.0.wake();
+    }
+
+    /// Snapshots cover the log up to this index.
+    pub(crate) fn purge(&self, up_to: u64) {
+        self.0.purge_up_to.fetch_max(up_to, Ordering::Relaxed);
+        self.0.wake();
+    }
+
+    /// No client waits for an answer any more: entries that find no room on the disk are given up, and
+    /// [`CoreEvent::LogGivenUp`] says so.
+    pub(crate) fn give_up_if_full(&self) {
+        self.0.gives_up.store(true, Ordering::Relaxed);
+    }
+
+    /// After reporting a snapshot to it, [`wake`](Self::wake) the log's thread.
+    pub(crate) fn budget(&self) -> &DiskBudget {
+        &self.0.budget
+    }
+
+    pub fn sharer(&self) -> LogSharer {
+        LogSharer(self.0.clone())
+    }
+}
+
+impl Drop for LogWriterHandle {
+    fn drop(&mut self) {
+        self.0.is_deserted.store(true, Ordering::Release);
+        self.0.wake();
+    }
+}
+
+impl LogSharer {
+    /// Whether the disk is so quick that waiting for it is less than waking somebody who does.
+    pub(crate) fn is_quick(&self) -> bool {
+        self.0.took_us.load(Ordering::Relaxed) < QUICK_US
+    }
+
+    /// Has the log's thread write.
+    pub fn wake(&self) {
+        self.0.wake();
+    }
+
+    /// The right to write, unless somebody has it. He sees to everything that was handed over before.
+    pub fn begin(&self) -> Option<Turn<'_>> {
+        let writer = self.0.writer.try_lock()?;
+        Some(Turn { desk: &self.0, writer: Some(writer) })
+    }
+}
+
+impl Turn<'_> {
+    /// Writes everything that waits, and has it told.
+    pub fn write(&mut self) {
+        if let Some(writer) = &mut self.writer {
+            writer.write(self.desk);
+        }
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let is_done = |writer: MutexGuard<'_, Writer>| {
+            writer.rounds.are_written() && !self.desk.budget.is_review_due(&writer.log)
+        };
+        if !self.writer.take().is_some_and(is_done) || self.desk.has_work() {
+            self.desk.wake();
+        }
+    }
+}
+
+impl Desk {
+    fn wake(&self) {
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
+        }
+    }
+
+    /// Whether rounds were handed over that no writer has taken.
+    fn has_work(&self) -> bool {
+        !self.handed.lock().is_empty()
+    }
+}
+
+/// Counters of the log, for the metrics.
+#[derive(Debug, Default)]
+pub struct LogStats {
+    /// Each fsync with the write before it.
+    pub fsync: Series,
+    slow_fsyncs: AtomicU64,
+}
+
+impl LogStats {
+    /// How many were slower than `fsync.warningthresholdms`.
+    pub fn slow(&self) -> u64 {
+        self.slow_fsyncs.load(Ordering::Relaxed)
+    }
+
+    pub fn reset(&self) {
+        self.fsync.reset();
+        self.slow_fsyncs.store(0, Ordering::Relaxed);
+    }
+}
+
+impl LogWriter {
+    pub fn new(
+        log: Log,
+        budget: Arc<DiskBudget>,
+        core: CoreSender,
+        peers: Option<Arc<Peers>>,
+        gate: Arc<Gate>,
+        stats: Arc<LogStats>,
+        fsync_warning: Duration,
+    ) -> (LogWriter, LogWriterHandle) {
+        let rounds = Rounds::default();
+        let writer = Writer { log, rounds, core, peers, gate, stats, fsync_warning, has_told: false };
+        let desk = Arc::new(Desk {
+            handed: Mutex::default(),
+            writer: Mutex::new(writer),
+            budget,
+            purge_up_to: AtomicU64::new(0),
+            // Not known yet.
+            took_us: AtomicU64::new(u64::MAX),
+            thread: OnceLock::new(),
+            is_deserted: AtomicBool::new(false),
+            gives_up: AtomicBool::new(false),
+        });
+        (LogWriter(desk.clone()), LogWriterHandle(desk))
+    }
+
+    /// Runs until the core is gone and everything it asked for is done, or given up.
+    pub fn run(self) {
+        let desk = &*self.0;
+        // There is one such thread.
+        let _ = desk.thread.set(std::thread::current());
+        let core = desk.writer.lock().core.clone();
+        let mut review_at = Instant::now();
+        loop {
+            // The core hands nothing over after that.
+            let is_over = desk.is_deserted.load(Ordering::Acquire);
+            let mut writer = desk.writer.lock();
+            // Before the next write, which may need the room.
+            let up_to = desk.purge_up_to.swap(0, Ordering::Relaxed);
+            if up_to > 0 {
+                writer.purge(up_to);
+            }
+            // Other programs change the free space too, so there are also reviews at intervals.
+            if up_to > 0 || desk.budget.is_review_due(&writer.log) || Instant::now() >= review_at {
+                writer.review(&desk.budget);
+                review_at = Instant::now() + RETRY;
+            }
+            let written = writer.write(desk);
+            drop(writer);
+            match written {
+                // The next fsync comes first if somebody waits for it.
+                Written::Done { is_bulk } if is_bulk || desk.has_work() => core.see_to_it(),
+                Written::Done { .. } => _ = core.turn(None),
+                Written::Not if desk.gives_up.load(Ordering::Relaxed) => {
+                    tracing::warn!(
+                        "stopping while the log cannot grow: the last writes, none of them acknowledged, are given up"
+                    );
+                    // The core may have ended for another reason.
+                    let _ = core.send(CoreEvent::LogGivenUp);
+                    break;
+                }
+                Written::Not => std::thread::sleep(RETRY),
+                // Whoever finds the writer's place taken leaves his rounds to us: they may have come just now.
+                Written::Nothing if desk.has_work() => {}
+                Written::Nothing if is_over => break,
+                Written::Nothing => std::thread::park_timeout(RETRY),
+            }
+        }
+        if let Err(error) = desk.writer.lock().log.sync() {
+            ostler_platform::process::die(
+                ostler_platform::process::EXIT_DATA,
+                format_args!("the last fsync failed: {error}"),
+            );
+        }
+    }
+}
+
+impl Writer {
+    /// Writes everything that waits with one fsync, and has it told. Nothing is acknowledged before.
+    fn write(&mut self, desk: &Desk) -> Written {
+        std::mem::take(&mut *desk.handed.lock()).into_iter().for_each(|round| self.rounds.push(round));
+        if self.rounds.are_written() {
+            return Written::Nothing;
+        }
+        let entries = self.rounds.gather().iter().flat_map(|batch| &batch.entries);
+        let is_bulk = entries.map(|entry| entry.data.len()).sum::<usize>() > BULK_BYTES;
+        let syncs = self.log.syncs();
+        let started = Instant::now();
+        let durable = match self.rounds.write(&mut self.log) {
+            Ok(durable) => durable,
+            Err(AppendError::Fatal { cause }) => {
+                // Nobody knows what a failed fsync left on the disk, and a second one would lie.
+                ostler_platform::process::die(
+                    ostler_platform::process::EXIT_DATA,
+                    format_args!(
+                        "the log cannot be made durable: {cause}; stopping so that nothing is acknowledged \
+                         that may be lost. Check the disk before starting again"
+                    ),
+                );
+            }
+            Err(error @ (AppendError::NotContiguous { .. } | AppendError::TooLarge { .. })) => {
+                ostler_platform::process::die(
+                    ostler_platform::process::EXIT_FAILURE,
+                    format_args!("consensus and log disagree: {error}"),
+                );
+            }
+            Err(AppendError::Full(Shortage { obstacle, cause })) => {
+                desk.took_us.store(u64::MAX, Ordering::Relaxed);
+                if self.gate.set_log_room(Space::Full, Some(obstacle)) || !self.has_told {
+                    self.has_told = true;
+                    tracing::error!(
+                        cause,
+                        "{}: nothing can be written until that changes; {}",
+                        obstacle.at(LOG_DIR),
+                        obstacle.remedy()
+                    );
+                }
+                return Written::Not;
+            }
+        };
+        self.has_told = false;
+        self.measured(started.elapsed(), self.log.syncs() > syncs, desk);
+        // This comes before the answers: a client that has its answer must be refused at once if there is no room left.
+        self.watch_space();
+        if let Some(durable) = durable {
+            // Somebody turns to the core right after this. Frames that find no room are lost, as on a bad network.
+            let core = |number| _ = self.core.put(CoreEvent::Persisted(number));
+            let mut frames: Vec<(NodeId, Vec<Bytes>)> = Vec::new();
+            durable.tell(core, |node, frame| match frames.last_mut() {
+                Some((to, more)) if *to == node => more.push(frame),
+                _ => frames.push((node, vec![frame])),
+            });
+            for (node, frames) in frames {
+                if let Some(peers) = &self.peers {
+                    peers.send(node.0, frames, Delivery::MayDrop);
+                }
+            }
+        }
+        Written::Done { is_bulk }
+    }
+
+    fn measured(&self, took: Duration, has_synced: bool, desk: &Desk) {
+        if has_synced {
+            desk.took_us.store(took.as_micros() as u64, Ordering::Relaxed);
+            self.stats.fsync.record(took);
+        }
+        if took > self.fsync_warning {
+            self.stats.slow_fsyncs.fetch_add(1, Ordering::Relaxed);
+            tracing::warn!(
+                took_ms = took.as_millis() as u64,
+                "writing the log took longer than fsync.warningthresholdms: the disk is slow or busy, and every \
+                 write waited for it"
+            );
+        }
+    }
+
+    fn review(&mut self, budget: &DiskBudget) {
+        let is_full = self.gate.log_obstacle().is_some_and(Obstacle::is_space);
+        budget.review(&mut self.log, is_full);
+        // A round that found no space keeps the gate closed until it is written.
+        if !self.has_told {
+            if self.log.space() != Space::Ok {
+                // The review may have freed the space. A failure shows in `watch_space`.
+                let _ = self.log.prepare_spare();
+            }
+            self.watch_space();
+        }
+    }
+
+    /// Turns writes away while only the reserve is left, and lets them in again when there is space.
+    fn watch_space(&mut self) {
+        let space = self.log.space();
+        let shortage = self.log.shortage();
+        let obstacle = shortage.as_ref().map(|shortage| shortage.obstacle);
+        if self.gate.set_log_room(space, obstacle) {
+            match shortage {
+                None => tracing::info!("the log has space again: writes are accepted"),
+                Some(Shortage { obstacle, cause }) => tracing::error!(
+                    cause,
+                    "{}: writes are refused (THROTTLEDOP, not executed), except deletes while the log's reserve lasts; \
+                     reads, heartbeats and reconnects go on; {} and writes resume by themselves",
+                    obstacle.at(LOG_DIR),
+                    obstacle.remedy()
+                ),
+            }
+        }
+    }
+
+    fn purge(&mut self, up_to: u64) {
+        match self.log.purge(up_to) {
+            Ok(0) => {}
+            Ok(segments) => tracing::debug!(segments, up_to, "purged log segments covered by a snapshot"),
+            // Tried again with the next snapshot.
+            Err(error) => tracing::warn!(%error, "cannot purge the log"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::mpsc::Receiver;
+
+    use ostler_engine::Admission as _;
+    use ostler_peers::testing::pair;
+    use ostler_platform::testing::{FAILED, Log};
+    use ostler_replication::LogEntry;
+    use ostler_storage::{DataDir, ExpectIdentity, Fault, Identity, LogOptions, SimDisk};
+    use ostler_types::{LogIndex, Term};
+
+    use super::*;
+    use crate::core::combiner::tests::Sleeper;
+
+    const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
+
+    /// A log writer on a disk of its own, its handle, and its messages to the core.
+    struct Desk {
+        disk: SimDisk,
+        gate: Arc<Gate>,
+        stats: Arc<LogStats>,
+        writer: LogWriter,
+        handle: LogWriterHandle,
+        core: Receiver<CoreEvent>,
+    }
+
+    fn desk() -> Desk {
+        desk_with(None)
+    }
+
+    fn desk_with(peers: Option<Arc<Peers>>) -> Desk {
+        let disk = SimDisk::new(1);
+        let data_dir = DataDir::open(Arc::new(disk.clone()), Path::new("/d"), Path::new("/d")).unwrap();
+        let data = data_dir.recover(ExpectIdentity::OrCreate(ME), options()).unwrap();
+        let (budget, log) = (crate::disk::disk_budget::tests::budget(&data.log, data.snapshots), data.log);
+        let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
+        let (gate, stats) = (Arc::new(Gate::new(&config.listen, None, 0)), Arc::new(LogStats::default()));
+        let (sender, core) = CoreSender::new();
+        let (writer, handle) = LogWriter::new(
+            log,
+            budget,
+            sender,
+            peers,
+            gate.clone(),
+            stats.clone(),
+            config.data.fsync_warning,
+        );
+        Desk { disk, gate, stats, writer, handle, core }
+    }
+
+    fn options() -> LogOptions {
+        LogOptions::with_segment_bytes(64 << 10)
+    }
+
+    fn round(number: u64, bytes: usize, must_sync: bool) -> Persist {
+        let data = vec![1; bytes].into();
+        let entry = LogEntry { term: Term(1), index: LogIndex(number), data, ..Default::default() };
+        let (entries, then_send) = (vec![entry], Vec::new());
+        Persist { number, install: None, entries, hard_state: None, must_sync, then_send }
+    }
+
+    fn wait_for_gate(gate: &Gate, allows_writes: bool) {
+        let since = Instant::now();
+        while gate.writes_allowed() != allows_writes {
+            assert!(since.elapsed() < Duration::from_secs(60), "writes are allowed: {}", !allows_writes);
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    impl LogWriterHandle {
+        fn send(&self, round: Persist) {
+            self.push(round);
+            self.wake();
+        }
+
+        pub(crate) fn sleeper(&self) -> Sleeper {
+            Sleeper::at(&self.0.thread)
+        }
+
+        pub(crate) fn purges_up_to(&self) -> u64 {
+            self.0.purge_up_to.load(Ordering::Relaxed)
+        }
+    }
+
+    impl LogSharer {
+        pub(crate) fn sleeper(&self) -> Sleeper {
+            Sleeper::at(&self.0.thread)
+        }
+
+        pub(crate) fn set_quick(&self, is_quick: bool) {
+            self.0.took_us.store(QUICK_US - u64::from(is_quick), Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_stop_gives_up_what_a_full_disk_has_no_room_for() {
+        let Desk { disk, gate, writer, handle, core, .. } = desk();
+        handle.send(round(1, 100, true));
+        let thread = std::thread::spawn(move || writer.run());
+        assert!(matches!(core.recv(), Ok(CoreEvent::Persisted(1))));
+        disk.set_capacity(Some(disk.used()));
+        // More than a segment.
+        handle.send(round(2, 100 << 10, true));
+        wait_for_gate(&gate, false);
+        handle.give_up_if_full();
+        assert!(matches!(core.recv(), Ok(CoreEvent::LogGivenUp)));
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn only_rounds_that_were_synced_count_as_fsyncs() {
+        let Desk { stats, writer, handle, core, .. } = desk();
+        let thread = std::thread::spawn(move || writer.run());
+        for (number, must_sync, fsyncs) in [(1, true, 1), (2, false, 1), (3, false, 1), (4, true, 2)] {
+            handle.send(round(number, 10, must_sync));
+            assert!(matches!(core.recv(), Ok(CoreEvent::Persisted(n)) if n == number));
+            assert_eq!(stats.fsync.distribution().count, fsyncs, "round {number}");
+        }
+        drop(handle);
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn writes_are_turned_away_while_only_the_reserve_is_left() {
+        let Desk { disk, gate, writer, handle, core, .. } = desk();
+        let spares = writer.0.writer.lock().log.spare_maker();
+        let thread = std::thread::spawn(move || writer.run());
+        disk.set_capacity(Some(disk.used()));
+        for number in 1..=8 {
+            handle.send(round(number, 7_900, true));
+            assert!(matches!(core.recv(), Ok(CoreEvent::Persisted(n)) if n == number));
+            if number == 5 {
+                spares.prepare().unwrap_err();
+            }
+        }
+        assert!(!gate.writes_allowed(), "whoever has his answer finds the door closed");
+        disk.set_capacity(None);
+        wait_for_gate(&gate, true);
+        drop(handle);
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn what_depends_on_a_round_is_sent_when_it_is_durable_and_never_if_it_is_given_up() {
+        let (one, mut two) = pair();
+        let (peers, to) = (Arc::new(one.peers), two.node_id());
+        let Desk { disk, gate, writer, handle, core, .. } = desk_with(Some(peers.clone()));
+        let saying = |number, bytes, frame: &'static [u8]| Persist {
+            then_send: vec![(NodeId(to), frame.into())],
+            ..round(number, bytes, true)
+        };
+        let say = |frame: &'static [u8]| peers.send(to, vec![frame.into()], Delivery::MayDrop);
+        handle.send(saying(1, 100, b"has 1"));
+        let thread = std::thread::spawn(move || writer.run());
+        assert_eq!(two.wait_frames(1, 1), ["has 1"]);
+        disk.set_capacity(Some(disk.used()));
+        handle.send(saying(2, 100 << 10, b"has 2"));
+        wait_for_gate(&gate, false);
+        // Frames arrive in the order in which they were sent.
+        say(b"full");
+        assert_eq!(two.wait_frames(1, 1), ["full"]);
+        handle.give_up_if_full();
+        while !matches!(core.recv(), Ok(CoreEvent::LogGivenUp)) {}
+        thread.join().unwrap();
+        say(b"over");
+        assert_eq!(two.wait_frames(1, 1), ["over"]);
+    }
+
+    #[test]
+    fn who_writes_himself_leaves_nothing_lying_about() {
+        let Desk { writer, handle, core, .. } = desk();
+        let sharer = handle.sharer();
+        assert!(!sharer.is_quick(), "nobody knows yet");
+        handle.push(round(1, 10, true));
+        let mut turn = sharer.begin().unwrap();
+        turn.write();
+        assert!(sharer.begin().is_none(), "one at a time");
+        assert!(matches!(core.try_recv(), Ok(CoreEvent::Persisted(1))));
+        let thread = std::thread::spawn(move || writer.run());
+        // Somebody else found the place taken, and went.
+        handle.push(round(2, 10, true));
+        drop(turn);
+        assert!(matches!(core.recv(), Ok(CoreEvent::Persisted(2))));
+        drop(handle);
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn whoever_leaves_work_for_the_logs_thread_wakes_it() {
+        let cases: [fn(LogWriterHandle, &SimDisk) -> Option<LogWriterHandle>; 5] = [
+            |_, _| None,
+            |handle, _| {
+                handle.purge(1);
+                Some(handle)
+            },
+            |handle, _| {
+                handle.sharer().wake();
+                Some(handle)
+            },
+            |handle, _| {
+                handle.push(round(1, 10, true));
+                drop(handle.sharer().begin());
+                Some(handle)
+            },
+            |handle, disk| {
+                disk.fail_from(0, Fault::Enospc);
+                handle.push(round(1, 10, true));
+                handle.sharer().begin().unwrap().write();
+                Some(handle)
+            },
+        ];
+        for leave in cases {
+            let Desk { disk, handle, .. } = desk();
+            let thread = handle.sleeper();
+            let _kept = leave(handle, &disk);
+            thread.wait_until_woken();
+        }
+    }
+
+    #[test]
+    fn after_a_large_write_the_cores_own_thread_goes_on() {
+        let Desk { writer, handle, core: _core, .. } = desk();
+        let thread = writer.0.writer.lock().core.sleeper();
+        handle.push(round(1, 65 << 10, true));
+        drop(handle);
+        writer.run();
+        thread.wait_until_woken();
+    }
+
+    #[test]
+    fn everything_that_was_handed_over_is_durable_at_the_end() {
+        let Desk { disk, writer, handle, core, .. } = desk();
+        handle.push(round(1, 10, false));
+        drop(handle);
+        writer.run();
+        assert!(matches!(core.try_recv(), Ok(CoreEvent::Persisted(1))));
+        assert!(!disk.has_unsynced(|path| path.extension().is_some_and(|found| found == "wal")));
+    }
+
+    #[test]
+    fn the_log_is_purged_as_far_as_snapshots_cover_it_and_no_further() {
+        let Desk { writer, handle, .. } = desk();
+        let sharer = handle.sharer();
+        // Each has a segment of its own.
+        for number in 1..=4 {
+            handle.push(round(number, 40 << 10, true));
+            sharer.begin().unwrap().write();
+        }
+        handle.purge(2);
+        handle.purge(1);
+        drop(handle);
+        writer.run();
+        assert_eq!(sharer.0.writer.lock().log.first_index(), 3);
+        assert!(sharer.0.thread.get().is_some(), "others know whom to wake");
+    }
+
+    #[test]
+    fn a_round_that_has_found_no_room_is_written_when_there_is_some() {
+        let Desk { disk, gate, writer, handle, core, .. } = desk();
+        disk.fail_from(0, Fault::Enospc);
+        handle.send(round(1, 10, true));
+        let thread = std::thread::spawn(move || writer.run());
+        wait_for_gate(&gate, false);
+        assert!(core.try_recv().is_err());
+        disk.clear_faults();
+        assert!(matches!(core.recv_timeout(FAILED), Ok(CoreEvent::Persisted(1))));
+        assert!(gate.writes_allowed());
+        drop(handle);
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn what_has_waited_for_a_round_goes_only_to_the_node_that_it_is_for() {
+        let (one, mut two) = pair();
+        let (to, other) = (NodeId(two.node_id()), NodeId(7));
+        let Desk { writer: _writer, handle, .. } = desk_with(Some(Arc::new(one.peers)));
+        let frames = [(to, "a"), (other, "x"), (other, "y"), (to, "b"), (to, "c")];
+        let then_send = frames.map(|(node, frame)| (node, Bytes::from(frame))).into();
+        handle.push(Persist { then_send, ..round(1, 10, true) });
+        handle.sharer().begin().unwrap().write();
+        assert_eq!(two.wait_frames(1, 3), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn workers_keep_away_from_a_disk_that_is_slow_or_full_and_slow_fsyncs_are_counted() {
+        let Desk { disk, stats, writer, handle, .. } = desk();
+        let (sharer, desk) = (handle.sharer(), &*writer.0);
+        let (quick, slow) = (Duration::from_micros(100), desk.writer.lock().fsync_warning);
+        for (took, has_synced, is_quick, slow_ones) in [
+            (quick, true, true, 0),
+            (slow, true, false, 0),
+            (slow * 2, true, false, 1),
+            (quick, false, false, 1),
+            (quick, true, true, 1),
+        ] {
+            desk.writer.lock().measured(took, has_synced, desk);
+            assert_eq!((sharer.is_quick(), stats.slow()), (is_quick, slow_ones), "{took:?}");
+        }
+        stats.reset();
+        assert_eq!((stats.slow(), stats.fsync.distribution().count), (0, 0));
+        disk.fail_from(0, Fault::Enospc);
+        handle.push(round(1, 10, true));
+        sharer.begin().unwrap().write();
+        assert!(!sharer.is_quick());
+    }
+
+    #[test]
+    fn a_log_that_cannot_be_made_durable_ends_the_process_and_nothing_is_told() {
+        for (number, code) in
+            [(1, ostler_platform::process::EXIT_DATA), (2, ostler_platform::process::EXIT_FAILURE)]
+        {
+            let Desk { disk, writer, handle, core, .. } = desk();
+            disk.fail_from(0, Fault::Eio);
+            // The second one would leave a gap.
+            handle.push(round(number, 10, true));
+            drop(handle);
+            assert_eq!(ostler_platform::process::exit_code(|| writer.run()), Some(code));
+            assert!(core.try_recv().is_err());
+        }
+    }
+
+    #[test]
+    fn a_stop_whose_last_fsync_fails_is_no_success() {
+        let Desk { disk, writer, handle, .. } = desk();
+        handle.push(round(1, 10, false));
+        handle.sharer().begin().unwrap().write();
+        disk.fail_from(0, Fault::Eio);
+        drop(handle);
+        assert_eq!(
+            ostler_platform::process::exit_code(|| writer.run()),
+            Some(ostler_platform::process::EXIT_DATA)
+        );
+    }
+
+    #[test]
+    fn a_full_disk_is_told_once_each_time() {
+        let (log, Desk { disk, gate, handle, .. }) = (Log::start(), desk());
+        let write = || handle.sharer().begin().unwrap().write();
+        for number in 1..=2 {
+            // As when the reserve was begun.
+            gate.set_log_room(Space::Low, Some(ostler_storage::Obstacle::Full));
+            disk.fail_from(0, Fault::Enospc);
+            handle.push(round(number, 10, true));
+            (0..2).for_each(|_| write());
+            disk.clear_faults();
+            write();
+            let told =
+                ["nothing can be written", "the log has space again"].map(|line| log.count(line) as u64);
+            assert_eq!(told, [number; 2], "{}", log.text());
+        }
+    }
+}

@@ -1,0 +1,349 @@
+//! Writes membership changes to the configuration files, on a thread of its own: the files are synced,
+//! and no other thread must wait for that.
+
+use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, Sender, channel};
+
+use ostler_config::{MembershipFiles, ServerConfig};
+use ostler_tree::{Member, Membership, PendingChange};
+use ostler_types::member::{PeerAddress, ServerSpec};
+use ostler_types::{LogIndex, ServerId, Zxid};
+
+/// The state that the files are to show.
+#[derive(Debug, PartialEq, Eq)]
+enum Job {
+    /// These members are proposed.
+    Propose(BTreeMap<ServerId, ServerSpec>, Zxid),
+    /// These are the members, and nothing is proposed.
+    Commit(BTreeMap<ServerId, ServerSpec>, Zxid),
+}
+
+/// Notices changes to write. Used by the thread that applies the log.
+#[derive(Debug)]
+pub struct MembershipWatch {
+    server_id: ServerId,
+    /// `None` without configuration files.
+    jobs: Option<Sender<Job>>,
+    /// The version the files have.
+    written: Zxid,
+    /// Whether the server lines are in a file of their own already.
+    is_split: bool,
+    /// The proposed change that the files have.
+    proposed: Option<LogIndex>,
+    /// Version, pending change and number of nodes as last seen.
+    seen: Option<(Zxid, Option<LogIndex>, usize)>,
+    /// This server's own line.
+    own: Option<OwnLine>,
+    /// The quorum addresses of its configured line, until a reconfig moves it. The files keep them: the membership may have
+    /// published ports instead, on which this server could not listen at its next start.
+    listens_at: Option<Vec<PeerAddress>>,
+}
+
+/// This server's line of the membership: at the start of this process, and now.
+#[derive(Debug)]
+struct OwnLine {
+    first: ServerSpec,
+    last: ServerSpec,
+}
+
+/// What a change of this server's own line means for the port that clients use. (What the other servers use is opened at
+/// once, by [`Roster`](crate::core::peer_addresses::Roster).)
+#[derive(Debug, PartialEq, Eq)]
+enum OwnChange {
+    /// It should listen elsewhere.
+    Moves,
+    /// It listens where the line says, again.
+    MovesBack,
+}
+
+/// Writes. Runs on its own thread until the watch is dropped.
+pub struct MembershipWriter {
+    files: MembershipFiles,
+    jobs: Receiver<Job>,
+}
+
+/// Makes the watch of the membership and, for a server with configuration files, their writer.
+pub fn watch(config: &ServerConfig, server_id: ServerId) -> (MembershipWatch, Option<MembershipWriter>) {
+    let (sender, jobs) = channel();
+    let writer = MembershipFiles::of(config).map(|files| MembershipWriter { files, jobs });
+    let watch = MembershipWatch {
+        server_id,
+        jobs: writer.is_some().then_some(sender),
+        written: config.ensemble.as_ref().map_or(Zxid::ZERO, |ensemble| ensemble.version),
+        is_split: config.ensemble.as_ref().is_some_and(|ensemble| ensemble.dynamic_file.is_some()),
+        proposed: None,
+        seen: None,
+        own: None,
+        listens_at: config.ensemble.as_ref().map(|ensemble| ensemble.this().addresses.clone()),
+    };
+    (watch, writer)
+}
+
+impl MembershipWatch {
+    /// Looks at the membership as it is now. Returns whether anything about it has changed since the last look.
+    pub fn look(&mut self, membership: &Membership, last_zxid: Zxid) -> bool {
+        let pending = membership.pending.as_ref().map(|pending| pending.begun);
+        let now = (membership.version, pending, membership.voters.len() + membership.learners.len());
+        if self.seen == Some(now) {
+            return false;
+        }
+        self.seen = Some(now);
+        self.say_what_needs_a_restart(membership);
+        self.write(membership, last_zxid);
+        true
+    }
+
+    fn say_what_needs_a_restart(&mut self, membership: &Membership) {
+        let server = self.server_id;
+        let slot = membership.slot_of(server);
+        let Some(member) = slot.and_then(|slot| membership.members.get(&slot)) else { return };
+        match self.own_change(&member.spec) {
+            Some(OwnChange::Moves) => tracing::warn!(
+                setting = format_args!("server.{server}"),
+                value = %member.spec,
+                "reconfig has changed this server's own address for clients: it goes on listening on the old one, and the \
+                 new one takes effect when this server is restarted"
+            ),
+            Some(OwnChange::MovesBack) => tracing::info!(
+                setting = format_args!("server.{server}"),
+                value = %member.spec,
+                "reconfig has changed this server's own address for clients back to the one it listens on: no restart is \
+                 needed"
+            ),
+            None => {}
+        }
+    }
+
+    /// Compares this server's published addresses with the earlier ones. The configuration is not asked:
+    /// a server's own file may rightly name an address that the others do not use, such as `0.0.0.0`.
+    fn own_change(&mut self, spec: &ServerSpec) -> Option<OwnChange> {
+        let Some(own) = &mut self.own else {
+            self.own = Some(OwnLine { first: spec.clone(), last: spec.clone() });
+            return None;
+        };
+        let last = std::mem::replace(&mut own.last, spec.clone());
+        if last.addresses != spec.addresses {
+            self.listens_at = None;
+        }
+        if last.client == spec.client {
+            return None;
+        }
+        Some(if own.first.client == spec.client { OwnChange::MovesBack } else { OwnChange::Moves })
+    }
+
+    fn write(&mut self, membership: &Membership, last_zxid: Zxid) {
+        let members = &membership.members;
+        // A server that is removed keeps the last configuration it had a place in.
+        let slot = membership.slot_of(self.server_id);
+        if self.jobs.is_none() || !slot.is_some_and(|slot| members.contains_key(&slot)) {
+            return;
+        }
+        if let Some(pending) = &membership.pending
+            && let PendingChange::Reconfig { target, .. } = &pending.change
+        {
+            if self.proposed != Some(pending.begun) {
+                self.proposed = Some(pending.begun);
+                self.send(Job::Propose(specs(&membership.by_id(target)), last_zxid.next()));
+            }
+            return;
+        }
+        // One server alone has nothing to write back until it has grown, as in ZooKeeper.
+        let is_new = membership.version > self.written && (members.len() > 1 || self.is_split);
+        if is_new || self.proposed.is_some() {
+            self.proposed = None;
+            self.written = membership.version;
+            self.is_split = true;
+            let mut lines = specs(&membership.by_id(members));
+            if let Some((own, addresses)) = lines.get_mut(&self.server_id).zip(self.listens_at.as_ref()) {
+                own.addresses.clone_from(addresses);
+            }
+            self.send(Job::Commit(lines, membership.version));
+        }
+    }
+
+    fn send(&self, job: Job) {
+        if let Some(jobs) = &self.jobs {
+            // The writer ends after this.
+            let _ = jobs.send(job);
+        }
+    }
+}
+
+fn specs(members: &BTreeMap<ServerId, &Member>) -> BTreeMap<ServerId, ServerSpec> {
+    members.iter().map(|(&server, member)| (server, member.spec.clone())).collect()
+}
+
+impl MembershipWriter {
+    /// Writes until every sender is gone.
+    pub fn run(&self) {
+        for job in &self.jobs {
+            let (done, version) = match &job {
+                Job::Propose(members, version) => (self.files.propose(with_ids(members), *version), version),
+                Job::Commit(members, version) => (self.files.commit(with_ids(members), *version), version),
+            };
+            match (done, &job) {
+                (Err(error), _) => tracing::error!(
+                    %error,
+                    "cannot write the ensemble's membership back to the configuration files: they are out of date until \
+                     the next reconfig, or the next start at which they can be written"
+                ),
+                (Ok(()), Job::Commit(members, _)) => tracing::info!(
+                    version = format_args!("{:x}", version.0),
+                    members = members.len(),
+                    "the configuration files have the ensemble's membership"
+                ),
+                (Ok(()), Job::Propose(..)) => {}
+            }
+        }
+    }
+}
+
+fn with_ids(members: &BTreeMap<ServerId, ServerSpec>) -> impl Iterator<Item = (ServerId, &ServerSpec)> {
+    members.iter().map(|(&server, spec)| (server, spec))
+}
+
+#[cfg(test)]
+mod tests {
+    use ostler_tree::PendingReconfig;
+    use ostler_types::{Generation, NodeId, Sequence, SessionId, Slot, WriteId};
+
+    use super::*;
+
+    fn members(ids: &[u8]) -> BTreeMap<Slot, Member> {
+        let member = |id: u8| Member {
+            node: Some(NodeId(id.into())),
+            spec: ServerSpec::parse(&format!("h{id}:1:2;3")).unwrap(),
+        };
+        ids.iter().map(|&id| (Slot(id), member(id))).collect()
+    }
+
+    fn lines(ids: &[u8]) -> BTreeMap<ServerId, ServerSpec> {
+        members(ids).into_iter().map(|(slot, member)| (slot.0.into(), member.spec)).collect()
+    }
+
+    fn membership(version: i64, ids: &[u8], target: Option<(u64, &[u8])>) -> Membership {
+        let id = WriteId { session: SessionId(1), generation: Generation(1), sequence: Sequence(1) };
+        let pending = target.map(|(begun, ids)| PendingReconfig {
+            begun: LogIndex(begun),
+            change: PendingChange::Reconfig { id, target: members(ids) },
+        });
+        Membership { version: Zxid(version), members: members(ids), pending, ..Membership::default() }
+    }
+
+    fn watching(written: i64) -> (MembershipWatch, Receiver<Job>) {
+        let (sender, jobs) = channel();
+        let watch = MembershipWatch {
+            server_id: 1.into(),
+            jobs: Some(sender),
+            written: Zxid(written),
+            is_split: false,
+            proposed: None,
+            seen: None,
+            own: None,
+            listens_at: None,
+        };
+        (watch, jobs)
+    }
+
+    #[test]
+    fn what_changes_is_written_once() {
+        let (mut watch, jobs) = watching(0);
+        let mut look = |membership| watch.look(&membership, Zxid(9));
+        assert!(look(membership(5, &[1, 2], None)));
+        assert!(!look(membership(5, &[1, 2], None)));
+        assert!(look(membership(5, &[1, 2], Some((7, &[1, 2, 3])))));
+        assert!(look(membership(10, &[1, 2, 3], None)));
+        let written: Vec<Job> = jobs.try_iter().collect();
+        let expected = [
+            Job::Commit(lines(&[1, 2]), Zxid(5)),
+            Job::Propose(lines(&[1, 2, 3]), Zxid(10)),
+            Job::Commit(lines(&[1, 2, 3]), Zxid(10)),
+        ];
+        assert_eq!(written, expected);
+    }
+
+    #[test]
+    fn an_abandoned_proposal_is_taken_back_and_an_old_version_is_not_written() {
+        let (mut watch, jobs) = watching(5);
+        watch.look(&membership(5, &[1, 2], None), Zxid(9));
+        assert_eq!(jobs.try_iter().count(), 0);
+        watch.look(&membership(5, &[1, 2], Some((7, &[1]))), Zxid(9));
+        watch.look(&membership(5, &[1, 2], None), Zxid(10));
+        let last = jobs.try_iter().last();
+        assert_eq!(last, Some(Job::Commit(lines(&[1, 2]), Zxid(5))));
+    }
+
+    #[test]
+    fn the_files_keep_the_listen_address_until_a_reconfig_moves_the_server() {
+        let (mut watch, jobs) = watching(0);
+        watch.listens_at = Some(ServerSpec::parse("inner:7:8").unwrap().addresses);
+        let mut written = |membership| {
+            watch.look(&membership, Zxid(9));
+            let Ok(Job::Commit(lines, _)) = jobs.try_recv() else { panic!("nothing is committed") };
+            lines[&1.into()].to_string()
+        };
+        assert_eq!(written(membership(5, &[1, 2], None)), "inner:7:8:participant;0.0.0.0:3");
+        let mut moved = membership(6, &[1, 2], None);
+        moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("new:1:2;3").unwrap();
+        assert_eq!(written(moved), "new:1:2:participant;0.0.0.0:3");
+    }
+
+    #[test]
+    fn neither_a_server_alone_nor_one_removed_writes() {
+        let (mut watch, jobs) = watching(0);
+        watch.look(&membership(5, &[1], None), Zxid(9));
+        watch.look(&membership(6, &[2, 3], None), Zxid(9));
+        assert_eq!(jobs.try_iter().count(), 0);
+        watch.look(&membership(7, &[1, 2], None), Zxid(9));
+        assert_eq!(jobs.try_iter().count(), 1);
+    }
+
+    #[test]
+    fn a_change_of_the_own_client_address_needs_a_restart() {
+        let (mut watch, _jobs) = watching(0);
+        let mut change = |line: &str| watch.own_change(&ServerSpec::parse(line).unwrap());
+        assert_eq!(change("h:1:2;3"), None, "what it is to begin with");
+        assert_eq!(change("g:5:9:observer;3"), None, "neither the ports for servers nor the role");
+        assert_eq!(change("h:1:9;4"), Some(OwnChange::Moves));
+        assert_eq!(change("h:1:2;4"), None, "said once");
+        assert_eq!(change("h:1:2;5"), Some(OwnChange::Moves));
+        assert_eq!(change("h:1:2;3"), Some(OwnChange::MovesBack));
+    }
+
+    #[test]
+    fn nodes_that_come_are_changes_with_nothing_to_write_and_an_ensemble_that_shrinks_to_one_is_written() {
+        let ((mut watch, jobs), mut now) = (watching(0), membership(5, &[1, 2], None));
+        watch.look(&membership(4, &[1, 2], Some((7, &[1, 2]))), Zxid(4));
+        watch.look(&now, Zxid(9));
+        assert_eq!(jobs.try_iter().count(), 2);
+        for node in [1, 2].map(NodeId) {
+            now.learners.insert(node);
+            assert!(watch.look(&now, Zxid(9)) && jobs.try_recv().is_err());
+        }
+        watch.look(&membership(6, &[1], None), Zxid(9));
+        assert_eq!(jobs.try_recv(), Ok(Job::Commit(lines(&[1]), Zxid(6))));
+    }
+
+    #[test]
+    fn a_new_address_for_clients_reaches_the_files_and_the_log_asks_for_a_restart() {
+        let (log, dir) = (ostler_platform::testing::Log::start(), tempfile::tempdir().unwrap());
+        let (file, text) = (
+            dir.path().join("zoo.cfg"),
+            "dataDir=/d\nreconfigEnabled=true\nserver.1=h1:1:2;3\nserver.2=h2:1:2;3\n",
+        );
+        std::fs::write(&file, text).unwrap();
+        let myid = |_: &std::path::Path| Ok(b"1".to_vec());
+        let loaded =
+            ostler_config::parse_with("zoo.cfg", Some(&file), text.as_bytes(), &Default::default(), &myid);
+        let (mut watch, writer) = watch(&loaded.unwrap().config, 1.into());
+        let mut moved = membership(6, &[1, 2], None);
+        moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("h1:1:2;4").unwrap();
+        watch.look(&membership(5, &[1, 2], None), Zxid(9));
+        watch.look(&moved, Zxid(9));
+        drop(watch);
+        writer.unwrap().run();
+        let written = std::fs::read_to_string(dir.path().join("zoo.cfg.dynamic.6")).unwrap();
+        assert!(written.contains("server.1=h1:1:2:participant;0.0.0.0:4"), "{written}");
+        assert_eq!(log.count("takes effect when this server is restarted"), 1);
+    }
+}

@@ -1,0 +1,155 @@
+//! The record of sessions, kept in a file over restarts.
+//!
+//! ```text
+//! <dataDir>/ostler/sessions    the recorder's bytes, and the CRC-32C of them
+//! ```
+//!
+//! It is evidence for people. So it is not synced, which the log would have to wait for, and a file that cannot be read
+//! is no reason not to start.
+
+use std::fs;
+use std::io::{ErrorKind, Result};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+use ostler_config::DataConfig;
+use ostler_engine::Recorder;
+use ostler_platform::clock;
+use parking_lot::Mutex;
+
+/// Time between two writes, which is lost when the server is killed. Ends of sessions are in the log besides.
+const SAVE_EVERY: Duration = Duration::from_secs(60);
+const FILE: &str = "sessions";
+/// Longest file that is read, bytes. The ends of 100,000 sessions, as many as can be configured, take at most 130 MB, and
+/// half a million live sessions the rest. A larger file is not ours, and must not take the server's memory.
+const LONGEST: u64 = 256 << 20;
+
+/// See the module's documentation.
+pub struct SessionRecords {
+    recorder: Arc<Recorder>,
+    file: PathBuf,
+    /// The recorder's count of changes at the last save.
+    saved: Mutex<Option<u64>>,
+}
+
+impl SessionRecords {
+    /// Goes on from the file, if there is one.
+    pub fn open(recorder: Arc<Recorder>, config: &DataConfig) -> SessionRecords {
+        let file = ostler_datadir::recovery::directories(config).0.join(FILE);
+        let records = SessionRecords { recorder, file, saved: Mutex::default() };
+        if let Err(why) = records.load() {
+            tracing::warn!(
+                file = %records.file.display(),
+                "what was known of earlier sessions cannot be read and is forgotten: {why}"
+            );
+        }
+        records
+    }
+
+    fn load(&self) -> std::result::Result<(), String> {
+        let length = fs::metadata(&self.file).map(|file| file.len());
+        if length.as_ref().is_ok_and(|&length| length > LONGEST) {
+            return Err("it is too large to be the server's".to_owned());
+        }
+        let bytes = match length.and_then(|_| fs::read(&self.file)) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            Err(error) => return Err(error.to_string()),
+        };
+        let (bytes, checksum) = bytes.split_last_chunk::<4>().ok_or("it is too short")?;
+        if crc32c::crc32c(bytes).to_le_bytes() != *checksum {
+            return Err("its checksum is wrong".to_owned());
+        }
+        self.recorder.load(bytes).map_err(|error| error.to_string())
+    }
+
+    /// Writes the file, if there is anything new.
+    pub(crate) fn save(&self) {
+        let mut saved = self.saved.lock();
+        let changes = self.recorder.changes();
+        if *saved == Some(changes) {
+            return;
+        }
+        match self.write() {
+            Ok(()) => *saved = Some(changes),
+            // The log reports a full disk, and the next save tries again.
+            Err(error) => {
+                tracing::debug!(file = %self.file.display(), %error, "cannot write what is known of sessions")
+            }
+        }
+    }
+
+    fn write(&self) -> Result<()> {
+        let mut bytes = self.recorder.save(clock::now());
+        let checksum = crc32c::crc32c(&bytes);
+        bytes.extend_from_slice(&checksum.to_le_bytes());
+        let new = self.file.with_extension("tmp");
+        let written = fs::write(&new, bytes).and_then(|()| fs::rename(&new, &self.file));
+        if written.is_err() {
+            // A part of it would only take room that the log needs. It may not be there at all.
+            let _ = fs::remove_file(&new);
+        }
+        written
+    }
+
+    /// Saves every minute, and when the other end of `stop` is gone. `meanwhile` is called every minute, too.
+    pub fn run(&self, stop: &Receiver<()>, meanwhile: impl Fn()) {
+        while stop.recv_timeout(SAVE_EVERY) == Err(RecvTimeoutError::Timeout) {
+            self.save();
+            meanwhile();
+        }
+        self.save();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl SessionRecords {
+        pub(crate) fn at(file: &std::path::Path) -> SessionRecords {
+            SessionRecords { recorder: Arc::default(), file: file.to_owned(), saved: Mutex::default() }
+        }
+    }
+
+    #[test]
+    fn the_file_is_written_at_the_end_and_only_if_there_is_something_new() {
+        let dir = tempfile::tempdir().unwrap();
+        let records = SessionRecords::at(&dir.path().join(FILE));
+        let (_, stop) = std::sync::mpsc::channel();
+        records.run(&stop, || panic!("no minute has passed"));
+        fs::remove_file(&records.file).unwrap();
+        records.save();
+        assert!(!records.file.exists());
+    }
+
+    #[test]
+    fn a_file_that_can_be_neither_read_nor_replaced_is_told_of_and_nothing_is_left_beside_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let records = SessionRecords::at(&dir.path().join(FILE));
+        fs::create_dir(&records.file).unwrap();
+        records.save();
+        assert!(records.load().is_err() && fs::read_dir(&dir).unwrap().count() == 1);
+    }
+
+    #[test]
+    fn a_file_that_is_not_the_servers_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let records = SessionRecords::at(&dir.path().join(FILE));
+        assert_eq!(records.load(), Ok(()), "there is none");
+        records.save();
+        assert_eq!(records.load(), Ok(()));
+        let saved = fs::read(&records.file).unwrap();
+        let mut other_checksum = saved.clone();
+        *other_checksum.last_mut().unwrap() ^= 1;
+        for wrong in [&other_checksum, &saved[1..], &saved[..saved.len() - 1], &[]] {
+            fs::write(&records.file, wrong).unwrap();
+            assert!(records.load().is_err(), "{wrong:?}");
+        }
+        // Of no bytes on the disk, but it would be read into memory.
+        fs::File::create(&records.file).unwrap().set_len(LONGEST + 1).unwrap();
+        assert!(records.load().unwrap_err().contains("too large"));
+    }
+}

@@ -1,0 +1,296 @@
+//! The thread that serves snapshots to the super user (protocol, "Snapshots"). Such a snapshot
+//! is an ordinary one: it is purged with the others when no reader is left.
+
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use ostler_engine::{ConnToken, FrontendId, SnapshotName, SnapshotRead};
+use ostler_platform::bandwidth_limit::Pace;
+use ostler_storage::{SnapshotError, SnapshotFile, SnapshotInfo, SnapshotStore};
+use ostler_types::{ErrorCode, LogIndex, Zxid};
+use serde_json::json;
+use tokio::sync::oneshot;
+
+use crate::client_io::worker::{WorkerHandle, WorkerMessage};
+use crate::core::combiner::CoreSender;
+use crate::core::core_thread::CoreEvent;
+
+/// Bytes of a file that are read at once: well below what stock clients take (jute.maxbuffer, 1 MiB). Clients go on where
+/// they were after a restart, so this is the same for every server and ever.
+const PART_BYTES: u64 = 256 << 10;
+/// A file without readers is closed after this time. Only then is the space of a purged file free.
+const CLOSE_AFTER: Duration = Duration::from_secs(60);
+/// Files open at once. More readers than this still get their parts, unless their file is purged.
+pub const OPEN_FILES: usize = 4;
+
+/// What the thread is told.
+pub enum ArchiveEvent {
+    /// A client wants something.
+    Asked(Asker, SnapshotRead),
+    /// The requested snapshot is durable at this index, or could not be written.
+    Written(Vec<Asker>, Option<LogIndex>),
+}
+
+/// Somebody to be answered.
+pub enum Asker {
+    Client {
+        frontend: FrontendId,
+        connection: ConnToken,
+    },
+    /// By HTTP.
+    Operator(oneshot::Sender<Result<Vec<u8>, ErrorCode>>),
+}
+
+struct Open {
+    name: SnapshotName,
+    file: SnapshotFile,
+    used: Instant,
+}
+
+pub struct Archive {
+    store: SnapshotStore,
+    workers: Vec<WorkerHandle>,
+    core: CoreSender,
+    pace: Pace,
+    open: Vec<Open>,
+}
+
+impl Archive {
+    pub fn new(store: SnapshotStore, workers: Vec<WorkerHandle>, core: CoreSender, pace: Pace) -> Archive {
+        Archive { store, workers, core, pace, open: Vec::new() }
+    }
+
+    /// Answers until the workers and the core are gone.
+    pub fn run(&mut self, events: &Receiver<ArchiveEvent>) {
+        loop {
+            let event = if self.open.is_empty() {
+                events.recv().map_err(|_| RecvTimeoutError::Disconnected)
+            } else {
+                events.recv_timeout(CLOSE_AFTER)
+            };
+            self.open.retain(|open| open.used.elapsed() < CLOSE_AFTER);
+            match event {
+                Ok(ArchiveEvent::Asked(asker, SnapshotRead::New)) => {
+                    // It ends with the server.
+                    let _ = self.core.send(CoreEvent::SaveSnapshot(asker));
+                }
+                Ok(ArchiveEvent::Asked(asker, SnapshotRead::Part { name, part })) => {
+                    let answer = self.part(name, part);
+                    self.answer(asker, answer);
+                }
+                Ok(ArchiveEvent::Written(askers, index)) => {
+                    let answer = index.ok_or(ErrorCode::ThrottledOp).and_then(|index| self.describe(index));
+                    for asker in askers {
+                        self.answer(asker, answer.clone());
+                    }
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+        }
+    }
+
+    fn answer(&self, asker: Asker, answer: Result<Vec<u8>, ErrorCode>) {
+        match asker {
+            Asker::Client { frontend, connection } => {
+                self.workers[frontend.0 as usize].send(WorkerMessage::Snapshot(connection, answer));
+            }
+            Asker::Operator(sender) => {
+                // An operator may have given up.
+                let _ = sender.send(answer);
+            }
+        }
+    }
+
+    /// The description with which a client reads the file and verifies it.
+    fn describe(&mut self, index: LogIndex) -> Result<Vec<u8>, ErrorCode> {
+        let file = self.open(index)?;
+        let SnapshotInfo { meta, digest, file_bytes, records, .. } = file.info();
+        let told = json!({
+            "version": 1,
+            "name": name_of(file.info()).to_string(),
+            "index": meta.index,
+            "zxid": Zxid(meta.zxid).to_string(),
+            "created_ms": meta.created_ms,
+            "znodes": records,
+            "digest": format!("{digest:032x}"),
+            "bytes": file_bytes,
+            "part_bytes": PART_BYTES,
+        });
+        // An open file can be read even after it was purged.
+        self.keep(file);
+        Ok(told.to_string().into_bytes())
+    }
+
+    fn part(&mut self, name: SnapshotName, part: u64) -> Result<Vec<u8>, ErrorCode> {
+        let at = match self.open.iter().position(|open| open.name == name) {
+            Some(at) => at,
+            None => {
+                let file = self.open(name.index)?;
+                if name_of(file.info()) != name {
+                    return Err(ErrorCode::NoNode);
+                }
+                self.keep(file)
+            }
+        };
+        let open = &mut self.open[at];
+        let file_bytes = open.file.info().file_bytes;
+        let offset = part.checked_mul(PART_BYTES).filter(|&offset| offset < file_bytes);
+        let offset = offset.ok_or(ErrorCode::NoNode)?;
+        let bytes = PART_BYTES.min(file_bytes - offset);
+        let now = Instant::now();
+        std::thread::sleep(self.pace.reserve(bytes, now).saturating_duration_since(now));
+        open.used = Instant::now();
+        let mut answer = vec![0; bytes as usize];
+        match open.file.read_at(&mut answer, offset) {
+            Ok(read) if read == answer.len() => Ok(answer),
+            Ok(_) => {
+                tracing::error!(file = %open.file.info().path.display(), "a snapshot has become shorter");
+                Err(ErrorCode::ThrottledOp)
+            }
+            Err(error) => {
+                tracing::error!(%error, "a snapshot cannot be read for the super user");
+                Err(ErrorCode::ThrottledOp)
+            }
+        }
+    }
+
+    fn open(&self, index: LogIndex) -> Result<SnapshotFile, ErrorCode> {
+        match self.store.open_file_at(index.0) {
+            Ok(file) => file.ok_or(ErrorCode::NoNode),
+            Err(SnapshotError::Disk(error)) => {
+                tracing::error!(%error, "a snapshot cannot be read for the super user");
+                Err(ErrorCode::ThrottledOp)
+            }
+            Err(error) => {
+                tracing::error!(%error, "a snapshot is damaged");
+                Err(ErrorCode::NoNode)
+            }
+        }
+    }
+
+    /// Keeps a file open for its next readers, in the place of the one that was not read from for longest if there are too
+    /// many; returns where it is.
+    fn keep(&mut self, file: SnapshotFile) -> usize {
+        let open = Open { name: name_of(file.info()), file, used: Instant::now() };
+        if self.open.len() < OPEN_FILES {
+            self.open.push(open);
+            return self.open.len() - 1;
+        }
+        let oldest = (0..OPEN_FILES).min_by_key(|&at| self.open[at].used).expect("there are some");
+        self.open[oldest] = open;
+        oldest
+    }
+}
+
+fn name_of(info: &SnapshotInfo) -> SnapshotName {
+    SnapshotName { index: LogIndex(info.meta.index), created_ms: info.meta.created_ms }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::num::NonZeroU64;
+    use std::sync::mpsc::channel;
+
+    use ostler_datadir::testing::{store_on, write_snapshot};
+    use ostler_storage::SimDisk;
+
+    use super::*;
+    use crate::core::core_thread::tests::CONNECTION;
+
+    fn archive(disk: &SimDisk) -> Archive {
+        Archive::new(store_on(disk), Vec::new(), CoreSender::new().0, Pace::new(None))
+    }
+
+    #[test]
+    fn a_snapshot_is_read_in_the_parts_that_its_description_tells_of() {
+        let disk = SimDisk::new(1);
+        let (mut archive, mut noise) = (archive(&disk), vec![0; 300 << 10]);
+        getrandom::fill(&mut noise).unwrap();
+        let info = write_snapshot(&archive.store, 5, &noise);
+        let (name, file) = (name_of(&info), disk.contents(&info.path).unwrap());
+        let told: serde_json::Value = serde_json::from_slice(&archive.describe(name.index).unwrap()).unwrap();
+        let expected = [json!("5-5"), json!(file.len()), json!(262_144)];
+        assert_eq!(["name", "bytes", "part_bytes"].map(|key| told[key].clone()), expected);
+        assert!([0, 1].map(|part| archive.part(name, part).unwrap()).concat() == file);
+        let others = [SnapshotName { created_ms: 6, ..name }, SnapshotName { index: LogIndex(6), ..name }];
+        for (name, part) in [(name, 2), (name, u64::MAX), (others[0], 0), (others[1], 0)] {
+            assert_eq!(archive.part(name, part), Err(ErrorCode::NoNode), "{name}/{part}");
+        }
+
+        // A part takes a millisecond.
+        archive.pace = Pace::new(NonZeroU64::new(PART_BYTES * 1_000));
+        let began = Instant::now();
+        archive.part(name, 0).unwrap();
+        let next = archive.pace.reserve(0, began);
+        archive.part(name, 0).unwrap();
+        assert!(Instant::now() >= next);
+
+        disk.damage(&info.path, |bytes| bytes.truncate(bytes.len() - 1));
+        assert_eq!(archive.part(name, 1), Err(ErrorCode::ThrottledOp));
+    }
+
+    #[test]
+    fn the_files_that_were_used_last_can_be_read_after_they_are_purged() {
+        let mut archive = archive(&SimDisk::new(1));
+        let names = [1, 2, 3, 4, 5, 6].map(|index| name_of(&write_snapshot(&archive.store, index, &[])));
+        let first_parts = [0, 1, 2, 3, 0].map(|at| archive.part(names[at], 0).unwrap());
+        assert!(first_parts.windows(2).all(|pair| pair[0] != pair[1]));
+        archive.describe(names[4].index).unwrap();
+        archive.store.purge(1).unwrap();
+        assert_eq!(
+            [0, 1, 2, 3, 4].map(|at| archive.part(names[at], 0).is_ok()),
+            [true, false, true, true, true]
+        );
+    }
+
+    #[test]
+    fn clients_and_operators_are_answered_and_a_new_snapshot_is_the_cores_business() {
+        let (poll, mut archive) = (mio::Poll::new().unwrap(), archive(&SimDisk::new(1)));
+        let ((worker, messages), (core, to_core)) = (WorkerHandle::waking(&poll), CoreSender::new());
+        (archive.workers, archive.core) = (vec![worker], core);
+        let name = name_of(&write_snapshot(&archive.store, 5, &[]));
+        let client = || Asker::Client { frontend: FrontendId(0), connection: CONNECTION };
+        let ((operator, mut told), (events, receiver)) = (oneshot::channel(), channel());
+        for event in [
+            ArchiveEvent::Asked(client(), SnapshotRead::New),
+            ArchiveEvent::Written(vec![client()], None),
+            ArchiveEvent::Written(vec![Asker::Operator(operator), client()], Some(name.index)),
+            ArchiveEvent::Asked(client(), SnapshotRead::Part { name, part: 1 }),
+        ] {
+            events.send(event).unwrap();
+        }
+        drop(events);
+        archive.run(&receiver);
+        assert!(matches!(to_core.try_recv(), Ok(CoreEvent::SaveSnapshot(_))));
+        let answer = |message| match message {
+            WorkerMessage::Snapshot(CONNECTION, answer) => answer,
+            _ => panic!("it is about snapshots"),
+        };
+        let expected =
+            [Err(ErrorCode::ThrottledOp), Ok(told.try_recv().unwrap().unwrap()), Err(ErrorCode::NoNode)];
+        assert_eq!(Vec::from_iter(messages.try_iter().map(answer)), expected);
+    }
+
+    #[test]
+    fn a_purged_file_is_closed_when_nobody_has_read_it_for_long() {
+        let mut archive = archive(&SimDisk::new(1));
+        let names = [1, 2, 3].map(|index| name_of(&write_snapshot(&archive.store, index, &[])));
+        let (events, receiver) = channel();
+        let answers = [names[0], names[1]].map(|name| {
+            let (operator, told) = oneshot::channel();
+            archive.part(name, 0).unwrap();
+            events
+                .send(ArchiveEvent::Asked(Asker::Operator(operator), SnapshotRead::Part { name, part: 0 }))
+                .unwrap();
+            told
+        });
+        archive.open[0].used -= CLOSE_AFTER;
+        // The test may stand still.
+        archive.open[1].used += CLOSE_AFTER * 60;
+        archive.store.purge(1).unwrap();
+        drop(events);
+        archive.run(&receiver);
+        assert_eq!(answers.map(|mut told| told.try_recv().unwrap().is_ok()), [false, true]);
+    }
+}

@@ -1,0 +1,514 @@
+//! The thread that writes snapshots while the server goes on.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use ostler_config::DataConfig;
+use ostler_datadir::recovery;
+use ostler_datadir::snapshot_purge::RoomMaker;
+use ostler_engine::SharedState;
+use ostler_node::{DataError, SnapshotInProgress, SnapshotRequest, Written, ticket_from};
+use ostler_platform::clock;
+use ostler_replication::SnapshotOffer;
+use ostler_storage::{Identity, IncomingSnapshot, Obstacle, SnapshotError, SnapshotStore, SnapshotTicket};
+use ostler_tree::State;
+use ostler_types::LogIndex;
+use parking_lot::Mutex;
+
+use crate::core::combiner::CoreSender;
+use crate::core::core_thread::CoreEvent;
+use crate::disk::session_records::SessionRecords;
+use crate::limits::admission::Gate;
+use crate::limits::memory::{Memory, tree_bytes};
+use crate::stats::Series;
+
+/// Slots of the tree walked under one hold of the read lock: well under a millisecond.
+const SLICE_SLOTS: u32 = 1_000;
+/// With purging off (ZooKeeper's default) every snapshot stays, but the log only back to the newest and the one
+/// before it, which is started from if the newest turns out to be damaged.
+const FALLBACKS_WITHOUT_PURGING: usize = 2;
+/// When a snapshot that failed is tried again.
+const TRY_AGAIN: Duration = Duration::from_secs(60);
+
+/// A request of the core.
+pub enum SnapshotJob {
+    Write(SnapshotRequest),
+    /// Verify a snapshot that was fetched from another server, make it this server's, and restore it.
+    Restore {
+        /// What it must be.
+        ticket: SnapshotTicket,
+        file: Box<IncomingSnapshot>,
+        /// Knows how much memory there is for its state, beside the present one.
+        gate: Arc<Gate>,
+    },
+    /// Make room for a snapshot of so many bytes, which is being fetched.
+    MakeRoom(u64),
+    /// Drop a state, which takes long.
+    Discard(Box<State>),
+}
+
+/// Counters of snapshots, for the metrics.
+#[derive(Debug, Default)]
+pub struct SnapshotStats {
+    /// Writing each that was finished.
+    pub time: Series,
+    failed: AtomicU64,
+    /// Why the last one could not be written.
+    obstacle: Mutex<Option<Obstacle>>,
+}
+
+impl SnapshotStats {
+    /// What keeps snapshots from being written.
+    pub fn obstacle(&self) -> Option<Obstacle> {
+        *self.obstacle.lock()
+    }
+
+    /// How many could not be written.
+    pub fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
+    }
+
+    pub fn reset(&self) {
+        self.time.reset();
+        self.failed.store(0, Ordering::Relaxed);
+    }
+}
+
+pub struct SnapshotWriter {
+    store: SnapshotStore,
+    identity: Identity,
+    state: SharedState,
+    core: CoreSender,
+    stats: Arc<SnapshotStats>,
+    records: Arc<SessionRecords>,
+    room: RoomMaker,
+    /// When to ask for a snapshot again, if the last one failed.
+    try_again: Option<Instant>,
+    /// Snapshots that the log must reach back to.
+    retain: usize,
+    purge_interval: Option<Duration>,
+}
+
+impl SnapshotWriter {
+    pub fn new(
+        store: SnapshotStore,
+        identity: Identity,
+        state: SharedState,
+        core: CoreSender,
+        stats: Arc<SnapshotStats>,
+        records: Arc<SessionRecords>,
+        config: &DataConfig,
+    ) -> SnapshotWriter {
+        let room = RoomMaker::new(store.clone(), config);
+        let purge_interval = config.purge_interval;
+        let retain = match purge_interval {
+            Some(_) => config.purge_retain.get() as usize,
+            None => FALLBACKS_WITHOUT_PURGING,
+        };
+        SnapshotWriter {
+            store,
+            identity,
+            state,
+            core,
+            stats,
+            records,
+            room,
+            try_again: None,
+            retain,
+            purge_interval,
+        }
+    }
+
+    /// Works until the core is gone.
+    pub fn run(mut self, jobs: Receiver<SnapshotJob>) {
+        self.purge();
+        let mut purged = Instant::now();
+        loop {
+            let purge_at = self.purge_interval.map(|interval| purged + interval);
+            let job = match [purge_at, self.try_again].into_iter().flatten().min() {
+                Some(at) => jobs.recv_timeout(at.saturating_duration_since(Instant::now())),
+                None => jobs.recv().map_err(|_| RecvTimeoutError::Disconnected),
+            };
+            let done = match job {
+                Ok(SnapshotJob::Write(request)) => self.written(request),
+                Ok(SnapshotJob::Restore { ticket, file, gate }) => {
+                    self.restored(&ticket, *file, gate.memory())
+                }
+                Ok(SnapshotJob::MakeRoom(bytes)) => {
+                    self.room.for_received(bytes);
+                    continue;
+                }
+                Ok(SnapshotJob::Discard(state)) => {
+                    drop(state);
+                    continue;
+                }
+                Err(RecvTimeoutError::Timeout) => {
+                    let now = Instant::now();
+                    if purge_at.is_some_and(|at| now >= at) {
+                        self.purge();
+                        purged = now;
+                    }
+                    if self.is_time_to_try_again(now) && self.core.send(CoreEvent::SnapshotWanted).is_err() {
+                        return;
+                    }
+                    continue;
+                }
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+            if self.core.send(done).is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Whether a failed snapshot may succeed now.
+    fn is_time_to_try_again(&mut self, now: Instant) -> bool {
+        if self.try_again.is_none_or(|at| now < at) {
+            return false;
+        }
+        // A disk without room would be filled and cleared again and again.
+        let is_hopeless = self.stats.obstacle().is_some_and(Obstacle::is_space) && !self.room.has_enough();
+        self.try_again = is_hopeless.then_some(now + TRY_AGAIN);
+        !is_hopeless
+    }
+
+    /// Writes a snapshot and reports the result.
+    fn written(&mut self, request: SnapshotRequest) -> CoreEvent {
+        let index = request.index;
+        // A restart will not read the log before the snapshot, which tells how sessions ended.
+        self.records.save();
+        self.room.for_snapshot();
+        self.try_again = None;
+        let written = self.write(request);
+        *self.stats.obstacle.lock() =
+            written.as_ref().err().map(|e| e.obstacle().unwrap_or(Obstacle::Failing));
+        match written {
+            Ok(None) => CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None },
+            Ok(offer) => CoreEvent::SnapshotDone { offer, log_may_go_up_to: self.log_may_go_up_to() },
+            Err(error) => {
+                self.stats.failed.fetch_add(1, Ordering::Relaxed);
+                let has_made_room = error.is_full() && self.room.after_failed_snapshot();
+                self.try_again =
+                    Some(Instant::now() + if has_made_room { Duration::ZERO } else { TRY_AGAIN });
+                tracing::error!(
+                    %error,
+                    %index,
+                    remedy = error.obstacle().map(Obstacle::remedy),
+                    "snapshot failed; the log keeps everything, and it is tried again"
+                );
+                CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None }
+            }
+        }
+    }
+
+    /// Takes over a fetched snapshot. It counts only when consensus has been told.
+    fn restored(&self, ticket: &SnapshotTicket, file: IncomingSnapshot, memory: &Memory) -> CoreEvent {
+        let started = Instant::now();
+        let index = LogIndex(ticket.index);
+        let restored = file.adopt(self.identity, ticket).map_err(DataError::from).and_then(|info| {
+            if tree_bytes(info.records, info.raw_bytes) > memory.for_second_tree() {
+                // From here on a start goes on with this snapshot, as after a crash.
+                ostler_platform::process::start_again(format_args!(
+                    "memory is too short for the old data and the leader's snapshot together: starting again with the snapshot"
+                ));
+            }
+            recovery::restore(self.store.read(&info)?, &info)
+        });
+        match restored {
+            Ok(state) => {
+                let took_ms = started.elapsed().as_millis() as u64;
+                tracing::info!(%index, bytes = ticket.file_bytes, took_ms, "the leader's snapshot is read");
+                CoreEvent::SnapshotRestored { index, state: Some(Box::new(state)) }
+            }
+            Err(error) => {
+                tracing::error!(%error, %index, "the leader's snapshot cannot be used; it offers another");
+                CoreEvent::SnapshotRestored { index, state: None }
+            }
+        }
+    }
+
+    fn write(&mut self, request: SnapshotRequest) -> Result<Option<SnapshotOffer>, SnapshotError> {
+        let (index, zxid, znodes) = (request.index, request.zxid, request.walk.znodes());
+        let started = Instant::now();
+        let now = clock::wall_ms() as u64;
+        let mut snapshot = SnapshotInProgress::new(request, self.identity, now);
+        let offer = loop {
+            match snapshot.write(&self.store, &self.state, SLICE_SLOTS)? {
+                Written::More => {}
+                Written::Whole(offer) => break offer,
+                Written::GivenUp if snapshot.has_overflowed() => {
+                    tracing::warn!(%index, "snapshot given up for another: no memory for the znodes that changed meanwhile");
+                    self.try_again = Some(Instant::now());
+                    return Ok(None);
+                }
+                Written::GivenUp => {
+                    tracing::info!(%index, "snapshot given up: the leader's has replaced the state");
+                    return Ok(None);
+                }
+            }
+        };
+        let took = started.elapsed();
+        self.stats.time.record(took);
+        tracing::info!(
+            %index,
+            %zxid,
+            znodes,
+            bytes = ticket_from(&offer).map(|ticket| ticket.file_bytes),
+            took_ms = took.as_millis() as u64,
+            "snapshot written"
+        );
+        Ok(Some(offer))
+    }
+
+    fn log_may_go_up_to(&self) -> Option<u64> {
+        self.store.log_may_go_up_to(self.retain).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot list the snapshots; the log keeps everything until the next one");
+            None
+        })
+    }
+
+    fn purge(&self) {
+        if self.purge_interval.is_none() {
+            return;
+        }
+        match self.store.purge(self.retain) {
+            Ok(_) => tracing::debug!(retain = self.retain, "purged old snapshots"),
+            Err(error) => tracing::warn!(%error, "cannot purge old snapshots"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::mpsc::channel;
+
+    use ostler_platform::testing::FAILED;
+    use ostler_replication::Nodes;
+    use ostler_storage::{Fault, SimDisk};
+    use ostler_types::{Term, Zxid};
+
+    use super::*;
+
+    const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
+
+    /// A writer of the snapshots of a state at this index.
+    fn writer(index: u64) -> SnapshotWriter {
+        writer_on(&SimDisk::new(1), index, Some(Duration::from_secs(3_600)))
+    }
+
+    fn writer_on(disk: &SimDisk, index: u64, purge_interval: Option<Duration>) -> SnapshotWriter {
+        ostler_storage::Disk::create_dir_all(disk, Path::new("/d")).unwrap();
+        let store = SnapshotStore::open(Arc::new(disk.clone()), Path::new("/d")).unwrap();
+        let mut config =
+            ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
+        config.data.purge_interval = purge_interval;
+        let state = Arc::new(parking_lot::RwLock::new(state_at(index)));
+        let (core, _) = CoreSender::new();
+        let records = Arc::new(SessionRecords::open(Arc::default(), &config.data));
+        SnapshotWriter::new(store, ME, state, core, Arc::default(), records, &config.data)
+    }
+
+    fn state_at(index: u64) -> State {
+        let mut state = State::with_index_seed(7);
+        state.begin_entry(Term(1), LogIndex(index), 0);
+        state
+    }
+
+    /// A snapshot that says it is one of this index.
+    fn request(writer: &SnapshotWriter, index: u64) -> SnapshotRequest {
+        let membership = Nodes { voters: vec![ostler_types::NodeId(2)], learners: vec![] };
+        let walk = writer.state.write().begin_snapshot_walk();
+        SnapshotRequest { term: Term(1), index: LogIndex(index), zxid: Zxid(0), membership, walk }
+    }
+
+    /// Writes snapshots at the indexes from 1 to `last`; returns how far the log may go then.
+    fn write_up_to(writer: &mut SnapshotWriter, last: u64) -> Option<u64> {
+        let mut up_to = None;
+        for index in 1..=last {
+            *writer.state.write() = state_at(index);
+            if let CoreEvent::SnapshotDone { log_may_go_up_to, .. } = writer.written(request(writer, index)) {
+                up_to = log_may_go_up_to;
+            }
+        }
+        up_to
+    }
+
+    /// Lets it do these jobs, and end.
+    fn run(writer: SnapshotWriter, jobs: impl IntoIterator<Item = SnapshotJob>) {
+        let (sender, receiver) = channel();
+        jobs.into_iter().for_each(|job| sender.send(job).unwrap());
+        drop(sender);
+        writer.run(receiver);
+    }
+
+    #[test]
+    fn a_snapshot_whose_state_is_replaced_meanwhile_is_given_up() {
+        let mut writer = writer(5);
+        let begun = request(&writer, 5);
+        *writer.state.write() = state_at(9);
+        let done = writer.written(begun);
+        assert!(matches!(done, CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None }));
+        assert!(writer.store.list().unwrap().is_empty());
+    }
+
+    #[test]
+    fn the_log_reaches_back_to_every_snapshot_that_is_kept() {
+        let mut writer = writer(5);
+        for (index, up_to, kept) in [(5, None, 1), (9, Some(5), 2), (12, Some(5), 3), (15, Some(9), 3)] {
+            *writer.state.write() = state_at(index);
+            let CoreEvent::SnapshotDone { offer, log_may_go_up_to } = writer.written(request(&writer, index))
+            else {
+                panic!("it says what has become of it")
+            };
+            assert_eq!((offer.unwrap().index, log_may_go_up_to), (LogIndex(index), up_to));
+            writer.purge();
+            assert_eq!(writer.store.list().unwrap().len(), kept);
+        }
+    }
+
+    #[test]
+    fn a_received_snapshot_is_taken_only_if_it_holds_what_it_says() {
+        let mut sender = writer(5);
+        for (says, is_taken) in [(5, true), (6, false)] {
+            sender.written(request(&sender, says));
+            let info = sender.store.newest().unwrap().usable.unwrap();
+            let ticket = info.ticket();
+            let mut bytes = vec![0; ticket.file_bytes as usize];
+            sender.store.open_file(&ticket).unwrap().unwrap().read_at(&mut bytes, 0).unwrap();
+            let receiver = writer(1);
+            let mut file = receiver.store.receive(says).unwrap();
+            file.push(&bytes).unwrap();
+            let CoreEvent::SnapshotRestored { index, state } =
+                receiver.restored(&ticket, file, &Memory::default())
+            else {
+                panic!("it says what has become of it")
+            };
+            assert_eq!((index, state.is_some()), (LogIndex(says), is_taken));
+        }
+    }
+
+    #[test]
+    fn old_snapshots_go_at_the_start_only_if_purging_is_on_and_the_log_goes_anyway() {
+        for (purge_interval, up_to, kept) in [(Some(FAILED), 3, 3), (None, 4, 5)] {
+            let mut writer = writer_on(&SimDisk::new(1), 1, purge_interval);
+            assert_eq!(write_up_to(&mut writer, 5), Some(up_to));
+            let store = writer.store.clone();
+            run(writer, []);
+            assert_eq!(store.list().unwrap().len(), kept);
+        }
+    }
+
+    #[test]
+    fn old_snapshots_go_again_and_again_while_the_server_runs() {
+        let disk = SimDisk::new(1);
+        let (mut writer, mut other) =
+            (writer_on(&disk, 1, Some(Duration::from_millis(1))), writer_on(&disk, 1, None));
+        let ((core, events), (jobs, receiver)) = (CoreSender::new(), channel());
+        writer.core = core;
+        jobs.send(SnapshotJob::Write(request(&writer, 1))).unwrap();
+        let thread = std::thread::spawn(move || writer.run(receiver));
+        assert!(matches!(events.recv_timeout(FAILED), Ok(CoreEvent::SnapshotDone { offer: Some(_), .. })));
+        write_up_to(&mut other, 5);
+        let since = Instant::now();
+        while other.store.list().unwrap().len() > 3 {
+            assert!(since.elapsed() < FAILED, "nothing is purged");
+            std::thread::yield_now();
+        }
+        drop(jobs);
+        thread.join().unwrap();
+        assert!(events.try_recv().is_err(), "no snapshot has failed, so none is wanted");
+    }
+
+    #[test]
+    fn room_is_made_before_a_snapshot_is_written_or_fetched() {
+        for is_fetched in [false, true] {
+            let disk = SimDisk::new(1);
+            let mut writer = writer_on(&disk, 1, None);
+            write_up_to(&mut writer, 5);
+            disk.set_capacity(Some(disk.used()));
+            let store = writer.store.clone();
+            let job =
+                if is_fetched { SnapshotJob::MakeRoom(1) } else { SnapshotJob::Write(request(&writer, 6)) };
+            run(writer, [SnapshotJob::Discard(Box::new(state_at(1))), job]);
+            assert_eq!(store.list().unwrap().len(), if is_fetched { 3 } else { 4 });
+        }
+    }
+
+    #[test]
+    fn a_failed_snapshot_is_shown_and_tried_again_after_a_pause_if_there_is_room() {
+        for (fault, obstacle) in [(Fault::Eio, Obstacle::Failing), (Fault::Enospc, Obstacle::Full)] {
+            let disk = SimDisk::new(1);
+            let mut writer = writer_on(&disk, 1, None);
+            let (stats, before) = (writer.stats.clone(), Instant::now());
+            disk.fail_at(0, fault);
+            assert_eq!(write_up_to(&mut writer, 1), None);
+            assert_eq!((stats.failed(), stats.obstacle()), (1, Some(obstacle)));
+            assert!(!writer.is_time_to_try_again(before));
+
+            let later = Instant::now() + TRY_AGAIN;
+            disk.set_capacity(Some(disk.used()));
+            let is_full = obstacle == Obstacle::Full;
+            assert_eq!(writer.is_time_to_try_again(later), !is_full);
+            disk.set_capacity(None);
+            assert!(!writer.is_time_to_try_again(later));
+            assert_eq!(writer.is_time_to_try_again(later + TRY_AGAIN), is_full);
+
+            write_up_to(&mut writer, 1);
+            assert_eq!((stats.failed(), stats.obstacle(), stats.time.distribution().count), (1, None, 1));
+            stats.reset();
+            assert_eq!((stats.failed(), stats.time.distribution().count), (0, 0));
+        }
+    }
+
+    #[test]
+    fn old_snapshots_give_way_to_one_that_has_found_no_room_which_is_wanted_again_at_once() {
+        let disk = SimDisk::new(1);
+        let mut writer = writer_on(&disk, 1, None);
+        write_up_to(&mut writer, 5);
+        let store = writer.store.clone();
+        // The file system tells of much room, as it does beyond a quota.
+        disk.set_capacity(Some(1 << 40));
+        disk.fail_at(0, Fault::Eio);
+        writer.written(request(&writer, 6));
+        assert_eq!(store.list().unwrap().len(), 5, "room is not what that one lacked");
+
+        disk.fail_at(0, Fault::Enospc);
+        let ((core, events), (jobs, receiver)) = (CoreSender::new(), channel());
+        writer.core = core;
+        jobs.send(SnapshotJob::Write(request(&writer, 6))).unwrap();
+        let thread = std::thread::spawn(move || writer.run(receiver));
+        let next = || events.recv_timeout(TRY_AGAIN / 2);
+        assert!(matches!(next(), Ok(CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None })));
+        assert!(matches!(next(), Ok(CoreEvent::SnapshotWanted)));
+        assert_eq!(store.list().unwrap().len(), 3);
+        drop(jobs);
+        thread.join().unwrap();
+    }
+
+    #[test]
+    fn a_snapshot_that_is_written_ends_the_attempts_and_the_records_of_sessions_are_saved_with_it() {
+        let (dir, mut writer) = (tempfile::tempdir().unwrap(), writer(1));
+        let file = dir.path().join("sessions");
+        (writer.records, writer.try_again) = (Arc::new(SessionRecords::at(&file)), Some(Instant::now()));
+        write_up_to(&mut writer, 1);
+        assert!(file.exists() && writer.try_again.is_none());
+    }
+
+    #[test]
+    fn snapshots_are_not_purged_more_often_than_is_configured() {
+        let (log, interval, since) =
+            (ostler_platform::testing::Log::start(), Duration::from_millis(10), Instant::now());
+        let (writer, (jobs, receiver)) = (writer_on(&SimDisk::new(1), 1, Some(interval)), channel());
+        let logged = tracing::dispatcher::get_default(Clone::clone);
+        std::thread::spawn(move || tracing::dispatcher::with_default(&logged, || writer.run(receiver)));
+        while log.count("purged old snapshots") < 5 {
+            assert!(since.elapsed() < FAILED, "nothing is purged");
+            std::thread::sleep(interval / 10);
+        }
+        assert!(since.elapsed() >= interval * 4);
+        drop(jobs);
+    }
+}

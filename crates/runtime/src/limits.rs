@@ -1,0 +1,4 @@
+//! Limits on connections, handshakes, the log and memory.
+
+pub mod admission;
+pub mod memory;

@@ -1,0 +1,422 @@
+//! Limits for connections and handshakes, and the room for writes in the log and in memory.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use ostler_config::{ConnectionThrottle, ListenConfig, Whitelist, Word};
+use ostler_engine::{Admission, Millis};
+use ostler_platform::log_rate_limit::{self, Line};
+use ostler_storage::{Obstacle, Space};
+use ostler_types::ServerId;
+
+use crate::limits::memory::Memory;
+
+/// Limits on connections, counted for the whole server.
+#[derive(Debug)]
+pub struct Gate {
+    max_per_address: Option<usize>,
+    max_total: Option<usize>,
+    /// Connections for which there are file descriptors.
+    places: Option<usize>,
+    /// By [`Door`]: each has these limits for itself, as in ZooKeeper.
+    connections: [Connections; 3],
+    throttle: Option<(ConnectionThrottle, Mutex<Bucket>)>,
+    /// Four-letter words that are answered.
+    words: Whitelist,
+    /// What the log has room for: a [`Space`]. Read for every write.
+    log_space: AtomicU8,
+    /// What stands in the way of more.
+    log_obstacle: Mutex<Option<Obstacle>>,
+    /// Another server whose log cannot grow, while there is no quorum without it. The flag is read for every write.
+    log_full_elsewhere: (AtomicBool, parking_lot::Mutex<Option<ServerId>>),
+    memory: Memory,
+    /// Connections and handshakes turned away, for the metrics.
+    rejected: AtomicU64,
+    throttled: AtomicU64,
+}
+
+/// Ports whose connections are counted together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Door {
+    /// `clientPort` and `linearizableClientPort`.
+    Plain,
+    /// `secureClientPort`.
+    Secure,
+    /// Changes that come over HTTP, each of which is a session for a moment.
+    Http,
+}
+
+#[derive(Debug, Default)]
+struct Connections {
+    total: AtomicUsize,
+    by_address: Mutex<HashMap<IpAddr, usize>>,
+}
+
+/// A connection that was admitted. It counts until this is dropped.
+#[derive(Debug)]
+pub struct Place {
+    gate: Arc<Gate>,
+    door: Door,
+    address: IpAddr,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.gate.closed(self.door, self.address);
+    }
+}
+
+#[derive(Debug)]
+struct Bucket {
+    tokens: u64,
+    filled_at: Millis,
+}
+
+/// Why a connection was turned away at the door.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// `maxClientCnxns`.
+    PerAddress(usize),
+    /// `maxCnxns`.
+    Total(usize),
+    /// The limit on open files, less what log, snapshots and other servers need.
+    Descriptors(usize),
+}
+
+impl Refusal {
+    /// Tells the log, unless it has been told often enough.
+    pub fn tell(self, peer: SocketAddr) {
+        let (limit, text) = match self {
+            Refusal::PerAddress(limit) => (limit, "too many connections from one address (maxClientCnxns)"),
+            Refusal::Total(limit) => (limit, "too many connections (maxCnxns)"),
+            Refusal::Descriptors(limit) => (
+                limit,
+                "too many connections for the limit on open files, of which log, snapshots and other servers need some; \
+                 raise it (ulimit -n, LimitNOFILE= of a systemd unit)",
+            ),
+        };
+        if let Some(text) = log_rate_limit::due(Line::warning(text)) {
+            tracing::warn!(%peer, limit, "{text}");
+        }
+    }
+}
+
+impl Gate {
+    /// A gate for as many connections as there are `places` (file descriptors), if that is limited.
+    pub fn new(config: &ListenConfig, places: Option<usize>, now: Millis) -> Gate {
+        let throttle = config.throttle.map(|throttle| {
+            let bucket = Bucket { tokens: throttle.capacity(), filled_at: now };
+            (throttle, Mutex::new(bucket))
+        });
+        Gate {
+            max_per_address: config.max_connections_per_address.map(|n| n.get() as usize),
+            max_total: config.max_connections.map(|n| n.get() as usize),
+            places,
+            connections: Default::default(),
+            throttle,
+            words: Whitelist::NONE,
+            log_space: AtomicU8::new(Space::Ok as u8),
+            log_obstacle: Mutex::new(None),
+            log_full_elsewhere: Default::default(),
+            memory: Memory::default(),
+            rejected: AtomicU64::new(0),
+            throttled: AtomicU64::new(0),
+        }
+    }
+
+    /// Has the server answer these four-letter words.
+    pub fn answering(self, words: Whitelist) -> Gate {
+        Gate { words, ..self }
+    }
+
+    /// Counts a new connection, unless it is one too many.
+    pub fn admit(self: &Arc<Self>, door: Door, address: IpAddr) -> Result<Place, Refusal> {
+        self.count_in(door, address).inspect_err(|_| {
+            self.rejected.fetch_add(1, Ordering::Relaxed);
+        })?;
+        Ok(Place { gate: self.clone(), door, address })
+    }
+
+    fn count_in(&self, door: Door, address: IpAddr) -> Result<(), Refusal> {
+        let Connections { total, by_address } = &self.connections[door as usize];
+        if let Some(max) = self.max_total.filter(|&max| total.load(Ordering::Relaxed) >= max) {
+            return Err(Refusal::Total(max));
+        }
+        let all = || self.connections.iter().map(|door| door.total.load(Ordering::Relaxed)).sum::<usize>();
+        if let Some(places) = self.places.filter(|&places| all() >= places) {
+            return Err(Refusal::Descriptors(places));
+        }
+        if let Some(max) = self.max_per_address {
+            let mut by_address = by_address.lock().expect("no panic while counting");
+            let count = by_address.entry(address).or_default();
+            if *count >= max {
+                return Err(Refusal::PerAddress(max));
+            }
+            *count += 1;
+        }
+        total.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn closed(&self, door: Door, address: IpAddr) {
+        let Connections { total, by_address } = &self.connections[door as usize];
+        total.fetch_sub(1, Ordering::Relaxed);
+        if self.max_per_address.is_some() {
+            let mut by_address = by_address.lock().expect("no panic while counting");
+            if let Some(count) = by_address.get_mut(&address) {
+                *count -= 1;
+                if *count == 0 {
+                    by_address.remove(&address);
+                }
+            }
+        }
+    }
+
+    /// Whether the log has room for ordinary writes.
+    pub fn has_room(&self) -> bool {
+        self.log_space.load(Ordering::Relaxed) == Space::Ok as u8
+    }
+
+    /// What keeps the log from growing, while it refuses writes.
+    pub fn log_obstacle(&self) -> Option<Obstacle> {
+        *self.log_obstacle.lock().expect("no panic while looking")
+    }
+
+    /// The server whose full log makes this one refuse writes.
+    pub fn log_full_elsewhere(&self) -> Option<ServerId> {
+        *self.log_full_elsewhere.1.lock()
+    }
+
+    pub(crate) fn set_log_full_elsewhere(&self, server: Option<ServerId>) {
+        *self.log_full_elsewhere.1.lock() = server;
+        self.log_full_elsewhere.0.store(server.is_some(), Ordering::Relaxed);
+    }
+
+    /// What is known of the memory for a larger tree.
+    pub fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    /// Connections that [`admit`](Self::admit) turned away.
+    pub fn rejected(&self) -> u64 {
+        self.rejected.load(Ordering::Relaxed)
+    }
+
+    /// Handshakes that had no tokens.
+    pub fn throttled(&self) -> u64 {
+        self.throttled.load(Ordering::Relaxed)
+    }
+
+    /// Sets both counters back.
+    pub fn reset_counters(&self) {
+        self.rejected.store(0, Ordering::Relaxed);
+        self.throttled.store(0, Ordering::Relaxed);
+    }
+
+    /// What the log has room for, and what stands in the way of more. Returns whether it is news for clients' writes: that
+    /// they are refused, or are taken again, or that there is another obstacle.
+    pub fn set_log_room(&self, space: Space, obstacle: Option<Obstacle>) -> bool {
+        let obstacle = obstacle.filter(|_| space != Space::Ok);
+        let before = self.log_space.swap(space as u8, Ordering::Relaxed);
+        let old =
+            std::mem::replace(&mut *self.log_obstacle.lock().expect("no panic while looking"), obstacle);
+        old != obstacle || (before == Space::Ok as u8) != (space == Space::Ok)
+    }
+}
+
+impl Admission for Gate {
+    fn takes_trace_mask(&self) -> bool {
+        self.words.allows(Word::Stmk)
+    }
+
+    fn writes_allowed(&self) -> bool {
+        self.has_room() && !self.log_full_elsewhere.0.load(Ordering::Relaxed)
+    }
+
+    fn deletes_allowed(&self) -> bool {
+        let space = self.log_space.load(Ordering::Relaxed);
+        space == Space::Ok as u8 || space == Space::Scarce as u8
+    }
+
+    fn growth_allowed(&self) -> bool {
+        self.memory.growth_allowed()
+    }
+
+    fn memory_left(&self) -> u64 {
+        self.memory.for_second_tree()
+    }
+
+    fn headroom(&self) -> u64 {
+        self.memory.headroom()
+    }
+
+    fn can_apply(&self, kept: u64, transient: u64) -> bool {
+        self.memory.can_apply(kept, transient)
+    }
+
+    fn connect_allowed(&self, renew: bool, now: Millis) -> bool {
+        // The last room is for the sessions there are: their returns and their ends.
+        if !renew && !self.deletes_allowed() {
+            return false;
+        }
+        let Some((throttle, bucket)) = &self.throttle else { return true };
+        let mut bucket = bucket.lock().expect("no panic while counting");
+        let interval = throttle.fill_interval.as_millis() as Millis;
+        let elapsed = now.saturating_sub(bucket.filled_at);
+        if elapsed > interval {
+            let earned = elapsed.saturating_mul(throttle.filled_each_time());
+            bucket.tokens = bucket.tokens.saturating_add(earned / interval).min(throttle.capacity());
+            // What does not make a whole token yet counts towards the next one.
+            bucket.filled_at = now - earned % interval / throttle.filled_each_time();
+        }
+        let cost = if renew { throttle.renew_session_cost } else { throttle.new_session_cost };
+        match bucket.tokens.checked_sub(cost.get().into()) {
+            Some(left) => {
+                bucket.tokens = left;
+                true
+            }
+            None => {
+                self.throttled.fetch_add(1, Ordering::Relaxed);
+                false
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::num::NonZeroU32;
+    use std::time::Duration;
+
+    use super::*;
+
+    pub(crate) fn listen() -> ListenConfig {
+        let loaded = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap();
+        loaded.config.listen
+    }
+
+    #[test]
+    fn connections_are_counted_per_address_and_in_all() {
+        let config = ListenConfig {
+            max_connections_per_address: NonZeroU32::new(2),
+            max_connections: NonZeroU32::new(3),
+            ..listen()
+        };
+        let gate = Arc::new(Gate::new(&config, None, 0));
+        let (a, b): (IpAddr, IpAddr) = ("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap());
+        let admit = |address| gate.admit(Door::Plain, address);
+        let places = [a, a].map(|address| admit(address).unwrap());
+        assert_eq!(admit(a).unwrap_err(), Refusal::PerAddress(2));
+        let _other = admit(b).unwrap();
+        assert_eq!(admit(b).unwrap_err(), Refusal::Total(3));
+        let _secure = [a, a, b].map(|address| gate.admit(Door::Secure, address).unwrap());
+        assert_eq!(gate.admit(Door::Secure, b).unwrap_err(), Refusal::Total(3));
+        let [first, second] = places;
+        drop(first);
+        assert_eq!(gate.connections[Door::Plain as usize].by_address.lock().unwrap()[&a], 1);
+        drop(second);
+        drop([a, a].map(|address| admit(address).unwrap()));
+        assert_eq!(*gate.connections[Door::Plain as usize].by_address.lock().unwrap(), [(b, 1)].into());
+        assert_eq!(gate.rejected(), 3);
+        gate.reset_counters();
+        assert_eq!(gate.rejected(), 0);
+        let few = Arc::new(Gate::new(&config, Some(1), 0));
+        let _first = few.admit(Door::Plain, a).unwrap();
+        assert_eq!(few.admit(Door::Secure, b).unwrap_err(), Refusal::Descriptors(1));
+    }
+
+    #[test]
+    fn handshakes_take_tokens_that_time_gives_back() {
+        let one = NonZeroU32::MIN;
+        let throttle = ConnectionThrottle {
+            tokens: one,
+            fill_interval: Duration::from_millis(10),
+            fill_count: one,
+            new_session_cost: NonZeroU32::new(2).unwrap(),
+            renew_session_cost: one,
+        };
+        let gate = Gate::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        assert!(gate.connect_allowed(true, 0));
+        assert!(!gate.connect_allowed(false, 0));
+        assert!(gate.connect_allowed(true, 0));
+        assert!(!gate.connect_allowed(true, 10));
+        assert!(gate.connect_allowed(true, 11));
+        assert!(gate.connect_allowed(false, 1_000));
+        assert_eq!(gate.throttled(), 2);
+        gate.reset_counters();
+        assert_eq!(gate.throttled(), 0);
+    }
+
+    #[test]
+    fn weights_leave_as_many_new_sessions_as_there_are_tokens() {
+        let weight = |number| NonZeroU32::new(number).unwrap();
+        let throttle = ConnectionThrottle {
+            tokens: weight(10),
+            fill_interval: Duration::from_millis(100),
+            fill_count: weight(2),
+            new_session_cost: weight(3),
+            renew_session_cost: weight(2),
+        };
+        let gate = || Gate::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        let admitted =
+            |gate: &Gate, renew, now| (0..100).filter(|_| gate.connect_allowed(renew, now)).count();
+        let new = gate();
+        assert_eq!([0, 101, 1_000_000].map(|now| admitted(&new, false, now)), [10, 2, 10]);
+        assert_eq!(admitted(&gate(), true, 0), 15);
+        // 110 ms make six tokens, and 10 ms are left over for the next.
+        let new = gate();
+        assert_eq!([0, 110, 200, 201].map(|now| admitted(&new, false, now)), [10, 2, 0, 2]);
+    }
+
+    #[test]
+    fn time_that_makes_no_whole_token_yet_is_not_lost() {
+        let (one, ten) = (NonZeroU32::MIN, NonZeroU32::new(10).unwrap());
+        let throttle = ConnectionThrottle {
+            tokens: one,
+            fill_interval: Duration::from_millis(ten.get().into()),
+            fill_count: one,
+            new_session_cost: one,
+            renew_session_cost: one,
+        };
+        let gate = Gate::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        assert!(gate.connect_allowed(false, 0));
+        assert!(gate.connect_allowed(false, 19));
+        assert!(!gate.connect_allowed(false, 20));
+        assert!(gate.connect_allowed(false, 21), "one for 0 to 10, one for 10 to 20");
+    }
+
+    #[test]
+    fn the_less_room_the_log_has_the_fewer_may_use_it() {
+        let gate = Gate::new(&ListenConfig { throttle: None, ..listen() }, None, 0);
+        let allowed = |space, obstacle| {
+            let is_news = gate.set_log_room(space, obstacle);
+            let [new, renewed] = [false, true].map(|renew| gate.connect_allowed(renew, 0));
+            (is_news, [gate.writes_allowed(), gate.deletes_allowed(), new, renewed])
+        };
+        let full = Some(Obstacle::Full);
+        assert_eq!(allowed(Space::Ok, None), (false, [true; 4]));
+        assert_eq!(allowed(Space::Scarce, full), (true, [false, true, true, true]));
+        assert_eq!(allowed(Space::Low, full), (false, [false, false, false, true]));
+        assert_eq!(allowed(Space::Full, Some(Obstacle::ReadOnly)), (true, [false, false, false, true]));
+        assert_eq!(gate.log_obstacle(), Some(Obstacle::ReadOnly));
+        assert_eq!(allowed(Space::Ok, full), (true, [true; 4]));
+        assert_eq!(gate.log_obstacle(), None);
+    }
+
+    #[test]
+    fn the_argument_of_stmk_is_waited_for_only_if_the_word_is_answered() {
+        for (words, waits) in [(Whitelist::NONE, false), (Whitelist::all(), true)] {
+            assert_eq!(Gate::new(&listen(), None, 0).answering(words).takes_trace_mask(), waits);
+        }
+    }
+
+    #[test]
+    fn the_tree_does_not_grow_while_another_server_is_short_of_memory() {
+        let gate = Gate::new(&listen(), None, 0);
+        assert!(gate.growth_allowed() && gate.memory_left() == u64::MAX);
+        gate.memory().set_elsewhere(Some(2.into()));
+        assert!(!gate.growth_allowed());
+    }
+}

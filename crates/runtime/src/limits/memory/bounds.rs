@@ -1,0 +1,344 @@
+//! How much memory this server may have, and how much of that is taken.
+//!
+//! A process is killed when its control group has no memory left, or a group around that, or the machine. The kernel first
+//! drops copies of files, so these do not count. What is mapped and in use does, such as the busy parts of the program itself:
+//! without them it would crawl. [`Bounds`] knows the groups of both versions (cgroup v1 and v2).
+
+use std::num::NonZeroU64;
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+use ostler_config::MemoryLimit;
+
+/// A limit, and what counts towards it, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Room {
+    pub limit: u64,
+    pub used: u64,
+    pub whose: Whose,
+}
+
+/// Who sets a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whose {
+    /// `ostler.memoryLimit`.
+    Setting,
+    /// A control group.
+    Container,
+    Machine,
+}
+
+/// The smallest and the largest part of a limit that is kept free for what must go on: sessions, reads, deletes,
+/// snapshots.
+const RESERVE: (u64, u64) = (8 << 20, 512 << 20);
+/// The buffers of a snapshot and of one request of 1 MB do not shrink with the limit. They get this much if it is no more than a
+/// fifth of the limit.
+const FIXED_BUFFERS: u64 = 12 << 20;
+
+impl Room {
+    pub fn left(&self) -> u64 {
+        self.limit.saturating_sub(self.used)
+    }
+
+    /// The tree must not grow into this.
+    pub fn reserve(&self) -> u64 {
+        (self.limit / 8).max(FIXED_BUFFERS.min(self.limit / 5)).clamp(RESERVE.0, RESERVE.1)
+    }
+
+    /// What is left beyond the reserve; less than 0 if that has been touched.
+    pub(crate) fn spare(&self) -> i64 {
+        self.left() as i64 - self.reserve() as i64
+    }
+}
+
+/// `55 of 64 MiB`.
+impl fmt::Display for Room {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} of {} MiB", self.used >> 20, self.limit >> 20)
+    }
+}
+
+impl fmt::Display for Whose {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Whose::Setting => "ostler.memoryLimit",
+            Whose::Container => "the limit of the container",
+            Whose::Machine => "the machine's memory",
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Version {
+    V1,
+    V2,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Group {
+    directory: PathBuf,
+    version: Version,
+}
+
+/// Everything that limits this process. Limits may change while it runs.
+#[derive(Debug)]
+pub(crate) struct Bounds {
+    /// Of the file system; another directory in tests.
+    root: PathBuf,
+    setting: Option<NonZeroU64>,
+    /// The process's own groups, and all around them that can be seen.
+    groups: Vec<Group>,
+}
+
+impl Bounds {
+    /// Of this process; `None` if it is to have no limit.
+    pub fn of(limit: MemoryLimit) -> Option<Bounds> {
+        let setting = match limit {
+            MemoryLimit::Found => None,
+            MemoryLimit::AtMost(bytes) => Some(bytes),
+            MemoryLimit::None => return None,
+        };
+        Some(Bounds::find(Path::new("/"), setting))
+    }
+
+    fn find(root: &Path, setting: Option<NonZeroU64>) -> Bounds {
+        let read = |file: &str| fs::read_to_string(root.join(file)).unwrap_or_default();
+        let own = read("proc/self/cgroup");
+        let mounts = read("proc/self/mountinfo");
+        let groups = mounts.lines().filter_map(Mount::read).flat_map(|mount| mount.groups(root, &own));
+        Bounds { root: root.to_owned(), setting, groups: groups.collect() }
+    }
+
+    /// The limit that will be met first; `None` if there is none that can be read.
+    pub fn read(&self) -> Option<Room> {
+        let machine = self.fields("proc/meminfo");
+        let own = kib(&self.fields("proc/self/status"), "VmRSS:").unwrap_or(0);
+        let total = kib(&machine, "MemTotal:");
+        let setting = self.setting.map(|limit| Room { limit: limit.get(), used: own, whose: Whose::Setting });
+        let groups = self.groups.iter().filter_map(|group| group.read(total, own));
+        let machine = total.map(|total| {
+            let free = kib(&machine, "MemAvailable:")
+                .map(|free| free + kib(&machine, "SwapFree:").unwrap_or(0))
+                .filter(|_| is_most(own, total));
+            Room {
+                limit: total,
+                used: free.map_or(own, |free| total.saturating_sub(free).max(own)),
+                whose: Whose::Machine,
+            }
+        });
+        groups.chain(setting).chain(machine).min_by_key(Room::spare)
+    }
+
+    fn fields(&self, file: &str) -> String {
+        fs::read_to_string(self.root.join(file)).unwrap_or_default()
+    }
+}
+
+/// Whether this process has most of the memory. If others have, it is not this server's tree that must not grow.
+fn is_most(own: u64, limit: u64) -> bool {
+    own > limit / 2
+}
+
+/// A line of `mountinfo` about control groups that can limit memory.
+struct Mount<'a> {
+    /// The group that is seen at the mount point.
+    top: &'a str,
+    point: &'a str,
+    version: Version,
+}
+
+impl Mount<'_> {
+    fn read(line: &str) -> Option<Mount<'_>> {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let mut fields = mount.split(' ').skip(3);
+        let (top, point) = (fields.next()?, fields.next()?);
+        let mut fields = file_system.split(' ');
+        let (kind, _, options) = (fields.next()?, fields.next()?, fields.next()?);
+        let version = match kind {
+            "cgroup2" => Version::V2,
+            "cgroup" if options.split(',').any(|option| option == "memory") => Version::V1,
+            _ => return None,
+        };
+        Some(Mount { top, point, version })
+    }
+
+    /// The process's group in this hierarchy, and those around it. `own` is `/proc/self/cgroup`.
+    fn groups(&self, root: &Path, own: &str) -> Vec<Group> {
+        let of_line = |line: &str| {
+            let mut fields = line.splitn(3, ':').skip(1);
+            let (controllers, path) = (fields.next()?, fields.next()?);
+            let is_here = match self.version {
+                Version::V1 => controllers.split(',').any(|controller| controller == "memory"),
+                Version::V2 => controllers.is_empty(),
+            };
+            is_here.then(|| path.to_owned())
+        };
+        let point = root.join(self.point.trim_start_matches('/'));
+        let path = own.lines().find_map(of_line).unwrap_or_default();
+        // In a container the mount point may be the container's own group, and the path the one outside.
+        let below = Path::new(&path).strip_prefix(self.top).unwrap_or(Path::new(""));
+        let below = if point.join(below).is_dir() { below } else { Path::new("") };
+        let group = |path: &Path| Group { directory: point.join(path), version: self.version };
+        below.ancestors().map(group).collect()
+    }
+}
+
+impl Group {
+    /// Its limit, if it has one below what the machine has. This process has `own` bytes.
+    fn read(&self, total: Option<u64>, own: u64) -> Option<Room> {
+        let read = |file: &str| fs::read_to_string(self.directory.join(file)).ok();
+        let number = |file: &str| read(file)?.trim().parse::<u64>().ok();
+        let is_limit = |limit: &u64| total.is_none_or(|total| *limit < total);
+        let (limit, taken, stat, names) = match self.version {
+            Version::V2 => {
+                // Beyond `high` the kernel slows the process down until it cannot serve anybody.
+                let limit = number("memory.max").into_iter().chain(number("memory.high")).min();
+                (
+                    limit.filter(is_limit)?,
+                    number("memory.current")?,
+                    read("memory.stat")?,
+                    ["file", "shmem", "file_mapped", "active_file", "anon"],
+                )
+            }
+            Version::V1 => {
+                let stat = read("memory.stat")?;
+                // Of groups around it that cannot be seen, too.
+                let around = field(&stat, "hierarchical_memory_limit");
+                let limit = number("memory.limit_in_bytes").into_iter().chain(around).min();
+                let names =
+                    ["total_cache", "total_shmem", "total_mapped_file", "total_active_file", "total_rss"];
+                (limit.filter(is_limit)?, number("memory.usage_in_bytes")?, stat, names)
+            }
+        };
+        let [all, shared, mapped, active, of_processes] = names.map(|name| field(&stat, name).unwrap_or(0));
+        let droppable = all.saturating_sub(shared).saturating_sub(mapped.min(active));
+        let droppable = droppable + field(&stat, "slab_reclaimable").unwrap_or(0);
+        let others = if is_most(own, limit) { 0 } else { of_processes.saturating_sub(own) };
+        let used = taken.saturating_sub(droppable).saturating_sub(others);
+        Some(Room { limit, used, whose: Whose::Container })
+    }
+}
+
+/// The number in a line `name 123`.
+fn field(text: &str, name: &str) -> Option<u64> {
+    let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.trim().parse().ok();
+    text.lines().find_map(value)
+}
+
+/// The bytes in a line `name   123 kB`.
+fn kib(text: &str, name: &str) -> Option<u64> {
+    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let kib: u64 = rest.split_whitespace().next()?.parse().ok()?;
+    Some(kib << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const MACHINE: &str = "MemTotal:       16777216 kB\nMemAvailable:    8388608 kB\nSwapFree:   0 kB\n";
+    const MOUNTS: &str = "31 23 0:27 / /sys/fs/cgroup rw,nosuid,nodev - cgroup2 cgroup2 rw,nsdelegate\n\
+                          32 23 0:28 / /proc rw - proc proc rw\n";
+
+    /// A file system with a process of 50 MiB.
+    struct Root(tempfile::TempDir);
+
+    impl Root {
+        fn new() -> Root {
+            let root = Root(tempfile::tempdir().unwrap());
+            root.with("proc/meminfo", MACHINE)
+                .with("proc/self/status", "Name:\tostler\nVmRSS:\t   51200 kB\n")
+        }
+
+        fn with(self, file: &str, text: &str) -> Root {
+            let path = self.0.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+            self
+        }
+
+        /// A group of version 2 in this directory.
+        fn with_group(self, directory: &str, max: &str, current_mib: u64, stat: &str) -> Root {
+            let file = |name: &str| format!("sys/fs/cgroup{directory}/memory.{name}");
+            self.with(&file("max"), max)
+                .with(&file("current"), &format!("{}\n", current_mib * MIB))
+                .with(&file("stat"), stat)
+        }
+
+        fn read(&self, setting: Option<u64>) -> Option<Room> {
+            Bounds::find(self.0.path(), setting.and_then(NonZeroU64::new)).read()
+        }
+    }
+
+    #[test]
+    fn a_container_sees_its_own_limit_and_copies_of_files_do_not_count() {
+        let stat = "anon 41943040\nfile 20971520\nshmem 1048576\nfile_mapped 9437184\nactive_file 5242880\n\
+             slab_reclaimable 1048576\n";
+        let root = Root::new().with("proc/self/mountinfo", MOUNTS).with("proc/self/cgroup", "0::/\n");
+        let root = root.with_group("", "134217728\n", 64, stat).with("sys/fs/cgroup/memory.high", "max\n");
+        let room = root.read(None).unwrap();
+        // 20 MiB are files, of which 1 is in memory alone and 5 are mapped and in use. The kernel can give 1 more back.
+        assert_eq!(room, Room { limit: 128 * MIB, used: 49 * MIB, whose: Whose::Container });
+        assert_eq!((room.left(), room.reserve(), room.spare()), (79 * MIB, 16 * MIB, 63 * MIB as i64));
+        assert_eq!(format!("{room} ({})", room.whose), "49 of 128 MiB (the limit of the container)");
+        let slowed = root.with("sys/fs/cgroup/memory.high", "104857600\n");
+        assert_eq!(slowed.read(None).unwrap().limit, 100 * MIB, "from here on the process is slowed down");
+    }
+
+    #[test]
+    fn of_nested_groups_the_one_counts_that_is_full_first() {
+        let root = Root::new()
+            .with("proc/self/mountinfo", MOUNTS)
+            .with("proc/self/cgroup", "0::/system.slice/ostler.service\n")
+            .with_group("/system.slice/ostler.service", "1073741824", 100, "file 0\n");
+        assert_eq!(root.read(None).unwrap().limit, 1_024 * MIB);
+        let full = "file 0\nanon 2097152000\n";
+        let root = root.with_group("/system.slice", "2147483648", 2_000, full);
+        assert_eq!(root.read(None).unwrap().limit, 1_024 * MIB, "others have filled the one around it");
+        let largest = root
+            .with_group("/system.slice/ostler.service", "max", 1_500, "file 0\nanon 1572864000\n")
+            .with("proc/self/status", "VmRSS: 1536000 kB\n");
+        let around = largest.read(None).unwrap();
+        assert_eq!((around.limit, around.used), (2_048 * MIB, 2_000 * MIB), "this server has most of it");
+    }
+
+    #[test]
+    fn groups_of_version_1_are_read_as_well() {
+        let memory = |name: &str| format!("sys/fs/cgroup/memory/memory.{name}");
+        let stat = "cache 0\nhierarchical_memory_limit 67108864\ntotal_cache 10485760\ntotal_shmem 0\n";
+        let root = Root::new()
+            .with(
+                "proc/self/mountinfo",
+                "36 32 0:33 /docker/01ab /sys/fs/cgroup/memory ro,nosuid - cgroup cgroup rw,memory\n\
+                 37 32 0:34 /docker/01ab /sys/fs/cgroup/cpu ro,nosuid - cgroup cgroup rw,cpu,cpuacct\n\
+                 42 32 0:39 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n",
+            )
+            .with("proc/self/cgroup", "4:memory:/docker/01ab\n1:cpu,cpuacct:/docker/01ab\n0::/docker/01ab\n")
+            .with(&memory("limit_in_bytes"), "9223372036854771712\n")
+            .with(&memory("usage_in_bytes"), "41943040\n")
+            .with(&memory("stat"), stat);
+        let expected = Room { limit: 64 * MIB, used: 30 * MIB, whose: Whose::Container };
+        assert_eq!(root.read(None), Some(expected), "a group outside the container has the limit");
+        let own = root.with(&memory("limit_in_bytes"), "50331648\n");
+        assert_eq!(own.read(None).unwrap().limit, 48 * MIB);
+    }
+
+    #[test]
+    fn without_a_group_the_machine_and_the_setting_count() {
+        let machine = Room { limit: 16 << 30, used: 50 * MIB, whose: Whose::Machine };
+        assert_eq!(Root::new().read(None), Some(machine), "others use the other half");
+        let set = Room { limit: 100 * MIB, used: 50 * MIB, whose: Whose::Setting };
+        assert_eq!(Root::new().read(Some(100 * MIB)), Some(set));
+        // The process with the most memory is the one to be killed.
+        let largest = Root::new().with("proc/self/status", "VmRSS: 9437184 kB\n");
+        let largest =
+            largest.with("proc/meminfo", &MACHINE.replace(" 8388608", " 1048576")).read(None).unwrap();
+        assert_eq!((largest.used, largest.left()), (15 << 30, 1 << 30));
+        let untold = Root::new()
+            .with("proc/self/status", "VmRSS: 9437184 kB\n")
+            .with("proc/meminfo", "MemTotal: 16777216 kB\n");
+        assert_eq!(untold.read(None).unwrap().used, 9 << 30, "not every kernel tells what is available");
+        assert_eq!(Root(tempfile::tempdir().unwrap()).read(None), None, "nothing can be read");
+    }
+}

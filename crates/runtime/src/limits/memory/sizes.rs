@@ -1,0 +1,139 @@
+//! Sizes of buffers. On machines with much memory they are as large as is useful, elsewhere a part of the limit.
+
+use std::num::NonZeroU64;
+
+use ostler_config::ServerConfig;
+
+use super::bounds::{Bounds, Whose};
+
+/// What memory is shared out to, bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sizes {
+    /// Output that the clients of all I/O threads have not taken.
+    pub unsent: usize,
+    /// Requests under way, of all I/O threads.
+    pub held: usize,
+    /// Requests for reads that exceed `jute.maxbuffer`, of all I/O threads.
+    pub long_reads: usize,
+    /// Old versions of znodes that change while long replies are sent.
+    pub pinned: usize,
+    /// Large replies over HTTP, and as much again for large requests.
+    pub bodies: usize,
+    /// Messages that wait for another server.
+    pub queue: usize,
+    /// Log entries in one of them.
+    pub message: usize,
+    /// Applied log entries that are kept for followers. While one catches up by a snapshot there are 16 times as many.
+    pub entries: usize,
+    /// Log entries in one file of a backup, and a part of a snapshot that is read back from the store.
+    pub backup: usize,
+    /// Entries that wait for the audit log.
+    pub audit: usize,
+    /// Most I/O threads, as a count. Each may hold a few requests of the largest size.
+    pub workers: usize,
+    /// A segment of the log. A start has two of them in memory.
+    segment: u64,
+}
+
+const KIB: usize = 1 << 10;
+const MIB: usize = 1 << 20;
+const PAGE: u64 = 4 << 10;
+
+/// Where jemalloc looks for its settings when a program begins.
+const ALLOCATOR: &str = "_RJEM_MALLOC_CONF";
+/// Freed memory returns to the arena that it came from, and a thread allocates from one arena only. Any thread may apply the log, and a
+/// snapshot is restored by yet another, so with several arenas new znodes cannot use the memory of deleted ones.
+const ONE_ARENA: &str = "narenas:1";
+/// In addition it returns memory after half a second instead of ten: under load that is a sixth of what a container of 64 MiB has.
+/// Writes take a little more of the processor for it.
+const SPARING: &str = "narenas:1,dirty_decay_ms:500";
+/// With more memory the delay does not matter.
+const LITTLE: u64 = 1 << 30;
+
+/// The variable that the environment lacks for an allocator that is sparing, and its value. `None` if the server has a large machine to
+/// itself, or if an operator has set the variable.
+pub fn allocator_environment(config: &ServerConfig) -> Option<(&'static str, &'static str)> {
+    let room = Bounds::of(config.memory_limit)?.read()?;
+    let value =
+        if room.limit < LITTLE { Some(SPARING) } else { (room.whose != Whose::Machine).then_some(ONE_ARENA) };
+    value.filter(|_| std::env::var_os(ALLOCATOR).is_none()).map(|value| (ALLOCATOR, value))
+}
+
+fn limit(config: &ServerConfig) -> Option<u64> {
+    Some(Bounds::of(config.memory_limit)?.read()?.limit)
+}
+
+impl Sizes {
+    pub fn new(config: &ServerConfig) -> Sizes {
+        Sizes::within(limit(config))
+    }
+
+    fn within(limit: Option<u64>) -> Sizes {
+        // One of so many parts, but no less than works, and no more than is useful.
+        let part = |parts: u64, least: usize, most: usize| {
+            let part = limit.map_or(usize::MAX, |limit| usize::try_from(limit / parts).unwrap_or(usize::MAX));
+            part.clamp(least, most)
+        };
+        Sizes {
+            unsent: part(8, MIB, 2_048 * MIB),
+            held: part(32, MIB, 256 * MIB),
+            long_reads: part(16, MIB, 256 * MIB),
+            pinned: part(16, MIB, 128 * MIB),
+            bodies: part(16, MIB, 64 * MIB),
+            // As large as the messages that may be on their way, or they would be dropped.
+            queue: part(16, 4 * MIB, 64 * MIB),
+            message: part(1_024, 64 * KIB, MIB),
+            entries: part(128, 256 * KIB, 32 * MIB),
+            backup: part(256, 256 * KIB, 8 * MIB),
+            audit: part(32, MIB, 32 * MIB),
+            workers: part(64 * MIB as u64, 1, 512),
+            segment: part(32, MIB, 1_024 * MIB) as u64 / PAGE * PAGE,
+        }
+    }
+
+    /// The size of a log segment for which `configured` is wanted.
+    pub fn segment(&self, configured: NonZeroU64) -> NonZeroU64 {
+        configured.min(NonZeroU64::new(self.segment).expect("it has a least size"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_containers_have_small_buffers_and_large_machines_what_is_useful() {
+        let small = Sizes {
+            unsent: 8 * MIB,
+            held: 2 * MIB,
+            long_reads: 4 * MIB,
+            pinned: 4 * MIB,
+            bodies: 4 * MIB,
+            queue: 4 * MIB,
+            message: 64 * KIB,
+            entries: 512 * KIB,
+            backup: 256 * KIB,
+            audit: 2 * MIB,
+            workers: 1,
+            segment: 2 << 20,
+        };
+        assert_eq!(Sizes::within(Some(64 << 20)), small);
+        let large = Sizes {
+            unsent: 2_048 * MIB,
+            held: 256 * MIB,
+            long_reads: 256 * MIB,
+            pinned: 128 * MIB,
+            bodies: 64 * MIB,
+            queue: 64 * MIB,
+            message: MIB,
+            entries: 32 * MIB,
+            backup: 8 * MIB,
+            audit: 32 * MIB,
+            workers: 512,
+            segment: 1 << 30,
+        };
+        assert_eq!([Some(32 << 30), None].map(Sizes::within), [large; 2]);
+        let wanted = |mib: u64| NonZeroU64::new(mib << 20).unwrap();
+        assert_eq!([1, 64].map(|mib| small.segment(wanted(mib))), [wanted(1), wanted(2)]);
+    }
+}

@@ -1,0 +1,237 @@
+//! Log lines about sessions and connections, with the same keys everywhere.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+
+use ostler_datadir::recovery::PROGRESS_MS;
+use ostler_engine::{ClosedConnection, ConnectionEnd, ExpiryAlarm, Millis, News, SessionEnd};
+use ostler_platform::log_rate_limit::{self, Line};
+use ostler_sasl::Failure;
+use ostler_tree::{EndCause, QuotaExceeded};
+use ostler_types::{LogIndex, ServerId};
+
+/// One line for every session that ends: why, and what was known about it. When very many end, the first of them; the
+/// records of sessions have all.
+pub(crate) fn session_ended(end: &SessionEnd) {
+    let SessionEnd { session, cause, zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals } = end;
+    let cause = match cause {
+        EndCause::Closed => "closed by its client",
+        EndCause::Expired => "expired: nothing heard for its timeout",
+        EndCause::Killed => "ended by an operator",
+        EndCause::Replaced => "replaced: its ClickHouse server has started again",
+    };
+    if log_rate_limit::due(Line::event(cause)).is_none() {
+        return;
+    }
+    let owner = owner.get();
+    tracing::info!(%session, cause, %zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals, "session ended");
+}
+
+/// Log lines for the core's news.
+pub fn news(news: &News) {
+    match news {
+        News::Leader { leader: Some(node), server, term } => {
+            let server = server.map(ServerId::get);
+            tracing::info!(server, %node, %term, "there is a leader");
+        }
+        News::Leader { leader: None, term, .. } => {
+            tracing::warn!(%term, "there is no leader: writes wait for the next one");
+        }
+        News::SessionEnded(end) => session_ended(end),
+        News::Stalled(gap_ms) => tracing::warn!(
+            gap_ms,
+            "this server stood still: the machine was suspended or is overloaded; sessions get the time back"
+        ),
+        News::ExpiryAlarm(Some(ExpiryAlarm { sessions, of, longest_silence_ms })) => tracing::error!(
+            sessions,
+            of,
+            percent = sessions * 100 / of.max(&1),
+            longest_silence_ms,
+            "a large share of all sessions is about to expire: less than a third of their timeouts is left. It is \
+             hardly all their clients that have died: look at the network between them and the servers, and at the \
+             machines they run on"
+        ),
+        News::ExpiryAlarm(None) => {
+            tracing::info!("no large share of the sessions is about to expire any more")
+        }
+        News::ClockAlarm(off_ms) => tracing::error!(
+            off_ms,
+            "this machine's clock differs from those of most servers. Znodes are dated by theirs; set this one right"
+        ),
+        News::Diverged { index, .. } => {
+            tracing::error!(%index, "this server's state differs from that of most servers");
+        }
+        News::PeerDiverged { node, index } => tracing::error!(
+            %node,
+            %index,
+            "the state of another server differs from this one's; the one that most servers contradict stops serving"
+        ),
+        News::BadFrame { node, error } => {
+            if let Some(text) =
+                log_rate_limit::due(Line::warning("a server sent what cannot be read; it was dropped"))
+            {
+                tracing::warn!(%node, %error, "{text}");
+            }
+        }
+        News::Fetching { node, index } => tracing::info!(
+            from = %node,
+            %index,
+            "this server is behind and fetches a snapshot from the leader"
+        ),
+        News::Installed { index } => tracing::info!(%index, "a snapshot is in place; its clients come again"),
+        News::Removed => tracing::warn!(
+            "this server's disk has been removed from the ensemble: by reconfig, or because an empty disk with its number \
+             took its place while it was away. It serves no clients. After a reconfig: add it again and it goes on with \
+             the data it has, or stop it. After a replacement: see that no other server has its myid, empty its dataDir \
+             and dataLogDir (myid stays) and start it again"
+        ),
+        News::DiskStuck { for_ms } => tracing::error!(
+            for_ms,
+            "the disk of dataLogDir does not answer, or is full, and this server leads: another one takes over. Check the disk"
+        ),
+        News::Nodes(membership) => tracing::info!(
+            voters = membership.voters.len(),
+            learners = membership.learners.len(),
+            "the nodes of the ensemble have changed"
+        ),
+    }
+}
+
+/// Progress of a start that has a long log to apply.
+#[derive(Debug, Default)]
+pub struct ReplayProgress {
+    /// When the next line is due; none is before the first look.
+    tell_at: Option<Millis>,
+    /// How far it was at the last look.
+    applied: LogIndex,
+}
+
+impl ReplayProgress {
+    /// Logs the progress now and then, as long as there is any. Without a majority a server may wait at the last committed entry.
+    pub fn tell(&mut self, applied: LogIndex, last: LogIndex, now: Millis) {
+        let tell_at = *self.tell_at.get_or_insert(now + PROGRESS_MS);
+        if now < tell_at {
+            return;
+        }
+        self.tell_at = Some(now + PROGRESS_MS);
+        if std::mem::replace(&mut self.applied, applied) < applied && applied < last {
+            tracing::info!(%applied, of = %last, "applying the log before serving");
+        }
+    }
+}
+
+/// Lines per minute for different causes; further ones are only counted.
+const OVER_QUOTA: Line = Line::event("a write went over a quota");
+/// Time between two lines about the same quota, milliseconds.
+const QUOTA_PAUSE_MS: Millis = 60_000;
+/// Most quotas with a line in that time.
+const QUOTAS: usize = 1_000;
+
+/// Writes beyond a quota: one line per path and minute, the first write that does it.
+#[derive(Debug, Default)]
+pub(crate) struct QuotaLog {
+    /// When each path was last spoken of.
+    told: HashMap<Box<str>, Millis>,
+}
+
+impl QuotaLog {
+    pub fn exceeded(&mut self, all: &[QuotaExceeded], now: Millis) {
+        for QuotaExceeded { path, resource, hard, limit, value } in all {
+            if self.is_time_for(path, now) && log_rate_limit::due(OVER_QUOTA).is_some() {
+                tracing::warn!(%path, ?resource, hard, limit, value, "a write went over a quota");
+            }
+        }
+    }
+
+    fn is_time_for(&mut self, path: &str, now: Millis) -> bool {
+        if let Some(&told) = self.told.get(path)
+            && now.saturating_sub(told) < QUOTA_PAUSE_MS
+        {
+            return false;
+        }
+        if self.told.len() >= QUOTAS {
+            self.told.retain(|_, &mut told| now.saturating_sub(told) < QUOTA_PAUSE_MS);
+        }
+        if self.told.len() >= QUOTAS {
+            return false;
+        }
+        self.told.insert(path.into(), now);
+        true
+    }
+}
+
+/// Says why a client cannot log in by SASL, of which it is told nothing.
+pub fn login_failed(peer: SocketAddr, failure: &Failure) {
+    if let Some(text) = log_rate_limit::due(Line::warning("a client cannot log in by SASL")) {
+        tracing::warn!(%peer, "{text}: {failure}");
+    }
+}
+
+/// One line for a connection that ended for a reason an operator may be asked about; the ordinary ones are
+/// debug output.
+pub(crate) fn connection_closed(closed: &ClosedConnection) {
+    let ClosedConnection { peer, session, end, silent_ms, oversized } = closed;
+    let session = session.map(|s| s.to_string());
+    let why = match end {
+        ConnectionEnd::PeerClosed => "closed by the client",
+        ConnectionEnd::SocketError => "socket error",
+        ConnectionEnd::NoSession => "no session asked for in time",
+        ConnectionEnd::BadHandshake => "first bytes are no ConnectRequest",
+        ConnectionEnd::BadFrame => "malformed frame",
+        ConnectionEnd::Throttled => {
+            "not admitted: too many sessions opened at once (connection_throttle), the log has no room and only \
+             sessions that return are taken, or there is no memory for a new session, more watches or a stalled request \
+             (raise the memory limit)"
+        }
+        ConnectionEnd::ClientAhead => "client has seen a newer zxid than this server",
+        ConnectionEnd::SessionRefused => "session unknown or secret wrong, client told it expired",
+        ConnectionEnd::AttachLost => "another connection attached the session first",
+        ConnectionEnd::Moved => "session is served on a newer connection",
+        ConnectionEnd::SessionEnded(_) => "session ended",
+        ConnectionEnd::AuthFailed => "authentication failed, or the client has to log in first",
+        ConnectionEnd::NotReading => "client does not read what it is sent",
+        ConnectionEnd::ReadTooLarge => {
+            "a multiRead or a list exceeds the limits for long reads; read fewer znodes at once, or give the server more memory"
+        }
+        ConnectionEnd::LeaseOver => {
+            "out of touch with a majority of servers for too long, or out of disk space; the client may find a server that \
+             is not"
+        }
+        ConnectionEnd::ReadOnlyOver => {
+            "read-only, and there is a majority again: the client can have a real session"
+        }
+        ConnectionEnd::SnapshotInstalled => "a snapshot replaced this server's state; the client comes again",
+        ConnectionEnd::TextAnswered => "four-letter word answered",
+        ConnectionEnd::Shutdown => "server is stopping",
+    };
+    match end {
+        ConnectionEnd::BadHandshake
+        | ConnectionEnd::BadFrame
+        | ConnectionEnd::ClientAhead
+        | ConnectionEnd::Throttled
+        | ConnectionEnd::AuthFailed
+        | ConnectionEnd::ReadTooLarge
+        | ConnectionEnd::NotReading => {
+            if log_rate_limit::due(Line::warning(why)).is_none() {
+                return;
+            }
+            tracing::warn!(%peer, session, why, silent_ms, oversized, "connection closed");
+        }
+        _ => tracing::debug!(%peer, session, why, silent_ms, oversized, "connection closed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_is_spoken_of_once_a_minute_and_a_flood_of_them_is_bounded() {
+        let mut log = QuotaLog::default();
+        let times = [0, 1, 59_999, 60_000, 60_001].map(|now| log.is_time_for("/a", now));
+        assert_eq!(times, [true, false, false, true, false]);
+        let told = (0..5_000).filter(|i| log.is_time_for(&format!("/n{i}"), 60_001)).count();
+        assert_eq!(told, QUOTAS - 1);
+        assert!(log.is_time_for("/b", 120_001));
+    }
+}

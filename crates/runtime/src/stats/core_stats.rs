@@ -1,0 +1,176 @@
+//! What the core's thread counts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ostler_diagnosis::Cause;
+use ostler_engine::Millis;
+use ostler_tree::{EndCause, QuotaExceeded};
+use parking_lot::Mutex;
+
+use super::{Number, Series};
+
+/// How sessions end, as the records of sessions name it.
+const ENDS: [(EndCause, &str); 4] = [
+    (EndCause::Closed, "closed"),
+    (EndCause::Expired, "expired"),
+    (EndCause::Killed, "killed"),
+    (EndCause::Replaced, "replaced"),
+];
+/// Why they expire, as `ostler session explain` names it.
+const CAUSES: [(Cause, &str); 6] = [
+    (Cause::ClientSilent, "client_silent"),
+    (Cause::ClientGone, "client_gone"),
+    (Cause::ClientMisbehaved, "client_misbehaved"),
+    (Cause::ServerStopped, "server_stopped"),
+    (Cause::ServerCutOff, "server_cut_off"),
+    (Cause::Unknown, "unknown"),
+];
+
+#[derive(Default)]
+pub struct CoreStats {
+    /// From the loss of a leader, or the start, to the next one.
+    pub elections: Series,
+    /// From the proposal of log entries to their application here, by the clocks of both machines.
+    pub propagation: Series,
+    counts: Mutex<Counts>,
+}
+
+/// Counters since the start or the last reset.
+#[derive(Clone, Debug, Default)]
+pub struct Counts {
+    /// Times that this server has looked for a leader.
+    pub looked: u64,
+    looking_since: Option<Millis>,
+    /// Sessions that ended while this server led, in the order of [`ENDS`].
+    ended: [u64; ENDS.len()],
+    /// Sessions that this server held and that expired, in the order of [`CAUSES`].
+    expired: [u64; CAUSES.len()],
+    /// Times that another server's state turned out to differ while this server led.
+    pub differences: u64,
+    /// Writes refused by a quota while this server led, by top-level znode.
+    pub quota_errors: BTreeMap<String, u64>,
+}
+
+impl CoreStats {
+    /// There is a leader now, or none any more.
+    pub fn leader(&self, is_known: bool, now: Millis) {
+        let mut counts = self.counts.lock();
+        // From one leader to the next without a moment in between is an election, too.
+        if counts.looking_since.is_none() {
+            counts.looked += 1;
+            counts.looking_since = Some(now);
+        }
+        if is_known && let Some(since) = counts.looking_since.take() {
+            self.elections.record(Duration::from_millis(now.saturating_sub(since)));
+        }
+    }
+
+    /// A session has ended while this server leads.
+    pub(crate) fn session_ended(&self, end: EndCause) {
+        count(&mut self.counts.lock().ended, &ENDS, end);
+    }
+
+    /// A session that this server held has expired.
+    pub(crate) fn session_expired(&self, cause: Cause) {
+        count(&mut self.counts.lock().expired, &CAUSES, cause);
+    }
+
+    /// Another server's state differs from this leader's.
+    pub(crate) fn differs(&self) {
+        self.counts.lock().differences += 1;
+    }
+
+    /// These quotas are enforced, and this server leads.
+    pub(crate) fn over_quota(&self, exceeded: &[QuotaExceeded]) {
+        let mut counts = self.counts.lock();
+        for quota in exceeded.iter().filter(|quota| quota.hard) {
+            *counts.quota_errors.entry(top_level(&quota.path).to_owned()).or_default() += 1;
+        }
+    }
+
+    pub fn counts(&self) -> Counts {
+        self.counts.lock().clone()
+    }
+
+    /// Sets everything back.
+    pub fn reset(&self) {
+        self.elections.reset();
+        self.propagation.reset();
+        let mut counts = self.counts.lock();
+        *counts = Counts { looking_since: counts.looking_since, ..Counts::default() };
+    }
+}
+
+impl Counts {
+    /// Sessions that ended while this server led, by how.
+    pub fn ended(&self) -> Vec<(String, Number)> {
+        named(&ENDS, &self.ended)
+    }
+
+    /// Sessions that this server held and that expired, by cause.
+    pub fn expired(&self) -> Vec<(String, Number)> {
+        named(&CAUSES, &self.expired)
+    }
+
+    /// Sessions that expired while this server led.
+    pub fn sessions_expired(&self) -> u64 {
+        let place = ENDS.iter().position(|&(end, _)| end == EndCause::Expired);
+        place.map_or(0, |place| self.ended[place])
+    }
+}
+
+fn count<K: PartialEq, const N: usize>(counts: &mut [u64; N], names: &[(K, &str); N], key: K) {
+    if let Some(place) = names.iter().position(|(known, _)| *known == key) {
+        counts[place] += 1;
+    }
+}
+
+/// All counts by name. Prometheus must see the 0 to notice the first event.
+fn named<K>(names: &[(K, &str)], counts: &[u64]) -> Vec<(String, Number)> {
+    names.iter().zip(counts).map(|((_, name), &count)| ((*name).to_owned(), count.into())).collect()
+}
+
+/// The name of the top-level znode that a path is below, which ZooKeeper calls its namespace.
+pub fn top_level(path: &str) -> &str {
+    path.trim_start_matches('/').split('/').next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_election_lasts_from_the_loss_of_a_leader_to_the_next() {
+        let stats = CoreStats::default();
+        for (is_known, now) in [(false, 100), (false, 120), (true, 150), (false, 1_000), (true, 1_400)] {
+            stats.leader(is_known, now);
+        }
+        let times = stats.elections.distribution();
+        assert_eq!((stats.counts().looked, times.count, times.min, times.max), (2, 2, 50.0, 400.0));
+        stats.leader(true, 2_000);
+        assert_eq!((stats.counts().looked, stats.elections.distribution().min), (3, 0.0));
+        stats.reset();
+        assert_eq!((stats.counts().looked, stats.elections.distribution().count), (0, 0));
+    }
+
+    #[test]
+    fn ends_of_sessions_are_counted_by_cause() {
+        let stats = CoreStats::default();
+        [EndCause::Closed, EndCause::Expired, EndCause::Expired]
+            .into_iter()
+            .for_each(|end| stats.session_ended(end));
+        stats.session_expired(Cause::of_last_end(Some("peer_closed")));
+        let counts = stats.counts();
+        let of = |all: Vec<(String, Number)>, name: &str| {
+            all.into_iter().find_map(|(known, count)| (known == name).then_some(count)).unwrap()
+        };
+        assert_eq!(counts.sessions_expired(), 2);
+        assert_eq!([of(counts.ended(), "closed"), of(counts.ended(), "killed")], [1u64.into(), 0u64.into()]);
+        assert_eq!(of(counts.expired(), "client_gone"), 1u64.into());
+        for end in [None, Some("shutdown"), Some("lease_over"), Some("not_reading"), Some("moved")] {
+            let cause = Cause::of_last_end(end);
+            assert!(CAUSES.iter().any(|&(known, _)| known == cause), "{cause:?} would not be counted");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Room on the disks of the data directories, and how long it will last.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ostler_config::DataConfig;
+use ostler_platform::clock;
+use ostler_storage::{Disk, RealDisk};
+use parking_lot::Mutex;
+
+use super::Number;
+use super::disk_trend::Trend;
+
+/// The free space at the last look. A disk that does not answer holds up the thread that looks, and no reader.
+pub struct DiskSpace {
+    directories: [Directory; 2],
+    /// What log and snapshots take and give back, bytes.
+    noise: u64,
+}
+
+struct Directory {
+    /// The setting that names it.
+    name: &'static str,
+    path: PathBuf,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Default)]
+struct Seen {
+    /// `None` if it cannot be told.
+    free: Option<u64>,
+    trend: Trend,
+}
+
+impl DiskSpace {
+    pub fn new(config: &DataConfig) -> DiskSpace {
+        let directory = |name, path: &PathBuf| Directory { name, path: path.clone(), seen: Mutex::default() };
+        let directories =
+            [directory("dataDir", &config.data_dir), directory("dataLogDir", &config.data_log_dir)];
+        let space = DiskSpace { directories, noise: config.segment_bytes.get().saturating_mul(4) };
+        space.look();
+        space
+    }
+
+    pub fn look(&self) {
+        for Directory { path, seen, .. } in &self.directories {
+            let free = RealDisk.free_bytes(path).ok();
+            let mut seen = seen.lock();
+            seen.free = free;
+            if let Some(free) = free {
+                seen.trend.note(free, clock::now());
+            }
+        }
+    }
+
+    pub fn free_bytes(&self) -> Vec<(String, Number)> {
+        self.figures(|seen| seen.free.map(Number::from))
+    }
+
+    /// Seconds until each disk is full, if it fills up.
+    pub fn full_in_seconds(&self) -> Vec<(String, Number)> {
+        self.figures(|seen| self.full_in(seen).map(|time| time.as_secs().into()))
+    }
+
+    /// The disk that will be full first, by the setting that names its directory.
+    pub fn full_first(&self) -> Option<(&'static str, Duration)> {
+        let all = self.directories.iter();
+        let full = all.filter_map(|directory| Some((directory.name, self.full_in(&directory.seen.lock())?)));
+        full.min_by_key(|&(_, time)| time)
+    }
+
+    fn full_in(&self, Seen { free, trend }: &Seen) -> Option<Duration> {
+        trend.full_in((*free)?, self.noise)
+    }
+
+    fn figures(&self, of: impl Fn(&Seen) -> Option<Number>) -> Vec<(String, Number)> {
+        let all = self.directories.iter();
+        all.filter_map(|directory| Some((directory.name.to_owned(), of(&directory.seen.lock())?))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_directory_that_is_gone_has_no_figure() {
+        let mut config =
+            ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
+        let dir = tempfile::tempdir().unwrap();
+        (config.data.data_dir, config.data.data_log_dir) = (dir.path().into(), dir.path().join("none"));
+        let space = DiskSpace::new(&config.data);
+        let free = space.free_bytes();
+        assert_eq!(free.len(), 1);
+        assert!(free[0].0 == "dataDir" && free[0].1.as_f64() > 0.0, "{free:?}");
+        assert_eq!((space.full_in_seconds().len(), space.full_first()), (0, None), "nobody can know yet");
+    }
+}

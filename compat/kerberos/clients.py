@@ -187,7 +187,7 @@ def foreign_ticket() -> None:
     """Who belongs to another realm needs a rule."""
     with serving() as server:
         expect(ask(server, kazoo(EVE), "whoami"), "AuthFailedError")
-        expect_log(server, f'no rule in security.auth_to_local fits the principal "{EVE}"')
+        expect_log(server, f'no rule in security.auth_to_local matches the principal "{EVE}"')
     with serving({"security.auth_to_local": "RULE:[1:$1@$0](.*@ELSEWHERE.TEST)s/@.*// DEFAULT"}) as server:
         for client in CLIENTS:
             expect_user(server, client(EVE), EVE)

@@ -36,7 +36,7 @@ fn a_server_that_takes_no_logins_is_left_with_the_reason() {
         let Err(ConnectError::TimedOut { last: Some(error), .. }) = connected else {
             panic!("{:?}", connected.map(drop))
         };
-        assert!(error.to_string().contains("the server takes no SASL logins"), "{error}");
+        assert!(error.to_string().contains("SASL is not enabled on the server"), "{error}");
         Ok(())
     });
 }

@@ -232,7 +232,7 @@ mod tests {
         let config = config(&root);
         let old = damaged(&config);
         let first = unborn(&config);
-        assert!(matches!(&first.past, Past::Lost(why) if why.contains("is damaged at offset")));
+        assert!(matches!(&first.past, Past::Lost(why) if why.contains("is corrupt at offset")));
         assert_ne!(first.node, old.node_id, "its votes are forgotten");
         let node = first.node;
         drop(first);

@@ -197,7 +197,7 @@ async fn the_audit_log_says_who_did_what_and_who_could_not_log_in() {
         "",
         "user=127.0.0.1,ann ip=127.0.0.1 operation=create znode=/ann znode_type=persistent result=success",
         "user=127.0.0.1 ip=127.0.0.1 operation=setData znode=/ann result=failure reason=NoAuth",
-        "user=127.0.0.1 ip=127.0.0.1 operation=login result=failure reason=user \"bob\" has another password",
+        "user=127.0.0.1 ip=127.0.0.1 operation=login result=failure reason=wrong password for user \"bob\"",
         "",
     ];
     assert_eq!(lines.collect::<Vec<_>>(), expected);

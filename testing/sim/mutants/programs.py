@@ -33,7 +33,7 @@ MOST_MEMORY, MOST_FILE = 4 << 30, 4 << 30
 # optimised build that is incremental may not link any more after it was interrupted.
 PLAIN, OPTIMISED = "mutant-plain", "mutant-optimised"
 PROFILES = {PLAIN: ["opt-level=0", "incremental=true"], OPTIMISED: ["opt-level=1", "incremental=false"]}
-PROFILE = ['inherits="release"', "debug=false", "debug-assertions=true", "overflow-checks=true", 'panic="unwind"']
+PROFILE = ['inherits="checked"', 'panic="unwind"']
 ENVIRONMENT = {
     "CARGO_TARGET_DIR": str(WORK / "build"),
     "RUSTFLAGS": "--cap-lints=allow",

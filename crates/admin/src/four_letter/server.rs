@@ -211,7 +211,7 @@ pub(super) mod tests {
         let expected = "creates are refused: 57 of 64 MiB of memory are in use; delete znodes, or raise the limit of the container";
         assert_eq!(memory, expected);
         let snapshots = trouble(Trouble::Snapshots(Obstacle::Forbidden)).unwrap();
-        assert!(snapshots.starts_with("snapshots fail: dataDir may not be written; "), "{snapshots}");
+        assert!(snapshots.starts_with("snapshots fail: permission denied for dataDir; "), "{snapshots}");
     }
 
     #[test]

@@ -87,12 +87,12 @@ mod tests {
     fn srvr_responses_are_summarized() {
         let [leader, follower, alone, read_only] = ["leader", "follower", "standalone", "read-only"]
             .map(|mode| format!("Zxid: 0x1\nMode: {mode}\n"));
-        assert_eq!(summary(&[&leader, &follower], Scope::Ensemble), "All is well: 2 of 2 servers serve.\n");
-        assert_eq!(summary(&[&alone], Scope::Some), "All is well: the server serves.\n");
-        assert_eq!(summary(&[&follower], Scope::Some), "The server serves.\n");
+        assert_eq!(summary(&[&leader, &follower], Scope::Ensemble), "Healthy: 2 of 2 servers are up.\n");
+        assert_eq!(summary(&[&alone], Scope::Some), "Healthy: the server is up.\n");
+        assert_eq!(summary(&[&follower], Scope::Some), "The server is up.\n");
         let cut_off = summary(&[&leader, &read_only], Scope::Some);
         assert!(
-            cut_off.starts_with("1 of these 2 servers serve.") && cut_off.contains("zk:2 serves reads"),
+            cut_off.starts_with("1 of these 2 servers are serving.") && cut_off.contains("zk:2 is read-only"),
             "{cut_off}"
         );
         let full = format!("{leader}Trouble: writes are refused: the disk is full; free some space\n");
@@ -101,7 +101,7 @@ mod tests {
         let closed = summary(&[""], Scope::Some);
         assert!(
             closed.starts_with(
-                "The server has not told whether it serves: connection closed without a response"
+                "The server did not report its status: connection closed without a response"
             ),
             "{closed}"
         );

@@ -158,7 +158,7 @@ fn a_server_that_cannot_start_is_named() {
         message.contains("[1] ") && message.contains("tickTime=never: expected a whole number"),
         "{message}"
     );
-    assert!(message.contains("server 1 did not start (exit status: 2)"), "{message}");
+    assert!(message.contains("server 1 failed to start (exit status: 2)"), "{message}");
 }
 
 /// `ostler dev` writes a configuration for each server, which a server must be able to read.

@@ -53,7 +53,7 @@ fn a_member_with_a_corrupt_log_resyncs_from_its_peers() {
     ensemble.wait_until_all_serve();
     let member = &ensemble.servers[down];
     assert!(
-        member.log().contains(&format!("{} is damaged at offset 128", segment.display())),
+        member.log().contains(&format!("{} is corrupt at offset 128", segment.display())),
         "{}",
         member.log()
     );
@@ -120,7 +120,7 @@ fn corrupt_members_never_bootstrap_an_empty_tree() {
             member.start();
         }
         for member in &ensemble.servers {
-            member.wait_for_log("there was data on server 1, server 2, server 3");
+            member.wait_for_log("data was lost on server 1, server 2, server 3");
             assert!(member.log().contains("ostler recover DATADIR --new-cluster"), "{}", member.log());
             assert_eq!((member.mode(), aside(member).len()), (None, 0), "everything is where it was");
         }

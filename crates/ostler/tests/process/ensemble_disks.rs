@@ -136,7 +136,7 @@ fn a_disk_restored_from_an_old_copy_is_noticed() {
     let status = ensemble.servers[old].wait();
     let log = ensemble.servers[old].log();
     assert_eq!(status.code(), Some(1), "{log}");
-    assert!(log.contains("as after restoring an old copy of the data directory"), "{log}");
+    assert!(log.contains("by restoring an old copy of the data directory"), "{log}");
     assert!(!files(&ensemble.servers[old].data_dir.join("ostler"), ".wal").is_empty(), "nothing is removed");
 
     // Restart the server, as a supervisor would.

@@ -56,11 +56,11 @@ fn empty_servers_whose_lists_differ_report_the_line() {
     let third = format!("server.3={}", ensemble.spec(3, "participant"));
     ensemble.wait_for_log(
         1,
-        &format!("with server 2, which has other server.N lines (no such voter there, {third} here)"),
+        &format!("with server 2, which has different server.N lines (no such voter there, {third} here)"),
     );
     ensemble.wait_for_log(
         2,
-        &format!("with server 1, which has other server.N lines ({third} there, no such voter here)"),
+        &format!("with server 1, which has different server.N lines ({third} there, no such voter here)"),
     );
 }
 

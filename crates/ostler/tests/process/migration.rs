@@ -113,7 +113,7 @@ fn an_ensemble_takes_over_the_newest_volume_of_zookeeper() {
     };
     let before = [1, 2, 3].map(|id| files(&ensemble, id));
     ensemble.start(1);
-    ensemble.wait_for_log(1, "data of ZooKeeper is only on server 1");
+    ensemble.wait_for_log(1, "ZooKeeper data was found only on server 1");
     assert_eq!(ensemble.mode(1), None);
     ensemble.start(2);
     ensemble.start(3);

@@ -133,7 +133,7 @@ fn a_subtree_deleted_under_load_is_restored_exactly() {
         assert!(client.exists("/app", false).await.unwrap().is_none(), "a preview changes nothing");
         let written = load(&client).await;
         let other = put_back(&ensemble, 3, store.path(), &[&at[..], &["--expect", "another"]].concat());
-        assert!(text(&other.stderr).contains("look again"), "{}", text(&other.stderr));
+        assert!(text(&other.stderr).contains("the diff has changed"), "{}", text(&other.stderr));
         let id = looked["id"].as_str().unwrap();
         // Any client may create this znode, and could replace the steps if they were staged below it.
         let foreign = ostler_wire::put_back::PIECES;
@@ -195,7 +195,7 @@ fn a_single_snapshot_restores_changes_and_reports_conflicts() {
     let missing =
         ["snapshot", "restore-subtree", "/none", "--from", path, "--server", &server, "--auth-file", auth];
     let missing = run(&missing);
-    assert!(text(&missing.stderr).contains("was not there then"), "{}", text(&missing.stderr));
+    assert!(text(&missing.stderr).contains("not found in the backup"), "{}", text(&missing.stderr));
     let at = put_back(&ensemble, 1, &file, &["--at", "2026-12-20T02:10Z"]);
     assert_eq!(at.status.code(), Some(3));
     assert!(text(&at.stderr).contains("has one moment"), "{}", text(&at.stderr));

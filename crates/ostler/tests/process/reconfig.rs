@@ -190,10 +190,10 @@ fn a_change_without_servers_enough_is_refused_at_once() {
     ensemble.leader(&[1, 2]);
     let arguments: Vec<_> = all.iter().flat_map(|member| ["--members", member]).collect();
     let refused = ensemble.reconfig(1, &arguments).unwrap_err();
-    assert!(refused.contains("more than half of them must be up"), "{refused}");
+    assert!(refused.contains("a quorum of them must be running"), "{refused}");
     assert_eq!(ensemble.members(1), [1, 2, 3]);
     let refused = ensemble.reconfig(1, &["--remove", "1,2"]).unwrap_err();
-    assert!(refused.contains("somebody must be left to vote"), "{refused}");
+    assert!(refused.contains("at least one voter must remain"), "{refused}");
     block_on(async { create(&ensemble.client(1).await, "/goes-on").await });
 }
 

@@ -20,7 +20,7 @@ fn explain(ensemble: &Ensemble, through: u8, session: SessionId) -> Value {
     let server = ensemble.address(through).to_string();
     let output = run(&["session", "explain", &session.to_string(), "--json", "--server", &server]);
     let error = text(&output.stderr);
-    if error.contains("no server knows") {
+    if error.contains("not found: it never existed") {
         return Value::Null;
     }
     assert!(output.status.success(), "{error}");
@@ -138,7 +138,7 @@ fn the_shell_queries_sessions_with_its_own_identity() {
         let listed: Value = serde_json::from_slice(&ask(&["list", "--json"]).stdout).unwrap();
         assert!(listed["sessions"].as_array().unwrap().iter().any(|listed| listed["session"] == *session));
         let killed = ask(&["kill", &session]);
-        assert_eq!(text(&killed.stdout), format!("session {session} is ended\n"), "{}", text(&killed.stderr));
+        assert_eq!(text(&killed.stdout), format!("session {session} killed\n"), "{}", text(&killed.stderr));
         let explained = ask(&["explain", &session]);
         assert!(text(&explained.stdout).starts_with(&format!("Session {session} has ended.")));
     });

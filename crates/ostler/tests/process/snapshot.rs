@@ -151,7 +151,7 @@ fn saving_resumes_after_the_server_was_killed_and_restarted() {
     ensemble.start(1);
     let output = saving.wait_with_output().unwrap();
     let saved = json(&output);
-    assert!(text(&output.stderr).contains("trying to go on"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("; reconnecting"), "{}", text(&output.stderr));
     assert!(saved["bytes"].as_u64().unwrap() > 2_000_000);
     ensemble.stop(1);
 
@@ -240,14 +240,14 @@ fn the_owner_of_the_data_saves_it_without_a_configuration() {
     assert!(refused.contains("--auth-file") && refused.contains("super.txt"), "{refused}");
     std::fs::write(dir.path().join("other.txt"), "super:guessed").unwrap();
     let refused = text(&save(&["--auth-file", "other.txt"]).stderr);
-    assert!(refused.contains("the name or the password is wrong"), "{refused}");
+    assert!(refused.contains("wrong user name or password"), "{refused}");
 
     // A socket is not replaced by the backup.
     let socket = std::os::unix::net::UnixListener::bind(dir.path().join("socket")).unwrap();
     let arguments =
         ["snapshot", "save", "socket", "--server", &address, "--auth-file", "ostler-data/super.txt"];
     let refused = command().args(arguments).current_dir(dir.path()).output().unwrap();
-    assert!(text(&refused.stderr).contains("a snapshot takes a file"), "{}", text(&refused.stderr));
+    assert!(text(&refused.stderr).contains("is not a regular file"), "{}", text(&refused.stderr));
     assert!(!dir.path().join("socket").metadata().unwrap().is_file());
     drop(socket);
 

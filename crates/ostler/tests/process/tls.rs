@@ -194,10 +194,10 @@ fn every_command_supports_tls() {
     }
     // No server is mistaken for another.
     let (status, members) = ask(&ours, &["members", &one, patient[0], patient[1]]);
-    assert!(status == Some(1) && members.contains("name them too: 2, 3"), "{status:?}: {members}");
+    assert!(status == Some(1) && members.contains("add them to the server list: 2, 3"), "{status:?}: {members}");
     let list = ["session", "list", "--server", &one, "--auth-file", auth];
     let (_, sessions) = ask(&ours, &list);
-    assert!(sessions.contains("server 2: where it serves clients is not known"), "{sessions}");
+    assert!(sessions.contains("server 2: client address unknown"), "{sessions}");
 
     let plain = format!("localhost:{}", secured.ensemble.address(1).port());
     assert!(ask(&ours, &["status", &plain]).1.contains("plain"), "a plain port");
@@ -263,7 +263,7 @@ fn expiring_certificates_are_reported_and_renewed_and_nothing_is_overwritten() {
     let second = keys("servers/zk1.example.com");
     assert_ne!(second, first);
     assert_eq!(check(&tls, "30").0, 0);
-    assert!(text(&renew().stdout).starts_with("No certificate ends within 30 days"));
+    assert!(text(&renew().stdout).starts_with("No certificate expires within 30 days"));
     assert_eq!(keys("servers/zk1.example.com"), second);
 
     let nobody = run(&["tls", "check", dir.path().join("nothing").to_str().unwrap()]);
@@ -276,6 +276,6 @@ fn a_name_that_is_there_twice_leaves_nothing_behind() {
     let tls = dir.path().join("tls");
     let output = run(&["tls", "create", "zk1", "zk1", "--dir", tls.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
-    assert!(text(&output.stderr).contains("zk1 is there twice"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("zk1 is listed twice"), "{}", text(&output.stderr));
     assert!(!tls.exists());
 }

@@ -32,7 +32,7 @@ fn servers_are_restarted_one_after_the_other_when_the_check_allows_it() {
         let next = ensemble.address(id % 3 + 1).to_string();
         let (status, answer) = check(&next, &[]);
         assert_eq!((status, &answer["safe"]), (1, &false.into()), "{answer:#}");
-        assert!(reasons(&answer).contains(&format!("Server {id} does not answer.")), "{answer:#}");
+        assert!(reasons(&answer).contains(&format!("Server {id} is unreachable.")), "{answer:#}");
         // A server that is already down is safe to stop.
         let (status, answer) = check(&format!("{},{next}", ensemble.address(id)), &["--wait", "60"]);
         assert_eq!((status, &answer["id"]), (0, &id.into()), "{answer:#}");
@@ -50,7 +50,7 @@ fn no_server_is_stopped_while_the_members_change() {
         let change = scope.spawn(|| ensemble.add(1, 4, "participant"));
         wait_for("the change", || {
             let (status, answer) = check(&first, &[]);
-            status == 1 && reasons(&answer).contains("The members of the ensemble are being changed.")
+            status == 1 && reasons(&answer).contains("A membership change is in progress.")
         });
         // The outcome of the change does not matter.
         drop(change.join().unwrap());
@@ -61,6 +61,6 @@ fn no_server_is_stopped_while_the_members_change() {
 fn a_server_of_unknown_membership_gets_no_verdict() {
     let (status, answer) = ask("127.0.0.1:1", &["--timeout", "200"]);
     assert_eq!(status, 1);
-    assert!(reasons(&answer).contains("no server says who is in the ensemble"), "{answer:#}");
-    assert_eq!(answer["reasons"][0]["remedy"], "Name other servers behind it, with commas.");
+    assert!(reasons(&answer).contains("cannot read the ensemble membership"), "{answer:#}");
+    assert_eq!(answer["reasons"][0]["remedy"], "Append other members, comma-separated.");
 }

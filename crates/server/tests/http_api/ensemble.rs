@@ -34,7 +34,7 @@ fn every_server_tells_of_the_whole_ensemble() {
         let mut overview = Value::Null;
         wait_for("three servers that serve", || {
             overview = world.get("overview", &[]);
-            overview["health"]["summary"] == json!("All is well: 3 of 3 servers serve.")
+            overview["health"]["summary"] == json!("Healthy: 3 of 3 servers are up.")
         });
         assert_eq!(overview["links"].as_array().unwrap().len(), 3, "{overview:#}");
         let modes =
@@ -58,7 +58,7 @@ fn every_server_tells_of_the_whole_ensemble() {
         let told = worlds[2].get(&format!("sessions/{session}"), &[SUPER]);
         assert_eq!(told["life"]["witnesses"].as_array().unwrap().len(), 3, "{told:#}");
         assert!(
-            told["diagnosis"]["explanation"].as_str().unwrap().contains("Server 2 serves it"),
+            told["diagnosis"]["explanation"].as_str().unwrap().contains("is connected to server 2"),
             "{told:#}"
         );
     });
@@ -79,6 +79,6 @@ fn every_server_tells_of_the_whole_ensemble() {
     wait_for("the loss of the majority", || {
         let health = worlds[0].get("overview", &[])["health"].clone();
         health["level"] == json!("critical")
-            && health["summary"].as_str().unwrap().contains("nothing can be changed")
+            && health["summary"].as_str().unwrap().contains("Quorum lost")
     });
 }

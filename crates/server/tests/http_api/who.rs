@@ -138,7 +138,7 @@ fn users_of_the_jaas_file_log_in_and_the_audit_log_has_who_fails() {
         let text = std::fs::read_to_string(&audit).unwrap();
         let has =
             |reason: &str| text.lines().any(|line| line.contains("operation=login") && line.contains(reason));
-        has("over HTTP: user \"bob\" has another password") && has("over HTTP: there is no user \"eve\"")
+        has("over HTTP: wrong password for user \"bob\"") && has("over HTTP: user \"eve\" not found")
     });
 }
 

@@ -87,7 +87,7 @@ fn the_documentation_shows_what_servers_answer() {
 fn a_server_alone_is_an_ensemble_of_one() {
     let world = World::new("");
     let overview = world.get("overview", &[]);
-    assert_eq!(overview["health"]["summary"], json!("All is well: the server serves."), "{overview:#}");
+    assert_eq!(overview["health"]["summary"], json!("Healthy: the server is up."), "{overview:#}");
     assert_eq!(overview["members"][0]["mode"], json!("standalone"));
     let members = world.get("members", &[SUPER]);
     assert_eq!(members["may_change"], json!(false));

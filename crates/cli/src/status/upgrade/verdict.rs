@@ -313,12 +313,12 @@ mod tests {
             2,
             "  Quorum would be lost: 1 of 3 voters would remain and 2 are needed",
         );
-        refused(&[LEADS, FOLLOWS, "silent"], 2, "  Server 3 does not answer. See whether it runs");
+        refused(&[LEADS, FOLLOWS, "silent"], 2, "  Server 3 is unreachable. Check that it is running");
         // A quorum would remain, but the previously upgraded server may have failed to restart.
-        refused(&[LEADS, FOLLOWS, FOLLOWS, FOLLOWS, "silent"], 2, "\n  Server 5 does not answer.");
-        refused(&[LEADS, FOLLOWS, FOLLOWS, "silent"], 1, "Server 4 does not answer.");
-        refused(&[FOLLOWS, FOLLOWS, FOLLOWS], 1, "No server leads");
-        refused(&[FOLLOWS, FOLLOWS, "silent"], 3, "No server leads");
+        refused(&[LEADS, FOLLOWS, FOLLOWS, FOLLOWS, "silent"], 2, "\n  Server 5 is unreachable.");
+        refused(&[LEADS, FOLLOWS, FOLLOWS, "silent"], 1, "Server 4 is unreachable.");
+        refused(&[FOLLOWS, FOLLOWS, FOLLOWS], 1, "No leader");
+        refused(&[FOLLOWS, FOLLOWS, "silent"], 3, "No leader");
         refused(&[LEADS, FOLLOWS], 2, "Add a server first, or stop it during low traffic");
         let full = "Mode: follower\nTrouble: writes are refused: the disk is full; free some space";
         refused(
@@ -327,7 +327,7 @@ mod tests {
             "Server 3: writes are refused: the disk is full. Free some space.",
         );
         assert!(verdict(&[LEADS, FOLLOWS, full], 3).is_safe(), "its own trouble is no reason to keep it");
-        let changing = "Mode: leader\nMembers: a change is under way";
+        let changing = "Mode: leader\nMembers: a change is in progress";
         refused(&[changing, FOLLOWS, FOLLOWS], 1, "A membership change is in progress.");
         let warned = "Mode: leader\nWarning: a certificate of this server ends in 12 days; renew it";
         let warned = verdict(&[warned, FOLLOWS, FOLLOWS], 2);

@@ -154,7 +154,7 @@ fn a_damaged_snapshot_is_passed_over_for_the_one_before() {
     let (state, replayed) = read(copy.path(), false).unwrap();
     assert_as_recorded("stopped", &state);
     assert_eq!(replayed.snapshot.as_deref(), Some("snapshot.0"));
-    assert!(replayed.notes[0].contains("snapshot.25: it is damaged at byte"), "{:?}", replayed.notes);
+    assert!(replayed.notes[0].contains("snapshot.25: the file is corrupt at byte"), "{:?}", replayed.notes);
 
     fs::remove_file(copy.path().join(VERSION_2).join("snapshot.0")).unwrap();
     let Err(error) = read(copy.path(), false) else { panic!("there is no good one") };
@@ -224,7 +224,7 @@ fn a_torn_end_is_normal_and_damage_before_it_is_not() {
     damaged[end - 3] ^= 1;
     fs::write(&log, &damaged).unwrap();
     let error = read(copy.path(), false).map(drop).unwrap_err().to_string();
-    assert!(error.contains("log.26: it is damaged at byte") && error.contains("truncate -s"), "{error}");
+    assert!(error.contains("log.26: the file is corrupt at byte") && error.contains("truncate -s"), "{error}");
 }
 
 fn import(from: &Path, into: &Path) -> Result<ImportReport, MigrationError> {

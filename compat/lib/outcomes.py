@@ -30,7 +30,7 @@ _PLAN = re.compile(r"1\.\.(\d+)$")
 
 
 # How the clients say that a connection was lost: Java and Rust, node, C (-4 is its ZCONNECTIONLOSS), Go.
-_LOST = re.compile(r"connection ?_?loss|connection closed|connection lost|no server|disconnected|ZCONNECTIONLOSS|is -4, expected 0", re.IGNORECASE)
+_LOST = re.compile(r"connection ?_?loss|connection closed|connection lost|no server|disconnected|ZCONNECTIONLOSS|is -4, expected", re.IGNORECASE)
 
 
 def disturbed(case):

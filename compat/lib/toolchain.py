@@ -3,6 +3,7 @@
 Everything lands under `compat/.work`; only Debian packages go to the system, and only when a tool is missing.
 """
 
+import functools
 import os
 import shutil
 import subprocess
@@ -193,8 +194,8 @@ def example(name):
 
 
 def build_example(name):
-    """Builds it with the features that `cargo test --workspace` gives it, which so does not build its crates again."""
-    run([tool("cargo"), "build", "--quiet", "--workspace", "--example", name], cwd=REPOSITORY)
+    """Builds an example with the profile and features of `cargo test --workspace`, to reuse the libraries of that build."""
+    run([tool("cargo"), "build", "--quiet", "--profile", "test", "--workspace", "--example", name], cwd=REPOSITORY)
 
 
 def kerberos_server():
@@ -204,14 +205,22 @@ def kerberos_server():
 
 
 def ostler_binary():
-    """The release build of this repository, or the file `OSTLER_BIN` names."""
+    """The file that `OSTLER_BIN` names, or else the release build of this repository, rebuilt if it is stale."""
     named = os.environ.get("OSTLER_BIN")
     if named:
         if not os.access(named, os.X_OK):
             raise SetupError(f"OSTLER_BIN={named} is not an executable file")
         return str(Path(named).resolve())
+    return _release_build()
+
+
+@functools.cache
+def _release_build():
+    """Brings the release build up to date, once per process. A program that was built with Kerberos keeps that feature."""
     binary = target() / "release" / "ostler"
-    if not binary.is_file():
-        note("cargo build --release --package ostler")
-        run([tool("cargo"), "build", "--release", "--package", "ostler"], cwd=REPOSITORY)
+    arguments = ["build", "--release", "--package", "ostler"]
+    if binary.is_file() and b"libgssapi_krb5.so" in binary.read_bytes():
+        arguments += ["--features", "gssapi"]
+    note(f"cargo {' '.join(arguments)}")
+    run([tool("cargo"), *arguments], cwd=REPOSITORY)
     return str(binary)

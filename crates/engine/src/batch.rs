@@ -9,19 +9,19 @@ use crate::command::{AuthCache, CommandError, DecodedCommand, Fields, decode};
 
 /// Versions of the batch layout. Readers keep every version ever written.
 mod version {
-    /// version, stamped time, count.
+    /// Header: version, wall time, number of commands.
     pub(super) const FIRST: u8 = 1;
     /// As version 1, with the witnessed time before the number of commands.
     pub(super) const WITNESSED: u8 = 2;
 }
-/// The longest header there is.
+/// Size of the largest header, in bytes.
 const BATCH_HEADER: usize = 1 + 8 + 8 + 4;
-/// Most commands in one entry (design, "Replicated unit").
+/// Maximum number of commands in one entry (design, "Replicated unit").
 pub const MAX_BATCH_COMMANDS: u32 = 1024;
 /// A batch is closed when it reaches this many bytes; one command may overshoot it.
 pub const MAX_BATCH_BYTES: usize = 1 << 20;
 
-/// Length of a command that takes long to decode, bytes: a multi of small operations of this size takes some ten
+/// Size in bytes above which a command is slow to decode. A multi of small operations of this size takes tens of
 /// microseconds.
 const LONG_COMMAND: u32 = 16 << 10;
 
@@ -35,23 +35,23 @@ pub struct BatchBuilder {
     proposals: Proposals,
 }
 
-/// The commands that a leader has proposed, as ZooKeeper counts proposals.
+/// Statistics of the commands that this server has proposed. Each command counts as one proposal, as in ZooKeeper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Proposals {
-    /// How many, in all terms.
+    /// Number of proposals in all terms.
     pub count: u64,
-    /// Bytes of the last, the smallest and the largest in this term.
+    /// Proposal sizes in the current term.
     pub sizes: Option<ProposalSizes>,
 }
 
-/// Bytes of commands as they are in the log.
+/// Encoded sizes of proposed commands, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProposalSizes {
-    /// Of the last one.
+    /// Size of the latest command.
     pub last: u64,
-    /// Of the smallest.
+    /// Size of the smallest command.
     pub min: u64,
-    /// Of the largest.
+    /// Size of the largest command.
     pub max: u64,
 }
 
@@ -86,39 +86,39 @@ impl BatchBuilder {
         }
     }
 
-    /// Forgets everything but how much was proposed.
+    /// Discards all commands and size statistics, and keeps the proposal count.
     pub fn clear(&mut self) {
         let proposals = Proposals { sizes: None, ..self.proposals };
         *self = BatchBuilder { proposals, ..BatchBuilder::default() };
     }
 
-    /// What was proposed.
+    /// Returns the proposal statistics.
     pub fn proposals(&self) -> Proposals {
         self.proposals
     }
 
-    /// Forgets what was proposed.
+    /// Resets the proposal statistics.
     pub fn reset_proposals(&mut self) {
         self.proposals = Proposals::default();
     }
 
-    /// Whether nothing was added.
+    /// Whether the builder holds no commands.
     pub fn is_empty(&self) -> bool {
         self.count == 0 && self.closed.is_empty()
     }
 
-    /// What was added is not to wait for more.
+    /// Marks the collected commands as urgent, so that they do not wait for a larger batch.
     pub(crate) fn hurry(&mut self) {
         self.is_urgent = true;
     }
 
-    /// Whether what was added is in a hurry, fills an entry, or has at least so many bytes.
+    /// Whether the collected commands are urgent, fill an entry, or take at least `bytes` bytes.
     pub(crate) fn is_due(&self, bytes: usize) -> bool {
         self.is_urgent || self.open.len() >= bytes || !self.closed.is_empty()
     }
 
-    /// Takes the oldest entries, at least one if there is any, up to `max_bytes`. They are stamped with the wall time
-    /// in Unix milliseconds, and with the witnessed time if entries tell it. The other entries stay, in order.
+    /// Removes and returns the oldest entries, up to `max_bytes` but at least one if there is any. Stamps them with the
+    /// wall time in Unix milliseconds, and with the witnessed time if it is given. The other entries stay, in order.
     pub fn take(&mut self, max_bytes: usize, time_ms: i64, witnessed_ms: Option<i64>) -> Vec<Bytes> {
         self.close();
         self.is_urgent = false;
@@ -151,22 +151,22 @@ impl BatchBuilder {
     }
 }
 
-/// A log entry being read.
+/// Reader for the commands of one log entry.
 #[derive(Debug)]
 pub struct Batch<'a> {
     /// The wall time, Unix milliseconds.
     pub time_ms: i64,
-    /// How much time leaders have seen pass, if the entry tells.
+    /// The witnessed time (invariant 14), if the entry carries it.
     pub witnessed_ms: Option<i64>,
     count: u32,
     rest: &'a [u8],
 }
 
 impl<'a> Batch<'a> {
-    /// Starts reading.
+    /// Parses the header of an entry.
     ///
     /// # Errors
-    /// The version is unknown or the header is cut short.
+    /// The version is unknown or the header is truncated.
     pub fn parse(entry: &'a [u8]) -> Result<Self, CommandError> {
         let mut reader = Fields(entry);
         let version = reader.u8("version")?;
@@ -180,12 +180,12 @@ impl<'a> Batch<'a> {
         Ok(Batch { time_ms, witnessed_ms, count, rest: reader.0 })
     }
 
-    /// Commands that are still to be read.
+    /// Number of unread commands.
     pub(crate) fn left(&self) -> u32 {
         self.count
     }
 
-    /// Whether the next command is so long that reading it takes long.
+    /// Whether the next command is large enough to be slow to decode.
     pub(crate) fn is_next_long(&self) -> bool {
         self.count > 0
             && Fields(self.rest)
@@ -193,7 +193,7 @@ impl<'a> Batch<'a> {
                 .is_ok_and(|length| length as usize > scaled(LONG_COMMAND as usize))
     }
 
-    /// Passes over commands without reading them.
+    /// Skips commands without decoding them.
     pub(crate) fn skip(&mut self, commands: u32) -> Result<(), CommandError> {
         for _ in 0..commands {
             let mut fields = Fields(self.rest);
@@ -205,10 +205,10 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// The next command, or nothing at the end.
+    /// Decodes the next command. Returns `None` at the end of the entry.
     ///
     /// # Errors
-    /// It is unknown or malformed; what follows cannot be read either.
+    /// The command is unknown or malformed. The rest of the entry is then unreadable too.
     pub fn next(&mut self, auth: &mut AuthCache) -> Result<Option<DecodedCommand<'a>>, CommandError> {
         if self.count == 0 {
             return if self.rest.is_empty() {
@@ -226,7 +226,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The commands of an entry, each as an entry of its own with the same times.
+/// Splits an entry into single-command entries with the same timestamps.
 pub(crate) fn singly(entry: &[u8]) -> Result<Vec<Bytes>, CommandError> {
     let batch = Batch::parse(entry)?;
     // The number of commands is the last field of the header.
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
     use crate::command::CommandBuffer;
 
-    /// Commands of so many bytes each.
+    /// Encodes one command of each size.
     fn commands(sizes: &[usize]) -> Bytes {
         let mut buffer = CommandBuffer::default();
         for size in sizes {

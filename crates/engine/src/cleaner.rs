@@ -1,5 +1,5 @@
-//! Removes containers that lost their last child and TTL znodes past their time (semantics, "Special znode
-//! kinds"; design, invariant 14).
+//! Deletes containers that have lost their last child, and expired TTL znodes (semantics, "Special znode kinds";
+//! design, invariant 14).
 
 use std::collections::VecDeque;
 
@@ -10,19 +10,19 @@ use ostler_types::threshold::scaled;
 use crate::Millis;
 use crate::command::CommandBuffer;
 
-/// Containers and TTL znodes that are looked at in one step.
+/// Number of containers and TTL znodes scanned in one step.
 const ROUND_SCAN: usize = 1_000;
-/// Stamped and elapsed time may differ by this much before a clock counts as set.
+/// If wall time and elapsed time drift apart by more than this, the wall clock is assumed to have jumped.
 const CLOCK_TOLERANCE_MS: i64 = 10_000;
-/// Most witnessed time that may be lost in a restart.
+/// Maximum witnessed time that may go unlogged, and therefore be lost in a restart.
 const UNTOLD_MS: i64 = 60_000;
 
-/// When and how fast to clean.
+/// Schedule and rate limit of the cleaner.
 #[derive(Clone, Debug)]
 pub struct CleanerSettings {
-    /// Milliseconds between looks at the tree (`znode.container.checkIntervalMs`).
+    /// Interval between scans of the tree, in milliseconds (`znode.container.checkIntervalMs`).
     pub interval_ms: u64,
-    /// Most removals a minute (`znode.container.maxPerMinute`).
+    /// Maximum number of deletes per minute (`znode.container.maxPerMinute`).
     pub per_minute: u32,
 }
 
@@ -38,9 +38,9 @@ pub(crate) struct Cleaner {
     next_look: Millis,
     next_removal: Millis,
     candidates: VecDeque<CleanerCandidate>,
-    /// Where the next look at the tree begins.
+    /// Position at which the current scan continues.
     cursor: Option<CleanerCursor>,
-    /// Elapsed and stamped time since when the two agree.
+    /// Monotonic time and wall time at the start of the period without a clock jump.
     clocks: Option<(Millis, i64)>,
 }
 
@@ -64,14 +64,15 @@ impl Cleaner {
         })
     }
 
-    /// `time` is what the next entry will be stamped with. Apply judges the ages again with its stamp.
+    /// Proposes the deletes that are due. `time` is the timestamp of the next entry. Apply checks the ages again with
+    /// the entry's actual timestamp.
     pub(crate) fn propose_due(&mut self, now: Millis, time: Moment, state: &State, out: &mut CommandBuffer) {
         if self.cursor.is_none() && self.candidates.is_empty() && now >= self.next_look {
             self.next_look = now + self.settings.interval_ms;
             self.cursor = Some(CleanerCursor::default());
             let told_ms = state.witnessed_ms().unwrap_or(time.witnessed_ms);
             if time.witnessed_ms - told_ms >= UNTOLD_MS && state.may_have_ageing() {
-                // This removes nothing. Its entry tells how much time has passed while no client writes.
+                // A no-op command. Its entry logs the witnessed time while no client writes.
                 out.push_command(&Command::Clean { path: "/", czxid: Zxid(-1), mzxid: Zxid(-1) });
             }
         }
@@ -92,8 +93,8 @@ impl Cleaner {
         }
     }
 
-    /// While a member has a release that cannot read the witnessed time, ages are differences of wall time. They count
-    /// only as far back as this leader has seen the clock run evenly.
+    /// Returns the time for age checks while a member's release cannot read the witnessed time. Ages are then
+    /// differences of wall time, capped at the period in which this leader has observed no clock jump.
     fn without_witness(&mut self, now: Millis, time: Moment, state: &State) -> Moment {
         let stamp_ms = time.time_ms.max(state.time_ms());
         let (since, stamp_then_ms) = *self.clocks.get_or_insert((now, stamp_ms));
@@ -119,7 +120,7 @@ mod tests {
     const WALL_MS: i64 = 1_700_000_000_000;
     const HOUR_MS: i64 = 3_600_000;
 
-    /// A state with a znode of a TTL of one hour, written at the beginning.
+    /// A state with one znode that has a TTL of one hour and was written at the start.
     fn state(is_witnessed: bool) -> State {
         let mut state = State::with_index_seed(7);
         begin(&mut state, is_witnessed, 0, 0);
@@ -162,7 +163,7 @@ mod tests {
         }
     }
 
-    /// So long after the beginning, by clocks that are right.
+    /// The time `passed_ms` after the start, with correct clocks.
     fn after(passed_ms: i64) -> Moment {
         Moment { time_ms: WALL_MS + passed_ms, witnessed_ms: passed_ms }
     }
@@ -176,7 +177,7 @@ mod tests {
         }
     }
 
-    /// Minutes until the znode is removed by a leader whose clock is set by so much after so many minutes.
+    /// Minutes until the leader deletes the znode. `clock` maps elapsed minutes to the offset of its wall clock.
     fn removed_after(is_witnessed: bool, clock: impl Fn(i64) -> i64) -> Option<i64> {
         let mut state = state(is_witnessed);
         let mut cleaner = Cleaner::new(CleanerSettings::default(), 0);
@@ -264,7 +265,7 @@ mod tests {
         {
             let (mut cleaner, mut out) =
                 (Cleaner::new(CleanerSettings::default(), 0), CommandBuffer::default());
-            // The leader has seen its clock run evenly since an hour before the znode was written.
+            // The leader has observed no clock jump since an hour before the znode was written.
             cleaner.propose_due(HOUR_MS as Millis, after(-HOUR_MS), &State::new(), &mut out);
             let now = (3 * HOUR_MS + over_ms) as Millis;
             cleaner.propose_due(now, after(HOUR_MS + over_ms + set_ms), &state(false), &mut out);

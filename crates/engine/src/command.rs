@@ -1,6 +1,6 @@
-//! Commands as bytes, as they are in log entries (format: `docs/reference/log-and-snapshot.md`).
+//! Encoding of commands in log entries (format: `docs/reference/log-and-snapshot.md`).
 //!
-//! A client's write holds the request's bytes as the client sent them.
+//! A client's write is stored as the request bytes that the client sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,34 +35,34 @@ mod kind {
     pub(super) const FINISH_RECONFIG: u8 = 12;
     pub(super) const ABANDON_RECONFIG: u8 = 13;
     pub(super) const BEGIN_REPLACE: u8 = 14;
-    /// A write whose outcome is to be kept.
+    /// A write whose outcome is recorded in the session (invariant 5d).
     pub(super) const REMEMBERED_WRITE: u8 = 15;
     pub(super) const ATTACH_WITH_SECRET: u8 = 16;
     pub(super) const FORGET_MEMBERS: u8 = 17;
-    /// Comes before the kind of a write whose reconfig has a server id outside 1 to 254.
+    /// Prefix for a reconfig write that has a server id outside 1 to 254.
     pub(super) const WITH_ANY_ID: u8 = 18;
     /// Members with a server id outside 1 to 254.
     pub(super) const ADOPT_ANY_MEMBERS: u8 = 19;
-    /// These come before the kind of a write in which the session's program tells its name.
+    /// Prefixes for a write that announces the name of the session's program.
     pub(super) const OF_STARTED_PROGRAM: u8 = 20;
     pub(super) const OF_RUNNING_PROGRAM: u8 = 21;
-    /// Comes before the kind of a write that brings back a subtree.
+    /// Prefix for a write that restores a subtree.
     pub(super) const PUT_BACK: u8 = 22;
 }
 
-/// A log entry that cannot be read although its checksum is right. A newer version has written it, or a bug.
+/// A log entry has a valid checksum but cannot be decoded. The cause is a newer release or a bug.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
-    /// The batch or a command in it has a version this program does not know.
+    /// The batch or one of its commands uses an unknown version or code.
     #[error(
         "log entry uses {what} {value}, which this version of Ostler does not know; run the version that wrote it, or a newer one"
     )]
     Unknown {
-        /// What is unknown.
+        /// Name of the field with the unknown value.
         what: &'static str,
         value: i64,
     },
-    /// The bytes end early or contradict themselves.
+    /// The entry is truncated or inconsistent.
     #[error("log entry is malformed in {0}")]
     Malformed(&'static str),
 }
@@ -70,13 +70,13 @@ pub enum CommandError {
 /// Version of a membership entry's context.
 const CONTEXT_VERSION: u8 = 1;
 
-/// The context of a membership entry for a node of this server.
+/// Encodes the context of a membership entry for a node of `server`.
 pub fn membership_context(server: Slot) -> [u8; 2] {
     [CONTEXT_VERSION, server.0]
 }
 
-/// The server whose node a membership entry is about. Without a readable context the entry changes only the nodes of
-/// the log and no member.
+/// Returns the server whose node a membership entry changes. If the context is unreadable, the entry changes only the
+/// Raft configuration and no member.
 pub fn parse_membership_context(context: &[u8]) -> Option<Slot> {
     match *context {
         [CONTEXT_VERSION, server @ 1..=254] => Some(Slot(server)),
@@ -84,7 +84,7 @@ pub fn parse_membership_context(context: &[u8]) -> Option<Slot> {
     }
 }
 
-/// Commands on their way into the log, encoded as they will be there.
+/// A buffer of commands in their log encoding.
 #[derive(Debug, Default)]
 pub struct CommandBuffer {
     bytes: Vec<u8>,
@@ -92,17 +92,17 @@ pub struct CommandBuffer {
 }
 
 impl CommandBuffer {
-    /// Whether there is nothing in it.
+    /// Whether the buffer holds no commands.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// How many there are.
+    /// Number of commands.
     pub fn count(&self) -> usize {
         self.count as usize
     }
 
-    /// Bytes so far.
+    /// Encoded size in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -113,8 +113,8 @@ impl CommandBuffer {
         std::mem::take(&mut self.bytes).into()
     }
 
-    /// Checks commands that another server has forwarded: they must be whole, and of kinds that servers forward. The
-    /// other server has checked their contents.
+    /// Validates commands forwarded by another server: each must be complete and of a kind that servers forward. The
+    /// sender has validated their contents.
     pub(crate) fn check_forwarded(bytes: &[u8]) -> Result<(), CommandError> {
         let mut rest = bytes;
         while !rest.is_empty() {
@@ -124,17 +124,17 @@ impl CommandBuffer {
         Ok(())
     }
 
-    /// A client's write: `body` is the request's body as received.
+    /// Appends a client's write. `body` is the request body as received.
     pub fn push_write(&mut self, write: &NumberedWrite<'_>, op: OpCode, body: &[u8]) {
         self.push_coded_write(write, op.code(), body);
     }
 
-    /// The same for a write in Keeper's form.
+    /// Appends a write in ClickHouse Keeper's format.
     pub(crate) fn push_keeper_write(&mut self, write: &NumberedWrite<'_>, op: KeeperOp, body: &[u8]) {
         self.push_coded_write(write, op.code(), body);
     }
 
-    /// The setData that brings back a subtree.
+    /// Appends the setData request that restores a subtree.
     pub(crate) fn push_put_back(&mut self, write: &NumberedWrite<'_>, body: &[u8]) {
         self.push_prefixed_write(Some(kind::PUT_BACK), write, OpCode::SetData.code(), body);
     }
@@ -165,7 +165,7 @@ impl CommandBuffer {
         });
     }
 
-    /// Any command but a write.
+    /// Appends any command other than a write.
     pub fn push_command(&mut self, command: &Command<'_>) {
         match command {
             Command::RegisterBoot { server, boot, nonce } => self.push(kind::REGISTER_BOOT, |b| {
@@ -242,45 +242,45 @@ impl CommandBuffer {
     }
 }
 
-/// A client's write with its number, beside the request itself.
+/// Metadata of a client's write: everything except the request itself.
 #[derive(Clone, Copy, Debug)]
 pub struct NumberedWrite<'a> {
     pub id: WriteId,
-    /// With which identities.
+    /// Identities of the connection.
     pub auth: &'a EncodedAuth,
-    /// The client's number for the request, if the outcome is to be kept (5d).
+    /// The request's xid, if the outcome must be recorded (invariant 5d).
     pub xid: Option<Xid>,
     /// Whether it is a reconfig that may name any server ([`ReconfigRequest::any_id`](ostler_tree::ReconfigRequest)).
     pub any_id: bool,
-    /// Whether the session's program tells its name with it, which is then the path of the write.
+    /// Set if the write announces the session's program. The program's name is the path of the write.
     pub introduction: Option<Introduction>,
 }
 
-/// What is known of a program that tells its name.
+/// State of a client program at the time when it announces its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Introduction {
-    /// It has just started, so its former sessions are of use to nobody.
+    /// The program has just started, so its earlier sessions are obsolete.
     Started,
-    /// It may have had other sessions since its start.
+    /// The program may have had other sessions since it started.
     Running,
 }
 
 #[derive(Debug)]
 pub enum DecodedCommand<'a> {
-    /// Anything but a write.
+    /// Any command other than a write.
     Plain(Command<'a>),
     /// A client's write.
     Write {
         id: WriteId,
-        /// With which identities.
+        /// Identities of the connection.
         auth: Arc<[AuthId]>,
-        /// The client's number for the request, if the outcome is to be kept (5d).
+        /// The request's xid, if the outcome must be recorded (invariant 5d).
         xid: Option<Xid>,
-        /// Whether it may name any server.
+        /// Whether a reconfig may name any server id.
         any_id: bool,
-        /// Whether the session's program tells its name with it.
+        /// Set if the write announces the session's program.
         introduction: Option<Introduction>,
-        /// What is asked for.
+        /// The decoded request.
         request: LoggedRequest<'a>,
     },
 }
@@ -288,11 +288,11 @@ pub enum DecodedCommand<'a> {
 /// The request of a write.
 #[derive(Debug)]
 pub enum LoggedRequest<'a> {
-    /// As ZooKeeper has it.
+    /// A ZooKeeper request.
     ZooKeeper(Request<'a>),
-    /// With writes that only ClickHouse Keeper has.
+    /// A request with operations that exist only in ClickHouse Keeper.
     Keeper(Writes<'a>),
-    /// Bring back a subtree, by the steps in the znodes whose paths begin so.
+    /// Restores a subtree from the steps stored in the znodes with this path prefix.
     PutBack(&'a str),
 }
 
@@ -313,7 +313,7 @@ impl<'a> LoggedRequest<'a> {
         }
     }
 
-    /// The path, if it creates a znode or sets its data.
+    /// Returns the path if the request is a create or a setData.
     pub(crate) fn written_path(&self) -> Option<&str> {
         match self {
             LoggedRequest::ZooKeeper(
@@ -323,18 +323,18 @@ impl<'a> LoggedRequest<'a> {
         }
     }
 
-    /// Its operation; `None` if it is no write.
+    /// Converts the request to a tree operation. Returns `None` if it is not a write.
     pub(crate) fn to_operation(&self, any_id: bool) -> Option<Operation<'_>> {
         match self {
             LoggedRequest::ZooKeeper(request) => to_operation(request, any_id),
             LoggedRequest::Keeper(writes) => Some(to_keeper_operation(writes)),
-            // The state has its operations.
+            // Its operations are stored in the tree.
             LoggedRequest::PutBack(_) => None,
         }
     }
 }
 
-/// A connection's identities in the form they have in a log entry.
+/// A connection's identities in their log encoding.
 #[derive(Clone, Debug)]
 pub struct EncodedAuth {
     bytes: Arc<[u8]>,
@@ -356,7 +356,7 @@ impl EncodedAuth {
         EncodedAuth { bytes: bytes.into() }
     }
 
-    /// Bytes in a log entry.
+    /// Encoded size in bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
@@ -392,8 +392,8 @@ impl AuthCache {
     }
 }
 
-/// The key of the encoded command at the front of `bytes`, and the command's length. `None` if its kind has no key, or
-/// if it is cut short.
+/// Returns the key and length of the first encoded command in `bytes`, or `None` if the command is truncated or its
+/// kind has no key.
 pub(crate) fn key_in_log(bytes: &[u8]) -> Option<(Key, usize)> {
     let length = u32::from_be_bytes(*bytes.first_chunk::<4>()?) as usize;
     let mut f = Fields(bytes.get(4..4 + length)?);
@@ -508,7 +508,7 @@ fn decode_write<'a>(
         let LoggedRequest::ZooKeeper(Request::SetData { data: Some(begin), .. }) = request else {
             return Err(CommandError::Malformed("operation"));
         };
-        // A client can send anything. What is no path names no steps.
+        // The client controls these bytes. Invalid UTF-8 becomes the empty prefix, which matches no steps.
         request = LoggedRequest::PutBack(std::str::from_utf8(begin).unwrap_or_default());
     }
     let introduction = match prefix {
@@ -526,7 +526,7 @@ fn put_write_id(b: &mut Vec<u8>, WriteId { session, generation, sequence }: Writ
     b.put_u64(sequence.0);
 }
 
-/// Whether the client has shown the secret, and its hash; nothing if the secret stays.
+/// Writes whether the client has presented the secret, and its hash. Writes nothing if the secret is unchanged.
 fn put_secret(b: &mut Vec<u8>, secret: SecretChange) {
     let (is_shown, hash) = match secret {
         SecretChange::None => return,
@@ -565,7 +565,7 @@ fn put_settings(b: &mut Vec<u8>, settings: &Settings) {
     b.extend_from_slice(&feature_level.to_be_bytes());
 }
 
-/// Writes members, with whole server ids if `is_wide`, otherwise with their last byte.
+/// Writes members, with 8-byte server ids if `is_wide`, otherwise with the low byte only.
 fn put_members(b: &mut Vec<u8>, members: &BTreeMap<ServerId, Member>, is_wide: bool) {
     b.push(members.len() as u8);
     for (server, Member { node, spec }) in members {
@@ -590,7 +590,7 @@ fn put_condition(b: &mut Vec<u8>, condition: EndCondition) {
     b.extend_from_slice(&sequence.to_be_bytes());
 }
 
-/// The unread rest of an encoded command.
+/// Cursor over the unread fields of an encoded command.
 pub(crate) struct Fields<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -643,7 +643,7 @@ impl<'a> Fields<'a> {
         ErrorCode::from_code(code).ok_or(CommandError::Unknown { what: "error code", value: code.into() })
     }
 
-    /// A command's kind, and the one before it, if it is a write that has two.
+    /// Reads a command's kind, and its prefix if it is a prefixed write.
     fn kind(&mut self) -> Result<(u8, Option<u8>), CommandError> {
         match self.u8("command kind")? {
             prefix @ (kind::WITH_ANY_ID
@@ -725,7 +725,7 @@ mod tests {
         let Some(DecodedCommand::Plain(decoded)) = batch.next(&mut cache).unwrap() else { panic!() };
         assert_eq!(decoded, command);
         assert!(batch.next(&mut cache).unwrap().is_none());
-        // Cut anywhere, it is an error and not a panic.
+        // Truncation at any offset is an error, not a panic.
         for end in 0..entries[0].len() {
             let cut = Batch::parse(&entries[0][..end]).and_then(|mut b| b.next(&mut cache).map(drop));
             assert!(cut.is_err(), "{end} of {}", entries[0].len());
@@ -740,7 +740,7 @@ mod tests {
         ])
     }
 
-    /// The bytes that a released version wrote, or this one writes: a log that has them can be read for ever.
+    /// Pins the encodings of this and all released versions, so that their logs stay readable.
     #[test]
     fn bytes_of_commands_do_not_change() {
         let nonce = 0x0102_0304_0506_0708;

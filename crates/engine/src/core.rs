@@ -1,11 +1,10 @@
-//! One server's part in the ensemble: consensus, its own [`Replica`], and messages to the other servers. The caller
-//! reports events and the time, and performs the [`CoreEffect`]s. An ensemble of one takes the same path as an ensemble
-//! of many.
+//! The consensus side of one server: Raft, the local [`Replica`], and messages to other servers. The caller reports
+//! events and the time, and performs the [`CoreEffect`]s. A single server uses the same code path as a larger ensemble.
 //!
-//! * Commands of this server's clients stay in the replica until they are applied. Meanwhile they are passed on to the
-//!   leader: into this server's own batch if it leads, otherwise as a [`PeerFrame::Forward`]. When the leader or its
-//!   term changes, or the link to it breaks, all of them are passed on again.
-//! * Numbered reports tell the leader which clients were heard. Its acknowledgements renew the lease under which this
+//! * Commands of this server's clients stay in the replica until they are applied. Meanwhile they are forwarded to the
+//!   leader: into the local batch if this server leads, otherwise as a [`PeerFrame::Forward`]. When the leader or its
+//!   term changes, or the link to it breaks, all of them are forwarded again.
+//! * Numbered reports list the active sessions for the leader. Its acknowledgements renew the lease under which this
 //!   server serves its clients ([`Contact`]).
 
 mod agreement;
@@ -48,46 +47,45 @@ use memory::Shortage;
 pub(crate) use office::to_tree;
 pub use ostler_replication::HardState;
 
-/// While this many rounds wait for the disk, further commands are collected: they become one entry.
+/// Maximum number of rounds in flight to the disk. At the limit, further commands accumulate into one entry.
 const MAX_ROUNDS_AT_DISK: usize = 2;
-/// While one round is at the disk, fewer bytes of commands than this wait too. As a round of their own they would take the next
-/// fsync, and all that come meanwhile would wait for the one after it. More are worth that: the disk writes them while the round
-/// before is applied.
+/// Minimum size in bytes of a batch that is proposed while another round is being written. A smaller batch would occupy
+/// the next fsync and delay all later commands to the one after it. A larger batch is worth that cost, because the disk
+/// writes it while the previous round is applied.
 const SECOND_ROUND_BYTES: usize = 8 << 10;
 /// Bytes of entries in one proposal; a single entry may overshoot it. Bounds what one round writes and holds.
 const MAX_PROPOSAL_BYTES: usize = 16 << 20;
-/// Commands in one forwarded frame, bytes; a single group of commands may overshoot it.
+/// Target size of a `Forward` frame in bytes. A single chunk of commands may exceed it.
 const FORWARD_BYTES: usize = 1 << 20;
-/// Forwarded commands that are not applied yet, bytes; a larger group goes alone. The rest follows as they are
-/// applied, so that a new leader's heartbeats do not wait behind everything that a follower has collected.
+/// Maximum bytes of commands that are forwarded but not yet applied. A larger chunk is sent alone. The window keeps a
+/// new leader's heartbeats from queueing behind a follower's whole backlog.
 const FORWARD_WINDOW_BYTES: usize = 8 << 20;
-/// Slices of applied work after which messages to other servers have their turn. Each takes a fraction of a millisecond, so this is
-/// a small part of an election.
+/// Number of apply slices after which the core yields so that messages to other servers are sent. A slice takes a
+/// fraction of a millisecond, so the total is well below the election timeout.
 const TURN_SLICES: usize = 1_000;
 
-/// How the core behaves.
+/// Configuration of the core.
 #[derive(Clone, Debug)]
 pub struct CoreSettings {
-    /// Replicated settings. When this server begins to lead and the state has others, it logs these.
+    /// Replicated settings. A new leader logs its own if they differ from those in the state.
     pub replicated: Settings,
     /// The container and TTL cleaner.
     pub cleaner: CleanerSettings,
-    /// How sessions expire while this server leads.
+    /// Session expiry settings, used while this server leads.
     pub expiry: ExpirySettings,
-    /// This server as a member, by its configuration; empty if the configuration does not name it. A standalone server
-    /// records this in its state, so that others can join it. Further members, without nodes, are added when they connect.
+    /// This server's member entry from its configuration, or empty if it has none. A standalone server records the
+    /// entry in its state, so that others can join it. Further members, without nodes, are added when they connect.
     pub own_members: BTreeMap<ServerId, Member>,
-    /// Whether its configuration makes it a standalone server. If it is also the only member, the membership is
-    /// removed.
+    /// Whether this server is configured as standalone. If it is also the only member, the membership is removed.
     pub is_standalone: bool,
-    /// How many bytes may wait in the queue for another server.
+    /// Capacity of the send queue to each other server, in bytes.
     pub queue_bytes: usize,
 }
 
-/// Something the server must do. The order counts.
+/// An action that the server must perform. Effects must be performed in order.
 pub enum CoreEffect {
-    /// Send a frame to a node. A frame that finds no room in the queue breaks the link if it `must_deliver`. Any other
-    /// is dropped, and [`Core::unreachable`] called.
+    /// Send a frame to a node. If the send queue is full, a `must_deliver` frame breaks the link. Any other frame is
+    /// dropped, and the caller calls [`Core::unreachable`].
     Send {
         node: NodeId,
         frame: Bytes,
@@ -96,14 +94,13 @@ pub enum CoreEffect {
     },
     /// Make a round durable, then send its frames and call [`Core::persisted`].
     Persist(Persist),
-    /// A frontend has something in its inbox.
+    /// Wake a frontend whose inbox has new items.
     Wake(FrontendId),
-    /// Write a snapshot of the state as it is now; then call [`Core::snapshot_written`] or
-    /// [`Core::snapshot_failed`].
+    /// Write a snapshot of the current state, then call [`Core::snapshot_written`] or [`Core::snapshot_failed`].
     WriteSnapshot {
-        /// Term of the last entry in it.
+        /// Term of the snapshot's last entry.
         term: Term,
-        /// The last entry in it.
+        /// Index of the snapshot's last entry.
         index: LogIndex,
         /// Voters and learners at that index.
         membership: Nodes,
@@ -113,94 +110,96 @@ pub enum CoreEffect {
     FetchSnapshot { node: NodeId, offer: SnapshotOffer },
     /// Drop the old state, which a snapshot has replaced. This may take long.
     Discard(Box<State>),
-    /// Something for the server's log.
+    /// Log an event.
     News(News),
 }
 
-/// One round for the disk.
+/// One round of Raft output to write to the log.
 #[derive(Debug)]
 pub struct Persist {
-    /// What to call [`Core::persisted`] with.
+    /// Round number to pass to [`Core::persisted`].
     pub number: u64,
-    /// The snapshot that the log continues from, if it starts over. Written first.
+    /// Index and term of the installed snapshot, if the log restarts from one. Written first.
     pub install: Option<(LogIndex, Term)>,
     /// Entries to append, overwriting any of the same or a higher index.
     pub entries: Vec<LogEntry>,
     /// Hard state to append after the entries.
     pub hard_state: Option<HardState>,
-    /// Whether it needs an fsync.
+    /// Whether the round needs an fsync.
     pub must_sync: bool,
-    /// Frames to send as soon as it is durable.
+    /// Frames to send once the round is durable.
     pub then_send: Vec<(NodeId, Bytes)>,
 }
 
-/// What happened, for the server's log.
+/// An event in the core that the server logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
-    /// There is another leader, or none any more.
+    /// The leader has changed or is no longer known.
     Leader {
-        /// The node, if one is known.
+        /// The leader's node id, if known.
         leader: Option<NodeId>,
-        /// Its server id, if it is a member.
+        /// The leader's server id, if it is a member.
         server: Option<ServerId>,
-        /// In this term.
+        /// The current term.
         term: Term,
     },
     SessionEnded(SessionEnd),
-    /// This server leads and did not run for this many milliseconds. The time does not count against sessions.
+    /// This server is the leader and stalled for this many milliseconds. The stall does not count against session
+    /// timeouts.
     Stalled(Millis),
-    /// This server leads and a large share of all sessions is about to expire; `None` when that is over.
+    /// This server is the leader and a large share of all sessions is about to expire. `None` clears the alarm.
     ExpiryAlarm(Option<ExpiryAlarm>),
-    /// This server leads and its wall clock is this many milliseconds ahead of most servers' clocks. Theirs count.
+    /// This server is the leader and its wall clock is this many milliseconds ahead of the majority's. Entries are
+    /// stamped with the majority's time.
     ClockAlarm(i64),
-    /// This server's state after this entry differs from that of most servers. It must not serve.
+    /// This server's state differs from the majority's. The server must stop serving.
     Diverged {
-        /// After which entry.
+        /// Index at which the digests were compared.
         index: LogIndex,
-        /// Its own digest there.
+        /// This server's digest.
         ours: u64,
-        /// The others'.
+        /// The majority's digest.
         expected: u64,
     },
-    /// Another server's state differs.
+    /// Another server's state differs from this server's.
     PeerDiverged {
         node: NodeId,
-        /// After which entry.
+        /// Index at which the digests were compared.
         index: LogIndex,
     },
-    /// A peer sent a frame that cannot be read.
+    /// A peer sent a frame that cannot be decoded.
     BadFrame {
         node: NodeId,
-        /// What is wrong.
+        /// The decoding error.
         error: FrameError,
     },
-    /// This server is being brought up by a snapshot.
+    /// This server has started to fetch a snapshot to catch up.
     Fetching {
         node: NodeId,
         index: LogIndex,
     },
-    /// A snapshot is in place.
+    /// A fetched snapshot has been installed.
     Installed {
         index: LogIndex,
     },
-    /// This server has been removed from the ensemble and serves nobody.
+    /// This server has been removed from the ensemble and no longer serves clients.
     Removed,
-    /// This server leads and its disk has not done a round for this long: it hands over to another.
+    /// This server is the leader and its disk has stalled, so it is transferring leadership.
     DiskStuck {
-        /// Milliseconds.
+        /// Duration of the stall in milliseconds.
         for_ms: Millis,
     },
-    /// A membership entry is applied: who takes part now.
+    /// A membership entry was applied. Holds the new voters and learners.
     Nodes(Nodes),
 }
 
-/// The server must stop: going on could lose or falsify data.
+/// A fatal error. The server must stop, because continuing could lose or corrupt data.
 #[derive(Debug, thiserror::Error)]
 pub enum CoreError {
     /// A committed entry cannot be applied.
     #[error("cannot apply log entry {index}: {error}")]
     Entry { index: LogIndex, error: CommandError },
-    /// A membership entry cannot be read.
+    /// A membership entry cannot be decoded.
     #[error("cannot apply log entry {index}: it {error}")]
     Membership { index: LogIndex, error: ostler_replication::EntryError },
     /// See [`ostler_replication::HistoryError`].
@@ -208,12 +207,12 @@ pub enum CoreError {
     History(#[from] ostler_replication::HistoryError),
 }
 
-/// The status of this server, for reports.
+/// Status of this server, for monitoring.
 #[derive(Clone, Debug, Default)]
 pub struct CoreStatus {
     /// This server's node id.
     pub node: NodeId,
-    /// Whether it leads.
+    /// Whether this server is the leader.
     pub is_leader: bool,
     /// Node id of the leader.
     pub leader: Option<NodeId>,
@@ -226,15 +225,15 @@ pub struct CoreStatus {
     pub last: LogIndex,
     /// Voters and learners.
     pub membership: Nodes,
-    /// On the leader: how far the others are.
+    /// On the leader: replication progress of the other nodes.
     pub peers: Vec<ostler_replication::PeerProgress>,
-    /// Bytes and groups of this server's clients' commands that wait for the log.
+    /// Bytes and number of chunks of local clients' commands that are not applied yet.
     pub pending: (usize, usize),
     /// Whether sessions can be opened here.
     pub serving: bool,
     /// The last contact with a majority, as [`Lease`] counts it.
     pub contact: Millis,
-    /// By what factor elections are slower here than with fast disks and near servers.
+    /// Factor by which election timeouts are extended for slow disks or high latency.
     pub slowness: u64,
     /// Whether this server's state was found to differ from the others'.
     pub diverged: bool,
@@ -242,15 +241,15 @@ pub struct CoreStatus {
     pub removed: bool,
     /// Changes of leader seen since the start.
     pub leader_changes: u64,
-    /// Times that pending commands were passed on again.
+    /// Number of times that pending commands were forwarded again.
     pub passed_on_again: u64,
     /// Total time credited to sessions for stalls while leading, milliseconds.
     pub stalled_ms: u64,
     /// On the leader: sessions that may expire.
     pub expiry: ExpiryStatus,
-    /// On the leader: since when it leads.
+    /// On the leader: the time at which it became leader.
     pub leading_since: Option<Millis>,
-    /// What this server has proposed.
+    /// Statistics of this server's proposals.
     pub proposals: Proposals,
     /// Commands that were committed while this server led.
     pub commits: u64,
@@ -263,31 +262,31 @@ struct Link {
     /// Version of the protocol between servers.
     version: u16,
     up: bool,
-    /// When the last frame came.
+    /// Arrival time of the last frame.
     heard: Millis,
     /// When the link was last up.
     was_up: Millis,
-    /// How far its log was when it last failed to fetch a snapshot, and how often it has failed there.
+    /// The node's match index at its last failed snapshot fetch, and the number of failures at that index.
     failed_fetches: (LogIndex, u64),
 }
 
-/// See the module's documentation.
+/// The consensus state machine of one server. See the module documentation.
 pub struct Core {
     settings: CoreSettings,
     replicator: Replicator,
     replica: Replica,
     lease: std::sync::Arc<Lease>,
     leader: Option<Leader>,
-    /// Commands on their way into the log, while this server leads.
+    /// On the leader: commands waiting to be proposed.
     batch: BatchBuilder,
-    /// The leader and the term that were last noticed.
+    /// The last observed leader and term.
     known: (Option<NodeId>, Term),
-    /// Whether commands can be passed on now: this server leads, or its link to the leader is up.
+    /// Whether commands can be forwarded: this server leads, or its link to the leader is up.
     can_pass_on: bool,
     links: BTreeMap<NodeId, Link>,
-    /// Servers without a cluster that have introduced themselves: their nodes, and when.
+    /// Uninitialized servers that have announced themselves, with the node id and the time of the announcement.
     unborn: BTreeMap<ServerId, (NodeId, Millis)>,
-    /// When an unproven program last said that it is this server, without a cluster.
+    /// For each server id, the time when an unauthenticated peer last claimed to be that server, uninitialized.
     strangers: BTreeMap<ServerId, Millis>,
     contact: Contact,
     clock: LogClock,
@@ -296,10 +295,10 @@ pub struct Core {
     agreement: Agreement,
     rounds: Rounds,
     install: Option<Install>,
-    /// The last offer of a snapshot, if this server has told its sender that it has failed.
+    /// The last snapshot offer, if this server has reported its failure to the sender.
     failed_offer: Option<(NodeId, LogIndex)>,
     snapshot_running: bool,
-    /// Whether a snapshot is wanted as soon as none is being written.
+    /// Whether a snapshot must start as soon as none is being written.
     is_snapshot_asked: bool,
     /// Whether the last snapshot could not be written.
     has_snapshot_failed: bool,
@@ -307,10 +306,10 @@ pub struct Core {
     campaigns: Option<failover::Campaigns>,
     membership: Nodes,
     reconfiguring: office::Reconfiguring,
-    /// Whether the leader's own work is to be looked at in this turn.
+    /// Whether the leader's own tasks must run in this iteration.
     is_office_stirred: bool,
     applied: LogIndex,
-    /// Entries that are not applied yet.
+    /// Committed entries that are not applied yet.
     committed: VecDeque<LogEntry>,
     turn: Turn,
     woken: Vec<FrontendId>,
@@ -319,7 +318,7 @@ pub struct Core {
 }
 
 impl Core {
-    /// A core over a recovered log and state. `frontends` is how many frontends report to it.
+    /// Creates a core from a recovered log and state. `frontends` is the number of frontends that report to it.
     pub fn new(
         settings: CoreSettings,
         replicator: Replicator,
@@ -373,7 +372,7 @@ impl Core {
         core
     }
 
-    /// Takes a frontend's commands, handshakes and reports.
+    /// Accepts a frontend's commands, handshakes and session activity.
     pub fn receive(&mut self, requests: FrontendRequests, now: Millis) {
         let FrontendRequests { frontend, commands, handshakes, touches, heard_through, barrier, installs } =
             requests;
@@ -381,11 +380,11 @@ impl Core {
         self.replica.receive(frontend, commands, handshakes, installs, now);
     }
 
-    /// A tick of consensus has passed. Missed ticks are not made up for: that would depose a leader.
+    /// Advances the Raft clock by one tick. Missed ticks are not replayed, because that would depose a leader.
     pub fn tick(&mut self, now: Millis) {
         self.replicator.tick();
         self.lease.set_election_tick(self.replicator.election_tick());
-        // A leader whose disk has stopped could lead for ever without answering one write. Where all disks are slow,
+        // A leader with a stalled disk could keep leading without ever completing a write. If all disks are slow,
         // another leader would do no better.
         let stuck = self.rounds.oldest().map_or(0, |since| now.saturating_sub(since));
         if stuck > self.lease.longest_election() && self.has_quicker_disk() && self.hand_over() {
@@ -394,35 +393,36 @@ impl Core {
         self.give_up_on_silent_fetchers(now);
     }
 
-    /// A round, and every round before it, is durable.
+    /// Marks round `number` and all earlier rounds as durable.
     pub fn persisted(&mut self, number: u64) {
         let durable = self.rounds.persisted(number);
         self.finish_install(durable);
         self.replicator.persisted(durable);
     }
 
-    /// There is a link to `node`, which is server `server`. `version` is that of the protocol between servers.
+    /// Handles a new link to `node`, which belongs to `server`. `version` is the negotiated peer protocol version.
     pub fn link_up(&mut self, node: NodeId, server: ServerId, version: u16, now: Millis) {
         let failed_fetches = (LogIndex(0), 0);
         self.links.insert(node, Link { server, version, up: true, heard: now, was_up: now, failed_fetches });
         self.compare_software();
-        // Reports may have been lost with the link before, or with an earlier process of that server.
+        // Reports may have been lost with the previous link, or with an earlier process of that server.
         let slot = self.replica.state().read().membership().slot_of(server);
         if let (Some(leader), Some(slot)) = (&mut self.leader, slot) {
             leader.expiry.interrupted(slot, now);
         }
         self.contact.forget(node);
         self.clock.linked();
-        // A linked server has a cluster.
+        // A linked server is initialized.
         self.unborn.remove(&server);
         self.link_changed(node);
         self.repeat_failure(node);
-        // The greeting comes before the entries that the node lacks: if it has lost acknowledged entries, it must
-        // notice and stop.
+        // Send a heartbeat before the missing entries, so that a node that has lost acknowledged entries detects the
+        // loss and stops.
         self.replicator.greet();
     }
 
-    /// The link to `node` is broken. `is_gone` says that its process has ended, because nobody listens at its port.
+    /// Handles the loss of the link to `node`. `is_gone` means that its port refuses connections, so its process has
+    /// exited.
     pub fn link_down(&mut self, node: NodeId, is_gone: bool, now: Millis) {
         if let Some(link) = self.links.get_mut(&node) {
             link.up = false;
@@ -434,15 +434,15 @@ impl Core {
         }
     }
 
-    /// A server without a cluster has introduced itself. The leader gives it the place of a member that has not come
-    /// yet, or that of its own old disk.
+    /// Handles the announcement of an uninitialized server. The leader lets it join as a member that has no node yet,
+    /// or as the replacement for its own old disk.
     pub fn unborn(&mut self, server: ServerId, node: NodeId, now: Millis) {
         self.unborn.insert(server, (node, now));
         self.replace(server, node, now);
     }
 
-    /// A program says that it is this server, without a cluster. A reconfig may count on it: it gets the means to prove that when
-    /// the reconfig has begun, and its place only afterwards.
+    /// Records that an unauthenticated peer claims to be `server`, uninitialized. A reconfig may count the peer as
+    /// reachable. The peer receives its credentials once the reconfig has begun, and can join only after that.
     pub fn stranger(&mut self, server: ServerId, now: Millis) {
         const MOST: usize = 254;
         self.strangers.retain(|_, heard| now.saturating_sub(*heard) < office::UNBORN_MS);
@@ -459,21 +459,21 @@ impl Core {
         self.begin_snapshot_again(node);
     }
 
-    /// A frame for `node` was dropped.
+    /// Reports that a frame for `node` was dropped.
     pub fn unreachable(&mut self, node: NodeId) {
         self.replicator.unreachable(node);
-        // It may have been the offer of a snapshot, or a report. A later report is acknowledged together with those
-        // before it.
+        // The frame may have been a snapshot offer or a report. A lost report must be resent, because the
+        // acknowledgement of a later report also covers earlier ones.
         self.begin_snapshot_again(node);
         if self.replicator.leader() == Some(node) {
             self.contact.begin_again();
         }
     }
 
-    /// A frame came from `node`.
+    /// Handles a frame from `node`.
     ///
     /// # Errors
-    /// This server must stop.
+    /// The error is fatal: this server must stop.
     pub fn frame(&mut self, node: NodeId, bytes: Bytes, now: Millis) -> Result<(), CoreError> {
         if let Some(link) = self.links.get_mut(&node) {
             link.heard = now;
@@ -487,7 +487,7 @@ impl Core {
         };
         match frame {
             PeerFrame::Consensus(message) => {
-                // A node sends messages in its own name only.
+                // Ignore messages whose sender or recipient does not match the link.
                 if message.from() == node && message.to() == self.replicator.node_id() {
                     self.consensus(node, message)?;
                 }
@@ -496,8 +496,8 @@ impl Core {
                 if self.replicator.is_leader() && self.replicator.term() == term {
                     self.batch.append(&commands);
                 }
-                // A server that has stopped leading in a term never leads again in that term. The sender passes its
-                // commands on again when it learns of the next leader, so the frame is dropped.
+                // A server that has stepped down never leads again in the same term. The sender forwards its commands
+                // again when it learns of the next leader, so the frame is dropped.
             }
             PeerFrame::NotLeading { .. } => {}
             PeerFrame::Report(report) => self.take_report(node, report, now),
@@ -516,7 +516,7 @@ impl Core {
         Ok(())
     }
 
-    /// Ends a session on an operator's behalf. Only the leader can; returns whether this server leads.
+    /// Kills a session on an operator's request. Returns `false`, without effect, if this server is not the leader.
     pub fn kill(&mut self, session: SessionId, now: Millis, wall_ms: i64) -> bool {
         let wall_ms = self.log_time(now, wall_ms).time_ms;
         let Some(leader) = &mut self.leader else { return false };
@@ -534,20 +534,20 @@ impl Core {
         self.rounds.are_durable()
     }
 
-    /// Proposes commands, hands rounds to the disk and applies committed entries, until nothing is left to do. What takes long to
-    /// apply is left for the next call, so that messages to other servers need not wait for it.
+    /// Proposes commands, hands rounds to the disk and applies committed entries until no work is left. A long apply
+    /// continues in the next call, so that it does not delay messages to other servers.
     pub fn advance(&mut self, now: Millis, wall_ms: i64) -> Result<(), CoreError> {
         self.advance_with(now, wall_ms, None, None)
     }
 
-    /// As [`advance`](Self::advance), for a caller who has other things to do: applies only so many slices of work. Each takes a
-    /// fraction of a millisecond. [`has_backlog`](Self::has_backlog) says whether more is left.
+    /// Like [`advance`](Self::advance), but applies at most `slices` slices of work, each a fraction of a millisecond.
+    /// [`has_backlog`](Self::has_backlog) returns whether more work is left.
     pub fn advance_briefly(&mut self, now: Millis, wall_ms: i64, slices: usize) -> Result<(), CoreError> {
         self.advance_with(now, wall_ms, Some(slices), None)
     }
 
-    /// As [`advance`](Self::advance), or as [`advance_briefly`](Self::advance_briefly) with `slices`, for a caller that runs the
-    /// frontends on the same thread.
+    /// Like [`advance`](Self::advance), or [`advance_briefly`](Self::advance_briefly) if `slices` is set, for a caller
+    /// that runs the frontends on the same thread.
     pub fn advance_with(
         &mut self,
         now: Millis,
@@ -556,7 +556,7 @@ impl Core {
         between_steps: BetweenSteps<'_>,
     ) -> Result<(), CoreError> {
         self.replica.recorder().observe(now, wall_ms);
-        // A stall is noticed before anything is applied or decided.
+        // Detect a stall before anything is applied or decided.
         if let Some(leader) = &mut self.leader {
             leader.expiry.observe(now);
         }
@@ -578,7 +578,8 @@ impl Core {
             self.apply(now, between_steps)?;
         }
         self.replica.publish_now(&mut self.woken);
-        // Clients wait for their answers, and other servers for nothing: most of what goes to them now tells of commits.
+        // Wake frontends first: clients are waiting for replies, whereas most frames at this point only announce
+        // commits.
         let wakes = std::mem::take(&mut self.woken).into_iter().map(CoreEffect::Wake);
         self.effects.splice(0..0, wakes);
         for end in self.replica.take_ended() {
@@ -593,7 +594,7 @@ impl Core {
         !self.committed.is_empty()
     }
 
-    /// When [`advance`](Self::advance) must be called next even if nothing happens.
+    /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
     pub fn next_deadline(&self) -> Option<Millis> {
         let office = self.leader.as_ref().filter(|_| self.may_propose()).and_then(Leader::next_deadline);
         let backlog = (!self.committed.is_empty()).then_some(0);
@@ -601,17 +602,17 @@ impl Core {
         [office, self.contact.next_deadline(), campaign, backlog].into_iter().flatten().min()
     }
 
-    /// What the server must do, in order.
+    /// Takes the effects that the server must perform, in order.
     pub fn take_effects(&mut self) -> Vec<CoreEffect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// Quotas that writes went over since the last call.
+    /// Takes the quota violations since the last call.
     pub fn take_over_quota(&mut self) -> Vec<ostler_tree::QuotaExceeded> {
         self.replica.take_over_quota()
     }
 
-    /// How this server stands.
+    /// Returns this server's status.
     pub fn status(&self) -> CoreStatus {
         CoreStatus {
             node: self.replicator.node_id(),
@@ -646,7 +647,7 @@ impl Core {
         self.replica.is_registered() && !self.status.diverged
     }
 
-    /// When each session expires; empty unless this server leads.
+    /// Returns the expiry deadline of each session. Empty unless this server leads.
     pub fn deadlines(&self, now: Millis) -> Vec<(Millis, SessionId)> {
         self.leader.as_ref().map_or_else(Vec::new, |leader| leader.expiry.deadlines(now))
     }
@@ -665,7 +666,7 @@ impl Core {
         self.effects.push(CoreEffect::Send { node, frame: frame.encode(), must_deliver });
     }
 
-    /// Notices a new leader, a new term, or a change of the link to the leader.
+    /// Handles a change of leader, of term, or of the link to the leader.
     fn notice_leader(&mut self, now: Millis) {
         let known = (self.replicator.leader(), self.replicator.term());
         if known != self.known {
@@ -673,12 +674,12 @@ impl Core {
             if self.leader.is_some() || had.0 == Some(self.replicator.node_id()) {
                 self.leave_office();
             }
-            // The loss of a leader whose process died was expected, so the planned election stands. Another leader or a
-            // newer term cancels it.
+            // Losing a leader whose process exited is expected, so the scheduled campaigns remain. A new leader or term
+            // cancels them.
             if known.0.is_some() || known.1 != had.1 {
                 self.campaigns = None;
             }
-            // Other servers pass on their commands again when they learn of the change.
+            // Other servers forward their commands again when they learn of the change.
             self.batch.clear();
             self.agreement.begin_again();
             self.pass_on_again();
@@ -705,7 +706,7 @@ impl Core {
         self.contact.begin_again();
     }
 
-    /// Passes on this server's new commands: to its own batch if it leads, otherwise to the leader.
+    /// Forwards this server's new commands: to the local batch if it leads, otherwise to the leader.
     fn pass_on(&mut self) {
         if !self.can_pass_on || !self.replica.has_new_commands() {
             return;
@@ -720,7 +721,7 @@ impl Core {
         let term = self.known.1;
         let mut frames = Vec::new();
         let mut commands = Vec::new();
-        // More than the queue takes would break the link, and again each time it is back.
+        // Overflowing the send queue would break the link, and break it again after every reconnect.
         let window = FORWARD_WINDOW_BYTES.min(self.settings.queue_bytes / 2);
         for chunk in self.replica.take_new_commands(window) {
             if !commands.is_empty() && commands.len() + chunk.len() > scaled(FORWARD_BYTES) {
@@ -736,7 +737,7 @@ impl Core {
         }
     }
 
-    /// Whether there is room for another entry now.
+    /// Whether Raft and the disk can accept another entry now.
     fn may_propose(&self) -> bool {
         self.replicator.may_propose() && self.rounds.at_disk() < MAX_ROUNDS_AT_DISK
     }
@@ -750,7 +751,7 @@ impl Core {
         let witnessed_ms = self.stamped(stamp, now);
         let entries = self.batch.take(MAX_PROPOSAL_BYTES, stamp.time_ms, witnessed_ms);
         match self.replicator.propose(entries) {
-            // Nothing is noted here. When the commands are applied, their keys say who waits.
+            // No bookkeeping is needed: at apply time, a command's key identifies the waiting client.
             Ok(_) => {}
             Err(ProposeError::NotLeader | ProposeError::Dropped) => {
                 unreachable!("a leader that is not handing over, and sets no limit, takes proposals")
@@ -791,7 +792,7 @@ impl Core {
         self.committed.extend(output.committed);
     }
 
-    /// Applies committed entries until the turn is over.
+    /// Applies committed entries until the apply budget is used up.
     fn apply(&mut self, now: Millis, between_steps: BetweenSteps<'_>) -> Result<(), CoreError> {
         let was_node = self.is_node();
         let mut last = None;
@@ -800,7 +801,7 @@ impl Core {
         {
             let at = (entry.term, entry.index);
             if self.leader.is_some() && entry.kind == EntryKind::Normal && self.turn.done == 0 {
-                // The entry that opens a term has none.
+                // The entry that opens a term has no commands.
                 self.status.commits += Batch::parse(&entry.data).map_or(0, |batch| batch.left().into());
             }
             match entry.kind {
@@ -856,8 +857,8 @@ impl Core {
         membership.server_of(node).or_else(of_link)
     }
 
-    /// Tells the frontends whether every server can read server ids outside 1 to 254, and lets the log use what every server
-    /// can apply.
+    /// Publishes to the frontends whether every server supports server ids outside 1 to 254, and raises the feature
+    /// level if all servers support a higher one.
     fn compare_software(&mut self) {
         let Nodes { voters, learners } = &self.membership;
         let mut linked = voters.iter().chain(learners).filter_map(|node| self.links.get(node));

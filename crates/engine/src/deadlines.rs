@@ -1,4 +1,4 @@
-//! When to look at which session next.
+//! A priority queue of session deadlines.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub struct Deadlines {
 }
 
 impl Deadlines {
-    /// Looks at `session` again at `deadline`.
+    /// Schedules a check of `session` at `deadline`.
     pub fn insert(&mut self, deadline: Millis, session: SessionId) {
         self.queue.insert((deadline, session));
     }
@@ -30,12 +30,12 @@ impl Deadlines {
         self.queue.pop_first()
     }
 
-    /// How many are queued.
+    /// Number of queued deadlines.
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
-    /// When the next session comes due.
+    /// Returns the earliest deadline.
     pub fn next(&self) -> Option<Millis> {
         self.queue.first().map(|&(deadline, _)| deadline)
     }

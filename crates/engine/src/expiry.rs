@@ -1,15 +1,15 @@
-//! Decides when a session has been silent for too long (invariant 8). Only the leader does.
+//! Session expiry (invariant 8). Runs only on the leader.
 //!
 //! A late expiry is harmless, an early one is not. So silence counts only
 //! * up to the time through which the session's server has processed its sockets. If that server's reports were
-//!   interrupted, the timeout and a third count from its last report instead;
+//!   interrupted, the session instead gets 4/3 of its timeout from the last report;
 //! * up to the start of the last round in which a majority confirmed that this server leads; and
-//! * while this server was running: time in which its loop stood still does not count for any session.
+//! * while this server was running: stalls of its event loop do not count against any session.
 //!
-//! That third is never less than the shortest serving lease.
+//! The extra third of the timeout is never less than the shortest serving lease.
 //!
-//! Sessions whose time is over end in the order of their deadlines, and no more in a second than the operator allows. A
-//! session that has to wait is judged again when its turn comes.
+//! Overdue sessions expire in deadline order, subject to the configured rate limit. A session that the limit delays is
+//! checked again before it expires.
 
 mod alarm;
 mod pace;
@@ -33,40 +33,39 @@ use pace::Pace;
 
 /// A gap in the leader's loop longer than this is a stall: two ticks of 50 ms.
 const STALL_MS: Millis = 100;
-/// Stalls that are kept for reports that come late.
+/// Number of recent stalls kept for correcting late reports.
 const STALLS_KEPT: usize = 16;
 /// After a stall this long, clients have given up on their connections. They get time to reconnect.
 const LONG_STALL_MS: Millis = 1_000;
-/// Most ends of sessions proposed per round, so that other commands go in between.
+/// Maximum number of expiries proposed per round, so that other commands can be interleaved.
 const ROUND_EXPIRIES: usize = 128;
-/// Most sessions looked at per round. Those that a new leader knows from before its term come due together.
+/// Maximum number of sessions checked per round. All sessions that a new leader inherits become due at the same time.
 const ROUND_LOOKS: usize = 1024;
-/// A server that has not reported for this long is out of touch: five reports.
+/// A server's reports count as interrupted after this gap, which is five report intervals.
 const INTERRUPTED_MS: Millis = 500;
 
-/// How sessions expire while this server leads.
+/// Session expiry settings, used while this server leads.
 #[derive(Clone, Debug, Default)]
 pub struct ExpirySettings {
-    /// Most sessions that expire in a second (`ostler.sessionExpiriesPerSecond`); up to a twentieth of it, and always
-    /// one, at once. `None` is no limit.
+    /// Maximum number of expiries per second (`ostler.sessionExpiriesPerSecond`), or `None` for no limit. The burst
+    /// size is a twentieth of the rate, and at least one.
     pub per_second: Option<NonZeroU32>,
-    /// Each session's deadline is later than necessary by up to this many percent of its timeout, always by the same
-    /// for one session (`ostler.sessionTimeoutJitterPercent`). So sessions that fell silent together do not end
-    /// together.
+    /// Maximum jitter added to a session's deadline, in percent of its timeout (`ostler.sessionTimeoutJitterPercent`).
+    /// The jitter is constant for each session. It spreads the expiry of sessions that fell silent together.
     pub jitter_percent: u32,
-    /// There is an alarm when this many percent of all sessions, and at least 100, are about to expire
-    /// (`ostler.sessionExpiryAlarmPercent`). 0 is never.
+    /// Percentage of all sessions that must be about to expire to raise the alarm (`ostler.sessionExpiryAlarmPercent`).
+    /// The alarm also needs at least 100 such sessions. 0 disables it.
     pub alarm_percent: u32,
 }
 
-/// Sessions that end or may soon.
+/// Counts of sessions that are expiring or about to expire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExpiryStatus {
     /// Sessions with less than a third of their timeout left.
     pub about_to_expire: usize,
-    /// Sessions whose time is over and that wait for their turn.
+    /// Overdue sessions that are queued for expiry.
     pub held_back: usize,
-    /// Whether there is an alarm.
+    /// Whether the mass expiry alarm is raised.
     pub is_alarm_up: bool,
 }
 
@@ -81,25 +80,25 @@ struct Liveness {
     timeout_ms: u32,
     generation: Generation,
     last_heard: Millis,
-    /// Total of stalls when last heard.
+    /// Total stall time of the leader when the session was last heard.
     stalled_when_heard: Millis,
-    /// The server that holds it.
+    /// The server that owns the session.
     server: Slot,
-    /// Its one place in the queue.
+    /// The session's current deadline in the queue. Entries with other deadlines are stale.
     queued: Millis,
-    /// An end has been proposed.
+    /// Set when the expiry has been proposed.
     ending: bool,
-    /// Whether it had less than a third of its timeout left at the last look, and has not been heard since.
+    /// Whether the session had less than a third of its timeout left at the last check, and has not been heard since.
     is_late: bool,
 }
 
 /// The state of a server's reports, in this server's time.
 #[derive(Debug)]
 struct Reports {
-    /// Everything that had arrived there by then has been reported.
+    /// All client activity on that server up to this time has been reported.
     heard_through: Millis,
     last: Millis,
-    /// Until when reports were missing, last time they were.
+    /// End of the last interruption of reports.
     interrupted_until: Option<Millis>,
 }
 
@@ -108,34 +107,35 @@ pub(crate) struct Expiry {
     /// This server's slot.
     server: Slot,
     sessions: HashMap<SessionId, Liveness, FixedState>,
-    /// When to look at which session.
+    /// Time of the next check of each session.
     deadlines: Deadlines,
-    /// Sessions whose time is over, by when it was.
+    /// Overdue sessions, ordered by deadline.
     over: Deadlines,
     pace: Pace,
     jitter_percent: u32,
     alarm: Alarm,
-    /// How many sessions are late.
+    /// Number of sessions with `is_late` set.
     late: usize,
     reports: BTreeMap<Slot, Reports>,
     clocks: BTreeMap<Slot, SenderClock>,
     last_observed: Millis,
     stalled: Millis,
-    /// The last stalls: when each began and when it was over.
+    /// Start and end times of recent stalls.
     last_stalls: VecDeque<(Millis, Millis)>,
-    /// Sessions not heard since then have a timeout and a third from then.
+    /// Start of the grace period. Sessions not heard since then get 4/3 of their timeout from this time.
     grace_from: Option<Millis>,
     long_stall: Option<Millis>,
     /// Start of the last confirmed round.
     confirmed: Millis,
     /// Earliest deadline that waits for a later round of confirmation.
     unconfirmed: Option<Millis>,
-    /// A server that is out of touch serves every session for so long, even if a third of its timeout is less.
+    /// Minimum lease. A server that has lost contact serves every session for this long, even if a third of its timeout
+    /// is less.
     pub(crate) shortest_lease: Millis,
 }
 
 impl Expiry {
-    /// For a server that has just begun to lead. All sessions get a timeout and a third from `now`.
+    /// Creates the tracker of a new leader. All sessions get 4/3 of their timeout from `now`.
     pub(crate) fn new(server: Slot, settings: &ExpirySettings, now: Millis) -> Self {
         Expiry {
             server,
@@ -159,12 +159,12 @@ impl Expiry {
         }
     }
 
-    /// Sessions not heard since `now` get a timeout and a third from then.
+    /// Starts a grace period: sessions not heard after `now` get 4/3 of their timeout from `now`.
     pub(crate) fn grant_all(&mut self, now: Millis) {
         self.grace_from = Some(now);
     }
 
-    /// A session was created or attached. It counts as heard now.
+    /// Tracks a session that was created or attached. It counts as heard now.
     pub(crate) fn add(
         &mut self,
         session: SessionId,
@@ -202,7 +202,7 @@ impl Expiry {
             && liveness.last_heard < at
         {
             liveness.last_heard = at;
-            // Reports from before a stall, or from its middle, often come after it.
+            // Reports from before or during a stall often arrive after it.
             let later = self.last_stalls.iter().rev().take_while(|&&(_, over)| over > at);
             let since: Millis = later.map(|&(began, over)| over - began.max(at)).sum();
             liveness.stalled_when_heard = self.stalled - since;
@@ -210,14 +210,14 @@ impl Expiry {
         }
     }
 
-    /// These sessions were heard so many milliseconds before `sent`.
+    /// Records the activity in a report. Each age is in milliseconds before `sent`.
     pub(crate) fn touch_all(&mut self, touches: Vec<(SessionId, u32)>, sent: Millis) {
         for (session, age_ms) in touches {
             self.touch(session, sent.saturating_sub(age_ms.into()));
         }
     }
 
-    /// `server` has reported; everything that had arrived there by `heard_through` is counted.
+    /// Records a report of `server` that covers all client activity up to `heard_through`.
     pub(crate) fn reported(&mut self, server: Slot, heard_through: Millis, now: Millis) {
         let reports = self.reports.entry(server).or_insert(Reports {
             heard_through,
@@ -232,12 +232,12 @@ impl Expiry {
         reports.heard_through = heard_through;
     }
 
-    /// When a report of `server` was sent, which arrives now, by the clock it carries.
+    /// Converts the sender's timestamp of a report that arrives now to local time.
     pub(crate) fn sent_at(&mut self, server: Slot, clock: Millis, now: Millis) -> Millis {
         self.clocks.entry(server).or_insert_with(|| SenderClock::new(clock, now)).sent_at(clock, now)
     }
 
-    /// Reports of `server` may have been lost until now.
+    /// Records that reports of `server` may have been lost until `now`.
     pub(crate) fn interrupted(&mut self, server: Slot, now: Millis) {
         if let Some(reports) = self.reports.get_mut(&server) {
             reports.interrupted_until = Some(now);
@@ -248,12 +248,12 @@ impl Expiry {
         Some(now.saturating_sub(self.sessions.get(&session)?.last_heard))
     }
 
-    /// Stalls since `session` was last heard.
+    /// Total stall time since `session` was last heard.
     pub(crate) fn stalled_ms_of(&self, session: SessionId) -> Option<u64> {
         Some(self.stalled - self.sessions.get(&session)?.stalled_when_heard)
     }
 
-    /// The loop runs. A gap since the last call is a stall.
+    /// Records an iteration of the event loop. A long gap since the last call is a stall.
     pub(crate) fn observe(&mut self, now: Millis) {
         let gap = now.saturating_sub(self.last_observed);
         self.last_observed = now;
@@ -263,7 +263,7 @@ impl Expiry {
             }
             self.last_stalls.push_back((now - gap, now));
             self.stalled += gap;
-            // Reports that came meanwhile are still unread.
+            // Reports that arrived during the stall are still unread.
             for reports in self.reports.values_mut() {
                 reports.last += gap;
             }
@@ -283,7 +283,7 @@ impl Expiry {
         self.long_stall.take()
     }
 
-    /// A majority has confirmed, in a round begun at `started`, that this server leads.
+    /// Records that a majority has confirmed this leader in a round that started at `started`.
     pub(crate) fn confirmed(&mut self, started: Millis) {
         self.confirmed = self.confirmed.max(started);
         if self.unconfirmed.is_some_and(|deadline| deadline <= self.confirmed) {
@@ -291,18 +291,18 @@ impl Expiry {
         }
     }
 
-    /// Whether a session waits for a round of confirmation begun from now on.
+    /// Whether an overdue session needs a new confirmation round.
     pub(crate) fn wants_confirmation(&self, now: Millis) -> bool {
         self.unconfirmed.is_some_and(|deadline| deadline <= now)
     }
 
-    /// Proposes the end of sessions whose time is over.
+    /// Proposes the expiry of overdue sessions.
     pub(crate) fn propose_due(&mut self, now: Millis, wall_ms: i64, out: &mut CommandBuffer) {
         self.look(now);
         let mut room = self.pace.room(now).min(ROUND_EXPIRIES);
         while room > 0 {
             let Some((due, session)) = self.over.pop_due(now) else { return };
-            // It may have been heard meanwhile.
+            // The session may have been heard meanwhile.
             if self.judge(due, session, now) != Some(Verdict::Over) {
                 continue;
             }
@@ -316,7 +316,7 @@ impl Expiry {
         }
     }
 
-    /// Finds sessions whose time is over, or soon will be.
+    /// Checks the sessions that are due, and queues the overdue ones for expiry.
     fn look(&mut self, now: Millis) {
         for _ in 0..scaled(ROUND_LOOKS) {
             let Some((due, session)) = self.deadlines.pop_due(now) else { return };
@@ -328,8 +328,8 @@ impl Expiry {
         }
     }
 
-    /// Judges a session that was queued for `due`. If its time is not over it is queued again. `None` if the session is
-    /// gone.
+    /// Checks a session that was queued for `due`, and requeues it unless it is overdue. Returns `None` if the queue
+    /// entry is stale.
     fn judge(&mut self, due: Millis, session: SessionId, now: Millis) -> Option<Verdict> {
         let liveness = self.sessions.get(&session)?;
         if liveness.queued != due || liveness.ending {
@@ -338,7 +338,7 @@ impl Expiry {
         let (deadline, judged_through) = self.deadline(session, liveness, now);
         let late_from = deadline - Millis::from(liveness.timeout_ms) / 3;
         let again = if late_from > now {
-            // It was heard since it was queued.
+            // The session was heard after it was queued.
             Some(late_from)
         } else if deadline > now {
             Some(deadline)
@@ -364,7 +364,7 @@ impl Expiry {
         }
     }
 
-    /// The alarm, once when it rises, and `None` once when it falls.
+    /// Returns a change of the alarm: `Some(Some(_))` when it is raised, `Some(None)` when it is cleared.
     pub(crate) fn take_alarm(&mut self, now: Millis) -> Option<Option<ExpiryAlarm>> {
         let is_up = self.alarm.changes(self.late, self.sessions.len())?;
         Some(is_up.then(|| {
@@ -408,7 +408,7 @@ impl Expiry {
         self.push_end(session, EndCondition::Always, EndCause::Killed, owner, now, wall_ms, out);
     }
 
-    /// A proposed end did not apply: the session had a new owner by then.
+    /// Requeues a session whose proposed expiry had no effect because it was attached again.
     pub(crate) fn end_was_void(&mut self, session: SessionId, now: Millis) {
         if let Some(liveness) = self.sessions.get_mut(&session)
             && liveness.ending
@@ -419,7 +419,7 @@ impl Expiry {
         }
     }
 
-    /// When a session's time is over, and up to when its silence is known.
+    /// Returns a session's deadline, and the time up to which its silence is known.
     fn deadline(&self, session: SessionId, liveness: &Liveness, now: Millis) -> (Millis, Millis) {
         let timeout = Millis::from(liveness.timeout_ms);
         let mut silent_until = liveness.last_heard + timeout + (self.stalled - liveness.stalled_when_heard);
@@ -434,19 +434,19 @@ impl Expiry {
                     silent_until += timeout / 3;
                 }
                 if out_of_touch {
-                    // Its client may have been answered for as long as that server had a lease, and said nothing
-                    // in the last report because it paused before (found by the model, `lease`).
+                    // That server may have served the client until its lease ran out. The client may be missing from
+                    // the last report only because it was idle just before (see the `lease` model).
                     silent_until = silent_until.max(reports.last + granted);
                 }
                 if !out_of_touch {
                     judged_through = reports.heard_through.min(now);
                 }
             }
-            // Never heard of since this server leads.
+            // The session's server has not reported in this term.
             None => silent_until += granted - timeout,
         }
-        // A new or stalled leader knows nothing of the time before. Nor can times be compared that were dated by
-        // another clock.
+        // A new or stalled leader has no information about earlier activity. Times converted with an earlier clock of
+        // the sender are not comparable either.
         let clock_since = self.clocks.get(&liveness.server).map(SenderClock::since);
         let grants = [self.grace_from, clock_since].into_iter().flatten();
         let grants = grants.filter(|&from| liveness.last_heard <= from).map(|from| from + granted);
@@ -454,13 +454,13 @@ impl Expiry {
         (earliest + jitter_ms(session, liveness.timeout_ms, self.jitter_percent), judged_through)
     }
 
-    /// When there is something to propose.
+    /// Returns the time of the next check or expiry.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         let over = self.over.next().map(|due| due.max(self.pace.next()));
         [self.deadlines.next(), over].into_iter().flatten().min()
     }
 
-    /// Every session and when its time is over.
+    /// Returns all sessions with their deadlines, earliest first.
     pub(crate) fn deadlines(&self, now: Millis) -> Vec<(Millis, SessionId)> {
         let mut deadlines: Vec<_> = self
             .sessions
@@ -472,15 +472,15 @@ impl Expiry {
     }
 }
 
-/// How long a session that was just heard cannot be late, milliseconds.
+/// Silence in milliseconds after which a session counts as late: two thirds of its timeout.
 fn time_to_be_late(timeout_ms: u32) -> Millis {
     let timeout = Millis::from(timeout_ms);
     timeout - timeout / 3
 }
 
-/// How much later a session expires than necessary, milliseconds: from nothing to `percent` of its timeout.
+/// Returns the jitter of a session's deadline in milliseconds, between 0 and `percent` of its timeout.
 fn jitter_ms(session: SessionId, timeout_ms: u32, percent: u32) -> Millis {
-    // Sessions are numbered in turn: multiplied by the golden ratio they are spread evenly.
+    // Session ids are sequential. Fibonacci hashing spreads them evenly.
     let place = (session.0 as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
     let most = u64::from(timeout_ms) * u64::from(percent) / 100;
     ((u128::from(most + 1) * u128::from(place)) >> 32) as Millis

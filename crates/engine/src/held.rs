@@ -1,4 +1,4 @@
-//! The state's write lock while commands are applied. During long commands it is released now and then.
+//! The state's write lock during apply. A long command releases it periodically.
 
 use std::sync::Arc;
 
@@ -13,22 +13,23 @@ use crate::inbox::Inbox;
 use crate::operation::to_keeper_operation;
 use crate::packed::PackedChanges;
 
-/// Changes are packed when there are more than so many, or when a path is longer than so many bytes.
+/// Changes are packed when their number, or the length of a path in bytes, exceeds this value.
 const PACK_FROM: usize = 1_024;
 
-/// Runs between the steps of a long command, while the lock is released. A caller with a single thread lets its readers run here.
+/// Callback that runs between the steps of a long command, while the lock is released. A single-threaded caller runs
+/// its readers here.
 pub type BetweenSteps<'b> = Option<&'b dyn Fn()>;
 
-/// See the module's documentation.
+/// A write guard on the state that can yield to readers during a long command.
 pub(crate) struct Held<'l> {
     pub(crate) state: RwLockWriteGuard<'l, State>,
     inboxes: &'l [Arc<Inbox>],
     between_steps: BetweenSteps<'l>,
     is_watched: bool,
-    /// Whether changes are noted that nobody watches, for the audit log.
+    /// Whether changes must be collected for the audit log even without watches.
     pub(crate) is_audited: bool,
     has_paused: bool,
-    /// How often readers had their turn.
+    /// Number of times that the guard has yielded to readers.
     pub(crate) pauses: usize,
     /// The first changes of the current command, if it has many.
     pub(crate) packed: PackedChanges,
@@ -62,7 +63,7 @@ impl<'l> Held<'l> {
             DecodedCommand::Write { request, .. } => match request {
                 LoggedRequest::ZooKeeper(Request::Multi(operations)) => operations.len().max(1),
                 LoggedRequest::ZooKeeper(_) => 1,
-                // As many steps as it may have are a long command.
+                // Always a long command, because the number of steps is not known yet.
                 LoggedRequest::PutBack(_) => STEP + 1,
                 LoggedRequest::Keeper(writes) => {
                     self.state.work_of_operation(&to_keeper_operation(writes)).max(1)
@@ -76,7 +77,7 @@ impl<'l> Held<'l> {
         std::mem::take(&mut self.has_paused)
     }
 
-    /// Looks for watches. New ones come only while readers have the lock.
+    /// Checks whether any frontend has watches. Watches are added only while readers hold the lock.
     fn look_who_watches(&mut self) {
         self.is_watched = self.inboxes.iter().any(|inbox| inbox.is_watching());
     }

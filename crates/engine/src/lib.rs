@@ -1,17 +1,17 @@
-//! The decisions of one server, without a socket, a disk or a clock. The caller says what happened and what time it is,
-//! and performs the effects that it gets back.
+//! The logic of one server, without sockets, disks or clocks. The caller supplies events and the current time, and
+//! performs the returned effects.
 //!
-//! * [`Frontend`], one per I/O thread, has the clients' connections: handshakes, the order of requests, watches. It
-//!   answers reads from the shared state and numbers writes.
-//! * [`Core`], one per server, has consensus, the log and the links to the other servers. Its [`Replica`] keeps the
-//!   writes of this server's clients until they are applied, applies log entries to the state, and tells the frontends
-//!   what happened through their [`Inbox`]es.
+//! * [`Frontend`], one per I/O thread, owns client connections: handshakes, request ordering and watches. It serves
+//!   reads from the shared state and numbers writes.
+//! * [`Core`], one per server, owns consensus, the log and the links to other servers. Its [`Replica`] keeps the writes
+//!   of local clients until they are applied, applies log entries to the state, and publishes the results to the
+//!   frontends' [`Inbox`]es.
 //!
 //! The order that clients see rests on one rule (`docs/reference/semantics.md`, "Order"). The replica fills the inboxes while it
 //! holds the state's write lock. A frontend empties its inbox under the read lock before it reads anything. So every
 //! event up to the state that a read shows is already in the connection's output.
 //!
-//! `now` is a time in milliseconds, by a clock that runs through suspends and never goes back.
+//! `now` is always a monotonic time in milliseconds, from a clock that keeps running during a suspend.
 
 mod audit;
 mod auth;
@@ -61,20 +61,20 @@ pub use watches::Modes;
 /// Milliseconds of the server's monotonic clock.
 pub type Millis = u64;
 
-/// The place of a connection in its frontend. Later connections get the same place; [`ConnToken`] tells them apart.
+/// Index of a connection in its frontend. Indexes are reused; [`ConnToken`] identifies a connection uniquely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u32);
 
-/// A connection, told apart from later ones at the same place.
+/// Identifies a connection uniquely, even after its [`ConnId`] is reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ConnToken {
-    /// Its place.
+    /// Index of the connection.
     pub id: ConnId,
-    /// Its number among all connections that the frontend has had.
+    /// Serial number among all connections that the frontend has accepted.
     pub serial: u64,
 }
 
-/// One of this server's frontends, from 0.
+/// Index of a frontend in this server, starting at 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FrontendId(pub u16);
 

@@ -9,7 +9,7 @@ use ostler_tree::Change;
 use ostler_tree::acl::AclList;
 use ostler_types::{EventType, Zxid};
 
-/// Blocks end at about this size, so that growing never copies much.
+/// Target size of a block, so that growing never copies much.
 const BLOCK_BYTES: usize = 64 << 10;
 const EVENTS: [EventType; 4] = [
     EventType::NodeCreated,
@@ -25,7 +25,7 @@ pub struct PackedChanges {
     /// For each change: its event, the index of its ACL, the lengths of the shared prefix and of the rest of its path, and that rest.
     blocks: Vec<Vec<u8>>,
     acls: Vec<AclList>,
-    /// Index of the ACL that each kind of event had last.
+    /// For each event type, the index of its most recent ACL.
     last_acls: [usize; EVENTS.len()],
     /// The last path that was not a prefix of the one before it.
     reference: Vec<u8>,
@@ -36,7 +36,7 @@ impl PackedChanges {
         self.blocks.is_empty()
     }
 
-    /// Approximate memory, bytes.
+    /// Approximate memory use in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.blocks.iter().map(Vec::len).sum::<usize>() + size_of_val(&self.acls[..])
     }
@@ -55,7 +55,7 @@ impl PackedChanges {
             self.blocks.last_mut().into_iter().for_each(Vec::shrink_to_fit);
             self.blocks.push(Vec::new());
         }
-        let block = self.blocks.last_mut().expect("there is one now");
+        let block = self.blocks.last_mut().expect("a block was just pushed");
         for number in [event, self.last_acls[event], shared, rest.len()] {
             put_varint(block, number);
         }
@@ -84,7 +84,8 @@ impl PackedChanges {
     }
 }
 
-/// The path of a parent leaves the reference as it is, so that the next child can share more with its sibling.
+/// Updates the reference path. A parent's path leaves it unchanged, so that the next child can share a longer prefix
+/// with its sibling.
 fn update(reference: &mut Vec<u8>, shared: usize, rest: &[u8]) {
     if !rest.is_empty() {
         reference.truncate(shared);

@@ -1,4 +1,4 @@
-//! What the cores of two servers say to each other, in bytes (format: `docs/reference/peer-protocol.md`, "Messages").
+//! Encoding of the messages between the cores of two servers (format: `docs/reference/peer-protocol.md`, "Messages").
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ostler_replication::{MessageError, PeerMessage};
@@ -7,28 +7,28 @@ use ostler_types::{LogIndex, SessionId, Term};
 use crate::Millis;
 use crate::command::{CommandBuffer, CommandError};
 
-/// The newest version of the protocol between servers that is spoken here; the oldest is 1.
+/// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 5;
-/// Since this version reports carry their sender's clock.
+/// First version in which reports carry the sender's clock.
 pub(crate) const CLOCK_IN_REPORTS: u16 = 2;
-/// Since this version a server that is no member any more is told so.
+/// First version in which a removed server is notified with `NotMember`.
 pub(crate) const SAYS_NOT_MEMBER: u16 = 3;
-/// Since this version commands may name servers whose numbers are not from 1 to 254.
+/// First version in which commands may name server ids outside 1 to 254.
 pub(crate) const KNOWS_ANY_ID: u16 = 4;
-/// Since this version servers tell the leader their time, and can read entries that tell how much has passed.
+/// First version in which servers report their wall clock and can read entries with witnessed time.
 pub const TELLS_TIME: u16 = 4;
 
-/// Since this version servers tell each other that they are short of memory.
+/// First version in which servers report memory shortages.
 pub(crate) const TELLS_MEMORY: u16 = 4;
-/// Since this version servers report that their log cannot grow.
+/// First version in which servers report that their log is out of space.
 pub(crate) const REPORTS_DISK: u16 = 5;
 
-/// Since this version servers can apply what the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES) allows.
+/// First version that supports the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES).
 pub(crate) const KNOWS_CERTIFICATES: u16 = 4;
-/// The same for [`Settings::LARGE_REMOVALS`](ostler_tree::Settings::LARGE_REMOVALS).
+/// First version that supports the feature level [`Settings::LARGE_REMOVALS`](ostler_tree::Settings::LARGE_REMOVALS).
 pub const KNOWS_LARGE_REMOVALS: u16 = 5;
 
-/// Layout of a frame: all there has ever been of each kind, but for reports.
+/// Layout versions of frames. Only `Report` has more than one.
 mod layout {
     pub(super) const FIRST: u8 = 1;
     /// A report with its sender's clock.
@@ -52,80 +52,80 @@ mod kind {
 /// One frame between two cores.
 #[derive(Clone, Debug, PartialEq)]
 pub enum PeerFrame {
-    /// A message of consensus.
+    /// A Raft message.
     Consensus(PeerMessage),
     /// Commands of the sender's clients, for the leader of `term`.
     Forward {
-        /// The term in which the receiver leads, as the sender knows it; in any other they are refused.
+        /// The term in which the sender believes the receiver leads. In any other term the commands are dropped.
         term: Term,
         /// The commands, as in a log entry.
         commands: Bytes,
     },
-    /// The receiver's commands were not taken: the sender does not lead in that term. Sent by servers that speak version
-    /// 1 only; nothing needs to be done about it.
+    /// Rejects forwarded commands because the sender does not lead in that term. Sent only by servers with protocol
+    /// version 1, and ignored.
     NotLeading {
-        /// Of the refused frame.
+        /// Term of the rejected frame.
         term: Term,
     },
-    /// Whom the sender has heard, for the leader.
+    /// A follower's session activity, for the leader.
     Report(Report),
-    /// The leader has counted a report and was confirmed as the leader after that.
+    /// The leader has processed a report, and a majority has since confirmed its leadership.
     ReportAck {
-        /// Of the report.
+        /// Number of the report.
         number: u64,
         /// The commit index at the confirmation.
         commit: LogIndex,
     },
     /// The snapshot that was offered could not be fetched.
     SnapshotFailed { index: LogIndex },
-    /// The receiver's state differs from what most servers have.
+    /// The receiver's state differs from the majority's.
     Diverged {
-        /// After which entry.
+        /// Index at which the digests were compared.
         index: LogIndex,
-        /// What the others have there.
+        /// The majority's digest.
         expected: u64,
     },
-    /// The receiver is not among the nodes, and reports as if it were. Since version 3.
+    /// Reply to a report from a server that is no longer a member. Since version 3.
     NotMember {
-        /// What the sender has applied.
+        /// The sender's applied index.
         index: LogIndex,
     },
-    /// What the sender's wall clock shows, Unix milliseconds. Since version 4.
+    /// The sender's wall clock. Since version 4.
     Time {
-        /// That.
+        /// Unix time in milliseconds.
         wall_ms: i64,
     },
     /// Whether the sender has no memory for a larger tree. Since version 4.
     Memory {
-        /// That.
+        /// Set while the shortage lasts.
         is_short: bool,
     },
     /// Whether the sender's log cannot grow. Since version 5.
     Disk { is_full: bool },
 }
 
-/// The sessions that a server has heard, and how far it is. Times are ages at the time of sending: no two servers share a
+/// A server's session activity and apply progress. Times are ages relative to the send time, because servers share no
 /// clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Counts the sender's reports.
+    /// Sequence number of the report.
     pub number: u64,
-    /// The sender's clock as it sends. Servers that speak version 1 neither say nor understand it.
+    /// The sender's monotonic clock at send time. Absent in protocol version 1.
     pub clock: Option<Millis>,
-    /// How long ago the moment lies before which everything that had arrived is in this report or an earlier one.
+    /// Age of the heard-through time: all client activity before it is in this report or an earlier one.
     pub heard_through_age_ms: u32,
     /// Last entry applied.
     pub applied: LogIndex,
     /// Agreement digest after a recent entry.
     pub checkpoint: Option<(LogIndex, u64)>,
-    /// Sessions heard from, and how long ago.
+    /// Active sessions, each with the age of its last activity in milliseconds.
     pub touches: Vec<(SessionId, u32)>,
 }
 
-/// A frame that cannot be read. Nothing of it has had any effect.
+/// A frame cannot be decoded. No part of it has taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// Unknown version or kind, or cut short.
+    /// The frame is truncated, or has an unknown version or kind.
     #[error("malformed frame: {0}")]
     Malformed(&'static str),
     /// A malformed consensus message.
@@ -137,9 +137,9 @@ pub enum FrameError {
 }
 
 impl PeerFrame {
-    /// The frame's bytes.
+    /// Encodes the frame.
     pub fn encode(&self) -> Bytes {
-        // Room for a heartbeat, an answer or a short report: most frames are one of these.
+        // Enough for a heartbeat, a reply or a short report, which covers most frames.
         let mut out = BytesMut::with_capacity(128);
         out.put_u8(match self {
             PeerFrame::Report(Report { clock: Some(_), .. }) => layout::WITH_CLOCK,
@@ -211,7 +211,7 @@ impl PeerFrame {
         out.freeze()
     }
 
-    /// Reads a frame.
+    /// Decodes a frame.
     ///
     /// # Errors
     /// See [`FrameError`].
@@ -327,7 +327,7 @@ mod tests {
         for frame in frames() {
             let whole = frame.encode();
             for cut in 0..whole.len() {
-                // A report is still one with fewer touches, and a forward with fewer commands.
+                // A truncated report or forward can still be valid, with fewer touches or commands.
                 let read = PeerFrame::decode(whole.slice(..cut));
                 assert!(
                     read.is_err() || matches!(read, Ok(PeerFrame::Report(_) | PeerFrame::Forward { .. }))

@@ -1,7 +1,7 @@
-//! Commands of this server's clients, from the moment they have a number until apply has judged them (invariant 6).
+//! The queue of local clients' commands that are numbered but not yet applied (invariant 6).
 //!
-//! A numbered command must reach apply, whoever leads. So all pending commands are handed to each new leader, oldest
-//! first. Apply takes each once and in this order, so commands leave the queue at its front.
+//! A numbered command must reach apply even if the leader changes, so all pending commands are forwarded to each new
+//! leader, oldest first. Apply accepts each exactly once and in order, so commands leave from the front of the queue.
 
 use std::collections::VecDeque;
 
@@ -13,24 +13,24 @@ use ostler_types::{Generation, SessionId, Slot, WriteId};
 use crate::command::{DecodedCommand, key_in_log};
 use crate::{ConnToken, FrontendId};
 
-/// Size of a chunk of commands, bytes; a single command may overshoot it.
+/// Target size of a chunk in bytes. A single command may exceed it.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Names a pending command.
+/// Identifies a pending command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Key {
     /// A write or close of a session.
     Write(WriteId),
     /// A new session: server, boot and number in its lane.
     Create(Slot, u32, u64),
-    /// An attach by a server of a session whose generation it saw.
+    /// An attach: the server, the session, and the generation that the server saw.
     Attach(Slot, SessionId, Generation),
     /// A server registers a boot.
     Register(Slot, u32, u64),
     /// An operator ends a session. If several operators end the same session, the first command to apply settles all of
     /// them.
     Kill(SessionId),
-    /// A server ends a former session of a program that has started again.
+    /// A server closes an earlier session of a program that has restarted.
     Replace(SessionId, Generation),
 }
 
@@ -77,19 +77,19 @@ pub(crate) struct Waiter {
 #[derive(Debug)]
 struct Chunk {
     bytes: Bytes,
-    /// Where the first command that is not judged yet begins.
+    /// Offset of the first command that is not applied yet.
     at: usize,
     /// The connection that waits, if the chunk is a single handshake.
     waiter: Option<Waiter>,
 }
 
-/// See the module's documentation.
+/// The queue of pending commands. See the module documentation.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     chunks: VecDeque<Chunk>,
-    /// How many chunks at the front the present leader has been sent.
+    /// Number of chunks at the front that were forwarded to the current leader.
     passed_on: usize,
-    /// Their size in bytes.
+    /// Total size of the forwarded chunks in bytes.
     passed_on_bytes: usize,
     bytes: usize,
 }
@@ -110,8 +110,8 @@ impl Pending {
         }
     }
 
-    /// Takes commands that the present leader has not been sent, oldest first. The leader is sent no more than
-    /// `window_bytes` that are not judged yet, or else one chunk.
+    /// Returns the commands not yet forwarded to the current leader, oldest first, and marks them as forwarded. At most
+    /// `window_bytes`, or a single chunk, are in flight at a time.
     pub(crate) fn take_new(&mut self, window_bytes: usize) -> impl Iterator<Item = Bytes> {
         let from = self.passed_on;
         while let Some(chunk) = self.chunks.get(self.passed_on)
@@ -127,13 +127,13 @@ impl Pending {
         self.passed_on < self.chunks.len()
     }
 
-    /// Everything is to be sent again: the leader has changed, or may not have received it.
+    /// Marks all commands as not forwarded, because the leader has changed or may not have received them.
     pub(crate) fn pass_on_again(&mut self) {
         (self.passed_on, self.passed_on_bytes) = (0, 0);
     }
 
-    /// Apply has judged a command. If it is the first pending one, it is removed, and the connection that waits for it
-    /// returned.
+    /// Removes the first pending command if it has this key, after apply has processed it. Returns `None` if the key
+    /// does not match, otherwise the waiting connection, if any.
     pub(crate) fn judged(&mut self, key: Key) -> Option<Option<Waiter>> {
         let chunk = self.chunks.front_mut()?;
         let rest = &chunk.bytes[chunk.at..];
@@ -155,7 +155,7 @@ impl Pending {
         Some(waiter)
     }
 
-    /// Gives up all commands, unanswered. Returns the connections that wait for a session.
+    /// Discards all commands without a reply. Returns the connections that were waiting for a session.
     pub(crate) fn give_up(&mut self) -> Vec<Waiter> {
         let waiters = self.chunks.drain(..).filter_map(|chunk| chunk.waiter).collect();
         (self.passed_on, self.passed_on_bytes, self.bytes) = (0, 0, 0);
@@ -167,7 +167,7 @@ impl Pending {
         self.bytes
     }
 
-    /// How much of the window is used, bytes.
+    /// Bytes in flight to the leader.
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn passed_on_bytes(&self) -> usize {
         self.passed_on_bytes
@@ -248,7 +248,7 @@ mod tests {
         assert_eq!((pending.take_new(3 * one).count(), sizes(&pending)), (3, (5 * one, 3 * one)));
         pending.judged(key(1)).unwrap();
         assert_eq!(sizes(&pending), (4 * one, 2 * one));
-        // The last leader had taken the next one. The new leader has been sent nothing yet.
+        // The previous leader had accepted the next command. Nothing has been forwarded to the new leader yet.
         pending.pass_on_again();
         pending.judged(key(2)).unwrap();
         assert_eq!(sizes(&pending), (3 * one, 0));

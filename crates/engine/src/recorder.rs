@@ -1,9 +1,9 @@
-//! The flight recorder: what this server knows about its sessions and their connections, for people who ask why a
-//! session ended.
+//! The flight recorder: the history of this server's sessions and their connections, for diagnosing why a session
+//! ended.
 //!
-//! No decision reads it: neither apply nor a frontend does. So it is not replicated, and servers may know different
-//! things ([decision 8](../../../docs/internals/decisions/0008-flight-recorder.md)). It records changes and never requests, so
-//! one lock for all threads is enough. A thread that needs the state's lock too takes that one first.
+//! Neither apply nor a frontend bases a decision on the recorder. It is therefore not replicated, and its contents may
+//! differ between servers ([decision 8](../../../docs/internals/decisions/0008-flight-recorder.md)). It records changes
+//! and never requests, so one lock for all threads is enough. Lock order: the state's lock first, then the recorder's.
 //!
 //! Times are Unix milliseconds by this server's wall clock. The ends of sessions have the log's time.
 
@@ -33,23 +33,23 @@ pub use report::{ListedSession, parse_session};
 
 /// A gap in the core's loop longer than this is recorded as a stall of the server. Heartbeats are seconds apart.
 const STALL_MS: Millis = 500;
-/// The loop may run thousands of times a second; it is looked at no more often than this.
+/// Minimum interval between observations of the core's loop, which may run thousands of times a second.
 const LOOK_MS: Millis = 20;
-/// Stalls remembered.
+/// Number of stalls kept.
 const STALLS: usize = 64;
-/// If the wall clock moves by more than this against the other clock, it was set, milliseconds.
+/// A change of the wall clock's offset from the monotonic clock above this value is a clock jump.
 const CLOCK_SET_MS: u64 = 60_000;
-/// How long after that the wall clock is not trusted.
+/// Time after a clock jump during which the wall clock is not trusted.
 const STEADY_MS: Millis = 600_000;
 
-/// How many ended sessions are kept.
+/// Retention settings of the flight recorder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecorderSettings {
-    /// This server's number.
+    /// This server's id.
     pub server: ServerId,
-    /// Most sessions (`ostler.endedSessionsKept`).
+    /// Maximum number of ended sessions kept (`ostler.endedSessionsKept`).
     pub ended: usize,
-    /// For how long, milliseconds (`ostler.endedSessionsKeptHours`).
+    /// Retention time of ended sessions in milliseconds (`ostler.endedSessionsKeptHours`).
     pub ended_ms: i64,
 }
 
@@ -59,17 +59,17 @@ impl Default for RecorderSettings {
     }
 }
 
-/// See the module's documentation.
+/// The flight recorder of sessions. See the module documentation.
 #[derive(Debug, Default)]
 pub struct Recorder {
     settings: RecorderSettings,
-    /// Wall clock minus the clock that runs through suspends.
+    /// Wall clock minus monotonic clock.
     offset_ms: AtomicI64,
-    /// When the wall clock was last found to have been set, by the other one.
+    /// Monotonic time of the last detected clock jump.
     set_at: AtomicU64,
-    /// When the core's loop was last seen to run; 0 before the first time.
+    /// Monotonic time of the last observation of the core's loop, or 0 before the first.
     observed: AtomicU64,
-    /// When that was first, by the wall clock. Earlier times are known only from a saved record.
+    /// Wall time of the first observation. Earlier events come only from a saved record.
     since_ms: AtomicI64,
     records: Mutex<Records>,
 }
@@ -85,29 +85,29 @@ struct Records {
     changes: u64,
 }
 
-/// Ended sessions, oldest first. Sessions that their clients closed are apart: scripts and probes open and close
-/// thousands, which must not push out the few that expired.
+/// Ended sessions, oldest first. Sessions closed by their clients have a separate queue: scripts and probes open and
+/// close thousands, which must not evict the few that expired.
 #[derive(Debug, Default)]
 struct Past {
     closed: VecDeque<SessionId>,
     others: VecDeque<SessionId>,
 }
 
-/// The server did not run.
+/// A period in which the server did not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stall {
-    /// When it was over.
+    /// End of the stall.
     until_ms: i64,
     for_ms: u32,
 }
 
 impl Recorder {
-    /// A recorder that knows nothing yet.
+    /// Creates an empty recorder.
     pub fn new(settings: RecorderSettings) -> Recorder {
         Recorder { settings, ..Recorder::default() }
     }
 
-    /// The core's loop runs. Notices when the clock was set, and when the server did not run.
+    /// Records an iteration of the core's loop, and detects clock jumps and stalls.
     pub(crate) fn observe(&self, now: Millis, wall_ms: i64) {
         let before = self.observed.load(Ordering::Relaxed);
         let gap = now.saturating_sub(before);
@@ -135,16 +135,16 @@ impl Recorder {
         records.forget(&self.settings, is_steady.then_some(wall_ms));
     }
 
-    /// The server that it belongs to.
+    /// Returns this server's id.
     pub fn server(&self) -> ServerId {
         self.settings.server
     }
 
-    /// How many sessions have expired since then.
+    /// Returns the number of sessions that have expired since `at_ms`.
     pub fn expired_since(&self, at_ms: i64) -> usize {
         let Records { past: Past { others, .. }, ended, .. } = &*self.records.lock();
         let first = others.partition_point(|session| ended[session].at_ms < at_ms);
-        // Without a cause, it may have been closed while this server was away.
+        // A session without a cause is not counted: it may have been closed while this server was down.
         others.range(first..).filter(|session| ended[*session].cause == Some(EndCause::Expired)).count()
     }
 
@@ -152,12 +152,12 @@ impl Recorder {
         now as i64 + self.offset_ms.load(Ordering::Relaxed)
     }
 
-    /// Grows with every change that [`save`](Self::save) would show.
+    /// Returns a counter that increases with every change that [`save`](Self::save) would write.
     pub fn changes(&self) -> u64 {
         self.records.lock().changes
     }
 
-    /// A connection of this server has got the session.
+    /// Records that a local connection has acquired the session.
     pub(crate) fn connected(
         &self,
         session: SessionId,
@@ -180,8 +180,8 @@ impl Recorder {
         records.changes += 1;
     }
 
-    /// A returning client was disconnected because it has seen a later state than this server. So this is why its
-    /// session has no connection, and not the end of its last one.
+    /// Records that a reconnecting client was disconnected because it has seen a newer state than this server. This
+    /// reason supersedes the end of the session's previous connection.
     pub(crate) fn came_ahead(
         &self,
         session: SessionId,
@@ -196,14 +196,14 @@ impl Recorder {
         self.disconnected(session, generation, ConnectionEnd::ClientAhead, 0, now);
     }
 
-    /// The client has authenticated.
+    /// Records the client's identities after authentication.
     pub(crate) fn identified(&self, session: SessionId, generation: Generation, auth: &[AuthId]) {
         let records = &mut *self.records.lock();
         let who = records.names.of(auth);
         records.change(session, generation, |connection| connection.who = who);
     }
 
-    /// The client is heard, after a silence of `gap`.
+    /// Records client activity after a silence of `gap`.
     pub(crate) fn heard(&self, session: SessionId, generation: Generation, gap: Millis, now: Millis) {
         let at_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
@@ -213,7 +213,7 @@ impl Recorder {
         records.changes += u64::from(is_late);
     }
 
-    /// How many requests of this connection were too large so far, and how many writes were refused for lack of room.
+    /// Records the connection's totals of oversized requests and of throttled writes.
     pub(crate) fn refused(&self, session: SessionId, generation: Generation, oversized: u32, throttled: u32) {
         let clamp = |count| u16::try_from(count).unwrap_or(u16::MAX);
         self.records.lock().change(session, generation, |connection| {
@@ -221,7 +221,7 @@ impl Recorder {
         });
     }
 
-    /// A connection is gone.
+    /// Records the end of a connection.
     pub(crate) fn disconnected(
         &self,
         session: SessionId,
@@ -234,7 +234,7 @@ impl Recorder {
         self.records.lock().change(session, generation, |connection| connection.close(end, silent, at_ms));
     }
 
-    /// A session is over.
+    /// Records the end of a session.
     pub(crate) fn ended(&self, session: SessionId, end: Ended) {
         let records = &mut *self.records.lock();
         match records.ended.get_mut(&session) {
@@ -252,8 +252,8 @@ impl Recorder {
         }
     }
 
-    /// How the last connection of a session to this server ended, as reports name it; nothing while it is open. `None` if no
-    /// connection is remembered.
+    /// Returns the name of the reason why the session's last local connection ended. Returns `Some(None)` while the
+    /// connection is open, and `None` if no connection is recorded.
     pub fn last_end(&self, session: SessionId) -> Option<Option<&'static str>> {
         let records = self.records.lock();
         let life = match records.lives.get(&session) {
@@ -263,7 +263,7 @@ impl Recorder {
         Some(life.0.last()?.end_name())
     }
 
-    /// A client has asked for a session that is over.
+    /// Records a client's attempt to reconnect to a session that has ended.
     pub(crate) fn asked_again(&self, session: SessionId, now: Millis) {
         let at_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
@@ -273,7 +273,8 @@ impl Recorder {
         }
     }
 
-    /// The state is up to date. Sessions that ended in entries which a snapshot has replaced are noted without a cause.
+    /// Reconciles the records with an up-to-date state. Sessions whose end was skipped by a snapshot are recorded as
+    /// ended without a cause.
     pub(crate) fn caught_up(&self, state: &State) {
         let records = &mut *self.records.lock();
         let gone = records.lives.keys().filter(|&&session| state.session(session).is_none());
@@ -315,8 +316,8 @@ impl Records {
         }
     }
 
-    /// Drops names that no recorded connection has. Otherwise a client that authenticates with a thousand names would
-    /// be the last one whose name is kept.
+    /// Drops identities that no recorded connection uses. Otherwise a client that authenticates with a thousand names
+    /// would fill the table permanently.
     fn drop_unused_names(&mut self) {
         let mut names = Names::default();
         let mut moved = vec![None; self.names.all().len()];
@@ -329,7 +330,7 @@ impl Records {
         self.names = names;
     }
 
-    /// Changes what is known of a connection, whether its session lives or not.
+    /// Updates the record of a connection of a live or ended session.
     fn change(&mut self, session: SessionId, generation: Generation, change: impl FnOnce(&mut Connection)) {
         if let Some(connection) = self.connection(session, generation) {
             change(connection);

@@ -12,7 +12,7 @@ use crate::core::{CoreError, to_tree};
 use crate::replica::{Replica, ReplicaSettings, Turn};
 use crate::{Millis, SharedState};
 
-/// Applies `entries`, which follow `state`. The caller decides that they count.
+/// Applies `entries`, which must follow `state`. The caller decides which entries count as committed.
 ///
 /// # Errors
 /// An entry cannot be read. The earlier ones are applied.
@@ -48,7 +48,7 @@ pub fn replay(state: &SharedState, entries: &[LogEntry]) -> Result<(), CoreError
     Ok(())
 }
 
-/// When an entry was proposed, by wall time in Unix milliseconds. Entries without commands do not tell.
+/// Returns the wall time at which an entry was proposed, in Unix milliseconds, or `None` for an entry without commands.
 ///
 /// # Errors
 /// The entry cannot be read.
@@ -60,8 +60,8 @@ pub fn time_of(entry: &LogEntry) -> Result<Option<i64>, CoreError> {
     batch.map(|batch| Some(batch.time_ms)).map_err(|error| CoreError::Entry { index: entry.index, error })
 }
 
-/// Applies an entry, which follows `state`, command by command. Shows the state after each, and ends when `is_enough`. Returns
-/// whether it was.
+/// Applies the entry that follows `state` command by command, and calls `is_enough` with the state after each. Stops
+/// and returns `true` as soon as `is_enough` does.
 ///
 /// # Errors
 /// The entry cannot be read. Some of it may be applied.
@@ -99,7 +99,7 @@ mod tests {
         LogEntry { term: Term(1), index: LogIndex(index), kind: EntryKind::Normal, data }
     }
 
-    /// The entry that opens a term, and one of the time 77 with three boots of a server.
+    /// The entry that opens a term, and an entry at time 77 that registers three boots of a server.
     fn log() -> [LogEntry; 2] {
         let (mut commands, mut batch) = (CommandBuffer::default(), BatchBuilder::default());
         for boot in 1..=3 {

@@ -1,7 +1,7 @@
-//! The part of a server that keeps its clients' commands until they are applied, and that applies the log.
+//! Keeps local clients' commands until they are applied, and applies the log.
 //!
-//! It is the same on every server of an ensemble; [`Core`](crate::Core) knows who leads. Commands stay in [`Pending`]
-//! until apply has judged them, even if the leader changes meanwhile.
+//! The replica works the same on leader and followers; [`Core`](crate::Core) tracks the leader. Commands stay in
+//! [`Pending`] until apply has processed them, even across leader changes.
 
 mod audited;
 #[cfg(any(test, feature = "simulation"))]
@@ -38,7 +38,7 @@ use crate::{CommandError, ConnToken, FrontendId, Millis, SharedState};
 /// an ending session counts as one. They take one to three microseconds each, so readers wait a fraction of a
 /// millisecond.
 const SLICE: usize = long::STEP;
-/// Sessions that one boot can number: the number has 32 bits in a session id.
+/// Maximum number of sessions per boot. The number takes 32 bits of a session id.
 const LANE_NUMBERS: u64 = u32::MAX as u64;
 /// A ConnectRequest that has waited longer than this, or a third of its timeout, is discarded (design, 5a).
 const STALE_HANDSHAKE_MS: Millis = 5_000;
@@ -47,40 +47,40 @@ const CHECKPOINT_ENTRIES: u64 = 64;
 /// Checkpoints kept for comparison.
 const CHECKPOINTS: usize = 256;
 
-/// How the replica behaves.
+/// Configuration of the replica.
 #[derive(Clone, Debug)]
 pub struct ReplicaSettings {
-    /// This server. The first byte of the session ids that it hands out is its slot in the membership.
+    /// This server's id. Its slot in the membership is the first byte of the session ids that it creates.
     pub server: ServerId,
-    /// A random number of this run of the server, which tells its lanes from those of other runs.
+    /// A random number that distinguishes the lanes of this run of the server from those of other runs.
     pub nonce: u64,
     /// Transactions after which a snapshot is due (`snapCount`), or the number of znodes and sessions if that is larger. The
     /// snapshot is taken at a point between half and all of it.
     pub snap_count: u64,
     /// Bytes of log after which a snapshot is due (`snapSizeLimitInKb`); `None` is no limit.
     pub snap_bytes: Option<u64>,
-    /// Records how sessions end. The frontends have the same one.
+    /// The flight recorder, shared with the frontends.
     pub recorder: Arc<Recorder>,
-    /// The audit log, if there is one. The frontends have the same one.
+    /// The audit log, if enabled, shared with the frontends.
     pub audit: Option<Arc<dyn Audit>>,
 }
 
-/// What a frontend has for the core.
+/// A message from a frontend to the core.
 #[derive(Debug)]
 pub struct FrontendRequests {
     pub frontend: FrontendId,
     /// Numbered writes and closes, in order.
     pub commands: CommandBuffer,
-    /// Connections that want a session.
+    /// Requests to create or attach a session.
     pub handshakes: Vec<Handshake>,
-    /// Sessions heard from, and when.
+    /// Active sessions, each with the time of its last activity.
     pub touches: Vec<(SessionId, Millis)>,
-    /// Everything that had arrived by this time is in this message or an earlier one.
+    /// All client activity up to this time is in this message or an earlier one.
     pub heard_through: Millis,
     /// The frontend's newest barrier, if it is new. It is passed when everything that was committed anywhere by now is
     /// applied here.
     pub barrier: Option<u64>,
-    /// How many [`SnapshotInstalled`](Published::SnapshotInstalled) the frontend had seen.
+    /// Number of [`SnapshotInstalled`](Published::SnapshotInstalled) items that the frontend had seen.
     pub installs: u64,
 }
 
@@ -90,14 +90,14 @@ pub enum Handshake {
     /// A new session.
     Create {
         connection: ConnToken,
-        /// Negotiated.
+        /// Negotiated session timeout.
         timeout_ms: u32,
-        /// Hash of the secret the frontend drew.
+        /// Hash of the secret that the frontend generated.
         secret_hash: [u8; 32],
         /// When the request was read.
         received: Millis,
     },
-    /// An existing session, whose secret was right.
+    /// An existing session whose secret has been verified.
     Attach {
         connection: ConnToken,
         session: SessionId,
@@ -105,7 +105,7 @@ pub enum Handshake {
         seen: Generation,
         /// Whether the session gets another secret.
         secret: SecretChange,
-        /// Negotiated.
+        /// Negotiated session timeout.
         timeout_ms: u32,
         /// When the request was read.
         received: Millis,
@@ -119,19 +119,19 @@ pub struct SessionEnd {
     pub cause: EndCause,
     /// zxid of the end.
     pub zxid: Zxid,
-    /// The server that held it.
+    /// The server that owned the session.
     pub owner: ServerId,
     /// Negotiated timeout; unknown for one that ended during recovery.
     pub timeout_ms: Option<u32>,
-    /// How long its client had been silent when its end was proposed, by the leader's wall clock.
+    /// Duration of the client's silence when the end was proposed, by the leader's wall clock.
     pub silent_ms: u64,
-    /// How much of the silence did not count because the leader did not run; known to the leader only.
+    /// Part of the silence that was discounted for leader stalls. Known only on the leader.
     pub stalled_ms: Option<u64>,
-    /// How many ephemeral znodes went with it.
+    /// Number of ephemeral znodes deleted with the session.
     pub ephemerals: usize,
 }
 
-/// How far this server is with numbering the sessions that it creates (invariant 5b).
+/// State of the counter from which this server numbers new sessions (invariant 5b).
 #[derive(Debug, Default)]
 enum Lane {
     /// This run has no boot number yet.
@@ -143,33 +143,33 @@ enum Lane {
     Open { boot: u32, last_number: u64 },
 }
 
-/// A turn of applying entries. It ends behind the command with which its time is over, also within an entry.
+/// Work budget for applying entries. Apply stops after the command that exhausts it, even in the middle of an entry.
 #[derive(Debug)]
 pub(crate) struct Turn {
-    /// Slices of work that are left.
+    /// Remaining slices of work.
     pub(crate) slices: usize,
-    /// How many commands of the entry are applied, if an earlier turn has ended within it.
+    /// Number of commands already applied from a partly applied entry.
     pub(crate) done: u32,
 }
 
 impl Turn {
-    /// A turn that nobody waits for.
+    /// An unlimited budget.
     pub(crate) fn endless() -> Turn {
         Turn { slices: usize::MAX, done: 0 }
     }
 }
 
-/// Where a command that is being applied came from.
+/// Origin of a command that is being applied.
 struct Origin {
-    /// The command's name while it is pending, if its kind has one.
+    /// The command's key in the pending queue, if its kind has one.
     key: Option<Key>,
-    /// Whether a client of this server asked for it.
+    /// Whether a client of this server sent the command.
     is_ours: bool,
     /// The connection of this server that waits for its session.
     waiter: Option<Waiter>,
 }
 
-/// See the module's documentation.
+/// Applies the log to the shared state and publishes the results. See the module documentation.
 pub struct Replica {
     settings: ReplicaSettings,
     state: SharedState,
@@ -186,7 +186,7 @@ pub struct Replica {
     changes: Vec<Change>,
     published: Vec<Vec<Published>>,
     ended: Vec<SessionEnd>,
-    /// How many snapshots have replaced the state, including one that is about to.
+    /// Number of snapshot installations, including one in progress.
     installs: u64,
     over_quota: Vec<QuotaExceeded>,
     /// The reconfig of a client of this server that is pending, if writes are audited.
@@ -196,7 +196,7 @@ pub struct Replica {
     bytes_since_snapshot: u64,
     /// Bytes of memory that a restart would need for the log after the newest snapshot.
     replayed_bytes: u64,
-    /// What there will be for that.
+    /// Memory available for that replay, in bytes.
     replay_limit: u64,
     is_snapshot_running: bool,
     /// Memory for old znodes that the running snapshot keeps, as of the last entry.
@@ -206,20 +206,20 @@ pub struct Replica {
     snapshot_threshold: u64,
 }
 
-/// The command that ends a former session of a program.
+/// Returns the command that closes an earlier session of a restarted program.
 pub(crate) fn end_of_replaced(session: SessionId, generation: Generation, state: &State) -> Command<'static> {
     Command::EndSession {
         session,
         condition: EndCondition::StillGeneration(generation),
         cause: EndCause::Replaced,
-        // This evidence is not needed.
+        // The last activity is irrelevant for this cause.
         last_heard_ms: state.time_ms(),
         owner: state.session(session).map_or(Slot::NONE, |row| row.server),
     }
 }
 
 impl Replica {
-    /// A replica over a recovered state, with one inbox per frontend.
+    /// Creates a replica from a recovered state, with one inbox per frontend.
     pub fn new(settings: ReplicaSettings, state: SharedState, inboxes: Vec<Arc<Inbox>>) -> Self {
         let published = inboxes.iter().map(|_| Vec::new()).collect();
         let mut replica = Replica {
@@ -268,8 +268,8 @@ impl Replica {
         matches!(self.lane, Lane::Open { .. })
     }
 
-    /// Registers a boot number, so that sessions can be opened, unless that is done or under way. To be called when
-    /// everything that was in the log before this server took part is applied.
+    /// Registers a boot number so that sessions can be opened, unless one is registered or pending. Call only after
+    /// everything logged before this server joined is applied.
     pub(crate) fn register(&mut self) {
         if self.slot == Slot::NONE || !matches!(self.lane, Lane::Closed) {
             return;
@@ -298,8 +298,8 @@ impl Replica {
         installs: u64,
         now: Millis,
     ) {
-        // These commands and handshakes come from connections that a snapshot has closed. Earlier commands of these
-        // connections were given up, so apply would never take these, and all later commands would wait behind them.
+        // These commands and handshakes come from connections that a snapshot installation has closed. Their
+        // predecessors were discarded, so apply would never accept them, and they would block all later commands.
         if installs != self.installs {
             return;
         }
@@ -363,7 +363,7 @@ impl Replica {
         self.push_pending(&Command::RegisterBoot { server, boot: boot + 1, nonce }, None);
     }
 
-    /// Numbered commands that have not been passed on to the present leader.
+    /// Takes the numbered commands that have not been forwarded to the current leader.
     pub(crate) fn take_new_commands(&mut self, window_bytes: usize) -> impl Iterator<Item = Bytes> {
         self.pending.take_new(window_bytes)
     }
@@ -372,12 +372,12 @@ impl Replica {
         self.pending.has_new()
     }
 
-    /// Everything pending is to be passed on again, oldest first.
+    /// Marks all pending commands to be forwarded again, oldest first.
     pub(crate) fn pass_on_again(&mut self) {
         self.pending.pass_on_again();
     }
 
-    /// Bytes and number of the groups of commands that wait for the log.
+    /// Returns the total bytes and the number of chunks of pending commands.
     pub fn pending(&self) -> (usize, usize) {
         (self.pending.bytes(), self.pending.len())
     }
@@ -387,7 +387,7 @@ impl Replica {
         self.pending.len() == 0 && self.held_back.is_empty()
     }
 
-    /// Publishes what was not caused by a log entry: refused handshakes and passed barriers.
+    /// Publishes the results that no log entry caused: refused handshakes and passed barriers.
     pub(crate) fn publish_now(&mut self, woken: &mut Vec<FrontendId>) {
         if self.published.iter().any(|items| !items.is_empty()) {
             let shared = self.state.clone();
@@ -395,13 +395,13 @@ impl Replica {
         }
     }
 
-    /// A barrier of a frontend is passed.
+    /// Notifies a frontend that its barrier has passed.
     pub(crate) fn pass_barrier(&mut self, frontend: FrontendId, ticket: u64) {
         self.published[frontend.0 as usize].push(Published::BarrierPassed(ticket));
     }
 
-    /// Applies a committed entry of commands and tells the frontends. Frontends that must be woken are added to
-    /// `woken`. Returns whether the entry is complete. If not, the same entry must come next.
+    /// Applies a committed entry of commands and publishes the results. Adds the frontends that must be woken to
+    /// `woken`. Returns whether the entry is fully applied. If not, the next call must pass the same entry.
     pub(crate) fn apply(
         &mut self,
         (term, index): (Term, LogIndex),
@@ -442,7 +442,7 @@ impl Replica {
                 }
             }
             let mut left = scaled(SLICE);
-            // A long command begins a slice, so that everything before it is published when it lets readers in.
+            // A long command starts a new slice, so that all earlier results are published before it yields to readers.
             while let Some(command) =
                 next.take_if(|command| left == scaled(SLICE) || held.work_of(command) <= left)
             {
@@ -472,7 +472,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// A change of membership is applied.
+    /// Applies a membership entry.
     pub(crate) fn apply_membership(
         &mut self,
         (term, index): (Term, LogIndex),
@@ -511,7 +511,7 @@ impl Replica {
         self.checkpoints.iter().copied()
     }
 
-    /// Applies one command, and tells whom it concerns.
+    /// Applies one command and dispatches its outcome.
     fn apply_one(
         &mut self,
         held: &mut Held<'_>,
@@ -538,7 +538,7 @@ impl Replica {
         }
         self.publish_changes(packed.as_ref());
         let key = Key::of(command);
-        // After a gap the command is still pending: the missing ones come, and then it comes again.
+        // After a sequence gap the command stays pending. It is forwarded again after the missing ones.
         let is_gap = matches!(
             outcome,
             Outcome::Write(Verdict::Void(Void::Gap)) | Outcome::EndVoid { reason: Void::Gap, .. }
@@ -549,7 +549,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Lets a command change the state, and has the outcome of a write remembered if its client asked for that (5d).
+    /// Applies a command to the state, and records a write's outcome if its client requested that (invariant 5d).
     fn change_state(
         &mut self,
         held: &mut Held<'_>,
@@ -584,10 +584,10 @@ impl Replica {
         Ok(outcome)
     }
 
-    /// A program has started, and has a new session. Its former ones end if this server had their connections, which are
-    /// closed by now. Only this server knows that.
+    /// Handles the first session of a restarted program. Its earlier sessions on this server are closed if their
+    /// connections are closed, which only this server can determine.
     fn program_started(&mut self, newest: SessionId, program: &str, state: &State) {
-        // The servers that ran when it started have seen to it.
+        // During replay there is nothing to do: the servers that were running at the time have handled it.
         if !self.is_registered() {
             return;
         }
@@ -603,13 +603,13 @@ impl Replica {
             match self.attached.get(&session) {
                 Some(&(_, frontend)) => self.published[frontend.0 as usize]
                     .push(Published::ProgramStarted { session, generation }),
-                // This server has started since.
+                // This server has restarted since, so the connection is closed.
                 None => self.push_pending(&end_of_replaced(session, generation, state), None),
             }
         }
     }
 
-    /// Tells the connection that waits for a command, and the leader's queue of deadlines, what has happened.
+    /// Dispatches a command's outcome to the waiting connection and to the leader's expiry tracker.
     fn tell_outcome(
         &mut self,
         outcome: Outcome,
@@ -633,7 +633,7 @@ impl Replica {
             ) => self.session_owned(state, session, generation, timeout_ms, waiter, leader, now),
             (Outcome::AttachRefused { current, .. }, _) => self.refuse_session(waiter, current.is_some()),
             (Outcome::SessionEnded(end), key) => self.session_ended(end, key, state, leader),
-            // Only expiries have no key. The session was attached meanwhile: it is looked at again when it is due.
+            // Only expiries have no key. The session was attached meanwhile, so it is checked again when due.
             (Outcome::EndVoid { session, .. }, None) => {
                 if let Some(leader) = leader {
                     leader.expiry.end_was_void(session, now);
@@ -654,8 +654,8 @@ impl Replica {
         }
     }
 
-    /// A session has a new owner: a connection of this server, or of another.
-    #[expect(clippy::too_many_arguments, reason = "one outcome's facts")]
+    /// Handles a session's new owner, which is a connection on this or another server.
+    #[expect(clippy::too_many_arguments, reason = "the fields of one outcome")]
     fn session_owned(
         &mut self,
         state: &State,
@@ -687,15 +687,15 @@ impl Replica {
         }
     }
 
-    /// A connection that waits for a session does not get it. If the session `exists`, its client may come again.
+    /// Refuses a connection's request for a session. If the session `exists`, the client may retry.
     fn refuse_session(&mut self, waiter: Option<Waiter>, exists: bool) {
         if let Some(waiter) = waiter {
             self.tell(waiter, |connection| Published::AttachRefused { connection, exists });
         }
     }
 
-    /// Tells the session's connection, the leader's queue of deadlines, the flight recorder and the server's log that a
-    /// session has ended.
+    /// Reports the end of a session to its connection, the leader's expiry tracker, the flight recorder and the
+    /// server's log.
     fn session_ended(
         &mut self,
         end: SessionEnded,
@@ -759,7 +759,7 @@ impl Replica {
         }
     }
 
-    /// Answers a connection of this server that has asked for a session.
+    /// Replies to a local connection that has requested a session.
     fn tell(&mut self, Waiter { frontend, connection }: Waiter, what: impl FnOnce(ConnToken) -> Published) {
         self.published[frontend.0 as usize].push(what(connection));
     }
@@ -792,8 +792,8 @@ impl Replica {
         }
     }
 
-    /// A snapshot is about to replace the state. Pending commands will not be answered here, so all clients are
-    /// disconnected first and connect again (invariant 6b).
+    /// Prepares for a snapshot to replace the state. Pending commands can no longer be answered, so all clients are
+    /// disconnected first and must reconnect (invariant 6b).
     pub(crate) fn begin_install(&mut self, woken: &mut Vec<FrontendId>) {
         self.installs += 1;
         self.pending.give_up();
@@ -829,7 +829,7 @@ impl Replica {
         std::mem::take(&mut self.ended)
     }
 
-    /// Quotas that writes went over since the last call.
+    /// Takes the quota violations since the last call.
     pub(crate) fn take_over_quota(&mut self) -> Vec<QuotaExceeded> {
         std::mem::take(&mut self.over_quota)
     }
@@ -854,7 +854,7 @@ impl Replica {
         self.slot
     }
 
-    /// So many bytes of memory will be left for the log after the newest snapshot when this server starts again.
+    /// Sets the memory, in bytes, that a restart will have for replaying the log after the newest snapshot.
     pub(crate) fn limit_replay(&mut self, bytes: u64) {
         self.replay_limit = bytes;
     }
@@ -874,7 +874,7 @@ impl Replica {
             || self.is_snapshot_running && self.replayed_bytes + self.stash_bytes >= self.replay_limit
     }
 
-    /// A snapshot begins, or has been written or given up.
+    /// Records that a snapshot has started, or has completed or failed, and releases the writes that waited for it.
     pub(crate) fn set_snapshot_running(&mut self, is_running: bool) {
         (self.is_snapshot_running, self.stash_bytes) = (is_running, 0);
         for commands in self.held_back.drain(..) {
@@ -882,7 +882,7 @@ impl Replica {
         }
     }
 
-    /// A snapshot has been started at the current index.
+    /// Resets the snapshot triggers after a snapshot was started at the current index.
     pub(crate) fn snapshot_taken(&mut self) {
         self.since_snapshot = 0;
         self.bytes_since_snapshot = 0;
@@ -899,7 +899,7 @@ impl Replica {
 /// A restart keeps the log after the newest snapshot in memory. When it has grown to this size, a snapshot is due after
 /// `snap_count` transactions, however many znodes there are.
 const REPLAYED_BYTES: u64 = 512 << 20;
-/// Approximate memory for an entry beside its data.
+/// Approximate memory overhead of an entry, in bytes.
 const ENTRY_BYTES: u64 = 256;
 
 /// The cost of a snapshot grows with its records, the znodes and sessions. With a fixed interval, a server with many of them

@@ -1,36 +1,36 @@
-//! Converts times of another server's clock into ours.
+//! Converts another server's monotonic time to local time.
 //!
-//! Reports are under way for different times. If they were dated by their arrival, a silence would seem longer when the
-//! second report took longer than the first. So each report has its sender's clock, and the quickest report gives the
-//! difference of the two clocks.
+//! Report latency varies. If reports were dated by arrival, a silence would appear longer whenever the second report
+//! was slower than the first. Each report therefore carries its sender's clock, and the fastest report determines the
+//! offset between the two clocks.
 
 use crate::Millis;
 
-/// How far two clocks may drift apart, in microseconds per second. Quartz does less; and reports that go on taking
-/// longer move nothing by more than a 5,000th of the time in between.
+/// Maximum assumed drift between two clocks, in microseconds per second. Quartz clocks drift less. Persistently slower
+/// reports shift the offset by at most 1/5,000 of the elapsed time.
 const DRIFT_US_PER_S: i64 = 200;
-/// A report that seems to have taken so much longer than the quickest, in microseconds, comes from a clock that was set,
-/// stood still, or drifts faster: what was known of it counts no more.
+/// If a report appears this many microseconds slower than the fastest, the sender's clock has jumped, stalled or
+/// drifted too fast, and the offset is estimated from scratch.
 const OTHER_CLOCK_US: i64 = 2_000_000;
 
-/// See the module's documentation.
+/// Estimate of the offset between another server's clock and the local one.
 #[derive(Debug)]
 pub(crate) struct SenderClock {
-    /// Our clock minus theirs, by the quickest report, in microseconds.
+    /// Local clock minus the sender's clock, from the fastest report, in microseconds.
     ahead_us: i64,
-    /// Our time of the last reading.
+    /// Local time of the last report.
     at: Millis,
-    /// Our time when this clock was first read. What was dated before it cannot be compared with what is dated by it.
+    /// Local time of the first report. Times converted before it are not comparable with later ones.
     since: Millis,
 }
 
 impl SenderClock {
-    /// Of a server whose report, sent at `clock` by its own time, arrives now.
+    /// Starts an estimate from a report that was sent at the sender's time `clock` and arrives now.
     pub(crate) fn new(clock: Millis, now: Millis) -> SenderClock {
         SenderClock { ahead_us: difference_us(now, clock), at: now, since: now }
     }
 
-    /// When, by our time, a report was sent that arrives now. Never later than now.
+    /// Returns the local send time of a report that arrives now. The result is never later than `now`.
     pub(crate) fn sent_at(&mut self, clock: Millis, now: Millis) -> Millis {
         let seen = difference_us(now, clock);
         let elapsed = i64::try_from(now.saturating_sub(self.at)).unwrap_or(i64::MAX);
@@ -40,18 +40,18 @@ impl SenderClock {
         } else {
             (self.ahead_us, self.at) = (seen.min(drifted), now);
         }
-        // As if it had been under way for what it took longer than the quickest.
+        // Subtract the delay of this report relative to the fastest one.
         let late_ms = seen.saturating_sub(self.ahead_us) / 1_000;
         now.saturating_sub(late_ms.unsigned_abs())
     }
 
-    /// Since when, by our time, reports are dated by this clock.
+    /// Returns the local time since which this estimate has been in use.
     pub(crate) fn since(&self) -> Millis {
         self.since
     }
 }
 
-/// The other server's clock may show anything, so this must not overflow.
+/// The sender's clock can have any value, so the difference saturates.
 fn difference_us(ours: Millis, theirs: Millis) -> i64 {
     let us = (i128::from(ours) - i128::from(theirs)) * 1_000;
     us.clamp(i64::MIN.into(), i64::MAX.into()) as i64

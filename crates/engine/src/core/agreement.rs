@@ -1,8 +1,9 @@
 //! Checks that all servers have the same state (invariant 4). Each server keeps the digest of its state after every 64th entry, a
 //! *checkpoint*. Followers report theirs, and the leader compares.
 //!
-//! A server is declared wrong only if a majority of the voters has one other digest **at the same index**. Agreement at another index
-//! proves nothing: states can diverge at any entry, and a later write can make them equal again.
+//! A server is declared diverged only if a majority of the voters shares a different digest **at the same index**.
+//! Agreement at another index proves nothing: states can diverge at any entry, and a later write can make them equal
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::peer::PeerFrame;
 /// Number of indexes for which the leader keeps digests. At ten reports a second, a follower that lags by some seconds is still counted.
 const INDEXES_KEPT: usize = 256;
 
-/// See the module's documentation.
+/// State of the digest comparison.
 #[derive(Debug, Default)]
 pub(super) struct Agreement {
     /// The last checkpoint reported to the current leader.
@@ -42,7 +43,7 @@ impl Agreement {
         Some(chosen)
     }
 
-    /// A new term begins: digests are reported and compared again.
+    /// Resets the comparison for a new term.
     pub(super) fn begin_again(&mut self) {
         *self = Agreement::default();
     }
@@ -83,7 +84,7 @@ impl Core {
         }
     }
 
-    /// A majority of the voters has the digest `expected` after this entry.
+    /// Marks this server as diverged if its digest at `index` differs from `expected`, the majority's digest.
     pub(super) fn judge_own_state(&mut self, index: LogIndex, expected: u64) {
         let Some(ours) = self.replica.checkpoint(index).filter(|&ours| ours != expected) else { return };
         if !std::mem::replace(&mut self.status.diverged, true) {

@@ -1,12 +1,12 @@
-//! The times with which entries are stamped (invariant 14).
+//! Timestamps of log entries (invariant 14).
 //!
-//! A wall clock can be wrong, for a moment or for long, and only other clocks can tell. So every voter tells the leader
-//! its time, and the leader's own clock counts as long as most of them agree with it.
+//! A wrong wall clock can be detected only by comparison with other clocks. Every voter therefore reports its time to
+//! the leader, and the leader uses its own clock as long as a majority agrees with it.
 //!
-//! Each entry also has the witnessed time, which is how much time leaders have seen pass. Every server continues this
-//! count from the newest entry that it has applied, on a clock that nobody sets, and stamps its entries with it when it
-//! leads. A count of its own would be ahead of the log's, and make znodes older than they are. While no server runs,
-//! nothing is counted.
+//! Each entry also carries the witnessed time: the total time that leaders have observed to pass. Every server
+//! extrapolates it from the newest applied entry with the monotonic clock, and stamps entries with it while it leads.
+//! An independent counter would run ahead of the log's and overstate the ages of znodes. The witnessed time does not
+//! advance while no server runs.
 
 use std::collections::BTreeMap;
 
@@ -17,38 +17,38 @@ use super::{Core, CoreEffect, News};
 use crate::Millis;
 use crate::peer::{PeerFrame, TELLS_TIME};
 
-/// Synchronised clocks differ by less than this, even if a slow link delays their messages. The leader's own clock
-/// counts while it is this close to the others'. Time does not go back by less than this: it stands still.
+/// Maximum normal skew between synchronised clocks, including message delay. The leader uses its own clock while it is
+/// within this distance of the majority's. If the clock steps back by less than this, log time holds still instead.
 const ORDINARY_MS: i64 = 5_000;
-/// Interval at which a server tells its time.
+/// Interval at which a server reports its wall clock.
 const TELL_MS: Millis = 1_000;
-/// How long a told time counts.
+/// Validity period of a clock report.
 const FRESH_MS: Millis = 5_000;
-/// After this server has not run for so long, messages may have waited as long to be read.
+/// A pause longer than this is a stall. Clock reports that were queued during a stall are stale.
 const STALL_MS: Millis = 2_000;
-/// After this time all such messages have been read.
+/// Time allowed after a stall for reading the stale reports.
 const BACKLOG_MS: Millis = 500;
 
-/// The log's time, and the other servers' clocks.
+/// Tracks the log's time and the wall clocks of the other servers.
 #[derive(Debug)]
 pub(super) struct LogClock {
-    /// The witnessed time at `at`. It may be too little, but never too much.
+    /// The witnessed time at `at`. May be an underestimate, but never an overestimate.
     witnessed_ms: i64,
     at: Millis,
-    /// The wall time of the newest entry known, or of this server's election, and when that was.
+    /// Wall time of the newest known entry, or of this server's election, and the monotonic time at that moment.
     newest_ms: i64,
     newest_at: Millis,
-    /// Whether entries tell the count: from then on every member can read it.
+    /// Whether entries carry the witnessed time. Once set, every member can read it.
     has_begun: bool,
-    /// By node: how much its wall clock is ahead of this server's elapsed time, and when it told.
+    /// For each node: the offset of its wall clock from this server's monotonic clock, and the time of its report.
     others: BTreeMap<NodeId, (i64, Millis)>,
-    /// When this server ran last, and until when it believes nobody.
+    /// The time at which this server last ran, and the time until which it ignores clock reports.
     ran: Millis,
     deaf_until: Millis,
-    /// Under which leader and term this server has told its time last, when, and what its wall clock was ahead of its
-    /// elapsed time then.
+    /// This server's last clock report: the leader and term, the time, and the offset of the wall clock from the
+    /// monotonic clock.
     told: Option<((Option<NodeId>, Term), Millis, i64)>,
-    /// The last term in which this server has begun to lead.
+    /// The last term in which this server became leader.
     noted_in: Option<Term>,
     is_alarmed: bool,
 }
@@ -71,10 +71,10 @@ impl LogClock {
         }
     }
 
-    /// Entries were applied here. A leader knows newer ones, which it has stamped itself.
+    /// Updates the clock after entries were applied. A leader may already have stamped newer entries.
     pub(super) fn applied(&mut self, state: &State, is_leader: bool, now: Millis) {
         let told_ms = state.witnessed_ms();
-        // Entries that a leader has stamped may still be on their way. Others were lost when it stopped leading.
+        // A leader's stamped entries may still be in flight. Those of a former leader may have been lost.
         self.has_begun = told_ms.is_some() || (is_leader && self.has_begun);
         let witnessed_ms = told_ms.unwrap_or(0);
         if !is_leader || witnessed_ms > self.witnessed(now) {
@@ -85,17 +85,17 @@ impl LogClock {
         }
     }
 
-    /// A snapshot has replaced the state.
+    /// Updates the clock after a snapshot has replaced the state.
     pub(super) fn installed(&mut self, state: &State) {
         self.applied(state, false, self.ran);
     }
 
-    /// There is a new link. The server at its other end may not know this server's time.
+    /// Schedules a clock report after a new link, whose peer may not have received the last one.
     pub(super) fn linked(&mut self) {
         self.told = None;
     }
 
-    /// Notices when this server has stood still.
+    /// Detects a stall of this server and discards the clock reports that it made stale.
     fn run(&mut self, now: Millis) {
         if now.saturating_sub(self.ran) > STALL_MS {
             self.others.clear();
@@ -111,8 +111,8 @@ impl LogClock {
         self.witnessed_ms.saturating_add_unsigned(now.saturating_sub(self.at))
     }
 
-    /// What a leader's entry is stamped with now, and by how much its wall clock is off from what most clocks say.
-    /// `can_tell` are the voters whose clocks are known or will be.
+    /// Returns the timestamp for a new entry, and the offset of this server's wall clock from the majority's.
+    /// `can_tell` selects the voters that have reported their clocks or will do so.
     fn judge(
         &self,
         now: Millis,
@@ -128,12 +128,13 @@ impl LogClock {
             fresh.map(|&(ahead_ms, _)| ahead_ms.saturating_add_unsigned(now)).collect();
         clocks.push(wall_ms);
         clocks.sort_unstable();
-        // As if no clock had been set since the newest entry.
+        // The current time, assuming that no clock has jumped since the newest entry.
         let log_ms = self.newest_ms.saturating_add_unsigned(now.saturating_sub(self.newest_at));
         let agreed_ms = if clocks.len() >= majority {
-            // A majority of clocks is at least here, and one is at most there: with all voters' clocks the middle one. Of
-            // several the one counts that the log agrees with most. With the clock of a leader that does not vote any more there is
-            // one too many, and the two places may be exchanged.
+            // The candidates lie between the highest value that a majority of clocks reaches and the lowest that a
+            // majority does not exceed. With all voters' clocks, this is the median. Choose the candidate closest to
+            // the log's time. A leader that is no longer a voter adds one clock too many, which can swap the two
+            // bounds.
             let (least, most) = (clocks.len() - majority, majority - 1);
             let between = &clocks[least.min(most)..=least.max(most)];
             between.iter().copied().min_by_key(|clock| clock.abs_diff(log_ms)).unwrap_or(wall_ms)
@@ -150,7 +151,7 @@ impl LogClock {
         (Moment { time_ms, witnessed_ms }, off_ms)
     }
 
-    /// An entry is stamped; the count may begin with it.
+    /// Records the timestamp of a new entry. `begins` is set for the first entry that carries the witnessed time.
     fn stamped(&mut self, stamp: Moment, begins: bool, now: Millis) {
         if begins {
             (self.has_begun, self.witnessed_ms, self.at) = (true, stamp.witnessed_ms, now);
@@ -160,7 +161,7 @@ impl LogClock {
 }
 
 impl Core {
-    /// What an entry is stamped with now.
+    /// Returns the timestamp for an entry proposed now, and raises the clock alarm if needed.
     pub(super) fn log_time(&mut self, now: Millis, wall_ms: i64) -> Moment {
         let (own, links) = (self.replicator.node_id(), &self.links);
         let can_tell =
@@ -174,22 +175,23 @@ impl Core {
         time
     }
 
-    /// An entry is stamped with this; returns the count if the entry is to tell it. Once one did, every member must be able
-    /// to read it; so before the first, each must have shown that it can.
+    /// Records the timestamp of a new entry, and returns the witnessed time if the entry must carry it. Every member
+    /// must be able to read such entries, so the first is written only after all have shown a recent enough protocol
+    /// version.
     pub(super) fn stamped(&mut self, stamp: Moment, now: Millis) -> Option<i64> {
         let own = self.replicator.node_id();
         let can_read = |node: &NodeId| {
             *node == own || self.links.get(node).is_some_and(|link| link.version >= TELLS_TIME)
         };
         let nodes = || self.membership.voters.iter().chain(&self.membership.learners);
-        // A server that is joining may have an older release, and is no node yet.
+        // A joining server is not a node yet, and may run an older release.
         let is_changing = || self.replica.state().read().membership().pending.is_some();
         let begins = !self.clock.has_begun && nodes().all(can_read) && !is_changing();
         self.clock.stamped(stamp, begins, now);
         self.clock.has_begun.then_some(stamp.witnessed_ms)
     }
 
-    /// Another server has told its time.
+    /// Records another server's clock report.
     pub(super) fn time_told(&mut self, node: NodeId, wall_ms: i64, now: Millis) {
         self.clock.run(now);
         let now_ms = i64::try_from(now).unwrap_or(i64::MAX);
@@ -200,7 +202,8 @@ impl Core {
         }
     }
 
-    /// A new leader keeps what the clocks of its voters show. The voters may change before it has stamped an entry.
+    /// Records the voters' agreed time once per term on a new leader, because the voters may change before it stamps an
+    /// entry.
     fn note_time(&mut self, now: Millis, wall_ms: i64) {
         let term = self.replicator.term();
         if self.clock.noted_in.replace(term) != Some(term) {
@@ -209,10 +212,12 @@ impl Core {
         }
     }
 
-    /// Tells the leader what time it is here: now and then, and at once if the leader is new or the clock was set.
+    /// Reports this server's wall clock to the leader: periodically, and immediately after a leader change or a clock
+    /// jump.
     ///
-    /// While there is no leader every voter is told, and before it gets this server's vote. So a new leader knows what most
-    /// clocks show before its first entry. Its log cannot tell: nobody has counted the time without a leader.
+    /// Without a leader, the report goes to every voter, ahead of this server's vote. A new leader thus has the
+    /// majority's time before its first entry. The log cannot supply it, because it does not record time without a
+    /// leader.
     pub(super) fn tell_time(&mut self, now: Millis, wall_ms: i64) {
         self.clock.run(now);
         if self.replicator.is_leader() {
@@ -246,7 +251,7 @@ mod tests {
     const WALL_MS: i64 = 1_700_000_000_000;
     const DAY_MS: i64 = 86_400_000;
 
-    /// The clock of a server that leads since 1,000 and has stamped an entry then.
+    /// The clock of a server that became leader and stamped an entry at time 1,000.
     fn clock(others: &[(u64, i64)]) -> LogClock {
         let mut clock = LogClock::new(&State::new(), 1_000);
         clock.stamped(Moment { time_ms: WALL_MS, witnessed_ms: 0 }, true, 1_000);

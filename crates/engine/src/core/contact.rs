@@ -1,14 +1,14 @@
-//! Reports of which clients were heard, and this server's contact to a majority (invariants 8a and 8b).
+//! Session activity reports, and this server's contact with a majority (invariants 8a and 8b).
 //!
-//! A follower sends the leader numbered reports of the sessions that were heard. The leader counts these, and then has
-//! a majority confirm that it still leads. It acknowledges the reports with the commit index at that confirmation. When
-//! the follower has applied that much, it has been in contact at the moment when it sent the report. Everything that
-//! was committed anywhere by then is applied here, which is what a `sync` waits for. The leader's own contact is the
+//! A follower sends the leader numbered reports of its active sessions. The leader records the activity, has a majority
+//! confirm its leadership, and acknowledges the reports with the commit index at that confirmation. Once the follower
+//! has applied that index, its contact time is the time at which it sent the report. Everything committed anywhere
+//! before that time is then applied locally, which is the condition for a `sync`. The leader's own contact time is the
 //! start of its last confirmed round.
 //!
-//! Rounds begin at their own pace, so several may be under way. A late confirmation counts as well, dated by the start
-//! of its round: the nodes that answered were in the leader's term after that start. So no other leader can have been
-//! elected before it, and nothing committed elsewhere.
+//! Confirmation rounds start on a timer, so several may be in flight. A late confirmation is still valid as of the
+//! start of its round: the nodes that replied were in the leader's term after that start, so no other leader can have
+//! been elected or have committed anything before it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,16 +20,16 @@ use super::Core;
 use crate::peer::{CLOCK_IN_REPORTS, PeerFrame, Report, SAYS_NOT_MEMBER};
 use crate::{FrontendId, Millis};
 
-/// Time between two reports, and between the leader's rounds of confirmation when nobody waits for one.
+/// Interval between reports, and between the leader's confirmation rounds when none is requested.
 const REPORT_MS: Millis = 100;
-/// Shortest time between the starts of two rounds. If answers take less, the next round begins as soon as the last is
-/// confirmed.
+/// Minimum interval between the starts of overlapping rounds. If replies are faster, the next round starts as soon as
+/// the previous one is confirmed.
 const ROUND_PAUSE_MS: Millis = 20;
-/// Reports that are kept until they are acknowledged. The contents of older ones are reported again. At the usual pace
-/// this is enough for answers that take six seconds.
+/// Maximum number of unacknowledged reports kept. The contents of older ones are reported again. At the usual interval
+/// this covers a latency of six seconds.
 const UNACKNOWLEDGED: usize = 64;
-/// While this many reports are not acknowledged, barriers wait for the next regular report. A report for each barrier
-/// would push out reports that are about to be acknowledged.
+/// With this many unacknowledged reports, barriers wait for the next regular report. A report per barrier would evict
+/// reports that are about to be acknowledged.
 const MANY_UNACKNOWLEDGED: usize = 8;
 
 /// The newest barrier of each frontend.
@@ -39,13 +39,13 @@ type Barriers = BTreeMap<u16, u64>;
 struct Sent {
     number: u64,
     at: Millis,
-    /// The same, in ticks of consensus.
+    /// Send time in Raft ticks.
     tick: u64,
     touches: Vec<(SessionId, Millis)>,
     barriers: Barriers,
 }
 
-/// Contact at `at`, once `commit` is applied here.
+/// A confirmed contact at time `at`, which takes effect once `commit` is applied locally.
 #[derive(Debug)]
 struct Reached {
     at: Millis,
@@ -57,15 +57,15 @@ struct Reached {
 struct Round {
     number: u64,
     started: Millis,
-    /// The same, in ticks of consensus.
+    /// Start time in Raft ticks.
     tick: u64,
     barriers: Barriers,
-    /// Reports received before it began: node and number.
+    /// For each node, the number of the last report received before the round started.
     reports: BTreeMap<NodeId, u64>,
 }
 
 impl Round {
-    /// Adds a later round, whose confirmation counts for this one too.
+    /// Merges a later round, whose confirmation also covers this one.
     fn merge(&mut self, later: Round) {
         merge(&mut self.barriers, later.barriers);
         self.reports.extend(later.reports);
@@ -73,22 +73,22 @@ impl Round {
     }
 }
 
-/// See the module's documentation.
+/// State of session reports and leadership confirmation rounds. See the module documentation.
 #[derive(Debug)]
 pub(super) struct Contact {
     heard_through: Vec<Millis>,
-    /// Sessions that were heard, to be reported.
+    /// Session activity that is not reported yet.
     touches: HashMap<SessionId, Millis, FixedState>,
     barriers: Barriers,
     next_report: Millis,
-    /// Of the last report. Each process begins at a random number, so that an acknowledgement for the process before names
-    /// none of its reports.
+    /// Number of the last report. Each process starts at a random number, so that an acknowledgement meant for the
+    /// previous process matches none of its reports.
     last_number: u64,
     sent: VecDeque<Sent>,
     reached: VecDeque<Reached>,
-    /// On the leader: reports counted since the last round began.
+    /// On the leader: reports received since the last round started.
     counted: BTreeMap<NodeId, u64>,
-    /// Rounds under way, in order.
+    /// Confirmation rounds in flight, oldest first.
     rounds: VecDeque<Round>,
     last_round: u64,
 }
@@ -110,7 +110,7 @@ impl Contact {
         }
     }
 
-    /// What a frontend has heard.
+    /// Records a frontend's session activity and its newest barrier.
     pub(super) fn heard(
         &mut self,
         frontend: FrontendId,
@@ -128,7 +128,7 @@ impl Contact {
         }
     }
 
-    /// How many frontends wait for a barrier that no report has asked for yet.
+    /// Number of frontends with a barrier that is not in any report yet.
     #[cfg(any(test, feature = "simulation"))]
     pub(super) fn barriers(&self) -> usize {
         self.barriers.len()
@@ -139,13 +139,13 @@ impl Contact {
         *last = at.max(*last);
     }
 
-    /// The moment before which everything that had arrived has been reported by every frontend.
+    /// Returns the time up to which every frontend has reported all client activity.
     fn heard_through(&self, now: Millis) -> Millis {
         self.heard_through.iter().copied().min().unwrap_or(now).min(now)
     }
 
-    /// The leader has acknowledged a report, and all before it. If the report is not known here, it was sent by the process
-    /// before, or what it held has been reported again. Returns the tick in which it was sent.
+    /// Handles the leader's acknowledgement of a report and all earlier ones. Returns the tick in which the report was
+    /// sent, or `None` if it belongs to the previous process or its contents have been reported again.
     pub(super) fn acknowledged(&mut self, number: u64, commit: LogIndex) -> Option<u64> {
         let last = self.sent.iter().position(|sent| sent.number == number)?;
         let mut barriers = Barriers::new();
@@ -157,8 +157,8 @@ impl Contact {
         Some(tick)
     }
 
-    /// The link to `node` is new, and its process may be too. That must not get acknowledgements for reports of the
-    /// process before.
+    /// Drops the reports of `node` after a reconnect. The node may have restarted, and must not receive
+    /// acknowledgements meant for its previous process.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.counted.remove(&node);
         for round in &mut self.rounds {
@@ -166,7 +166,7 @@ impl Contact {
         }
     }
 
-    /// The rounds up to this one are over.
+    /// Removes the rounds up to `number` and returns them merged into one.
     fn take_rounds(&mut self, number: u64) -> Option<Round> {
         let mut all = self.rounds.pop_front_if(|round| round.number <= number)?;
         while let Some(later) = self.rounds.pop_front_if(|round| round.number <= number) {
@@ -175,7 +175,7 @@ impl Contact {
         Some(all)
     }
 
-    /// Reports may have been lost, so all their contents are to be sent again.
+    /// Queues the contents of all unacknowledged reports again, because the reports may have been lost.
     pub(super) fn begin_again(&mut self) {
         for sent in std::mem::take(&mut self.sent) {
             self.report_again(sent);
@@ -194,7 +194,7 @@ impl Contact {
         merge(&mut self.barriers, sent.barriers);
     }
 
-    /// When a round may be begun, if one is wanted.
+    /// Returns the earliest start time of the next round.
     fn next_round(&self) -> Millis {
         self.rounds.back().map_or(0, |last| last.started + ROUND_PAUSE_MS)
     }
@@ -215,7 +215,7 @@ fn merge(into: &mut Barriers, from: Barriers) {
 }
 
 impl Core {
-    /// Sends reports, begins rounds of confirmation, and passes barriers.
+    /// Sends reports, starts confirmation rounds, and releases barriers.
     pub(super) fn keep_contact(&mut self, now: Millis) {
         if self.replicator.is_leader() {
             self.keep_contact_as_leader(now);
@@ -226,12 +226,13 @@ impl Core {
             if front.commit > self.applied() {
                 break;
             }
-            let Reached { at, barriers, .. } = self.contact.reached.pop_front().expect("just looked at");
+            let Reached { at, barriers, .. } =
+                self.contact.reached.pop_front().expect("the queue is not empty");
             if !self.status.diverged && !self.status.removed {
                 self.lease.renew(at);
             }
             self.pass_barriers(barriers);
-            // Everything from before this server took part is applied, so its earlier boot numbers are known.
+            // Everything logged before this server joined is applied, so its earlier boot numbers are known.
             self.replica.register();
         }
     }
@@ -244,7 +245,7 @@ impl Core {
 
     fn keep_contact_as_leader(&mut self, now: Millis) {
         let Some(leader) = &mut self.leader else {
-            // The first entry of the term is on its way.
+            // The first entry of the term is not applied yet.
             self.contact.next_report = now + REPORT_MS;
             return;
         };
@@ -256,7 +257,7 @@ impl Core {
         if self.replicator.is_alone() {
             leader.expiry.confirmed(now);
             self.contact.next_report = now + REPORT_MS;
-            // The nodes that were to confirm a round may have left.
+            // The nodes that should have confirmed a pending round may have been removed.
             let round = self.contact.take_rounds(u64::MAX);
             let mut barriers = round.map(|round| round.barriers).unwrap_or_default();
             merge(&mut barriers, std::mem::take(&mut self.contact.barriers));
@@ -286,7 +287,7 @@ impl Core {
         }
     }
 
-    /// A majority has confirmed that this server leads, in this round and so in all before it.
+    /// Handles a majority's confirmation of leadership for round `number` and all earlier rounds.
     pub(super) fn confirmed(&mut self, number: u64, commit: LogIndex) {
         let Some(Round { started, tick, barriers, reports, .. }) = self.contact.take_rounds(number) else {
             return;
@@ -301,7 +302,7 @@ impl Core {
         }
     }
 
-    /// The leader has acknowledged a report.
+    /// Handles the leader's acknowledgement of a report.
     pub(super) fn take_report_ack(&mut self, number: u64, commit: LogIndex) {
         if let Some(sent) = self.contact.acknowledged(number, commit) {
             // This was two round trips: from here to the leader, and from the leader to a majority.
@@ -310,20 +311,22 @@ impl Core {
         }
     }
 
-    /// Counts a follower's report.
+    /// Handles a follower's report.
     pub(super) fn take_report(&mut self, node: NodeId, report: Report, now: Millis) {
-        // After a stall, reports come before the leader's own work. What they tell of is no older for that stall.
+        // After a stall, reports are handled before the leader's own tasks. Record the stall first, so that it does not
+        // count as silence of the reported sessions.
         if let Some(leader) = &mut self.leader {
             leader.expiry.observe(now);
         }
         let is_node = self.membership.voters.contains(&node) || self.membership.learners.contains(&node);
         let Some(server) = self.slot_of(node).filter(|_| is_node) else {
-            // The server was removed and does not know it. Its link may be from before, and it gets no log any more.
+            // The sender is unaware of its removal: its link may predate the removal, and it no longer receives the
+            // log.
             let understands = self.links.get(&node).is_some_and(|link| link.version >= SAYS_NOT_MEMBER);
             if !is_node && understands && report.applied < self.applied {
                 self.send(node, &PeerFrame::NotMember { index: self.applied }, false);
             }
-            // If it is added again, the acknowledgement of a later report counts for this one.
+            // If the sender is added again, the acknowledgement of a later report also covers this one.
             if let Some(leader) = &mut self.leader {
                 leader.expiry.touch_all(report.touches, now);
             }
@@ -333,7 +336,7 @@ impl Core {
         if let Some((index, digest)) = report.checkpoint {
             self.compare(node, index, digest);
         }
-        // Nothing can be counted before the term has begun here. Then all sessions get more time.
+        // Ignore activity until the first entry of the term is applied. All sessions then get a grace period.
         let Some(leader) = &mut self.leader else { return };
         let sent = match report.clock {
             Some(clock) => leader.expiry.sent_at(server, clock, now),
@@ -345,7 +348,7 @@ impl Core {
         self.contact.counted.insert(node, report.number);
     }
 
-    /// Reports to the leader, if it is time and there is a way to it.
+    /// Sends a report to the leader if one is due and the leader is reachable.
     fn report(&mut self, now: Millis) {
         let contact = &mut self.contact;
         let is_asked = !contact.barriers.is_empty() && contact.sent.len() < MANY_UNACKNOWLEDGED;

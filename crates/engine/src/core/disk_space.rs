@@ -17,14 +17,14 @@ const DRAIN_AFTER_MS: Millis = 2_000;
 #[derive(Debug, Default)]
 pub(super) struct DiskSpace {
     pub(super) shortage: Shortage,
-    /// Since when this server has been full while a quorum had space.
+    /// Time since which this server has been full while a quorum had space.
     full_alone_since: Option<Millis>,
     full_voter_in_quorum: Option<NodeId>,
 }
 
 impl Core {
-    /// Takes whether this server's log cannot grow, and reports it to the others. Call it with each tick. Returns whether
-    /// the server is draining, if that has changed.
+    /// Records whether this server's log is out of space, and reports it to the other servers. Call on every tick.
+    /// Returns the new draining state if it has changed.
     pub fn judge_disk(&mut self, is_full: bool, now: Millis) -> Option<bool> {
         if self.disk_space.shortage.is_news(is_full, now) {
             let up = self.links.iter().filter(|(_, link)| link.up && link.version >= REPORTS_DISK);
@@ -40,7 +40,7 @@ impl Core {
             let has_space = |node| if node == own { !is_full } else { is_linked(node) && !is_reported(node) };
             voters.iter().filter(|&&node| has_space(node)).count() > voters.len() / 2
         };
-        // Earlier releases do not report. They are no reason to drain, and none to refuse writes.
+        // Earlier releases do not report their disk space. They cause neither draining nor refused writes.
         let is_full_alone = is_full && has_quorum(REPORTS_DISK);
         let full_voter = voters.iter().copied().find(|&node| is_reported(node)).filter(|_| !has_quorum(0));
 
@@ -51,7 +51,8 @@ impl Core {
         self.lease.set_draining(is_draining).then_some(is_draining)
     }
 
-    /// Another voter whose log cannot grow, if the voters with space are no quorum. Writes must then be refused.
+    /// Returns another voter that is out of disk space, if the voters with space do not form a quorum. Writes must then
+    /// be refused.
     pub fn full_voter_in_quorum(&self) -> Option<ServerId> {
         let slot = self.slot_of(self.disk_space.full_voter_in_quorum?)?;
         Some(self.replica.state().read().membership().id_of(slot))

@@ -1,14 +1,14 @@
-//! Keeps which rounds of consensus are durable.
+//! Tracks which rounds of Raft output are durable.
 
 use std::collections::VecDeque;
 
 use crate::Millis;
 
-/// Rounds that are not reported as durable yet, in order. A round without work for the disk is durable together with
-/// the one before it, because reporting it would report that one too.
+/// Rounds that are not yet reported as durable, in order. A round with nothing to write becomes durable together with
+/// its predecessor, because reporting it earlier would report the predecessor too.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
-    /// The round's number, and since when the disk has it, unless it needs no disk.
+    /// Each round's number and the time when it was submitted to the disk, or `None` if it has nothing to write.
     waiting: VecDeque<(u64, Option<Millis>)>,
 }
 
@@ -17,22 +17,22 @@ impl Rounds {
         self.waiting.is_empty()
     }
 
-    /// How many the disk has to do.
+    /// Number of rounds in flight to the disk.
     pub(super) fn at_disk(&self) -> usize {
         self.waiting.iter().filter(|(_, at_disk)| at_disk.is_some()).count()
     }
 
-    /// Since when the disk has been at the oldest round it has to do.
+    /// Submission time of the oldest round in flight.
     pub(super) fn oldest(&self) -> Option<Millis> {
         self.waiting.iter().find_map(|&(_, since)| since)
     }
 
-    /// `number` goes to the disk.
+    /// Records that round `number` was submitted to the disk.
     pub(super) fn sent(&mut self, number: u64, now: Millis) {
         self.waiting.push_back((number, Some(now)));
     }
 
-    /// `number` has nothing for the disk. Returns whether it is durable at once.
+    /// Records that round `number` has nothing to write. Returns whether it is durable immediately.
     pub(super) fn skipped(&mut self, number: u64) -> bool {
         if self.waiting.is_empty() {
             return true;
@@ -41,7 +41,7 @@ impl Rounds {
         false
     }
 
-    /// The disk has done everything up to `number`. Returns the last round that is durable by that.
+    /// Records that the disk has completed all rounds up to `number`. Returns the last round that is now durable.
     pub(super) fn persisted(&mut self, number: u64) -> u64 {
         let mut durable = number;
         while let Some(&(next, at_disk)) = self.waiting.front()

@@ -1,36 +1,36 @@
-//! Elections after the leader's process has died, and the change of leader before this server stops.
+//! Fast elections after the leader's process has exited, and leadership transfer before shutdown.
 
 use super::CoreError;
 use crate::Millis;
 use ostler_replication::PeerMessage;
 use ostler_types::{NodeId, Term};
 
-/// The servers stand for election one after the other, this far apart where answers come at once. Elsewhere they are as
-/// far apart as the shortest election timeout.
+/// Delay between the campaigns of successive servers when latency is low. Otherwise the delay is the shortest election
+/// timeout.
 const CAMPAIGN_STAGGER_MS: Millis = 30;
-/// How often each server stands. An early candidate gets no vote from servers that do not know yet that the leader is
-/// gone, and the next one's log may be too short. After that the usual timeouts decide.
+/// Number of campaigns per server. An early candidate gets no votes from servers that have not yet detected the
+/// leader's exit, and the next candidate's log may be too short. After these attempts the normal election timeouts
+/// apply.
 const CAMPAIGNS: u8 = 4;
 
-/// The elections that this server plans, because the leader's process has died.
+/// Campaigns that this server has scheduled because the leader's process has exited.
 pub(super) struct Campaigns {
-    /// The leader that has died.
+    /// The leader that exited.
     gone: NodeId,
-    /// When this server stands next.
+    /// Time of this server's next campaign.
     pub(super) next: Millis,
     left: u8,
 }
 
 impl super::Core {
-    /// Plans when this server stands for election: the servers do so one after the other, so that they do not split the
-    /// votes.
+    /// Schedules this server's campaigns. The servers campaign one after another to avoid split votes.
     pub(super) fn leader_is_gone(&mut self, leader: NodeId, now: Millis) {
         self.replicator.leader_is_gone();
         let me = self.replicator.node_id();
         let mut voters = self.replicator.membership().voters;
         voters.retain(|&node| node != leader);
         if let Some(rank) = voters.iter().position(|&node| node == me) {
-            // Another server is the first in each term.
+            // Rotate the order with each term.
             let turn = (rank + self.replicator.term().0 as usize) % voters.len();
             let next = now + turn as Millis * self.campaign_stagger();
             self.campaigns = Some(Campaigns { gone: leader, next, left: CAMPAIGNS });
@@ -38,13 +38,13 @@ impl super::Core {
         }
     }
 
-    /// Hands a message to consensus. A leader's last ones can arrive after the news of its death, since the two directions are
-    /// different connections. While elections are planned, they must not make it the leader again.
+    /// Passes a message to Raft. A leader's last messages can arrive after its exit was detected, because each
+    /// direction has its own connection. While campaigns are scheduled, such messages must not reinstate that leader.
     pub(super) fn take_message(&mut self, message: PeerMessage) -> Result<(), CoreError> {
         let from = message.from();
         let is_late = self.is_from_dead_leader(from, message.term());
         self.replicator.receive(message)?;
-        // A leader that was handing over has made this server a candidate instead.
+        // If the leader was transferring leadership, its message has made this server a candidate instead.
         if is_late && self.replicator.leader() == Some(from) {
             self.replicator.leader_is_gone();
         }
@@ -70,7 +70,7 @@ impl super::Core {
         self.replicator.progress().iter().any(|peer| peer.voter && peer.matched > durable)
     }
 
-    /// Stands for election if it is this server's turn.
+    /// Starts an election if a scheduled campaign is due.
     pub(super) fn campaign_if_due(&mut self, now: Millis) {
         let Some(due) = self.campaigns.take_if(|campaigns| campaigns.next <= now) else { return };
         let turns = self.membership.voters.len().max(1) as Millis;
@@ -81,8 +81,8 @@ impl super::Core {
         }
     }
 
-    /// Hands leadership to the voter with the longest log, before this server stops. Returns whether there is anything
-    /// to wait for. To be called again until there is not.
+    /// Transfers leadership to the voter with the longest log, before shutdown. Returns whether a transfer is in
+    /// progress. Call repeatedly until it returns `false`.
     pub fn hand_over(&mut self) -> bool {
         if !self.replicator.is_leader() {
             return false;

@@ -1,4 +1,4 @@
-//! Snapshots: writing them, and installing one from the leader.
+//! Writing snapshots, and installing a snapshot from the leader.
 
 use ostler_replication::{PeerMessage, SnapshotOffer};
 use ostler_tree::State;
@@ -11,14 +11,14 @@ use crate::peer::PeerFrame;
 /// A follower that fetches a snapshot and has been silent for this long is offered another one.
 const SNAPSHOT_SILENCE_MS: Millis = 30_000;
 
-/// Pause after a snapshot that could not be written.
+/// Backoff after a failed snapshot write.
 const SNAPSHOT_PAUSE_MS: Millis = 1_000;
 
 /// A snapshot being installed.
 pub(super) enum Install {
-    /// It is being fetched. The message that offered it waits.
+    /// The snapshot is being fetched. The Raft message that offered it is deferred.
     Fetching { message: Box<PeerMessage>, offer: SnapshotOffer },
-    /// Its state is restored and consensus has accepted it. The round is not durable yet.
+    /// The state is restored and Raft has accepted the snapshot. The round is not durable yet.
     Restored { index: LogIndex, state: Box<State>, round: Option<u64> },
 }
 
@@ -28,25 +28,25 @@ impl Core {
         self.replicator.wanted_snapshot().is_some()
     }
 
-    /// Takes a message of consensus. One that offers a snapshot waits until the snapshot is fetched.
+    /// Handles a Raft message. A snapshot offer is deferred until the snapshot has been fetched.
     pub(super) fn consensus(&mut self, node: NodeId, message: PeerMessage) -> Result<(), CoreError> {
         let Some(offer) = message.snapshot() else {
             return self.take_message(message);
         };
         if offer.index <= self.applied() || message.term() < self.replicator.term() {
-            // Consensus answers that its log is longer, or ignores a deposed leader. Such an offer must not replace
-            // that of the present leader, which would wait for ever.
+            // Raft replies that its log is longer, or ignores a deposed leader. Such an offer must not replace the
+            // current leader's offer, or that leader would wait forever.
             return self.take_message(message);
         }
         self.failed_offer = None;
         match &self.install {
-            // A newer offer of the same snapshot: its message counts, the transfer goes on.
+            // A repeated offer of the same snapshot: keep the newer message and continue the transfer.
             Some(Install::Fetching { offer: known, .. })
                 if (known.index, known.term) == (offer.index, offer.term) =>
             {
                 self.install = Some(Install::Fetching { message: Box::new(message), offer });
             }
-            // The snapshot at hand is installed first. The leader offers another one if it is not enough.
+            // Install the restored snapshot first. The leader offers another one if it is too old.
             Some(Install::Restored { index, .. }) => {
                 if offer.index > *index {
                     self.tell_failure(node, offer.index);
@@ -61,10 +61,10 @@ impl Core {
         Ok(())
     }
 
-    /// The offered snapshot is fetched and durable, and this is its state.
+    /// Accepts the state of an offered snapshot that has been fetched and made durable.
     ///
     /// # Errors
-    /// This server must stop.
+    /// The error is fatal: this server must stop.
     pub fn snapshot_fetched(&mut self, index: LogIndex, state: Box<State>) -> Result<(), CoreError> {
         match self.install.take() {
             Some(Install::Fetching { message, offer }) if offer.index == index => {
@@ -73,11 +73,11 @@ impl Core {
                     self.install = Some(Install::Restored { index, state, round: None });
                 } else {
                     // The leader was deposed meanwhile, or the log has passed the snapshot. The next leader's offer may
-                    // come at once, and must be fetched.
+                    // arrive immediately, and must be fetched.
                     self.effects.push(CoreEffect::Discard(state));
                 }
             }
-            // Overtaken by another offer.
+            // Superseded by another offer.
             other => {
                 self.install = other;
                 self.effects.push(CoreEffect::Discard(state));
@@ -86,7 +86,7 @@ impl Core {
         Ok(())
     }
 
-    /// The snapshot could not be fetched, or is damaged.
+    /// Reports that the snapshot could not be fetched or is corrupt.
     pub fn fetch_failed(&mut self, index: LogIndex) {
         if let Some(Install::Fetching { message, offer }) = &self.install
             && offer.index == index
@@ -97,21 +97,22 @@ impl Core {
         }
     }
 
-    /// The leader sends nothing more to this server before it hears this.
+    /// Reports a failed fetch to the leader, which pauses replication to this server until it receives the report.
     fn tell_failure(&mut self, leader: NodeId, index: LogIndex) {
         self.failed_offer = Some((leader, index));
         self.send(leader, &PeerFrame::SnapshotFailed { index }, true);
     }
 
-    /// There is a new link to `node`. A failure may have been lost with the old one, and its receiver does not notice that.
+    /// Resends a failure report on a new link to `node`. The receiver cannot detect that the report was lost with the
+    /// old link.
     pub(super) fn repeat_failure(&mut self, node: NodeId) {
         if let Some((_, index)) = self.failed_offer.filter(|&(leader, _)| leader == node) {
             self.tell_failure(node, index);
         }
     }
 
-    /// A follower has failed to fetch a snapshot. The file may be damaged here, so a new one is written after 4, 16, 64... failures:
-    /// more often the cause is the follower's.
+    /// Handles a follower's failure to fetch a snapshot. The local file may be corrupt, but the cause is more often on
+    /// the follower, so a new snapshot is written only after 4, 16, 64... failures.
     pub(super) fn failure_told(&mut self, node: NodeId) {
         let waiting =
             self.replicator.progress().into_iter().find(|peer| peer.node == node && peer.in_snapshot);
@@ -123,10 +124,10 @@ impl Core {
         self.is_snapshot_asked |= failures > 1 && failures == 4_u64.pow(failures.ilog(4));
     }
 
-    /// Consensus has accepted the snapshot. It is installed when this round is durable.
+    /// Starts to install a snapshot that Raft has accepted. The installation completes when round `number` is durable.
     pub(super) fn begin_install(&mut self, index: LogIndex, number: u64) {
         self.replica.begin_install(&mut self.woken);
-        // The snapshot has them.
+        // The snapshot includes these entries.
         self.committed.clear();
         self.turn.done = 0;
         self.contact.begin_again();
@@ -140,7 +141,7 @@ impl Core {
         self.compare_software();
     }
 
-    /// Rounds up to this one are durable.
+    /// Completes a pending installation if its round is among those up to `durable`.
     pub(super) fn finish_install(&mut self, durable: u64) {
         if let Some(Install::Restored { round: Some(round), .. }) = &self.install
             && *round <= durable
@@ -155,26 +156,27 @@ impl Core {
         }
     }
 
-    /// A snapshot is durable here and can be sent to others.
+    /// Reports that a snapshot is durable and can be offered to other servers.
     pub fn snapshot_written(&mut self, offer: SnapshotOffer) {
         self.snapshot_running = false;
         self.replica.set_snapshot_running(false);
         self.replicator.offer_snapshot(offer);
     }
 
-    /// The snapshot begun last could not be written.
+    /// Reports that the last snapshot could not be written.
     pub fn snapshot_failed(&mut self) {
         self.snapshot_running = false;
         self.replica.set_snapshot_running(false);
         self.has_snapshot_failed = true;
     }
 
-    /// Asks for a snapshot of everything that is applied now. One that is already being written does not count.
+    /// Requests a snapshot of everything applied so far. A snapshot that is already in progress does not satisfy the
+    /// request.
     pub fn ask_for_snapshot(&mut self) {
         self.is_snapshot_asked = true;
     }
 
-    /// The link to a node was interrupted. If it was offered a snapshot, it is offered one again.
+    /// Repeats a pending snapshot offer to `node` after its link was interrupted.
     pub(super) fn begin_snapshot_again(&mut self, node: NodeId) {
         if self.replicator.progress().iter().any(|peer| peer.node == node && peer.in_snapshot) {
             self.replicator.snapshot_failed(node);
@@ -212,7 +214,7 @@ impl Core {
     /// before anything else is applied.
     pub(super) fn want_snapshot(&mut self, now: Millis) {
         if std::mem::take(&mut self.has_snapshot_failed) {
-            // A disk that has no room would be filled and cleared all the time.
+            // Without a backoff, a nearly full disk would be filled and cleared continuously.
             self.no_snapshot_before = now + SNAPSHOT_PAUSE_MS;
         }
         if now < self.no_snapshot_before || self.turn.done > 0 {

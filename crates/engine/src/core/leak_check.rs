@@ -1,12 +1,12 @@
-//! What a core holds, for tests that look for leaks.
+//! Leak check of the core, for tests.
 
 use super::Core;
 
 impl Core {
-    /// What it holds beside the state, the log and a few facts of each server, by name. When no client asks for anything, that is nothing,
-    /// after a moment.
+    /// Returns the names and sizes of all non-empty queues, apart from the state, the log and per-server data. The
+    /// result becomes empty shortly after clients go idle.
     ///
-    /// Every field has its place here, so that a new queue is not forgotten.
+    /// The destructuring is exhaustive, so that a new queue cannot be overlooked.
     pub fn leftovers(&self) -> Vec<(&'static str, usize)> {
         let Core {
             settings: _,
@@ -18,7 +18,7 @@ impl Core {
             batch,
             known: _,
             can_pass_on: _,
-            // One of each server at most.
+            // At most one entry per server.
             links: _,
             unborn: _,
             strangers: _,

@@ -1,8 +1,8 @@
-//! Servers that are short of memory say so to the others.
+//! Servers report memory shortages to each other.
 //!
-//! All servers apply the same log, and so have the same tree. If it grew on beyond the memory of one of them, that server
-//! would be killed, and again at each start. So the tree may grow only while there is memory on every server that votes.
-//! This is judged before a write gets into the log, because an entry must be applied by everybody.
+//! All servers apply the same log and hold the same tree. If the tree outgrew one server's memory, that server would be
+//! killed, and killed again at every start. The tree may therefore grow only while every voter has free memory. The
+//! check happens before a write enters the log, because every server must apply every entry.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +12,22 @@ use super::Core;
 use crate::Millis;
 use crate::peer::{PeerFrame, TELLS_MEMORY};
 
-/// How often a server says that it is short of memory.
+/// Interval at which a server repeats its shortage report.
 const TELL_MS: Millis = 1_000;
-/// How long that counts. A server that is gone may not say when it is over.
+/// Validity period of a shortage report. A server that is down cannot withdraw its report.
 const FRESH_MS: Millis = 3_000;
 
 /// The servers that are short of one resource: memory, or disk space.
 #[derive(Debug, Default)]
 pub(super) struct Shortage {
-    /// When this server is to say again that it is, while it is.
+    /// Time of this server's next report, while its shortage lasts.
     tell_at: Option<Millis>,
-    /// Other servers that are, and when they said so.
+    /// Other servers with a shortage, and the time of their last report.
     others: BTreeMap<NodeId, Millis>,
 }
 
 impl Shortage {
-    /// Another server has said whether it is short of memory.
+    /// Records another server's report.
     pub(super) fn told(&mut self, node: NodeId, is_short: bool, now: Millis) {
         if is_short {
             self.others.insert(node, now);
@@ -36,7 +36,7 @@ impl Shortage {
         }
     }
 
-    /// Whether the others are to be told now what this server has noticed.
+    /// Returns whether this server must report its state now, and schedules the next report.
     pub(super) fn is_news(&mut self, is_short: bool, now: Millis) -> bool {
         let is_news = match self.tell_at {
             Some(at) => !is_short || now >= at,
@@ -55,7 +55,8 @@ impl Shortage {
 }
 
 impl Core {
-    /// Takes whether this server has memory for a larger tree, and tells the others. To be called with each tick.
+    /// Records whether this server lacks memory for a larger tree, and reports it to the other servers. Call on every
+    /// tick.
     pub fn judge_memory(&mut self, is_short: bool, now: Millis) {
         if self.shortage.is_news(is_short, now) {
             let up = self.links.iter().filter(|(_, link)| link.up && link.version >= TELLS_MEMORY);
@@ -66,14 +67,14 @@ impl Core {
         self.shortage.others.retain(|_, at| now.saturating_sub(*at) <= FRESH_MS);
     }
 
-    /// So many bytes of memory will be left for the log after the newest snapshot when this server starts again. A snapshot is
-    /// due before the log needs more.
+    /// Sets the memory, in bytes, that a restart will have for replaying the log after the newest snapshot. A snapshot
+    /// becomes due before the log needs more.
     pub fn limit_replay(&mut self, bytes: u64) {
         self.replica.limit_replay(bytes);
     }
 
-    /// Another server for which the tree must not grow. It is one that votes: the clients of an observer find another server
-    /// if it is killed, and the ensemble keeps its majority.
+    /// Returns another voter that is short of memory, in which case the tree must not grow. Observers are ignored: if
+    /// one is killed, its clients move to another server and the quorum is unaffected.
     pub fn short_of_memory(&self) -> Option<ServerId> {
         let node = self.shortage.others.keys().find(|node| self.membership.voters.contains(node))?;
         let slot = self.slot_of(*node)?;

@@ -1,4 +1,4 @@
-//! The work of the leader: how it begins and ends, and the steps of a change of membership.
+//! Becoming leader, stepping down, and driving membership changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,44 +12,44 @@ use crate::command::membership_context;
 use crate::leader::Leader;
 use crate::peer::{KNOWS_CERTIFICATES, KNOWS_LARGE_REMOVALS};
 
-/// A node may get its vote when it is no more than this many entries behind.
+/// Maximum lag, in entries, at which a learner may be promoted to voter.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
-/// How long a reconfig waits for missing servers before it is abandoned.
+/// Time that a reconfig waits for missing servers before it is abandoned.
 const RECONFIG_PATIENCE_MS: Millis = 30_000;
-/// A newer leader may not have links to all running servers yet.
+/// Time after an election during which the leader may not have links to all running servers yet.
 const NEW_LEADER_MS: Millis = 2_000;
-/// How long a reconfig waits for all its servers. After that a majority of them is enough.
+/// Time that a reconfig waits for all its servers. After that, a majority of them is enough.
 const AWAIT_ABSENT_MS: Millis = 5_000;
-/// A server without a cluster that has not introduced itself for this long is gone.
+/// Validity period of an uninitialized server's announcement.
 pub(super) const UNBORN_MS: Millis = 5_000;
-/// How long a server's disk must not have been connected before an empty one takes its place.
+/// Time for which a server's old disk must be disconnected before an empty disk may replace it.
 const REPLACE_AFTER_MS: Millis = 5_000;
-/// Time between two looks at a membership that is not as wanted.
+/// Interval between checks for pending membership changes.
 const LOOK_MS: Millis = 50;
 /// A proposed step of membership that has not applied after this time is proposed again.
 const STEP_TIMEOUT_MS: Millis = 2_000;
 
-/// How far the leader is with a change of membership.
+/// The leader's progress with a membership change.
 #[derive(Debug, Default)]
 pub(super) struct Reconfiguring {
     /// When the last step was proposed, and the log index that must be passed before the next one.
     proposed: Option<(Millis, LogIndex)>,
-    /// Since when servers have been missing.
+    /// Time since which servers have been missing.
     waiting_since: Option<Millis>,
-    /// When this server took office.
+    /// Time at which this server became leader.
     pub(super) since: Millis,
     /// The pending change, if enough of its servers were connected when it began.
     accepted: Option<LogIndex>,
-    /// When to look again although nothing has applied, and the last index looked at.
+    /// Time of the next periodic check, and the applied index at the last check.
     next_look: Millis,
     seen: LogIndex,
-    /// Whether the last look found something to do. Then the next applied entry is a reason to look again.
+    /// Whether the last check found work. If so, the next applied entry triggers another check.
     is_under_way: bool,
 }
 
 impl Core {
-    /// What this server's configuration needs, as soon as every member can apply it. It never falls again: what it has allowed
-    /// may be in use.
+    /// Returns the configured feature level, capped at the level that every member supports. The level never decreases,
+    /// because its features may be in use.
     fn feature_level(&self) -> u32 {
         let own = self.replicator.node_id();
         let Nodes { voters, learners } = &self.membership;
@@ -68,12 +68,12 @@ impl Core {
         let feature_level = self.feature_level();
         let Some(leader) = &mut self.leader else { return };
         if self.replica.state().read().settings().feature_level < feature_level {
-            // The other settings are the leader's own: those of the state may still be the ones before its term.
+            // Use the leader's own settings: the state may still hold those of an earlier term.
             leader.propose(&Command::Configure(Settings { feature_level, ..self.settings.replicated }));
         }
     }
 
-    /// Begins to lead, when the first entry of the term is applied.
+    /// Starts the leader's tasks. Called when the first entry of the term is applied.
     pub(super) fn take_office(&mut self, now: Millis) {
         let feature_level = self.feature_level();
         let state = self.replica.state().read();
@@ -95,7 +95,7 @@ impl Core {
         self.reconfiguring = Reconfiguring { since: now, ..Reconfiguring::default() };
         if self.replicator.is_alone() {
             if has_members && self.settings.is_standalone {
-                // Its client still waits for an answer.
+                // The client of the pending reconfig is still waiting for a reply.
                 if let Some(begun) = pending {
                     self.own_command(&Command::AbandonReconfig {
                         begun,
@@ -114,7 +114,7 @@ impl Core {
         }
     }
 
-    /// Stops leading. Commands that were not proposed come again from the servers whose clients sent them.
+    /// Stops the leader's tasks. Unproposed client commands are forwarded again by the servers that received them.
     pub(super) fn leave_office(&mut self) {
         if let Some(leader) = self.leader.take() {
             self.status.stalled_ms = leader.expiry.stalled_ms();
@@ -127,7 +127,7 @@ impl Core {
         }
     }
 
-    /// A turn of the leader's own work.
+    /// Runs one iteration of the leader's tasks: session expiry, the cleaner and membership changes.
     pub(super) fn run_office(&mut self, now: Millis, wall_ms: i64) {
         let state = self.replica.state().clone();
         let may_propose = self.may_propose();
@@ -147,7 +147,7 @@ impl Core {
         self.change_membership(now);
     }
 
-    /// Takes the next step toward the wanted membership, one at a time.
+    /// Takes the next step toward the target membership, one step at a time.
     fn change_membership(&mut self, now: Millis) {
         if !self.is_membership_due(now) {
             return;
@@ -180,7 +180,8 @@ impl Core {
         }
     }
 
-    /// Whether to look at the membership now: the last step is done, and there is news or enough time has passed.
+    /// Whether to check the membership now: the last step is complete, and new entries were applied or the interval has
+    /// passed.
     fn is_membership_due(&mut self, now: Millis) -> bool {
         let applied = self.applied();
         if let Some((since, at)) = self.reconfiguring.proposed {
@@ -189,7 +190,7 @@ impl Core {
             }
             self.reconfiguring.proposed = None;
         }
-        // Ordinary writes must not pay for a membership that is as wanted.
+        // Ordinary writes must not trigger checks while no change is in progress.
         let has_news = self.reconfiguring.is_under_way && self.reconfiguring.seen != applied;
         if self.reconfiguring.next_look > now && !has_news {
             return false;
@@ -205,7 +206,7 @@ impl Core {
         members.next_step(
             self.replicator.node_id(),
             |slot| self.node_of(members.id_of(slot), now),
-            // A node without any entry is never close, however short the log.
+            // A node with an empty log is never caught up, however short the leader's log is.
             |node| {
                 let matched = matched.get(&node).map_or(0, |matched| matched.0);
                 matched > 0 && matched + CAUGHT_UP_ENTRIES >= last.0
@@ -214,12 +215,12 @@ impl Core {
         )
     }
 
-    /// The last entry that each of the other nodes is known to have.
+    /// Returns the match index of each other node.
     fn matched(&self) -> BTreeMap<NodeId, LogIndex> {
         self.replicator.progress().iter().map(|peer| (peer.node, peer.matched)).collect()
     }
 
-    /// Takes a step. Returns `false` if servers must connect first.
+    /// Performs one step of a membership change. Returns `false` if servers must connect first.
     fn take_step(&mut self, step: NextStep, begun: Option<LogIndex>, now: Millis) -> bool {
         let is_up = |node: &NodeId| self.links.get(node).is_some_and(|link| link.up);
         match step {
@@ -229,7 +230,7 @@ impl Core {
                 let last = self.replicator.last().0;
                 let entry = to_entry(change, server);
                 if self.replicator.may_propose() && self.replicator.propose_membership(&entry).is_ok() {
-                    // Done when the entry after the last one until now is applied.
+                    // The step is complete when an entry after the current last one is applied.
                     self.reconfiguring.proposed = Some((now, last));
                 }
             }
@@ -247,13 +248,14 @@ impl Core {
                     self.reconfiguring.proposed = Some((now, self.replicator.last().0));
                 }
             }
-            // Connected servers that are behind are being fed, which takes as long as their snapshot is large.
+            // Connected servers that lag are catching up. There is no timeout, because the time depends on the
+            // snapshot's size.
             NextStep::Wait { absent, behind } => return absent.is_empty() && behind.iter().all(is_up),
         }
         true
     }
 
-    /// The node of a connected server, or of one that has introduced itself without a cluster.
+    /// Returns the node id of a server that is connected, or that has recently announced itself as uninitialized.
     fn node_of(&self, server: ServerId, now: Millis) -> Option<NodeId> {
         let linked = self.links.iter().find(|(_, link)| link.up && link.server == server);
         let unborn = self.unborn.get(&server);
@@ -261,7 +263,7 @@ impl Core {
         linked.map(|(&node, _)| node).or(unborn.map(|&(node, _)| node))
     }
 
-    /// Whether a member is connected with the disk that has its vote. An empty disk under the same server id cannot
+    /// Whether a member is connected with the disk that holds its vote. An empty disk with the same server id cannot
     /// vote.
     pub(super) fn is_there(&self, members: &Membership, slot: Slot, now: Millis) -> bool {
         match members.members.get(&slot).and_then(|member| member.node) {
@@ -279,8 +281,8 @@ impl Core {
         node == self.replicator.node_id() || self.links.get(&node).is_some_and(|link| link.up)
     }
 
-    /// Whether the connected voters after this change are a majority. Otherwise a voter that is away for good could
-    /// leave the ensemble without a majority: nothing could be committed, not even a replacement.
+    /// Whether the connected voters still form a majority after this change. Otherwise a permanently lost voter could
+    /// leave the ensemble without a quorum, unable to commit even a replacement.
     pub(super) fn keeps_quorum(&self, change: MembershipChange) -> bool {
         let (leaving, joining) = match change {
             MembershipChange::AddVoter { node } => (None, Some(node)),
@@ -308,8 +310,8 @@ impl Core {
         self.reconfiguring.waiting_since = None;
     }
 
-    /// Gives a connected server the place of its old disk. It has joined before and lost its place again because the
-    /// change was abandoned, so it does not ask for it like an empty server.
+    /// Proposes that connected non-member nodes replace their servers' old disks. Such a node joined in a change that
+    /// was later abandoned, so it no longer announces itself as uninitialized.
     fn replace_by_linked(&mut self, now: Millis) {
         let up = self.links.iter().filter(|(_, link)| link.up);
         for (node, server) in up.map(|(&node, link)| (node, link.server)).collect::<Vec<_>>() {
@@ -317,8 +319,8 @@ impl Core {
         }
     }
 
-    /// A server with a new disk asks for the place of its old one. It gets it if the old disk has been away for a
-    /// while: a server that only restarts must not lose its place to an empty one that has its server id by mistake.
+    /// Proposes that `node` replaces the old disk of `server`, if that disk has been disconnected long enough. The
+    /// delay keeps a restarting server from being replaced by an empty one that has the same server id by mistake.
     pub(super) fn replace(&mut self, server: ServerId, node: NodeId, now: Millis) {
         let state = self.replica.state().read();
         let Some(server) = state.membership().slot_of(server) else { return };

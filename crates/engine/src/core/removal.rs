@@ -6,22 +6,22 @@ use ostler_types::LogIndex;
 use super::{Core, CoreEffect, News};
 
 impl Core {
-    /// Another server, which has applied everything up to `index`, says that this one is not among the nodes. This
-    /// counts only if `index` is later than this server's own: otherwise it may have been added since.
+    /// Handles a notice that this server is not a member, from a server that has applied up to `index`. The notice is
+    /// ignored unless `index` is beyond the local applied index, because this server may have been added since.
     pub fn told_not_member(&mut self, index: LogIndex) {
-        // The server goes on to report and gets this answer each time.
+        // A removed server keeps sending reports, and receives this notice each time.
         if index > self.applied && self.is_node() && !self.status.removed {
             self.leave_ensemble();
         }
     }
 
-    /// Takes over the voters and learners that consensus has now.
+    /// Caches Raft's current voters and learners.
     pub(super) fn note_membership(&mut self) {
         self.membership = self.replicator.membership();
         self.lease.set_node(self.is_node());
     }
 
-    /// After entries are applied: notices that this server was removed or added.
+    /// Detects whether the entries just applied have removed or added this server.
     pub(super) fn judge_own_place(&mut self, was_node: bool) {
         if self.is_node() {
             self.status.removed = false;

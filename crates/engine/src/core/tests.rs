@@ -1,5 +1,5 @@
-//! Cores that talk to each other without a network or a disk: every frame arrives at once, every round is durable at
-//! once. What chance does to them is the simulator's affair.
+//! Tests of cores without a network or a disk: every frame arrives immediately, and every round is durable immediately.
+//! Random faults are left to the simulator.
 
 mod agreement;
 mod clients;
@@ -44,30 +44,30 @@ struct World {
     now: Millis,
     cores: Vec<Core>,
     inboxes: Vec<Arc<Inbox>>,
-    /// Whose frames are lost without anybody being told, by sender.
+    /// Nodes whose outgoing frames are silently dropped.
     muted: BTreeSet<u64>,
     /// The frames sent, with sender and receiver.
     sent: Vec<(u64, u64, PeerFrame)>,
     news: Vec<(u64, News)>,
     dead: BTreeSet<u64>,
-    /// Whose disk does nothing.
+    /// Nodes whose disks are stalled.
     stuck: BTreeSet<u64>,
-    /// Who has no time to apply entries.
+    /// Nodes that apply no entries.
     behind: BTreeSet<u64>,
-    /// Snapshots that were begun; none of them is ever written.
+    /// Number of snapshots started. None is ever completed.
     snapshots: u64,
     /// The last entry of each state that was handed over to be dropped.
     discarded: Vec<u64>,
-    /// What wall clocks are ahead, milliseconds.
+    /// Offset of each node's wall clock, in milliseconds.
     ahead: BTreeMap<u64, i64>,
 }
 
-/// A node of an ensemble that has just been founded.
+/// A node of a newly bootstrapped ensemble.
 fn founded(ids: &BTreeSet<u64>, id: u64) -> (Core, Arc<Inbox>) {
     recovered(ids, id, Recovered { snapshot: (1, 1), ..Recovered::default() })
 }
 
-/// A node with this on its disk.
+/// A node that starts from `recovered`.
 fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<Inbox>) {
     let members: BTreeMap<ServerId, Member> = ids
         .iter()
@@ -109,7 +109,7 @@ fn recovered(ids: &BTreeSet<u64>, id: u64, recovered: Recovered) -> (Core, Arc<I
 }
 
 impl World {
-    /// Nodes 1, 2, ... of an ensemble that has just been founded, linked with each other.
+    /// Nodes 1, 2, ... of a newly bootstrapped ensemble, fully linked.
     fn new(nodes: u64) -> World {
         let ids: BTreeSet<u64> = (1..=nodes).collect();
         let (mut cores, mut inboxes) = (Vec::new(), Vec::new());
@@ -197,13 +197,13 @@ impl World {
         }
     }
 
-    /// Time passes without a tick of consensus.
+    /// Advances time without a Raft tick.
     fn skip(&mut self, ms: Millis) {
         self.now += ms;
         self.settle();
     }
 
-    /// There is a new link between two nodes, on which they speak this version.
+    /// Links two nodes with the given protocol version.
     fn link(&mut self, a: u64, b: u64, version: u16) {
         let now = self.now;
         for (a, b) in [(a, b), (b, a)] {
@@ -211,7 +211,7 @@ impl World {
         }
     }
 
-    /// Elects node 1, and has everybody in touch with it.
+    /// Elects node 1 and waits until all nodes serve.
     fn led_by_first(nodes: u64) -> World {
         World::led_by_first_with(nodes, &ExpirySettings::default())
     }
@@ -232,7 +232,7 @@ impl World {
         world
     }
 
-    /// A client of `node` asks for a session.
+    /// Requests a session on `node`.
     fn ask_session(&mut self, node: u64) {
         let now = self.now;
         let connection = ConnToken { id: ConnId(0), serial: 1 };
@@ -322,7 +322,7 @@ fn whatever_its_place_in_line_somebody_stands_when_the_leaders_process_has_died(
     for lagging in 2..=3 {
         let mut world = World::led_by_first(3);
         world.dead.insert(1);
-        // The other one does not notice yet, so that it cannot be the one who stands.
+        // The other follower schedules no campaign, so it cannot become the candidate.
         let now = world.now;
         world.core(lagging).link_down(NodeId(1), true, now);
         world.core(5 - lagging).replicator.leader_is_gone();
@@ -332,7 +332,11 @@ fn whatever_its_place_in_line_somebody_stands_when_the_leaders_process_has_died(
             world.now += 10;
             world.settle();
         }
-        assert_eq!(world.core(lagging).known.0, Some(NodeId(lagging)), "node {lagging} stands in its turn");
+        assert_eq!(
+            world.core(lagging).known.0,
+            Some(NodeId(lagging)),
+            "node {lagging} campaigns when scheduled"
+        );
     }
 }
 
@@ -343,7 +347,7 @@ fn who_stood_before_the_others_had_noticed_stands_again() {
         world.dead.insert(1);
         let now = world.now;
         world.core(early).link_down(NodeId(1), true, now);
-        // To the other one the leader is alive: it does not answer.
+        // The other follower still considers the leader alive, and does not vote.
         for _ in 0..4 {
             world.settle();
             world.now += 10;
@@ -425,7 +429,7 @@ fn who_asks_for_a_snapshot_gets_one_that_was_begun_afterwards() {
     assert_eq!(world.snapshots, 2);
     world.core(1).snapshot_failed();
     world.pass(2_000);
-    assert_eq!(world.snapshots, 2, "whoever asked is told of the failure");
+    assert_eq!(world.snapshots, 2, "a failed request is not retried");
 }
 
 #[test]
@@ -434,7 +438,7 @@ fn a_new_disk_that_had_its_place_and_lost_it_again_gets_it_without_asking() {
     world.dead.extend([3, 4]);
     let now = world.now;
     world.core(1).link_down(NodeId(3), true, now);
-    // It has joined when the replacement began, and that was abandoned: a server with a disk that is not a member.
+    // The node joined in a replacement that was then abandoned, so it is initialized but not a member.
     world.core(1).link_up(NodeId(4), 3.into(), PEER_VERSION, now);
     world.pass(1_000);
     assert_eq!(
@@ -514,7 +518,7 @@ fn who_proves_nothing_may_be_counted_on_but_gets_no_place() {
 fn a_leader_whose_disk_has_stopped_hands_over() {
     let mut world = World::led_by_first(3);
     world.stuck.insert(1);
-    // The others make up for the first rounds; then no more are begun.
+    // The followers commit the first rounds. The leader then starts no more.
     for _ in 0..5 {
         world.ask_session(2);
         world.settle();
@@ -565,7 +569,7 @@ fn what_could_not_be_sent_is_reported_again() {
 #[test]
 fn a_server_that_does_not_lead_is_not_asked_twice_in_a_term() {
     let mut world = World::led_by_first(2);
-    // The node has lost its office, and no other node has been told.
+    // The node has stepped down without notifying the others.
     world.core(1).replicator.leader_is_gone();
     world.muted.insert(1);
     world.ask_session(2);
@@ -647,9 +651,9 @@ fn requests_from_before_a_snapshot_are_dropped_with_their_connections() {
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, term)).unwrap();
     world.settle();
     assert!(world.news.contains(&(2, News::Installed { index: LogIndex(500) })));
-    assert!(world.inboxes[1].is_waiting(), "the frontend is told");
+    assert!(world.inboxes[1].is_waiting(), "the frontend is notified");
     let pending = world.core(2).replica.pending().1;
-    // Numbered before the frontend heard of the snapshot, and after.
+    // Commands numbered before and after the frontend saw the snapshot.
     for (installs, groups) in [(0, pending), (1, pending + 1)] {
         let mut commands = CommandBuffer::default();
         let (session, generation) = (SessionId(1), Generation(1));
@@ -765,7 +769,7 @@ fn elected_again_during_a_transfer() -> (World, Term, Term) {
 #[test]
 fn a_snapshot_whose_leader_was_deposed_meanwhile_does_not_stand_in_the_way_of_the_next_leaders() {
     let (mut world, first, second) = elected_again_during_a_transfer();
-    // Both in one turn.
+    // Both events in one iteration.
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, first)).unwrap();
     offer(&mut world, 500);
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, second)).unwrap();
@@ -782,11 +786,11 @@ fn a_server_with_an_old_copy_of_its_log_hears_so_before_it_is_brought_up_to_date
     let mut world = World::led_by_first(3);
     world.ask_session(1);
     world.settle();
-    // A heartbeat later the leader knows that it is everywhere.
+    // After one heartbeat, the leader has recorded that all nodes have the entry.
     world.pass(200);
     let now = world.now;
     world.core(1).link_down(NodeId(2), true, now);
-    // Frames on their way are lost.
+    // Frames in flight are lost.
     world.core(1).unreachable(NodeId(2));
     (world.cores[1], world.inboxes[1]) = founded(&BTreeSet::from([1, 2, 3]), 2);
     for (a, b) in [(1, 2), (2, 1), (2, 3), (3, 2)] {
@@ -816,7 +820,7 @@ fn a_leader_takes_office_with_its_own_first_entry_not_with_older_ones() {
         kind: EntryKind::Normal,
         data: Bytes::new(),
     };
-    // Its disk says that the first of them is committed; the other may have been acknowledged just as well.
+    // The hard state marks the first entry as committed. The second may have been acknowledged too.
     let hard_state = HardState { term: 1, vote: NodeId(1), commit: 2 };
     let on_disk = Recovered { snapshot: (1, 1), hard_state, entries: vec![entry(2), entry(3)] };
     let (core, inbox) = recovered(&BTreeSet::from([1]), 1, on_disk);
@@ -837,7 +841,7 @@ fn a_link_that_comes_back_gives_its_servers_sessions_a_third() {
     world.pass(100);
     let now = world.now;
     let [(before, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
-    // The process has died and is back within two reports: whom it had heard meanwhile it does not know.
+    // The process restarts within two report intervals, and has lost the session activity of that time.
     world.core(1).link_down(NodeId(2), false, now);
     world.core(1).link_up(NodeId(2), 2.into(), PEER_VERSION, now);
     assert_eq!(world.core(1).deadlines(now), [(before + 4_000 / 3, session)]);
@@ -863,7 +867,7 @@ fn an_operators_kill_goes_to_the_next_leader_if_the_last_one_has_not_heard_of_it
     world.core(2).replica.receive(FrontendId(0), commands, vec![], 0, now);
     world.settle();
     world.muted.clear();
-    assert_eq!(world.sessions(1), 1, "what was passed on is lost");
+    assert_eq!(world.sessions(1), 1, "the forwarded command is lost");
     for node in 1..=3 {
         world.core(node).replicator.leader_is_gone();
     }
@@ -880,7 +884,7 @@ fn what_a_leader_has_decided_ends_with_its_office() {
     world.settle();
     let now = world.now;
     let [(_, session)] = world.core(1).deadlines(now)[..] else { panic!("one session") };
-    // The disk is busy, so that nothing more becomes an entry.
+    // The disk is busy, so no further entries are proposed.
     world.stuck.insert(1);
     for _ in 0..5 {
         world.ask_session(2);
@@ -901,7 +905,7 @@ fn what_a_leader_has_decided_ends_with_its_office() {
     // Its client may have been heard, or have moved, under another leader meanwhile.
     let state = world.core(2).replica.state().clone();
     assert!(state.read().session(session).is_some());
-    assert_eq!(world.sessions(2), 6, "what clients asked for comes again from their server");
+    assert_eq!(world.sessions(2), 6, "the follower forwards its commands again");
 }
 
 #[test]
@@ -920,14 +924,14 @@ fn a_server_that_missed_its_own_removal_is_told_when_it_reports() {
         );
         assert_eq!(is_told, version == PEER_VERSION, "to version {version}");
     }
-    // The node believes this only from a server that is further in the log.
+    // The node accepts the notice only from a server with a higher applied index.
     for (beyond, is_out) in [(0, false), (1, true)] {
         let index = LogIndex(world.core(3).applied().0 + beyond);
         world.core(3).frame(NodeId(1), PeerFrame::NotMember { index }.encode(), now).unwrap();
         world.settle();
         assert_eq!(world.news.contains(&(3, News::Removed)), is_out);
     }
-    // It goes on to report now and then, and not at once whenever it is told again.
+    // The node keeps reporting periodically, not in reaction to each notice.
     let told = PeerFrame::NotMember { index: LogIndex(world.core(3).applied().0 + 1) };
     world.core(3).frame(NodeId(1), told.encode(), now).unwrap();
     world.core(3).advance(now, now as i64).unwrap();

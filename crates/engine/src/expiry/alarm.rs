@@ -1,23 +1,23 @@
-//! Whether a large share of all sessions is about to expire at once.
+//! The mass expiry alarm, raised when a large share of all sessions is about to expire.
 
-/// Fewest sessions about to expire that raise the alarm.
+/// Minimum number of sessions about to expire that can raise the alarm.
 const MIN_SESSIONS: usize = 100;
 
-/// The facts when the alarm rises.
+/// Session counts at the time when the alarm was raised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpiryAlarm {
     /// Sessions with less than a third of their timeout left.
     pub sessions: usize,
-    /// How many sessions there are.
+    /// Total number of sessions.
     pub of: usize,
-    /// The longest that one of them has been silent, milliseconds.
+    /// Longest silence among the sessions about to expire, in milliseconds.
     pub longest_silence_ms: u64,
 }
 
-/// Rises at a share and falls at half of it.
+/// An alarm with hysteresis: raised at the threshold, and cleared below half of it.
 #[derive(Debug)]
 pub(super) struct Alarm {
-    /// 0 is no alarm.
+    /// The threshold. 0 disables the alarm.
     percent: u32,
     is_up: bool,
 }
@@ -31,7 +31,7 @@ impl Alarm {
         self.is_up
     }
 
-    /// Whether it has just risen or fallen, with `late` of `all` sessions about to expire.
+    /// Updates the alarm for `late` of `all` sessions about to expire. Returns the new state if it has changed.
     pub(super) fn changes(&mut self, late: usize, all: usize) -> Option<bool> {
         if self.percent == 0 {
             return None;

@@ -1,15 +1,16 @@
-//! How many sessions may end in a second.
+//! Rate limit for session expiry.
 
 use std::num::NonZeroU32;
 
 use crate::Millis;
 
-/// How much unused time counts later, milliseconds: the leader's loop does not run every millisecond.
+/// Bucket capacity, in milliseconds of refill. A burst is needed because the leader's loop does not run every
+/// millisecond.
 const SAVED_MS: u64 = 50;
-/// The unit of what is left: a thousandth of a session, which is what a pace of one a second brings per millisecond.
+/// Tokens per expiry. At a rate of one expiry per second, the bucket gains one token per millisecond.
 const ONE: u64 = 1_000;
 
-/// A bucket of ends that fills with time.
+/// A token bucket for expiries.
 #[derive(Debug)]
 pub(super) struct Pace {
     per_second: Option<NonZeroU32>,
@@ -28,7 +29,7 @@ impl Pace {
         self.per_second.map_or(0, |rate| (u64::from(rate.get()) * SAVED_MS).max(ONE))
     }
 
-    /// How many may end now.
+    /// Refills the bucket and returns the number of sessions that may expire now.
     pub(super) fn room(&mut self, now: Millis) -> usize {
         let Some(rate) = self.per_second else { return usize::MAX };
         let passed = now.saturating_sub(self.filled);
@@ -38,12 +39,12 @@ impl Pace {
         usize::try_from(self.left / ONE).unwrap_or(usize::MAX)
     }
 
-    /// A session has ended, as [`room`](Self::room) allowed.
+    /// Consumes the tokens for one expiry that [`room`](Self::room) allowed.
     pub(super) fn take(&mut self) {
         self.left = self.left.saturating_sub(ONE);
     }
 
-    /// When there is room for one.
+    /// Returns the time at which the next session may expire.
     pub(super) fn next(&self) -> Millis {
         let Some(rate) = self.per_second else { return 0 };
         self.filled + ONE.saturating_sub(self.left).div_ceil(rate.get().into())
@@ -54,7 +55,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// When each of the first `count` ends, looking every `step` ms.
+    /// Times of the first `count` expiries when polling every `step` ms.
     fn times(per_second: u32, step: Millis, count: usize) -> Vec<Millis> {
         let mut pace = Pace::new(NonZeroU32::new(per_second), 0);
         let mut times = Vec::new();
@@ -95,7 +96,7 @@ mod tests {
     #[test]
     fn without_a_limit_there_is_always_room() {
         assert_eq!(Pace::new(None, 0).room(0), usize::MAX);
-        // The largest there is, after the longest time.
+        // The highest rate and the longest pause must not overflow.
         let mut pace = Pace::new(Some(NonZeroU32::MAX), 0);
         assert_eq!(pace.room(Millis::MAX) as u64, u64::from(u32::MAX) / 20);
     }

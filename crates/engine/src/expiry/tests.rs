@@ -4,14 +4,14 @@ const S: SessionId = SessionId(7);
 const ME: Slot = Slot(1);
 const OTHER: Slot = Slot(2);
 
-/// A leader since long ago, with one session of 1 s held by `server`, heard at 10,000.
+/// A long-established leader with one 1 s session on `server`, last heard at 10,000.
 fn expiry(server: Slot) -> Expiry {
     let mut expiry = experienced(&ExpirySettings::default(), server);
     expiry.add(S, Generation(1), 1_000, server, 10_000);
     expiry
 }
 
-/// A leader since long ago, at 10,000, which has heard of `server`.
+/// A long-established leader at time 10,000, with a report from `server`.
 fn experienced(settings: &ExpirySettings, server: Slot) -> Expiry {
     let mut expiry = Expiry::new(ME, settings, 0);
     expiry.observe(9_950);
@@ -21,7 +21,7 @@ fn experienced(settings: &ExpirySettings, server: Slot) -> Expiry {
     expiry
 }
 
-/// A turn of the loop of a leader with which all is well; returns whose ends were proposed.
+/// Runs one iteration of a healthy leader. Returns the sessions whose expiry was proposed.
 fn turn(expiry: &mut Expiry, now: Millis) -> Vec<SessionId> {
     expiry.reported(ME, now, now);
     expiry.observe(now);
@@ -97,11 +97,11 @@ fn a_session_is_looked_at_when_a_third_of_its_time_may_be_left_and_when_none_is(
 fn silence_counts_only_as_far_as_the_server_has_listened() {
     let mut expiry = expiry(OTHER);
     for now in (10_000..=11_500).step_by(50) {
-        // It reports, but has not looked at its sockets.
+        // The server reports, but has not polled its sockets.
         expiry.reported(OTHER, 10_500, now);
         assert_eq!(run(&mut expiry, now, now, None), None);
     }
-    // The server looks at its sockets now. The touches that it finds there count first.
+    // The server now polls its sockets. The activity that it finds is counted first.
     expiry.touch(S, 10_990);
     assert_eq!(run(&mut expiry, 11_550, 20_000, Some(OTHER)), Some(12_000));
 }
@@ -155,8 +155,8 @@ fn a_link_that_was_broken_counts_as_an_interruption_however_short() {
     assert_eq!(run(&mut expiry, 10_250, 20_000, Some(OTHER)), Some(11_350));
 }
 
-/// Reports that carry a clock, every 100 ms, each `delay(its number)` under way; the session is heard in the first
-/// ten. Returns how long a silence the reports tell of when its end is proposed.
+/// Sends a report with a clock every 100 ms, each delayed by `delay(number)`. The session is active in the first ten.
+/// Returns the silence that the reports cover when its expiry is proposed.
 fn silence_at_end(delay: impl Fn(Millis) -> Millis) -> Millis {
     let mut expiry = expiry(OTHER);
     let sent_at = |number: Millis| 10_000 + number * 100;
@@ -187,12 +187,12 @@ fn reports_that_take_longer_and_longer_bring_no_end_forward() {
     assert_eq!(silence_at_end(|number| 5 + number.saturating_sub(9) * 40), 1_000);
 }
 
-/// A client of another server is heard in every report, all along; that server's clock is `clock(our time)` and ours
-/// is right. Returns when its session's end is proposed.
+/// Simulates a client of another server that is active in every report. That server's clock is `clock(local time)`, and
+/// the local clock is correct. Returns the time at which the session's expiry is proposed.
 fn end_of_a_living_session(clock: impl Fn(Millis) -> Millis, until: Millis) -> Option<Millis> {
     let mut expiry = expiry(OTHER);
     for now in (10_000..until).step_by(100) {
-        // A broken link now and then brings a clock back to mind.
+        // The link breaks periodically.
         if now % 50_000 == 0 {
             expiry.interrupted(OTHER, now);
         }
@@ -312,7 +312,7 @@ fn a_new_leader_grants_everybody_a_timeout_and_a_third() {
         let mut expiry = Expiry::new(ME, &ExpirySettings::default(), 10_000);
         expiry.reported(server, 10_000, 10_000);
         expiry.add(S, Generation(1), 1_000, server, 10_000);
-        // Its client may have been on its way to another server.
+        // The client may have been reconnecting to another server.
         assert_eq!(run(&mut expiry, 10_000, 20_000, Some(server)), Some(11_350));
     }
 }
@@ -386,7 +386,7 @@ fn who_is_heard_while_it_waits_its_turn_goes_on_living() {
     let mut ended = Vec::new();
     for now in (10_000..16_000).step_by(50) {
         if now >= 12_000 {
-            // Its time was over a second ago.
+            // The session became overdue a second ago.
             expiry.touch(SessionId(0), now);
         }
         ended.extend(turn(&mut expiry, now));
@@ -401,7 +401,7 @@ fn who_waits_its_turn_needs_a_later_round_of_confirmation_too() {
     for now in (10_000..=11_200).step_by(50) {
         turn(&mut expiry, now);
     }
-    // It is heard while it waits, in the past, and the new deadline is over now but not confirmed.
+    // A past activity is reported while the session is queued. Its new deadline has passed but is not confirmed.
     expiry.touch(SessionId(0), 10_300);
     for now in (11_250..=16_000).step_by(50) {
         expiry.reported(ME, now, now);

@@ -1,4 +1,4 @@
-//! A session's connections to this server, in as little memory as they need: there may be tens of thousands of sessions.
+//! Compact records of a session's connections to this server. There may be tens of thousands of sessions.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -8,37 +8,37 @@ use ostler_types::Generation;
 use super::{clamp, names::Name};
 use crate::{ConnectionEnd, Millis};
 
-/// Connections kept of one session: the first, and the newest.
+/// Number of connections kept per session: the first and the most recent ones.
 const KEPT: usize = 3;
 
-/// What is known of one connection that had a session.
+/// Record of one connection that held a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Connection {
     pub(super) opened_ms: i64,
-    /// When it ended; until then, when its client was last heard, which may be a quarter of the timeout ago for one that
-    /// is heard all the time.
+    /// Close time. While the connection is open, the time of the last recorded activity, which may lag by a quarter of
+    /// the timeout.
     pub(super) closed_ms: i64,
-    /// IPv4 addresses inside IPv6.
+    /// The client's address. IPv4 addresses are mapped to IPv6.
     pub(super) address: [u8; 16],
-    /// The generation it gave the session, of which 32 bits are plenty to tell it from its neighbours.
+    /// Low 32 bits of the session's generation, enough to distinguish the connections of one session.
     pub(super) generation: u32,
     pub(super) timeout_ms: u32,
-    /// For how long nothing had been heard when it ended.
+    /// Duration of the client's silence when the connection ended.
     pub(super) silent_ms: u32,
-    /// The longest silence after which the client was heard again, of those in which a heartbeat was due.
+    /// Longest silence that missed a heartbeat and was followed by activity.
     pub(super) longest_gap_ms: u32,
-    /// When that was over, hundredths of a second after the connection began.
+    /// End of the longest gap, in hundredths of a second after the connection opened.
     pub(super) gap_over_cs: u32,
     pub(super) gaps: u16,
     pub(super) oversized: u16,
     pub(super) throttled: u16,
     pub(super) port: u16,
     pub(super) who: Name,
-    /// Place in [`ENDS`] plus one; 0 while it has not ended.
+    /// Index in [`ENDS`] plus one, or 0 while the connection is open.
     pub(super) end: u8,
 }
 
-// Three of them and an entry of the map stay below 256 bytes.
+// Three records and a map entry stay below 256 bytes.
 const _: () = assert!(size_of::<Connection>() == 64);
 
 impl Connection {
@@ -75,7 +75,7 @@ impl Connection {
         SocketAddr::new(Ipv6Addr::from(self.address).to_canonical(), self.port)
     }
 
-    /// The client is heard after a silence of `gap`; returns whether it is late.
+    /// Records activity after a silence of `gap`. Returns whether the heartbeat was late.
     pub(super) fn heard(&mut self, gap: Millis, at_ms: i64) -> bool {
         if self.end == 0 {
             self.closed_ms = at_ms;
@@ -99,13 +99,13 @@ impl Connection {
         self.closed_ms = at_ms;
     }
 
-    /// Why it ended, as reports say it.
+    /// Returns the name of the close reason, as used in reports.
     pub(super) fn end_name(&self) -> Option<&'static str> {
         ENDS.get(usize::from(self.end).checked_sub(1)?).copied()
     }
 }
 
-/// The names of [`ConnectionEnd`]s in reports. Their places are in files: new ones go to the end.
+/// Names of the [`ConnectionEnd`] variants in reports. The indexes are stored on disk, so only append.
 pub(crate) const ENDS: [&str; 23] = [
     "peer_closed",
     "socket_error",
@@ -132,10 +132,10 @@ pub(crate) const ENDS: [&str; 23] = [
     "read_too_large",
 ];
 
-/// The server ended without closing the connection, as at a power cut. Plus one, as in [`Connection::end`].
+/// Value of [`Connection::end`] if the server exited without closing the connection, as in a power failure.
 pub(crate) const SERVER_ENDED: u8 = 21;
 
-/// The place of an end in [`ENDS`].
+/// Returns the index of a close reason in [`ENDS`].
 pub(crate) fn place_of(end: ConnectionEnd) -> usize {
     match end {
         ConnectionEnd::PeerClosed => 0,
@@ -163,7 +163,7 @@ pub(crate) fn place_of(end: ConnectionEnd) -> usize {
     }
 }
 
-/// A session's connections to this server, oldest first: the first of all and the newest.
+/// A session's connections to this server, oldest first: the very first and the most recent ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Life(pub(super) Box<[Connection]>);
 

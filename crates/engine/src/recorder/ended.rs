@@ -1,42 +1,42 @@
-//! How a session ended.
+//! Records of ended sessions.
 
 use ostler_tree::EndCause;
 use ostler_types::{Slot, Zxid};
 
 use super::connection::Life;
 
-/// Bytes kept of a path.
+/// Maximum recorded length of a path, in bytes.
 const LONGEST_PATH: usize = 256;
 
-/// What is known of a session that is over.
+/// Record of a session that has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ended {
-    /// When, by the log's clock.
+    /// End time, by the log's clock.
     pub(crate) at_ms: i64,
-    /// `None` if this server has skipped the end: it was behind and got a snapshot.
+    /// `None` if this server skipped the end by installing a snapshot.
     pub(crate) cause: Option<EndCause>,
     pub(crate) zxid: Zxid,
-    /// When its client was last heard, by the leader's wall clock.
+    /// Time of the client's last activity, by the leader's wall clock.
     pub(crate) last_heard_ms: i64,
-    /// The server that held it last.
+    /// The session's last server.
     pub(crate) owner: Slot,
     pub(crate) timeout_ms: u32,
-    /// How often it had been attached, its creation included.
+    /// Number of attaches, including the session's creation.
     pub(crate) attached: u64,
-    /// How much of the silence did not count because the leader did not run; known to the leader only.
+    /// Part of the silence that was discounted for leader stalls. Known only on the leader.
     pub(crate) stalled_ms: Option<u32>,
-    /// How many ephemeral znodes went with it.
+    /// Number of ephemeral znodes deleted with the session.
     pub(crate) ephemerals: u32,
-    /// Some of them.
+    /// A sample of their paths.
     pub(crate) paths: Box<[Box<str>]>,
-    /// When this server first told a client that came back that it had expired, and how often.
+    /// Time of the first reconnect that this server refused after the session's end, and the number of such attempts.
     pub(crate) asked_again: Option<(i64, u32)>,
-    /// Its connections to this server.
+    /// The session's connections to this server.
     pub(crate) life: Life,
 }
 
 impl Ended {
-    /// The end of a session without further facts.
+    /// Creates a record with only the end time.
     pub(crate) fn unknown(at_ms: i64) -> Ended {
         Ended {
             at_ms,
@@ -54,7 +54,7 @@ impl Ended {
         }
     }
 
-    /// With the paths of some ephemerals that went with it.
+    /// Adds a sample of the deleted ephemeral znodes' paths.
     pub(crate) fn with_paths(mut self, paths: Vec<String>) -> Ended {
         let short = |path: String| Box::from(&path[..path.floor_char_boundary(LONGEST_PATH)]);
         self.paths = paths.into_iter().map(short).collect();

@@ -1,15 +1,15 @@
-//! The identities of clients, without credentials. Most clients share a few, so each is kept once.
+//! Interned client identities, without credentials. Most clients share a few identities.
 
 use ostler_types::AuthId;
 
-/// Number of different identities. Clients with further ones have [`Name::MANY`].
+/// Maximum number of distinct identities. Further ones are recorded as [`Name::MANY`].
 const KEPT: usize = 1_000;
-/// Longest text kept, bytes: room for a few names.
+/// Maximum length of an identity text in bytes, enough for a few names.
 const LONGEST: usize = 200;
 /// The text for identities that are not kept.
 const MANY: &str = "(not recorded: too many different identities)";
 
-/// A place in [`Names`]; 0 is a client without an identity but its address.
+/// Index in [`Names`] plus one, or 0 for a client identified only by its address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Name(pub(super) u16);
 
@@ -22,10 +22,10 @@ impl Name {
 pub(super) struct Names(Vec<Box<str>>);
 
 impl Names {
-    /// The name of somebody with these identities.
+    /// Interns a client's identities and returns their index.
     pub(super) fn of(&mut self, auth: &[AuthId]) -> Name {
         let shown = auth.iter().filter(|id| id.scheme != "ip").map(|id| match &*id.scheme {
-            // What follows the user is a hash of the password.
+            // Drop the password hash that follows the user name.
             "digest" => format!("digest:{}", in_one_word(id.id.split(':').next().unwrap_or_default())),
             "sasl" => format!("sasl:{}", in_one_word(&id.id)),
             scheme => scheme.to_owned(),
@@ -63,8 +63,8 @@ impl Names {
     }
 }
 
-/// Clients choose their names. A name must not look like another identity or begin a new line, and must not control the
-/// terminal that shows it.
+/// Sanitizes a client-chosen user name, so that it cannot imitate another identity, start a new line or control a
+/// terminal.
 fn in_one_word(user: &str) -> String {
     user.replace(|c: char| c.is_control() || c.is_whitespace(), "?")
 }

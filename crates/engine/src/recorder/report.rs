@@ -15,11 +15,11 @@ use crate::Millis;
 
 /// Version of the documents.
 const VERSION: u32 = 1;
-/// Most bytes of an answer: stock clients take 1 MiB by default.
+/// Maximum size of a response in bytes. Stock clients accept 1 MiB by default.
 const MOST_BYTES: usize = 1_000_000;
-/// Most sessions named in one answer: 23 bytes each.
+/// Maximum number of session ids in one response, at 23 bytes each.
 const MOST_NAMES: usize = 20_000;
-/// Most sessions described in one part of the list, fewer if they take too many bytes.
+/// Maximum numbers of live and of ended sessions in one page of the list. A page has fewer if it would be too large.
 const MOST_LIVE: usize = 4_000;
 const MOST_ENDED: usize = 1_000;
 
@@ -28,12 +28,12 @@ struct SessionReport<'a> {
     version: u32,
     session: String,
     state: &'static str,
-    /// The server that answers.
+    /// Id of the responding server.
     server: i64,
-    /// When it was started.
+    /// Start time of that server.
     up_since_ms: i64,
     now_ms: i64,
-    /// The server that holds the session, or held it last.
+    /// The session's current or last server.
     owner: i64,
     timeout_ms: u32,
     attached: u64,
@@ -118,26 +118,26 @@ struct ListReport<'a> {
     server: i64,
     now_ms: i64,
     sessions: Vec<ListedSession<'a>>,
-    /// Sessions that are in other parts.
+    /// Number of sessions in other pages.
     left_out: usize,
-    /// Names of the parts that go on from here.
+    /// Names of the following pages.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     next: Vec<String>,
 }
 
-/// A part of the list of sessions.
+/// A page of the session list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     /// The live sessions with the smallest ids, and the ones that ended last.
     First,
-    /// Live sessions from this one on.
+    /// Live sessions, starting at this id.
     Live(SessionId),
     /// This ended session and earlier ones.
     Ended(SessionId),
 }
 
 impl Part {
-    /// By its name in [`ListReport::next`].
+    /// Parses a page name from [`ListReport::next`].
     pub(crate) fn parse(name: &str) -> Option<Part> {
         match name.split_once('/')? {
             ("live", id) => parse_session(id).map(Part::Live),
@@ -147,55 +147,55 @@ impl Part {
     }
 }
 
-/// A session id as everybody prints it: hexadecimal, with or without 0x.
+/// Parses a hexadecimal session id, with or without `0x`.
 pub fn parse_session(name: &str) -> Option<SessionId> {
     let digits = name.strip_prefix("0x").unwrap_or(name);
     let is_hex = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     u64::from_str_radix(digits, 16).ok().filter(|_| is_hex).map(|id| SessionId(id as i64))
 }
 
-/// A session in short.
+/// Summary of a session.
 #[derive(Clone, Debug, Serialize)]
 pub struct ListedSession<'a> {
-    /// Its id.
+    /// The session id.
     pub session: String,
     /// `live` or `ended`.
     pub state: &'static str,
-    /// The server that holds it, or held it last.
+    /// The session's current or last server.
     pub owner: i64,
     /// Negotiated timeout.
     pub timeout_ms: u32,
     /// The client's address, if it is or was connected to this server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<String>,
-    /// The client's identities without credentials, likewise.
+    /// The client's identities without credentials, if it is or was connected to this server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identities: Option<&'a str>,
-    /// When it was opened, if that was on this server.
+    /// Creation time, if the session was created on this server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub opened_ms: Option<i64>,
-    /// How it ended.
+    /// Cause of the session's end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<&'static str>,
-    /// When it ended.
+    /// Time of the session's end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ended_ms: Option<i64>,
-    /// How many ephemeral znodes it owns, or owned.
+    /// Number of ephemeral znodes that the session owns or owned.
     pub ephemerals: u32,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires this signature")]
 fn is_zero(count: &u16) -> bool {
     *count == 0
 }
 
-/// What users call the server with this slot.
+/// Returns the server id for a slot.
 fn id_of(state: &State, slot: Slot) -> i64 {
     state.membership().id_of(slot).get()
 }
 
 impl Recorder {
-    /// Everything that this server knows about a session, as JSON; `None` if it does not know the session.
+    /// Returns the full record of a session as JSON, or `None` if the session is unknown.
     pub fn describe(&self, session: SessionId, state: &State, now: Millis) -> Option<Vec<u8>> {
         let records = self.records.lock();
         let row = state.session(session);
@@ -233,10 +233,11 @@ impl Recorder {
                 .map(|&Stall { until_ms, for_ms }| StallReport { until_ms, for_ms })
                 .collect(),
         };
-        Some(serde_json::to_vec_pretty(&report).expect("nothing in it can fail"))
+        Some(serde_json::to_vec_pretty(&report).expect("reports always serialize"))
     }
 
-    /// Calls `visit` with at most `most` live sessions from `first` on, in the order of their ids. Returns the next one.
+    /// Calls `visit` with up to `most` live sessions in id order, starting at `first`. Returns the id of the next
+    /// session.
     pub fn live(
         &self,
         state: &State,
@@ -250,13 +251,13 @@ impl Recorder {
         live.next().map(|(id, _)| id)
     }
 
-    /// Sessions that have ended, in no particular order: those closed by their clients, then the others.
+    /// Returns the ids of ended sessions, unordered, in two groups: those closed by their clients, and all others.
     pub fn past(&self) -> [Vec<SessionId>; 2] {
         let records = self.records.lock();
         [&records.past.closed, &records.past.others].map(|past| past.iter().copied().collect())
     }
 
-    /// Calls `visit` with those of these sessions that have ended and are not forgotten.
+    /// Calls `visit` with each of `sessions` that has ended and is still recorded.
     pub fn ended_among(
         &self,
         state: &State,
@@ -268,23 +269,23 @@ impl Recorder {
         known.for_each(|(id, ended)| visit(records.listed_ended(id, ended, state)));
     }
 
-    /// The server that answers, and its time.
+    /// Returns this server's id and time as JSON.
     pub(crate) fn introduce(&self, now: Millis) -> Vec<u8> {
         let report =
             ServerReport { version: VERSION, server: self.settings.server.get(), now_ms: self.wall_ms(now) };
-        serde_json::to_vec(&report).expect("nothing in it can fail")
+        serde_json::to_vec(&report).expect("reports always serialize")
     }
 
-    /// Live sessions in the order of their ids, then ended ones, the newest first; as many as fit into an answer.
+    /// Returns as many session ids as fit in a response: live sessions in id order, then ended ones, newest first.
     pub(crate) fn names(&self, state: &State) -> Vec<String> {
         let records = self.records.lock();
         let live = state.sessions().map(|(session, _)| session);
         let ended = records.past.oldest_first(&records.ended).into_iter().rev();
-        // There is always room for the sessions that ended last, which people ask for most.
+        // Reserve space for the most recently ended sessions, which are queried most often.
         live.take(MOST_NAMES - MOST_ENDED).chain(ended).take(MOST_NAMES).map(|id| id.to_string()).collect()
     }
 
-    /// Sessions in short.
+    /// Returns one page of session summaries as JSON.
     pub(crate) fn list(&self, part: Part, state: &State, now: Millis) -> Vec<u8> {
         let records = self.records.lock();
         let mut past = records.past.oldest_first(&records.ended);
@@ -296,7 +297,7 @@ impl Recorder {
                 Some(first)
             }
             Part::Ended(newest) => {
-                // If it is forgotten, so are all earlier ones.
+                // If this session was evicted, so were all earlier ones.
                 past.truncate(past.iter().position(|&id| id == newest).map_or(0, |at| at + 1));
                 None
             }
@@ -319,7 +320,7 @@ impl Recorder {
                 sessions,
                 next: next_live.into_iter().chain(next_ended).collect(),
             };
-            let bytes = serde_json::to_vec(&report).expect("nothing in it can fail");
+            let bytes = serde_json::to_vec(&report).expect("reports always serialize");
             // Addresses and identities may be long.
             if bytes.len() <= MOST_BYTES {
                 return bytes;

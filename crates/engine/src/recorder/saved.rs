@@ -1,5 +1,4 @@
-//! Saves the recorder's contents, so that they outlive the server (`docs/reference/log-and-snapshot.md`, "The record of
-//! sessions").
+//! Persists the recorder's contents across restarts (`docs/reference/log-and-snapshot.md`, "The record of sessions").
 
 use ostler_tree::EndCause;
 use ostler_types::{SessionId, Slot, Zxid};
@@ -14,10 +13,10 @@ use crate::command::{CommandError, Fields};
 const VERSION: u8 = 1;
 
 impl Recorder {
-    /// Everything it knows but the stalls.
+    /// Serializes all records except the stalls.
     pub fn save(&self, now: Millis) -> Vec<u8> {
         let records = &mut *self.records.lock();
-        // Looking at every connection is for now and then, as this is.
+        // This scans every connection, which is acceptable because saves are infrequent.
         if records.names.is_full() {
             records.drop_unused_names();
         }
@@ -41,10 +40,10 @@ impl Recorder {
         out
     }
 
-    /// Loads what an earlier run has [saved](Self::save). Its connections have ended.
+    /// Loads the records that an earlier run has [saved](Self::save), and marks their open connections as ended.
     ///
     /// # Errors
-    /// The bytes have no known version. Nothing has changed then.
+    /// The data is malformed or has an unknown version. The recorder is then unchanged.
     pub fn load(&self, bytes: &[u8]) -> Result<(), CommandError> {
         let fields = &mut Fields(bytes);
         let version = fields.u8("version")?;

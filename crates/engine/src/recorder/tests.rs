@@ -12,7 +12,7 @@ use crate::command::CommandError;
 const T0: i64 = 1_700_000_000_000;
 const HOUR_MS: i64 = 3_600_000;
 
-/// One whose wall clock shows `T0` when the other clock shows 1,000.
+/// A recorder whose wall clock is `T0` at monotonic time 1,000.
 fn recorder(ended: usize) -> Recorder {
     let recorder = Recorder::new(RecorderSettings { server: 3.into(), ended, ended_ms: HOUR_MS });
     recorder.observe(1_000, T0);
@@ -149,7 +149,7 @@ fn ended_sessions_are_forgotten_when_they_are_too_many_or_too_old() {
     let recorder = recorder(3);
     for session in 1..=5 {
         end(&recorder, session, T0 + session);
-        // A log that is replayed tells everything again.
+        // A replayed log repeats every end.
         end(&recorder, session, T0 + session);
     }
     let known =
@@ -375,14 +375,14 @@ fn what_is_saved_is_known_to_the_next_run() {
     let new = recorder(10);
     new.load(&saved).unwrap();
     let mut before = described(&old, 1).unwrap();
-    // The connection had no end yet, and has one now: the server's.
+    // The connection was open, and is now recorded as ended by the server's exit.
     before["connections"][0]["end"] = json!("server_ended");
     let heard_ms = before["connections"][0].as_object_mut().unwrap().remove("heard_ms");
     before["connections"][0]["closed_ms"] = heard_ms.unwrap();
     before["connections"][0]["silent_ms"] = json!(0);
     assert_eq!(described(&new, 1).unwrap(), before);
     assert_eq!(described(&new, 3), described(&old, 3), "its client has not come back");
-    // Session 2 ended in what this server never saw of the log.
+    // Session 2 ended in a part of the log that this server skipped.
     new.caught_up(&State::new());
     let told = described(&new, 2).unwrap();
     assert_eq!(
@@ -390,7 +390,7 @@ fn what_is_saved_is_known_to_the_next_run() {
         (&json!("unknown"), &json!(T0 + 500))
     );
 
-    // Then the log tells how.
+    // The log then supplies the cause.
     end(&new, 2, T0 + 700);
     let told = described(&new, 2).unwrap();
     assert_eq!((&told["end"]["cause"], &told["connections"][0]["attach"]), (&json!("expired"), &json!(1)));

@@ -1,5 +1,5 @@
-//! What the audit log is told of commands. Each server tells of the writes of its own clients, whether these still wait for the
-//! answer or not, and of all ephemerals that go with their sessions.
+//! Audit logging of commands. Each server logs the writes of its own clients, even if they no longer wait for the
+//! reply, and all ephemeral znodes that are deleted with their sessions.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::command::{DecodedCommand, LoggedRequest};
 use crate::held::Held;
 use crate::packed::PackedChanges;
 
-/// ZooKeeper's word.
+/// ZooKeeper's name for this audit operation.
 const EPHEMERAL_DELETED: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
 
 /// The entry for the ephemerals that were deleted with a session, if `changes` have any.
@@ -31,7 +31,7 @@ fn entry_of_ephemerals(session: SessionId, changes: impl IntoIterator<Item = Cha
     })
 }
 
-/// A command that is about to be applied, as far as the audit log wants to know.
+/// Audit data captured from a command before it is applied.
 pub(super) enum Audited {
     Nothing,
     Write { id: WriteId, identities: Arc<[AuthId]>, acts: Vec<AuditedAct> },
@@ -39,7 +39,7 @@ pub(super) enum Audited {
 }
 
 impl Replica {
-    /// To be asked before the command is applied.
+    /// Captures the audit data of a command. Call before the command is applied.
     pub(super) fn begin_audit(&self, held: &mut Held<'_>, command: &DecodedCommand<'_>) -> Audited {
         if self.settings.audit.is_none() {
             return Audited::Nothing;
@@ -59,7 +59,7 @@ impl Replica {
                 let acts = if is_long { held.released(acts) } else { acts() };
                 Audited::Write { id: *id, identities: auth.clone(), acts }
             }
-            // Before its boot is registered a server applies what it had applied before it was restarted.
+            // Until its boot is registered, a server is replaying entries from before its restart.
             DecodedCommand::Plain(Command::EndSession { session, .. })
                 if !matches!(self.lane, Lane::Closed) =>
             {
@@ -76,7 +76,7 @@ impl Replica {
         self.attached.get(&id.session).is_some_and(|&(generation, _)| generation == id.generation)
     }
 
-    /// To be called when the command is applied, and before its changes are published.
+    /// Writes the audit entry. Call after the command is applied and before its changes are published.
     pub(super) fn audit(&mut self, audited: Audited, outcome: &Outcome, packed: Option<&Arc<PackedChanges>>) {
         let Some(log) = &self.settings.audit else { return };
         let entry = match (audited, outcome) {

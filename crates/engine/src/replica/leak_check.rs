@@ -1,16 +1,16 @@
-//! What a replica holds, for tests that look for leaks.
+//! Leak check of the replica, for tests.
 
 use super::Replica;
 
 impl Replica {
-    /// What it holds beside the state and the sessions whose connections are here, by name. Every field has its place here, so that a new
-    /// queue is not forgotten.
+    /// Returns the names and sizes of all queues, apart from the state and the attached sessions. The destructuring is
+    /// exhaustive, so that a new queue cannot be overlooked.
     pub(crate) fn leftovers(&self) -> Vec<(&'static str, usize)> {
         let Replica {
             settings: _,
             state,
             inboxes: _,
-            // It has a limit of its own.
+            // The cache is bounded.
             auth_cache: _,
             slot: _,
             lane: _,
@@ -23,7 +23,7 @@ impl Replica {
             installs: _,
             over_quota,
             audited_reconfig,
-            // A few of the newest.
+            // Bounded by `CHECKPOINTS`.
             checkpoints: _,
             since_snapshot: _,
             bytes_since_snapshot: _,

@@ -1,4 +1,4 @@
-//! Brings back a subtree, by steps that a client has laid down in znodes (`ostler_wire::put_back`).
+//! Restores a subtree from steps that a client has staged in znodes (`ostler_wire::put_back`).
 
 use ostler_tree::long::Hold as _;
 use ostler_tree::{Command, Operation, Outcome, State, Verdict, long};
@@ -10,23 +10,24 @@ use crate::held::Held;
 use crate::operation::to_put_back;
 use crate::reply;
 
-/// What a step takes while all are carried out, beside its bytes and those of the new tree: it is decoded, must be undone if a later
-/// one fails, and has events.
+/// Memory overhead per step during a restore, in bytes: its decoded form, its undo record and its events. Excludes the
+/// encoded step and the new tree.
 const STEP_BYTES: usize = 1_500;
 
-/// A piece. An empty one is none.
+/// Returns the data of a staged piece, or `None` if it is missing or empty.
 fn piece<'s>(state: &'s State, begin: &str, number: usize) -> Option<&'s [u8]> {
     state.lookup(&put_back::piece(begin, number))?.data().filter(|piece| !piece.is_empty())
 }
 
-/// The memory that it takes to carry out these steps, roughly: for a copy of them, the new tree, and the way there.
+/// Estimates the memory that a restore needs: a copy of the steps, the new tree, and the overhead per step.
 pub(crate) fn memory_for(state: &State, begin: &str) -> u64 {
     let bytes: usize = (0..).map_while(|number| piece(state, begin, number)).map(<[u8]>::len).sum();
     let steps = piece(state, begin, 0).and_then(|first| put_back::count(first).ok());
     (2 * bytes + STEP_BYTES * steps.unwrap_or(0)) as u64
 }
 
-/// The steps in the pieces that begin with this path; nothing if there are none, or too many. Readers have their turn after each.
+/// Concatenates the pieces with the path prefix `begin`, yielding to readers after each. The result is empty if there
+/// are no pieces or they exceed the size limit.
 pub(super) fn steps(held: &mut Held<'_>, begin: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     for number in 0.. {
@@ -41,7 +42,8 @@ pub(super) fn steps(held: &mut Held<'_>, begin: &str) -> Vec<u8> {
 }
 
 impl Replica {
-    /// Carries them out, as a multi. If its client asked for that, the outcome is remembered as the client is told it (5d).
+    /// Applies the staged steps as one multi. If the client requested it, records the outcome as it appears in the
+    /// reply (invariant 5d).
     pub(super) fn put_back(
         &mut self,
         held: &mut Held<'_>,
@@ -51,7 +53,7 @@ impl Replica {
         begin: &str,
     ) -> Outcome {
         let bytes = steps(held, begin);
-        // A restart does all this again.
+        // A replay after a restart needs the same memory.
         self.replayed_bytes += memory_for(&held.state, begin);
         let steps = held.released(|| put_back::decode(&bytes));
         let outcome = match &steps {

@@ -51,7 +51,7 @@ impl World {
         World { replica, leader: None, audited, index: 0, time_ms: 0 }
     }
 
-    /// A server with one client, which has been told of its session.
+    /// A server with one client whose session is established.
     fn with_client() -> (World, Client) {
         let mut world = World::new();
         world.replica.register();
@@ -78,7 +78,8 @@ impl World {
         assert_eq!(self.apply_in_turns(&self.entry(commands), usize::MAX), [0; 0]);
     }
 
-    /// Applies an entry in turns of so many slices. Returns how many commands were done after each turn but the last.
+    /// Applies an entry with a budget of the given number of slices per call. Returns the number of applied commands
+    /// after each call but the last.
     fn apply_in_turns(&mut self, entry: &[u8], slices: usize) -> Vec<u32> {
         self.index += 1;
         let (at, mut done) = ((Term(1), LogIndex(self.index)), Vec::new());
@@ -101,7 +102,7 @@ impl World {
         self.settle();
     }
 
-    /// What the frontend finds in its inbox, publication by publication.
+    /// Drains the frontend's inbox, one element per publication.
     fn told(&mut self) -> Vec<Vec<&'static str>> {
         let name = |item: &Published| match item {
             Published::Replied { .. } => "reply",
@@ -133,7 +134,7 @@ impl World {
         self.ask_session_late(4_000, 0);
     }
 
-    /// The request comes to the replica so long after it was read.
+    /// Delivers the request to the replica with the given delay after it was read.
     fn ask_session_late(&mut self, timeout_ms: u32, late: Millis) {
         let connection = ConnToken { id: ConnId(0), serial: 1 };
         let create = Handshake::Create { connection, timeout_ms, secret_hash: [0; 32], received: NOW };
@@ -202,7 +203,7 @@ impl Client {
         )
     }
 
-    /// Asks for the steps in `/steps-0` and so on.
+    /// Requests a restore from the steps in `/steps-0` and the following znodes.
     fn put_back(&mut self) -> Bytes {
         let path = ostler_wire::put_back::PATH.into();
         self.encode(
@@ -264,7 +265,7 @@ fn the_number_after_the_last_boots_is_tried_first() {
     let mut world = World::new();
     world.apply(&[registered_by_another(1)]);
     world.replica.register();
-    // The core asks for it again and again.
+    // The core requests registration repeatedly.
     world.replica.register();
     let ours = world.take_new();
     let nonce = world.replica.nonce();
@@ -312,7 +313,7 @@ fn nothing_of_before_a_snapshot_is_waited_for() {
     world.replica.begin_install(&mut Vec::new());
     assert!(world.replica.is_settled() && !world.replica.is_registered());
     assert!(world.replica.attached.is_empty(), "its connection is closed");
-    // Asked for before this boot is registered again, and before another snapshot.
+    // Requested after one snapshot, before this boot is registered again, and followed by another snapshot.
     world.ask_session();
     world.replica.begin_install(&mut Vec::new());
     world.replica.register();
@@ -383,7 +384,7 @@ fn introduction(session: SessionId, introduction: Introduction) -> Bytes {
 #[test]
 fn a_program_finds_its_former_session_gone_although_the_server_has_started_too() {
     let mut world = World::new();
-    // In the log of an earlier run: a program has started twice, and no frontend had time to say that its first connection
+    // The log of an earlier run: a program started twice, and no frontend had yet reported that its first connection
     // was closed.
     world.apply(&sessions_of(Slot(1), 2));
     let sessions = |world: &World| -> Vec<SessionId> {

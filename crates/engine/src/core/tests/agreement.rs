@@ -12,7 +12,7 @@ fn compared(nodes: u64, damaged: &[u64]) -> World {
     world
 }
 
-/// Changes the state of these nodes behind the log's back, and writes until the next digests are compared.
+/// Corrupts the state of these nodes outside the log, then writes until the next digests are compared.
 fn damage_and_write(world: &mut World, damaged: &[u64]) {
     for &node in damaged {
         let settings = Settings { skip_acl: true, ..Settings::default() };

@@ -1,4 +1,4 @@
-//! Writes of clients, as their frontends give them to a core.
+//! Helpers that submit client writes to a core, as a frontend would.
 
 use ostler_types::Xid;
 use ostler_wire::Request;
@@ -6,7 +6,7 @@ use ostler_wire::Request;
 use super::*;
 use crate::command::{EncodedAuth, Introduction, NumberedWrite};
 
-/// What a frontend of `node` has for its core.
+/// Submits a frontend's requests to the core of `node`.
 pub(super) fn receive(world: &mut World, node: u64, commands: CommandBuffer) {
     let now = world.now;
     let requests = FrontendRequests {
@@ -34,7 +34,7 @@ pub(super) fn write(world: &mut World, node: u64, sequence: u64, request: &Reque
     write_as(world, node, sequence, request, None);
 }
 
-/// The same for a client that may tell its name by the write.
+/// Sends a write that may announce the client's program name.
 pub(super) fn write_as(
     world: &mut World,
     node: u64,

@@ -73,7 +73,7 @@ fn the_next_leader_goes_on_counting() {
     let mut world = World::led_by_first(3);
     write(&mut world, 1);
     let before = told(&mut world, 1).1.unwrap();
-    // Nobody writes for a minute.
+    // No writes for a minute.
     world.pass(60_000);
     assert!(world.core(1).hand_over());
     world.pass(1_000);
@@ -88,7 +88,7 @@ fn the_next_leader_goes_on_counting() {
 fn a_new_leader_knows_the_time_before_its_first_entry() {
     let mut world = World::led_by_first(3);
     write(&mut world, 1);
-    // There are no writes for a minute, and the others have started again. They know only the log.
+    // No writes for a minute. The other nodes have restarted and have only the log's time.
     world.pass(60_000);
     let now = world.now;
     for node in [2, 3] {
@@ -131,7 +131,7 @@ fn entries_tell_what_has_passed_when_every_member_has_shown_that_it_can_read_it(
     world.pass(500);
     write(&mut world, 1);
     assert_eq!(told(&mut world, 3).1, None);
-    // It is gone, and comes back as a newer one.
+    // The node stops and restarts with a newer release.
     let now = world.now;
     world.core(1).link_down(NodeId(3), false, now);
     write(&mut world, 1);
@@ -147,7 +147,7 @@ fn entries_do_not_begin_to_tell_while_a_server_joins() {
     let leader = world.core(1);
     let state = leader.replica.state().clone();
     let stamp = Moment { time_ms: 1, witnessed_ms: 0 };
-    // The old disk of server 3 has gone, and the new one is yet to come.
+    // The old disk of server 3 is removed, and the new one has not joined yet.
     state.write().apply(&Command::BeginReplace { server: Slot(3), node: NodeId(4) }, None);
     leader.membership.voters = vec![NodeId(1), NodeId(2)];
     assert_eq!(leader.stamped(stamp, 1_000), None);
@@ -165,7 +165,7 @@ fn a_state_that_is_installed_tells_what_time_it_is() {
     world.pass(500);
     let mut state = State::founded(7, Default::default(), (1..=3).map(NodeId).collect(), 0);
     state.begin_witnessed_entry(term, index, Moment { time_ms: TIME_MS, witnessed_ms: 7 });
-    // No entry follows that would tell it.
+    // No later entry carries the time.
     world.dead.extend([1, 2]);
     world.core(3).snapshot_fetched(index, Box::new(state)).unwrap();
     world.settle();
@@ -178,13 +178,13 @@ fn a_state_that_is_installed_tells_what_time_it_is() {
     assert!((6_007..7_000).contains(&time.witnessed_ms), "{time:?}");
 }
 
-/// By how much an entry of the leader would be dated ahead now, if its wall clock were so much ahead.
+/// Returns the error of a new entry's timestamp if the leader's wall clock were ahead by the given offset.
 fn dated_ahead(world: &mut World, ahead_ms: i64) -> i64 {
     let now = world.now;
     world.core(1).log_time(now, now as i64 + ahead_ms).time_ms - now as i64
 }
 
-/// The times that node 2 has told its leader.
+/// The clock reports that node 2 has sent to its leader.
 fn times_told(world: &World) -> Vec<i64> {
     let times = frames(world, 2, 1).filter_map(|frame| match frame {
         PeerFrame::Time { wall_ms } => Some(*wall_ms),

@@ -1,5 +1,5 @@
-//! A contact has the time at which a confirmed round began, never that of its end (design, 8b). The server knows every
-//! entry committed by then, and perhaps none that was committed during the round.
+//! The contact time is the start of a confirmed round, never its end (design, 8b). The server has every entry committed
+//! by then, but possibly none that was committed during the round.
 
 use bytes::Bytes;
 use ostler_types::{Generation, LogIndex, NodeId, SessionId, Slot};
@@ -34,7 +34,7 @@ fn contact(world: &mut World, node: u64) -> Millis {
     world.core(node).lease.contact()
 }
 
-/// The barriers that the frontend of `node` was told of since the last call.
+/// The barriers released to the frontend of `node` since the last call.
 fn passed(world: &World, node: usize) -> Vec<u64> {
     let items = world.inboxes[node - 1].take().into_iter().flat_map(|publication| publication.items);
     let tickets = items.filter_map(|item| match item {
@@ -55,7 +55,7 @@ fn a_followers_contact_is_the_sending_of_its_report() {
     world.settle();
     let is_report = |frame: &&PeerFrame| matches!(frame, PeerFrame::Report(Report { .. }));
     let report: Bytes = frames(&world, 2, 1).find(is_report).unwrap().encode();
-    // It takes its time, and others are lost.
+    // The report is delayed, and later ones are lost.
     world.pass(300);
     assert_eq!(contact(&mut world, 2), before);
     world.muted.clear();
@@ -77,7 +77,7 @@ fn a_leaders_contact_is_the_beginning_of_its_round() {
         .iter()
         .flat_map(|&from| frames(&world, from, 1).map(move |frame| (from, frame.encode())))
         .collect();
-    // Others are begun meanwhile, and this one counts when it is confirmed at last.
+    // Later rounds start meanwhile. This round still counts when it is finally confirmed.
     world.pass(300);
     assert!(contact(&mut world, 1) < started && passed(&world, 1).is_empty());
     let now = world.now;
@@ -86,14 +86,14 @@ fn a_leaders_contact_is_the_beginning_of_its_round() {
     }
     world.settle();
     assert_eq!((contact(&mut world, 1), passed(&world, 1)), (started, vec![1]));
-    // The last of the others is asked for again, and speaks for all.
+    // The newest round is requested again, and its confirmation covers all others.
     world.muted.clear();
     world.core(1).replicator.greet();
     world.settle();
     assert!((now - 100..=now).contains(&contact(&mut world, 1)));
 }
 
-/// The process of node 2 has ended, and another one has taken its place.
+/// Restarts the process of node 2.
 fn restart_second(world: &mut World, nonce: u64) {
     let now = world.now;
     world.core(2).contact = Contact::new(1, nonce, now);
@@ -121,7 +121,7 @@ fn an_acknowledgement_for_the_process_before_is_none_for_this_one() {
     restart_second(&mut world, 1 << 40);
     world.now += 10;
     let before = contact(&mut world, 2);
-    // This process has a barrier of its own, and the leader does not hear of it yet.
+    // The new process has its own barrier, which has not reached the leader yet.
     world.muted = [2].into();
     ask_barrier(&mut world, 2, 7);
     world.pass(100);
@@ -131,7 +131,7 @@ fn an_acknowledgement_for_the_process_before_is_none_for_this_one() {
         frames(&world, 1, 2).any(is_answer)
     };
     assert!(!is_answered(number), "the leader has forgotten it");
-    // One may be on its way already.
+    // An acknowledgement may already be in flight.
     let (commit, now) = (world.core(2).applied(), world.now);
     world.core(2).frame(NodeId(1), PeerFrame::ReportAck { number, commit }.encode(), now).unwrap();
     world.core(2).frame(NodeId(1), PeerFrame::ReportAck { number: u64::MAX, commit }.encode(), now).unwrap();
@@ -171,7 +171,7 @@ fn there_is_no_contact_and_no_barrier_is_passed_before_what_was_committed_is_app
     world.now += 7;
     let sent = world.now;
     ask_barrier(&mut world, 2, 1);
-    // The leader's entries do not arrive any more, only its answer.
+    // The leader's entries no longer arrive, only its acknowledgement.
     world.muted.insert(1);
     world.settle();
     world.inboxes[1].take();
@@ -189,7 +189,7 @@ fn there_is_no_contact_and_no_barrier_is_passed_before_what_was_committed_is_app
     assert!(world.inboxes[1].is_waiting());
 }
 
-/// Tells node 2 that its sockets hold nothing that is not reported, every tick for so long.
+/// Advances node 2's heard-through time on every tick for the given duration.
 fn listen(world: &mut World, ms: Millis) {
     for _ in 0..ms / TICK_MS {
         let now = world.now;
@@ -214,7 +214,7 @@ fn what_a_report_tells_is_dated_by_its_sending() {
         world.core(1).leader.as_ref().unwrap().expiry.silent_ms(session, now)
     };
     assert_eq!(silent(&mut world), Some(3_900));
-    // The next report but one is under way for so long that the session's 4 s are over when it arrives.
+    // The report after next is delayed until the session's 4 s timeout has passed.
     world.muted.insert(2);
     world.sent.clear();
     listen(&mut world, 200);
@@ -224,7 +224,7 @@ fn what_a_report_tells_is_dated_by_its_sending() {
     let now = world.now;
     world.core(1).frame(NodeId(2), report, now).unwrap();
     world.core(1).advance(now, now as i64).unwrap();
-    // It tells nothing of the time since it was sent, in which the client may have been heard. It was.
+    // The report does not cover the time since it was sent, during which the client was active.
     let touched = heard + 3_980;
     world.core(2).contact.heard(FrontendId(0), vec![(session, touched)], now, None);
     listen(&mut world, 500);
@@ -238,7 +238,7 @@ fn a_leader_that_may_have_a_successor_answers_no_report() {
     let mut world = World::led_by_first(5);
     let before = contact(&mut world, 2);
     world.now += 7;
-    // Only server 2 still hears the leader. The others could elect another one and commit without these two.
+    // Only server 2 can still reach the leader. The others could elect a new leader and commit without these two.
     world.muted.extend([3, 4, 5]);
     ask_barrier(&mut world, 2, 1);
     world.pass(300);
@@ -253,7 +253,7 @@ fn a_leader_that_may_have_a_successor_answers_no_report() {
 #[test]
 fn a_node_that_is_no_member_any_more_is_not_answered() {
     let mut world = World::led_by_first(3);
-    // The disk that server 3 had before, say.
+    // For example, the previous disk of server 3.
     world.dead.insert(4);
     let now = world.now;
     world.core(1).link_up(NodeId(4), 3.into(), VERSION, now);
@@ -288,7 +288,7 @@ fn a_barrier_of_a_leader_that_loses_its_office_is_asked_for_by_the_follower() {
     let mut world = World::led_by_first(3);
     passed(&world, 1);
     world.muted.extend([2, 3]);
-    // Each has a round of its own.
+    // Each barrier has its own round.
     for ticket in [1, 2] {
         ask_barrier(&mut world, 1, ticket);
         world.skip(30);
@@ -463,7 +463,7 @@ fn a_short_session_outlasts_the_lease_of_a_server_that_is_not_heard() {
 #[test]
 fn a_leader_that_is_left_alone_before_its_first_contact_opens_its_lane() {
     let mut world = World::led_by_first(1);
-    // As in a leader that has taken office while it had a learner.
+    // As on a leader that was elected while it had a learner.
     world.core(1).replica.begin_install(&mut Vec::new());
     assert!(!world.core(1).is_serving());
     world.pass(200);

@@ -1,9 +1,9 @@
-//! Who leads next, and when, after a leader has died or given up.
+//! Elections after a leader has exited or stepped down.
 
 use super::contact::{ask_barrier, frames};
 use super::*;
 
-/// The leader's process dies, and nobody answers node `node` any more. Returns how long afterwards it stands for election.
+/// Kills the leader and isolates `node`. Returns the delays after which `node` campaigns.
 fn stands_after(world: &mut World, node: u64, step_ms: Millis) -> Vec<Millis> {
     world.dead.extend((1..=world.cores.len() as u64).filter(|&other| other != node));
     let died = world.now;
@@ -99,7 +99,7 @@ fn a_hand_over_that_arrives_after_the_news_of_the_leaders_death_is_taken() {
     let now = world.now;
     world.sent.clear();
     world.muted.insert(1);
-    // It is not this node's turn to stand.
+    // This node's own campaign is not due yet.
     world.core(1).replicator.transfer_leadership(NodeId(3));
     world.settle();
     let last: Vec<Bytes> = frames(&world, 1, 3).map(PeerFrame::encode).collect();

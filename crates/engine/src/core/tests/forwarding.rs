@@ -1,4 +1,4 @@
-//! How commands get to the leader, and its entries to the disks of the others.
+//! Forwarding of commands to the leader, and replication of its entries.
 
 use ostler_wire::Request;
 
@@ -109,7 +109,7 @@ fn commands_are_passed_on_again_if_the_same_server_leads_in_a_new_term() {
     world.muted.insert(2);
     world.ask_session(2);
     world.settle();
-    // The follower hears nothing of the election, so it never is without a leader.
+    // The follower misses the election, so it is never without a leader.
     world.dead.insert(2);
     world.ask_session(1);
     world.pass(1_000);

@@ -1,4 +1,4 @@
-//! A leader that limits how many sessions expire in a second, and tells of masses.
+//! The expiry rate limit and the mass expiry alarm.
 
 use std::num::NonZeroU32;
 
@@ -8,7 +8,7 @@ use crate::expiry::ExpiryAlarm;
 const SESSIONS: usize = 200;
 const PER_SECOND: u32 = 100;
 
-/// An ensemble whose leader limits the pace, with clients of server 2 that fall silent at once.
+/// An ensemble with an expiry rate limit, whose clients on server 2 all fall silent at once.
 fn herd() -> World {
     let settings = ExpirySettings {
         per_second: NonZeroU32::new(PER_SECOND),
@@ -25,7 +25,7 @@ fn herd() -> World {
 }
 
 impl World {
-    /// The sockets of a node have been looked at, and only this session's had something.
+    /// Reports that a node has polled its sockets, and only this session was active.
     fn hear(&mut self, node: u64, session: Option<SessionId>) {
         let now = self.now;
         let requests = FrontendRequests {

@@ -1,4 +1,4 @@
-//! A server that is short of memory is heard by the others.
+//! Memory shortage reports between servers.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ impl World {
         }
     }
 
-    /// For whom the tree must not grow, by those who know of one.
+    /// The server that each node reports as short of memory, for the nodes that report one.
     fn known_short(&mut self) -> BTreeMap<u64, ServerId> {
         let nodes = 1..=self.cores.len() as u64;
         nodes.filter_map(|node| Some((node, self.core(node).short_of_memory()?))).collect()

@@ -1,4 +1,4 @@
-//! A ClickHouse server that starts again, with its former session on another server.
+//! A ClickHouse server that restarts while its earlier session is on another server.
 
 use ostler_wire::Request;
 
@@ -8,7 +8,7 @@ use crate::command::Introduction;
 use crate::inbox::Published;
 use crate::replica::end_of_replaced;
 
-/// The client of `node` tells its name.
+/// The client of `node` announces its program name.
 fn introduce(world: &mut World, node: u64, introduction: Introduction) {
     let request = Request::SetData { path: "/".into(), data: Some(b""), version: -1 };
     write_as(world, node, 1, &request, Some(introduction));

@@ -1,4 +1,4 @@
-//! The leader brings about a client's reconfig step by step, or gives it up (invariant 15).
+//! The leader completes a client's reconfig step by step, or abandons it (invariant 15).
 
 use ostler_wire::Request;
 
@@ -16,7 +16,8 @@ fn ensemble(nodes: u64) -> World {
     world
 }
 
-/// The client's reconfig of this number is applied, and the leader has looked at it. Those who join have this role.
+/// Applies the client's reconfig with this sequence number and lets the leader check it. Joining servers get the given
+/// role.
 fn reconfig(world: &mut World, sequence: u64, joining: &[u64], role: &str, leaving: &str) {
     let joining: Vec<String> = joining.iter().map(|id| format!("server.{id}=h{id}:1:2:{role};3")).collect();
     let (joining, leaving) = (Some(joining.join(",").into()), Some(leaving.into()));
@@ -25,7 +26,7 @@ fn reconfig(world: &mut World, sequence: u64, joining: &[u64], role: &str, leavi
     world.pass(TICK_MS);
 }
 
-/// How many members there are, or `None` while a change is pending.
+/// Number of members, or `None` while a change is pending.
 fn members(world: &mut World) -> Option<usize> {
     let state = world.core(1).replica.state().read();
     state.membership().pending.is_none().then(|| state.membership().members.len())
@@ -79,7 +80,7 @@ fn a_server_that_starts_as_no_member_does_not_count_as_cut_off_until_it_has_join
 fn the_steps_of_a_change_follow_each_other_without_a_pause() {
     let mut world = ensemble(4);
     reconfig(&mut world, 1, &[], "", "3,4");
-    // The end of the change is proposed in the leader's next turn.
+    // The end of the change is proposed in the leader's next iteration.
     world.settle();
     assert_eq!((members(&mut world), nodes(&mut world)), (Some(2), [vec![1, 2], vec![]]));
 }
@@ -116,7 +117,7 @@ fn a_change_whose_voters_are_not_there_is_refused_but_not_by_a_leader_of_less_th
 fn a_change_waits_five_seconds_for_all_its_servers_and_half_a_minute_for_most() {
     for (joining, patience_ms, expected) in [(&[3][..], 5_000, 3), (&[3, 4], 30_000, 2)] {
         let mut world = ensemble(2);
-        // It is heard once, and never comes.
+        // The server announces itself once and never connects.
         let now = world.now;
         world.core(1).stranger(3.into(), now);
         reconfig(&mut world, 1, joining, "participant", "");
@@ -177,7 +178,7 @@ fn a_step_that_is_not_applied_is_proposed_again_after_two_seconds() {
 #[test]
 fn no_voter_leaves_while_the_others_would_have_no_majority() {
     let mut world = ensemble(3);
-    // The change waits for an observer that does not come, and meanwhile server 3 goes away.
+    // The change waits for an observer that never connects. Meanwhile server 3 disconnects.
     reconfig(&mut world, 1, &[4], "observer", "2");
     world.dead.insert(3);
     let now = world.now;
@@ -250,7 +251,7 @@ fn a_change_that_follows_an_abandoned_one_at_once_has_its_own_patience() {
         reconfig(&mut world, sequence, &[3, 4], "participant", "");
         world.pass(200);
         assert_eq!(members(&mut world), None, "change {sequence}");
-        // The leader gives up, and will propose that in its next turn.
+        // The leader abandons the change, and proposes that in its next iteration.
         world.now += 31_000;
         let now = world.now;
         world.core(1).advance(now, now as i64).unwrap();

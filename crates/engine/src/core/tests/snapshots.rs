@@ -1,4 +1,4 @@
-//! When snapshots are written, offered and fetched.
+//! Writing, offering and fetching snapshots.
 
 use super::contact::{ask_barrier, frames, last_report};
 use super::*;
@@ -25,7 +25,7 @@ pub(super) fn finish_snapshot(world: &mut World) {
     world.core(1).snapshot_written(offer);
 }
 
-/// Node 2 installs a snapshot at entry 500, whose voters are 1 and 2. Node 1 hears nothing of it.
+/// Node 2 installs a snapshot at entry 500 with voters 1 and 2. Node 1 is not notified.
 pub(super) fn install_on_second(world: &mut World) {
     let term = world.core(1).replicator.term();
     world.dead.insert(1);
@@ -34,7 +34,7 @@ pub(super) fn install_on_second(world: &mut World) {
     world.settle();
 }
 
-/// How often node 3 has been offered a snapshot, after two more heartbeats.
+/// Number of snapshot offers to node 3, after two more heartbeats.
 fn offers(world: &mut World) -> usize {
     world.pass(200);
     let is_offer =
@@ -203,7 +203,7 @@ fn a_snapshot_that_cannot_be_fetched_is_written_anew_ever_more_rarely() {
         assert_eq!(offers(&mut world), failures);
         let (before, index) = (world.snapshots, world.core(1).applied());
         world.core(3).fetch_failed(index);
-        // A failure that is told twice counts once.
+        // A failure that is reported twice counts once.
         let (now, again) = (world.now, PeerFrame::SnapshotFailed { index }.encode());
         world.core(1).frame(NodeId(3), again, now).unwrap();
         world.settle();

@@ -1,4 +1,4 @@
-//! What a core tells of itself: to operators, to the thread that runs it, and to tests that look for leaks.
+//! The status that a core exposes to operators, to its thread, and to leak checks.
 
 use ostler_types::open_acl;
 use ostler_wire::{AclEntry, Create, CreateForm, Request};

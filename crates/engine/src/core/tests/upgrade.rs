@@ -1,4 +1,4 @@
-//! What the log may hold while servers of two releases work together.
+//! Feature levels while servers of two releases run together.
 
 use super::*;
 use crate::peer::{KNOWS_ANY_ID, KNOWS_CERTIFICATES, KNOWS_LARGE_REMOVALS};
@@ -39,7 +39,7 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
     world.pass(1_000);
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
 
-    // Nobody can take back what the log holds by now.
+    // The level cannot be lowered once it is in the log.
     link(&mut world, 2, KNOWS_CERTIFICATES - 1);
     world.core(3).replicator.campaign();
     world.pass(1_000);

@@ -1,4 +1,4 @@
-//! Sessions in short, and their names.
+//! Session summaries and lists of session ids.
 
 use super::*;
 

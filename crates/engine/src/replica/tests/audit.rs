@@ -1,4 +1,4 @@
-//! Which server tells its audit log of a command.
+//! Each command is audited by the right server.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Entries and snapshots that change who belongs to the ensemble, or who leads it.
+//! Entries and snapshots that change the membership or the leader.
 
 use ostler_tree::{Member, MembershipChange};
 use ostler_types::NodeId;

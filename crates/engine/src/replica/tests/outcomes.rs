@@ -1,4 +1,4 @@
-//! Who is told what has become of a command.
+//! Delivery of command outcomes.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Bringing back a subtree.
+//! Restoring a subtree.
 
 use ostler_types::{ErrorCode, NodeKind};
 use ostler_wire::put_back::{Act, Step, encode};
@@ -6,7 +6,7 @@ use ostler_wire::put_back::{Act, Step, encode};
 use super::*;
 use crate::replica::put_back::{memory_for, steps};
 
-/// The steps for a znode `/t` that anybody may read are laid down.
+/// Stages the steps for a world-readable znode `/t`.
 fn with_steps(data: &[u8]) -> (World, Client) {
     let (mut world, mut client) = World::with_client();
     let (data, acl, kind) = (Some(data), anyone(Perms::READ), NodeKind::Plain);

@@ -1,4 +1,4 @@
-//! When readers and other work have their turn while an entry is applied (invariants 7a and 9).
+//! Apply yields to readers and other work within an entry (invariants 7a and 9).
 
 use ostler_wire::multi::WriteOp;
 
@@ -46,7 +46,8 @@ fn what_came_before_a_long_command_is_published_first_and_readers_are_told_of_it
     assert_eq!(world.told(), [["reply"], ["reply"]]);
 }
 
-/// Lets other threads run after each write, while the lock is held. So a reader comes to wait for it on one processor too.
+/// Yields to other threads after each write while the lock is held, so that a reader blocks on it even with one
+/// processor.
 #[derive(Debug)]
 struct Yields;
 

@@ -1,8 +1,8 @@
-//! What makes a snapshot due beside `snapCount`.
+//! Snapshot triggers other than `snapCount`.
 
 use super::*;
 
-/// Begins a snapshot, and counts the writes until the next is due if the log needs so much memory beside them.
+/// Starts a snapshot, and counts the writes until the next one is due, given this much additional replay memory.
 fn writes_until_due(world: &mut World, client: &mut Client, replayed_bytes: u64) -> Option<u64> {
     world.replica.snapshot_taken();
     world.replica.replayed_bytes = replayed_bytes;

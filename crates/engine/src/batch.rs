@@ -108,7 +108,7 @@ impl BatchBuilder {
     }
 
     /// Marks the collected commands as urgent, so that they do not wait for a larger batch.
-    pub(crate) fn hurry(&mut self) {
+    pub(crate) fn mark_urgent(&mut self) {
         self.is_urgent = true;
     }
 
@@ -227,7 +227,7 @@ impl<'a> Batch<'a> {
 }
 
 /// Splits an entry into single-command entries with the same timestamps.
-pub(crate) fn singly(entry: &[u8]) -> Result<Vec<Bytes>, CommandError> {
+pub(crate) fn split_entry(entry: &[u8]) -> Result<Vec<Bytes>, CommandError> {
     let batch = Batch::parse(entry)?;
     // The number of commands is the last field of the header.
     let times = &entry[..entry.len() - batch.rest.len() - 4];
@@ -274,10 +274,10 @@ mod tests {
     }
 
     #[test]
-    fn later_commands_do_not_share_the_hurry_of_earlier_ones() {
+    fn urgency_does_not_carry_over_to_later_commands() {
         let mut builder = BatchBuilder::default();
         builder.append(&commands(&[50]));
-        builder.hurry();
+        builder.mark_urgent();
         assert!(builder.is_due(1_000));
         builder.take(usize::MAX, 0, None);
         builder.append(&commands(&[50]));
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_much_for_one_round_stays_for_the_next() {
+    fn entries_beyond_the_size_limit_stay_for_the_next_round() {
         let mut builder = BatchBuilder::default();
         let mut buffer = CommandBuffer::default();
         for name in ["a", "b", "c"] {
@@ -360,7 +360,7 @@ mod tests {
         for witnessed_ms in [None, Some(5)] {
             let mut builder =
                 BatchBuilder { open: builder.open.clone(), count: 3, ..BatchBuilder::default() };
-            let parts = singly(&builder.take(usize::MAX, 77, witnessed_ms)[0]).unwrap();
+            let parts = split_entry(&builder.take(usize::MAX, 77, witnessed_ms)[0]).unwrap();
             for (part, expected) in parts.iter().zip(1..) {
                 let mut batch = Batch::parse(part).unwrap();
                 assert_eq!((batch.time_ms, batch.witnessed_ms), (77, witnessed_ms));
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_version_wrote_is_named() {
+    fn an_unknown_version_or_code_is_named_in_the_error() {
         let error = Batch::parse(&[9; 20]).unwrap_err();
         assert_eq!(error, CommandError::Unknown { what: "batch version", value: 9 });
         let entry = [1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 99];

@@ -15,7 +15,7 @@ const ROUND_SCAN: usize = 1_000;
 /// If wall time and elapsed time drift apart by more than this, the wall clock is assumed to have jumped.
 const CLOCK_TOLERANCE_MS: i64 = 10_000;
 /// Maximum witnessed time that may go unlogged, and therefore be lost in a restart.
-const UNTOLD_MS: i64 = 60_000;
+const MAX_UNLOGGED_MS: i64 = 60_000;
 
 /// Schedule and rate limit of the cleaner.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl Default for CleanerSettings {
 #[derive(Debug)]
 pub(crate) struct Cleaner {
     settings: CleanerSettings,
-    next_look: Millis,
+    next_scan: Millis,
     next_removal: Millis,
     candidates: VecDeque<CleanerCandidate>,
     /// Position at which the current scan continues.
@@ -47,7 +47,7 @@ pub(crate) struct Cleaner {
 impl Cleaner {
     pub(crate) fn new(settings: CleanerSettings, now: Millis) -> Self {
         Cleaner {
-            next_look: now + settings.interval_ms,
+            next_scan: now + settings.interval_ms,
             next_removal: now,
             settings,
             candidates: VecDeque::new(),
@@ -58,7 +58,7 @@ impl Cleaner {
 
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
         Some(match (self.candidates.is_empty(), self.cursor) {
-            (true, None) => self.next_look,
+            (true, None) => self.next_scan,
             (true, Some(_)) => 0,
             (false, _) => self.next_removal,
         })
@@ -67,11 +67,11 @@ impl Cleaner {
     /// Proposes the deletes that are due. `time` is the timestamp of the next entry. Apply checks the ages again with
     /// the entry's actual timestamp.
     pub(crate) fn propose_due(&mut self, now: Millis, time: Moment, state: &State, out: &mut CommandBuffer) {
-        if self.cursor.is_none() && self.candidates.is_empty() && now >= self.next_look {
-            self.next_look = now + self.settings.interval_ms;
+        if self.cursor.is_none() && self.candidates.is_empty() && now >= self.next_scan {
+            self.next_scan = now + self.settings.interval_ms;
             self.cursor = Some(CleanerCursor::default());
-            let told_ms = state.witnessed_ms().unwrap_or(time.witnessed_ms);
-            if time.witnessed_ms - told_ms >= UNTOLD_MS && state.may_have_ageing() {
+            let logged_ms = state.witnessed_ms().unwrap_or(time.witnessed_ms);
+            if time.witnessed_ms - logged_ms >= MAX_UNLOGGED_MS && state.may_have_ageing() {
                 // A no-op command. Its entry logs the witnessed time while no client writes.
                 out.push_command(&Command::Clean { path: "/", czxid: Zxid(-1), mzxid: Zxid(-1) });
             }
@@ -98,12 +98,12 @@ impl Cleaner {
     fn without_witness(&mut self, now: Millis, time: Moment, state: &State) -> Moment {
         let stamp_ms = time.time_ms.max(state.time_ms());
         let (since, stamp_then_ms) = *self.clocks.get_or_insert((now, stamp_ms));
-        let even_ms = i64::try_from(now - since).unwrap_or(i64::MAX);
-        if (stamp_ms - stamp_then_ms).abs_diff(even_ms) > CLOCK_TOLERANCE_MS.unsigned_abs() {
+        let steady_ms = i64::try_from(now - since).unwrap_or(i64::MAX);
+        if (stamp_ms - stamp_then_ms).abs_diff(steady_ms) > CLOCK_TOLERANCE_MS.unsigned_abs() {
             self.clocks = Some((now, stamp_ms));
             return Moment { time_ms: stamp_ms, witnessed_ms: 0 };
         }
-        Moment { time_ms: stamp_ms - 2 * CLOCK_TOLERANCE_MS, witnessed_ms: even_ms }
+        Moment { time_ms: stamp_ms - 2 * CLOCK_TOLERANCE_MS, witnessed_ms: steady_ms }
     }
 }
 
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_tells_how_much_time_has_passed_when_nobody_writes() {
+    fn witnessed_time_is_logged_without_client_writes() {
         let mut state = state(true);
         let mut cleaner = Cleaner::new(CleanerSettings::default(), 0);
         let mut told = |state: &State, passed_ms: i64| {

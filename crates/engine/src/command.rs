@@ -44,8 +44,8 @@ mod kind {
     /// Members with a server id outside 1 to 254.
     pub(super) const ADOPT_ANY_MEMBERS: u8 = 19;
     /// Prefixes for a write that announces the name of the session's program.
-    pub(super) const OF_STARTED_PROGRAM: u8 = 20;
-    pub(super) const OF_RUNNING_PROGRAM: u8 = 21;
+    pub(super) const STARTED_PROGRAM_PREFIX: u8 = 20;
+    pub(super) const RUNNING_PROGRAM_PREFIX: u8 = 21;
     /// Prefix for a write that restores a subtree.
     pub(super) const PUT_BACK: u8 = 22;
 }
@@ -141,8 +141,8 @@ impl CommandBuffer {
 
     fn push_coded_write(&mut self, write: &NumberedWrite<'_>, code: i32, body: &[u8]) {
         let prefix = match write.introduction {
-            Some(Introduction::Started) => Some(kind::OF_STARTED_PROGRAM),
-            Some(Introduction::Running) => Some(kind::OF_RUNNING_PROGRAM),
+            Some(Introduction::Started) => Some(kind::STARTED_PROGRAM_PREFIX),
+            Some(Introduction::Running) => Some(kind::RUNNING_PROGRAM_PREFIX),
             None => write.any_id.then_some(kind::WITH_ANY_ID),
         };
         self.push_prefixed_write(prefix, write, code, body);
@@ -512,8 +512,8 @@ fn decode_write<'a>(
         request = LoggedRequest::PutBack(std::str::from_utf8(begin).unwrap_or_default());
     }
     let introduction = match prefix {
-        Some(kind::OF_STARTED_PROGRAM) => Some(Introduction::Started),
-        Some(kind::OF_RUNNING_PROGRAM) => Some(Introduction::Running),
+        Some(kind::STARTED_PROGRAM_PREFIX) => Some(Introduction::Started),
+        Some(kind::RUNNING_PROGRAM_PREFIX) => Some(Introduction::Running),
         _ => None,
     };
     let any_id = prefix == Some(kind::WITH_ANY_ID);
@@ -647,8 +647,8 @@ impl<'a> Fields<'a> {
     fn kind(&mut self) -> Result<(u8, Option<u8>), CommandError> {
         match self.u8("command kind")? {
             prefix @ (kind::WITH_ANY_ID
-            | kind::OF_STARTED_PROGRAM
-            | kind::OF_RUNNING_PROGRAM
+            | kind::STARTED_PROGRAM_PREFIX
+            | kind::RUNNING_PROGRAM_PREFIX
             | kind::PUT_BACK) => match self.u8("command kind")? {
                 kind @ (kind::WRITE | kind::REMEMBERED_WRITE) => Ok((kind, Some(prefix))),
                 other => Err(CommandError::Unknown { what: "write kind", value: other.into() }),
@@ -895,7 +895,7 @@ mod tests {
     }
 
     #[test]
-    fn the_write_that_brings_back_a_subtree_names_its_steps() {
+    fn a_restore_write_names_its_steps() {
         let request = Request::SetData { path: "/r".into(), data: Some(b"/steps-"), version: -1 };
         let mut body = Vec::new();
         request.encode(Xid(1), &mut body);
@@ -918,7 +918,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_replaced_session_is_passed_on_and_an_expiry_is_not() {
+    fn a_replaced_session_end_may_be_forwarded_but_an_expiry_may_not() {
         let (session, generation) = (SessionId(1), Generation(2));
         let key = |cause| {
             let condition = EndCondition::StillGeneration(generation);

@@ -5,20 +5,20 @@
 //!   leader: into the local batch if this server leads, otherwise as a [`PeerFrame::Forward`]. When the leader or its
 //!   term changes, or the link to it breaks, all of them are forwarded again.
 //! * Numbered reports list the active sessions for the leader. Its acknowledgements renew the lease under which this
-//!   server serves its clients ([`Contact`]).
+//!   server serves its clients ([`SessionReports`]).
 
 mod agreement;
 mod clock;
-mod contact;
 mod disk_space;
 mod durability;
 mod failover;
 mod install;
+mod leadership;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod memory;
-mod office;
 mod removal;
+mod session_reports;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,27 +33,27 @@ use crate::cleaner::CleanerSettings;
 use crate::command::{CommandError, parse_membership_context};
 use crate::expiry::{ExpiryAlarm, ExpirySettings, ExpiryStatus};
 use crate::leader::Leader;
-use crate::peer::{FrameError, KNOWS_ANY_ID, PeerFrame};
-use crate::replica::{FrontendRequests, Replica, SessionEnd, Turn};
+use crate::peer::{ANY_ID_VERSION, FrameError, PeerFrame};
+use crate::replica::{ApplyBudget, FrontendRequests, Replica, SessionEnd};
 use crate::{BetweenSteps, FrontendId, Lease, Millis};
 use agreement::Agreement;
 use clock::LogClock;
-use contact::Contact;
 use disk_space::DiskSpace;
-use durability::Rounds;
+use durability::PendingRounds;
 use install::Install;
 use memory::Shortage;
+use session_reports::SessionReports;
 
-pub(crate) use office::to_tree;
+pub(crate) use leadership::to_tree;
 pub use ostler_replication::HardState;
 
 /// Maximum number of rounds in flight to the disk. At the limit, further commands accumulate into one entry.
-const MAX_ROUNDS_AT_DISK: usize = 2;
+const MAX_ROUNDS_IN_FLIGHT: usize = 2;
 /// Minimum size in bytes of a batch that is proposed while another round is being written. A smaller batch would occupy
 /// the next fsync and delay all later commands to the one after it. A larger batch is worth that cost, because the disk
 /// writes it while the previous round is applied.
 const SECOND_ROUND_BYTES: usize = 8 << 10;
-/// Bytes of entries in one proposal; a single entry may overshoot it. Bounds what one round writes and holds.
+/// Target size of a proposal in bytes, which bounds the I/O and memory of a round. A single entry may exceed it.
 const MAX_PROPOSAL_BYTES: usize = 16 << 20;
 /// Target size of a `Forward` frame in bytes. A single chunk of commands may exceed it.
 const FORWARD_BYTES: usize = 1 << 20;
@@ -62,7 +62,7 @@ const FORWARD_BYTES: usize = 1 << 20;
 const FORWARD_WINDOW_BYTES: usize = 8 << 20;
 /// Number of apply slices after which the core yields so that messages to other servers are sent. A slice takes a
 /// fraction of a millisecond, so the total is well below the election timeout.
-const TURN_SLICES: usize = 1_000;
+const APPLY_BUDGET_SLICES: usize = 1_000;
 
 /// Configuration of the core.
 #[derive(Clone, Debug)]
@@ -282,36 +282,36 @@ pub struct Core {
     /// The last observed leader and term.
     known: (Option<NodeId>, Term),
     /// Whether commands can be forwarded: this server leads, or its link to the leader is up.
-    can_pass_on: bool,
+    can_forward: bool,
     links: BTreeMap<NodeId, Link>,
     /// Uninitialized servers that have announced themselves, with the node id and the time of the announcement.
     unborn: BTreeMap<ServerId, (NodeId, Millis)>,
     /// For each server id, the time when an unauthenticated peer last claimed to be that server, uninitialized.
-    strangers: BTreeMap<ServerId, Millis>,
-    contact: Contact,
+    unauthenticated: BTreeMap<ServerId, Millis>,
+    contact: SessionReports,
     clock: LogClock,
     shortage: Shortage,
     disk_space: DiskSpace,
     agreement: Agreement,
-    rounds: Rounds,
+    rounds: PendingRounds,
     install: Option<Install>,
     /// The last snapshot offer, if this server has reported its failure to the sender.
     failed_offer: Option<(NodeId, LogIndex)>,
     snapshot_running: bool,
     /// Whether a snapshot must start as soon as none is being written.
-    is_snapshot_asked: bool,
+    is_snapshot_requested: bool,
     /// Whether the last snapshot could not be written.
     has_snapshot_failed: bool,
     no_snapshot_before: Millis,
     campaigns: Option<failover::Campaigns>,
     membership: Nodes,
-    reconfiguring: office::Reconfiguring,
+    reconfiguring: leadership::ReconfigProgress,
     /// Whether the leader's own tasks must run in this iteration.
-    is_office_stirred: bool,
+    has_leader_work: bool,
     applied: LogIndex,
     /// Committed entries that are not applied yet.
     committed: VecDeque<LogEntry>,
-    turn: Turn,
+    budget: ApplyBudget,
     woken: Vec<FrontendId>,
     effects: Vec<CoreEffect>,
     status: CoreStatus,
@@ -328,7 +328,7 @@ impl Core {
         now: Millis,
     ) -> Core {
         let clock = LogClock::new(&replica.state().read(), now);
-        let contact = Contact::new(frontends, replica.nonce(), now);
+        let contact = SessionReports::new(frontends, replica.nonce(), now);
         let mut core = Core {
             settings,
             known: (None, replicator.term()),
@@ -337,29 +337,29 @@ impl Core {
             lease,
             leader: None,
             batch: BatchBuilder::default(),
-            can_pass_on: false,
+            can_forward: false,
             links: BTreeMap::new(),
             unborn: BTreeMap::new(),
-            strangers: BTreeMap::new(),
+            unauthenticated: BTreeMap::new(),
             clock,
             shortage: Shortage::default(),
             disk_space: DiskSpace::default(),
             contact,
             agreement: Agreement::default(),
-            rounds: Rounds::default(),
+            rounds: PendingRounds::default(),
             install: None,
             failed_offer: None,
             snapshot_running: false,
-            is_snapshot_asked: false,
+            is_snapshot_requested: false,
             has_snapshot_failed: false,
             no_snapshot_before: 0,
             campaigns: None,
             membership: Nodes::default(),
-            reconfiguring: office::Reconfiguring::default(),
-            is_office_stirred: false,
+            reconfiguring: leadership::ReconfigProgress::default(),
+            has_leader_work: false,
             applied: LogIndex(0),
             committed: VecDeque::new(),
-            turn: Turn { slices: TURN_SLICES, done: 0 },
+            budget: ApplyBudget { slices: APPLY_BUDGET_SLICES, done: 0 },
             woken: Vec::new(),
             effects: Vec::new(),
             status: CoreStatus::default(),
@@ -387,10 +387,10 @@ impl Core {
         // A leader with a stalled disk could keep leading without ever completing a write. If all disks are slow,
         // another leader would do no better.
         let stuck = self.rounds.oldest().map_or(0, |since| now.saturating_sub(since));
-        if stuck > self.lease.longest_election() && self.has_quicker_disk() && self.hand_over() {
+        if stuck > self.lease.longest_election() && self.has_faster_voter() && self.hand_over() {
             self.effects.push(CoreEffect::News(News::DiskStuck { for_ms: stuck }));
         }
-        self.give_up_on_silent_fetchers(now);
+        self.retry_silent_fetchers(now);
     }
 
     /// Marks round `number` and all earlier rounds as durable.
@@ -444,19 +444,19 @@ impl Core {
     /// Records that an unauthenticated peer claims to be `server`, uninitialized. A reconfig may count the peer as
     /// reachable. The peer receives its credentials once the reconfig has begun, and can join only after that.
     pub fn stranger(&mut self, server: ServerId, now: Millis) {
-        const MOST: usize = 254;
-        self.strangers.retain(|_, heard| now.saturating_sub(*heard) < office::UNBORN_MS);
-        if self.strangers.len() < MOST {
-            self.strangers.insert(server, now);
+        const MAX_UNAUTHENTICATED: usize = 254;
+        self.unauthenticated.retain(|_, heard| now.saturating_sub(*heard) < leadership::ANNOUNCEMENT_TTL_MS);
+        if self.unauthenticated.len() < MAX_UNAUTHENTICATED {
+            self.unauthenticated.insert(server, now);
         }
     }
 
     fn link_changed(&mut self, node: NodeId) {
         if self.replicator.leader() == Some(node) {
             // Commands on the old link may be lost.
-            self.pass_on_again();
+            self.forward_again();
         }
-        self.begin_snapshot_again(node);
+        self.reoffer_snapshot(node);
     }
 
     /// Reports that a frame for `node` was dropped.
@@ -464,9 +464,9 @@ impl Core {
         self.replicator.unreachable(node);
         // The frame may have been a snapshot offer or a report. A lost report must be resent, because the
         // acknowledgement of a later report also covers earlier ones.
-        self.begin_snapshot_again(node);
+        self.reoffer_snapshot(node);
         if self.replicator.leader() == Some(node) {
-            self.contact.begin_again();
+            self.contact.restart();
         }
     }
 
@@ -500,18 +500,18 @@ impl Core {
                 // again when it learns of the next leader, so the frame is dropped.
             }
             PeerFrame::NotLeading { .. } => {}
-            PeerFrame::Report(report) => self.take_report(node, report, now),
+            PeerFrame::Report(report) => self.handle_report(node, report, now),
             PeerFrame::ReportAck { number, commit } => {
                 if self.replicator.leader() == Some(node) {
-                    self.take_report_ack(number, commit);
+                    self.handle_report_ack(number, commit);
                 }
             }
-            PeerFrame::SnapshotFailed { .. } => self.failure_told(node),
-            PeerFrame::Diverged { index, expected } => self.judge_own_state(index, expected),
+            PeerFrame::SnapshotFailed { .. } => self.handle_fetch_failure(node),
+            PeerFrame::Diverged { index, expected } => self.check_own_digest(index, expected),
             PeerFrame::NotMember { index } => self.told_not_member(index),
-            PeerFrame::Time { wall_ms } => self.time_told(node, wall_ms, now),
-            PeerFrame::Memory { is_short } => self.shortage.told(node, is_short, now),
-            PeerFrame::Disk { is_full } => self.disk_space.shortage.told(node, is_full, now),
+            PeerFrame::Time { wall_ms } => self.handle_clock_report(node, wall_ms, now),
+            PeerFrame::Memory { is_short } => self.shortage.record_report(node, is_short, now),
+            PeerFrame::Disk { is_full } => self.disk_space.shortage.record_report(node, is_full, now),
         }
         Ok(())
     }
@@ -561,18 +561,18 @@ impl Core {
             leader.expiry.observe(now);
         }
         self.campaign_if_due(now);
-        self.is_office_stirred = true;
-        self.turn.slices = slices.unwrap_or(TURN_SLICES);
+        self.has_leader_work = true;
+        self.budget.slices = slices.unwrap_or(APPLY_BUDGET_SLICES);
         self.apply(now, between_steps)?;
         loop {
-            self.notice_leader(now);
-            if std::mem::take(&mut self.is_office_stirred) {
-                self.run_office(now, wall_ms);
+            self.observe_leader(now);
+            if std::mem::take(&mut self.has_leader_work) {
+                self.run_leader_tasks(now, wall_ms);
             }
-            self.pass_on();
+            self.forward_commands();
             self.propose(now, wall_ms);
-            self.tell_time(now, wall_ms);
-            self.keep_contact(now);
+            self.report_clock(now, wall_ms);
+            self.drive_reports(now);
             let Some(output) = self.replicator.poll() else { break };
             self.perform(output, now);
             self.apply(now, between_steps)?;
@@ -585,7 +585,7 @@ impl Core {
         for end in self.replica.take_ended() {
             self.effects.push(CoreEffect::News(News::SessionEnded(end)));
         }
-        self.want_snapshot(now);
+        self.start_snapshot_if_due(now);
         Ok(())
     }
 
@@ -596,10 +596,10 @@ impl Core {
 
     /// Returns the time at which [`advance`](Self::advance) must be called even without an event.
     pub fn next_deadline(&self) -> Option<Millis> {
-        let office = self.leader.as_ref().filter(|_| self.may_propose()).and_then(Leader::next_deadline);
+        let leader = self.leader.as_ref().filter(|_| self.may_propose()).and_then(Leader::next_deadline);
         let backlog = (!self.committed.is_empty()).then_some(0);
         let campaign = self.campaigns.as_ref().map(|campaigns| campaigns.next);
-        [office, self.contact.next_deadline(), campaign, backlog].into_iter().flatten().min()
+        [leader, self.contact.next_deadline(), campaign, backlog].into_iter().flatten().min()
     }
 
     /// Takes the effects that the server must perform, in order.
@@ -667,12 +667,12 @@ impl Core {
     }
 
     /// Handles a change of leader, of term, or of the link to the leader.
-    fn notice_leader(&mut self, now: Millis) {
+    fn observe_leader(&mut self, now: Millis) {
         let known = (self.replicator.leader(), self.replicator.term());
         if known != self.known {
             let had = std::mem::replace(&mut self.known, known);
             if self.leader.is_some() || had.0 == Some(self.replicator.node_id()) {
-                self.leave_office();
+                self.step_down();
             }
             // Losing a leader whose process exited is expected, so the scheduled campaigns remain. A new leader or term
             // cancels them.
@@ -681,8 +681,8 @@ impl Core {
             }
             // Other servers forward their commands again when they learn of the change.
             self.batch.clear();
-            self.agreement.begin_again();
-            self.pass_on_again();
+            self.agreement.restart();
+            self.forward_again();
             if known.0 != had.0 {
                 self.status.leader_changes += u64::from(known.0.is_some());
                 let slot = known.0.and_then(|node| self.slot_of(node));
@@ -694,21 +694,21 @@ impl Core {
         // A server counts as alone only after the first entry of its term is applied. Until then the log may be ahead
         // of the state.
         self.lease.set_alone(self.replicator.is_alone() && self.leader.is_some(), now);
-        self.can_pass_on = self.replicator.is_leader()
+        self.can_forward = self.replicator.is_leader()
             || known.0.is_some_and(|leader| self.links.get(&leader).is_some_and(|link| link.up));
     }
 
-    fn pass_on_again(&mut self) {
+    fn forward_again(&mut self) {
         if !self.replica.is_settled() {
             self.status.passed_on_again += 1;
         }
-        self.replica.pass_on_again();
-        self.contact.begin_again();
+        self.replica.forward_again();
+        self.contact.restart();
     }
 
     /// Forwards this server's new commands: to the local batch if it leads, otherwise to the leader.
-    fn pass_on(&mut self) {
-        if !self.can_pass_on || !self.replica.has_new_commands() {
+    fn forward_commands(&mut self) {
+        if !self.can_forward || !self.replica.has_new_commands() {
             return;
         }
         if self.replicator.is_leader() {
@@ -739,11 +739,11 @@ impl Core {
 
     /// Whether Raft and the disk can accept another entry now.
     fn may_propose(&self) -> bool {
-        self.replicator.may_propose() && self.rounds.at_disk() < MAX_ROUNDS_AT_DISK
+        self.replicator.may_propose() && self.rounds.in_flight() < MAX_ROUNDS_IN_FLIGHT
     }
 
     fn propose(&mut self, now: Millis, wall_ms: i64) {
-        let is_due = self.rounds.at_disk() == 0 || self.batch.is_due(SECOND_ROUND_BYTES);
+        let is_due = self.rounds.in_flight() == 0 || self.batch.is_due(SECOND_ROUND_BYTES);
         if self.batch.is_empty() || !is_due || !self.may_propose() {
             return;
         }
@@ -796,11 +796,11 @@ impl Core {
     fn apply(&mut self, now: Millis, between_steps: BetweenSteps<'_>) -> Result<(), CoreError> {
         let was_node = self.is_node();
         let mut last = None;
-        while self.turn.slices > 0
+        while self.budget.slices > 0
             && let Some(entry) = self.committed.pop_front()
         {
             let at = (entry.term, entry.index);
-            if self.leader.is_some() && entry.kind == EntryKind::Normal && self.turn.done == 0 {
+            if self.leader.is_some() && entry.kind == EntryKind::Normal && self.budget.done == 0 {
                 // The entry that opens a term has no commands.
                 self.status.commits += Batch::parse(&entry.data).map_or(0, |batch| batch.left().into());
             }
@@ -811,7 +811,7 @@ impl Core {
                         .apply(
                             at,
                             &entry.data,
-                            (&mut self.turn, between_steps),
+                            (&mut self.budget, between_steps),
                             self.leader.as_mut(),
                             now,
                             &mut self.woken,
@@ -830,9 +830,9 @@ impl Core {
         self.applied = index;
         self.clock.applied(&self.replica.state().read(), self.replicator.is_leader(), now);
         self.replicator.applied(index);
-        self.judge_own_place(was_node);
+        self.check_own_membership(was_node);
         if self.replicator.is_leader() && self.leader.is_none() && term == self.replicator.term() {
-            self.take_office(now);
+            self.become_leader(now);
         }
         Ok(())
     }
@@ -841,11 +841,11 @@ impl Core {
         let wrong = |error| CoreError::Membership { index: entry.index, error };
         let change = self.replicator.apply_membership(entry).map_err(wrong)?;
         let server = parse_membership_context(&change.context);
-        let change = office::to_tree(&change);
+        let change = leadership::to_tree(&change);
         self.replica.apply_membership((entry.term, entry.index), change, server, &mut self.woken);
         self.note_membership();
         self.compare_software();
-        self.is_office_stirred = true;
+        self.has_leader_work = true;
         self.effects.push(CoreEffect::News(News::Nodes(self.membership.clone())));
         Ok(())
     }
@@ -862,7 +862,7 @@ impl Core {
     fn compare_software(&mut self) {
         let Nodes { voters, learners } = &self.membership;
         let mut linked = voters.iter().chain(learners).filter_map(|node| self.links.get(node));
-        self.lease.set_any_id_known(linked.all(|link| link.version >= KNOWS_ANY_ID));
+        self.lease.set_any_id_known(linked.all(|link| link.version >= ANY_ID_VERSION));
         self.raise_feature_level();
     }
 }

@@ -12,7 +12,7 @@
 //! checked again before it expires.
 
 mod alarm;
-mod pace;
+mod expiry_rate;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU32;
@@ -29,7 +29,7 @@ use crate::deadlines::Deadlines;
 use crate::sender_clock::SenderClock;
 use alarm::Alarm;
 pub use alarm::ExpiryAlarm;
-use pace::Pace;
+use expiry_rate::ExpiryRateLimiter;
 
 /// A gap in the leader's loop longer than this is a stall: two ticks of 50 ms.
 const STALL_MS: Millis = 100;
@@ -40,7 +40,7 @@ const LONG_STALL_MS: Millis = 1_000;
 /// Maximum number of expiries proposed per round, so that other commands can be interleaved.
 const ROUND_EXPIRIES: usize = 128;
 /// Maximum number of sessions checked per round. All sessions that a new leader inherits become due at the same time.
-const ROUND_LOOKS: usize = 1024;
+const ROUND_CHECKS: usize = 1024;
 /// A server's reports count as interrupted after this gap, which is five report intervals.
 const INTERRUPTED_MS: Millis = 500;
 
@@ -70,9 +70,9 @@ pub struct ExpiryStatus {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Again,
-    Over,
+enum ExpiryCheck {
+    Requeued,
+    Overdue,
 }
 
 #[derive(Debug)]
@@ -111,7 +111,7 @@ pub(crate) struct Expiry {
     deadlines: Deadlines,
     /// Overdue sessions, ordered by deadline.
     over: Deadlines,
-    pace: Pace,
+    rate_limit: ExpiryRateLimiter,
     jitter_percent: u32,
     alarm: Alarm,
     /// Number of sessions with `is_late` set.
@@ -142,7 +142,7 @@ impl Expiry {
             sessions: HashMap::default(),
             deadlines: Deadlines::default(),
             over: Deadlines::default(),
-            pace: Pace::new(settings.per_second, now),
+            rate_limit: ExpiryRateLimiter::new(settings.per_second, now),
             jitter_percent: settings.jitter_percent,
             alarm: Alarm::new(settings.alarm_percent),
             late: 0,
@@ -292,18 +292,18 @@ impl Expiry {
     }
 
     /// Whether an overdue session needs a new confirmation round.
-    pub(crate) fn wants_confirmation(&self, now: Millis) -> bool {
+    pub(crate) fn needs_confirmation(&self, now: Millis) -> bool {
         self.unconfirmed.is_some_and(|deadline| deadline <= now)
     }
 
     /// Proposes the expiry of overdue sessions.
     pub(crate) fn propose_due(&mut self, now: Millis, wall_ms: i64, out: &mut CommandBuffer) {
-        self.look(now);
-        let mut room = self.pace.room(now).min(ROUND_EXPIRIES);
-        while room > 0 {
+        self.check_due(now);
+        let mut available = self.rate_limit.available(now).min(ROUND_EXPIRIES);
+        while available > 0 {
             let Some((due, session)) = self.over.pop_due(now) else { return };
             // The session may have been heard meanwhile.
-            if self.judge(due, session, now) != Some(Verdict::Over) {
+            if self.check_session(due, session, now) != Some(ExpiryCheck::Overdue) {
                 continue;
             }
             let Some(liveness) = self.sessions.get_mut(&session) else { continue };
@@ -311,16 +311,16 @@ impl Expiry {
             let (generation, server) = (liveness.generation, liveness.server);
             let condition = EndCondition::StillGeneration(generation);
             self.push_end(session, condition, EndCause::Expired, server, now, wall_ms, out);
-            self.pace.take();
-            room -= 1;
+            self.rate_limit.take();
+            available -= 1;
         }
     }
 
     /// Checks the sessions that are due, and queues the overdue ones for expiry.
-    fn look(&mut self, now: Millis) {
-        for _ in 0..scaled(ROUND_LOOKS) {
+    fn check_due(&mut self, now: Millis) {
+        for _ in 0..scaled(ROUND_CHECKS) {
             let Some((due, session)) = self.deadlines.pop_due(now) else { return };
-            if self.judge(due, session, now) == Some(Verdict::Over)
+            if self.check_session(due, session, now) == Some(ExpiryCheck::Overdue)
                 && let Some(liveness) = self.sessions.get(&session)
             {
                 self.over.insert(liveness.queued, session);
@@ -330,19 +330,19 @@ impl Expiry {
 
     /// Checks a session that was queued for `due`, and requeues it unless it is overdue. Returns `None` if the queue
     /// entry is stale.
-    fn judge(&mut self, due: Millis, session: SessionId, now: Millis) -> Option<Verdict> {
+    fn check_session(&mut self, due: Millis, session: SessionId, now: Millis) -> Option<ExpiryCheck> {
         let liveness = self.sessions.get(&session)?;
         if liveness.queued != due || liveness.ending {
             return None;
         }
-        let (deadline, judged_through) = self.deadline(session, liveness, now);
+        let (deadline, known_through) = self.deadline(session, liveness, now);
         let late_from = deadline - Millis::from(liveness.timeout_ms) / 3;
         let again = if late_from > now {
             // The session was heard after it was queued.
             Some(late_from)
         } else if deadline > now {
             Some(deadline)
-        } else if deadline > judged_through {
+        } else if deadline > known_through {
             // Its server has not reported up to the deadline yet.
             Some(now + STALL_MS)
         } else if deadline > self.confirmed {
@@ -358,9 +358,9 @@ impl Expiry {
         match again {
             Some(at) => {
                 self.deadlines.insert(at, session);
-                Some(Verdict::Again)
+                Some(ExpiryCheck::Requeued)
             }
-            None => Some(Verdict::Over),
+            None => Some(ExpiryCheck::Overdue),
         }
     }
 
@@ -423,7 +423,7 @@ impl Expiry {
     fn deadline(&self, session: SessionId, liveness: &Liveness, now: Millis) -> (Millis, Millis) {
         let timeout = Millis::from(liveness.timeout_ms);
         let mut silent_until = liveness.last_heard + timeout + (self.stalled - liveness.stalled_when_heard);
-        let mut judged_through = now;
+        let mut known_through = now;
         let granted = timeout + (timeout / 3).max(self.shortest_lease);
         match self.reports.get(&liveness.server) {
             Some(reports) => {
@@ -439,7 +439,7 @@ impl Expiry {
                     silent_until = silent_until.max(reports.last + granted);
                 }
                 if !out_of_touch {
-                    judged_through = reports.heard_through.min(now);
+                    known_through = reports.heard_through.min(now);
                 }
             }
             // The session's server has not reported in this term.
@@ -451,12 +451,12 @@ impl Expiry {
         let grants = [self.grace_from, clock_since].into_iter().flatten();
         let grants = grants.filter(|&from| liveness.last_heard <= from).map(|from| from + granted);
         let earliest = grants.fold(silent_until, Millis::max);
-        (earliest + jitter_ms(session, liveness.timeout_ms, self.jitter_percent), judged_through)
+        (earliest + jitter_ms(session, liveness.timeout_ms, self.jitter_percent), known_through)
     }
 
     /// Returns the time of the next check or expiry.
     pub(crate) fn next_deadline(&self) -> Option<Millis> {
-        let over = self.over.next().map(|due| due.max(self.pace.next()));
+        let over = self.over.next().map(|due| due.max(self.rate_limit.next()));
         [self.deadlines.next(), over].into_iter().flatten().min()
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct Leader {
 
 /// Maximum number of inherited sessions loaded per iteration, which takes a fraction of a millisecond. Loading a
 /// million at once would take almost an election timeout.
-const SESSIONS_PER_TURN: usize = 1024;
+const SESSIONS_PER_ITERATION: usize = 1024;
 
 impl Leader {
     /// Starts a term as leader. If the replicated settings differ from this server's, the first command changes them.
@@ -43,15 +43,15 @@ impl Leader {
             own.push_command(&Command::Configure(*settings));
         }
         let mut leader = Leader { expiry, next_session, cleaner: Cleaner::new(cleaner, now), own };
-        leader.tell_sessions(state, now);
+        leader.load_sessions(state, now);
         leader
     }
 
     /// Loads the next inherited sessions into `expiry`. They count as heard now.
-    fn tell_sessions(&mut self, state: &State, now: Millis) {
+    fn load_sessions(&mut self, state: &State, now: Millis) {
         let Some(next) = self.next_session else { return };
         let mut rows = state.sessions_from(next);
-        for (session, row) in rows.by_ref().take(scaled(SESSIONS_PER_TURN)) {
+        for (session, row) in rows.by_ref().take(scaled(SESSIONS_PER_ITERATION)) {
             self.expiry.add(session, row.generation, row.timeout_ms, row.server, now);
         }
         self.next_session = rows.next().map(|(session, _)| session);
@@ -68,7 +68,7 @@ impl Leader {
         time: Moment,
     ) {
         if self.next_session.is_some() {
-            self.tell_sessions(&state.read(), now);
+            self.load_sessions(&state.read(), now);
         }
         if !may_propose {
             return;
@@ -101,7 +101,7 @@ impl Leader {
             batch.append(&self.own.take_bytes());
             // Proposing these as a second round fills the disk queue, which blocks further expiries while the disk is
             // stalled.
-            batch.hurry();
+            batch.mark_urgent();
         }
     }
 }
@@ -113,7 +113,7 @@ mod tests {
     use ostler_types::{Generation, LogIndex, Term};
 
     #[test]
-    fn who_is_heard_while_the_disk_is_busy_keeps_its_session() {
+    fn a_session_heard_while_the_disk_is_busy_survives() {
         let state = parking_lot::RwLock::new(State::with_index_seed(7));
         let (cleaner, expiry) = (CleanerSettings::default(), ExpirySettings::default());
         let mut leader = Leader::new(Slot(1), &Settings::default(), cleaner, &expiry, &state.read(), 0);
@@ -136,8 +136,8 @@ mod tests {
     }
 
     #[test]
-    fn of_many_sessions_a_new_leader_learns_little_by_little_and_none_ends_early() {
-        const SESSIONS: usize = 2 * SESSIONS_PER_TURN + 1;
+    fn a_new_leader_loads_sessions_incrementally_and_none_expires_early() {
+        const SESSIONS: usize = 2 * SESSIONS_PER_ITERATION + 1;
         let mut state = State::with_index_seed(7);
         state.begin_entry(Term(1), LogIndex(1), 0);
         state.apply(&Command::RegisterBoot { server: Slot(1), boot: 1, nonce: 0 }, None);

@@ -13,6 +13,7 @@
 //!
 //! `now` is always a monotonic time in milliseconds, from a clock that keeps running during a suspend.
 
+mod apply_guard;
 mod audit;
 mod auth;
 mod batch;
@@ -22,7 +23,6 @@ mod core;
 mod deadlines;
 mod expiry;
 mod frontend;
-mod held;
 mod inbox;
 mod leader;
 mod lease;
@@ -37,6 +37,7 @@ mod reply;
 mod sender_clock;
 mod watches;
 
+pub use apply_guard::BetweenSteps;
 pub use audit::{Audit, AuditEntry, AuditResult, AuditedAct};
 pub use auth::{AuthSettings, DigestAlgorithm, SaslSettings, address_identity, peer_id};
 pub use batch::{ProposalSizes, Proposals};
@@ -49,7 +50,6 @@ pub use frontend::{
     FrontendSettings, FrontendStats, Gauge, LoginAnswer, LoginStep, Output, PathFacts, ReadMemory,
     SnapshotName, SnapshotRead, Spread, Tally, WatchFacts, hash_secret,
 };
-pub use held::BetweenSteps;
 pub use inbox::{Inbox, Publication, Published};
 pub use lease::Lease;
 pub use peer::{FrameError, KNOWS_LARGE_REMOVALS, PeerFrame, Report, TELLS_TIME, VERSION as PEER_VERSION};

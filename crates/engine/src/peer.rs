@@ -10,21 +10,21 @@ use crate::command::{CommandBuffer, CommandError};
 /// Newest supported version of the peer protocol. The oldest is 1.
 pub const VERSION: u16 = 5;
 /// First version in which reports carry the sender's clock.
-pub(crate) const CLOCK_IN_REPORTS: u16 = 2;
+pub(crate) const REPORT_CLOCK_VERSION: u16 = 2;
 /// First version in which a removed server is notified with `NotMember`.
-pub(crate) const SAYS_NOT_MEMBER: u16 = 3;
+pub(crate) const NOT_MEMBER_VERSION: u16 = 3;
 /// First version in which commands may name server ids outside 1 to 254.
-pub(crate) const KNOWS_ANY_ID: u16 = 4;
+pub(crate) const ANY_ID_VERSION: u16 = 4;
 /// First version in which servers report their wall clock and can read entries with witnessed time.
 pub const TELLS_TIME: u16 = 4;
 
 /// First version in which servers report memory shortages.
-pub(crate) const TELLS_MEMORY: u16 = 4;
+pub(crate) const MEMORY_REPORT_VERSION: u16 = 4;
 /// First version in which servers report that their log is out of space.
-pub(crate) const REPORTS_DISK: u16 = 5;
+pub(crate) const DISK_REPORT_VERSION: u16 = 5;
 
 /// First version that supports the feature level [`Settings::CERTIFICATES`](ostler_tree::Settings::CERTIFICATES).
-pub(crate) const KNOWS_CERTIFICATES: u16 = 4;
+pub(crate) const CERTIFICATES_VERSION: u16 = 4;
 /// First version that supports the feature level [`Settings::LARGE_REMOVALS`](ostler_tree::Settings::LARGE_REMOVALS).
 pub const KNOWS_LARGE_REMOVALS: u16 = 5;
 
@@ -316,14 +316,14 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_back_as_they_went() {
+    fn frames_round_trip() {
         for frame in frames() {
             assert_eq!(PeerFrame::decode(frame.encode()).unwrap(), frame);
         }
     }
 
     #[test]
-    fn whatever_arrives_is_read_or_refused() {
+    fn arbitrary_bytes_are_decoded_or_rejected() {
         for frame in frames() {
             let whole = frame.encode();
             for cut in 0..whole.len() {

@@ -88,9 +88,9 @@ struct Chunk {
 pub(crate) struct Pending {
     chunks: VecDeque<Chunk>,
     /// Number of chunks at the front that were forwarded to the current leader.
-    passed_on: usize,
+    forwarded_chunks: usize,
     /// Total size of the forwarded chunks in bytes.
-    passed_on_bytes: usize,
+    forwarded_bytes: usize,
     bytes: usize,
 }
 
@@ -113,28 +113,28 @@ impl Pending {
     /// Returns the commands not yet forwarded to the current leader, oldest first, and marks them as forwarded. At most
     /// `window_bytes`, or a single chunk, are in flight at a time.
     pub(crate) fn take_new(&mut self, window_bytes: usize) -> impl Iterator<Item = Bytes> {
-        let from = self.passed_on;
-        while let Some(chunk) = self.chunks.get(self.passed_on)
-            && (self.passed_on == 0 || self.passed_on_bytes + chunk.bytes.len() <= window_bytes)
+        let from = self.forwarded_chunks;
+        while let Some(chunk) = self.chunks.get(self.forwarded_chunks)
+            && (self.forwarded_chunks == 0 || self.forwarded_bytes + chunk.bytes.len() <= window_bytes)
         {
-            self.passed_on_bytes += chunk.bytes.len();
-            self.passed_on += 1;
+            self.forwarded_bytes += chunk.bytes.len();
+            self.forwarded_chunks += 1;
         }
-        self.chunks.range(from..self.passed_on).map(|chunk| chunk.bytes.slice(chunk.at..))
+        self.chunks.range(from..self.forwarded_chunks).map(|chunk| chunk.bytes.slice(chunk.at..))
     }
 
     pub(crate) fn has_new(&self) -> bool {
-        self.passed_on < self.chunks.len()
+        self.forwarded_chunks < self.chunks.len()
     }
 
     /// Marks all commands as not forwarded, because the leader has changed or may not have received them.
-    pub(crate) fn pass_on_again(&mut self) {
-        (self.passed_on, self.passed_on_bytes) = (0, 0);
+    pub(crate) fn forward_again(&mut self) {
+        (self.forwarded_chunks, self.forwarded_bytes) = (0, 0);
     }
 
     /// Removes the first pending command if it has this key, after apply has processed it. Returns `None` if the key
     /// does not match, otherwise the waiting connection, if any.
-    pub(crate) fn judged(&mut self, key: Key) -> Option<Option<Waiter>> {
+    pub(crate) fn complete(&mut self, key: Key) -> Option<Option<Waiter>> {
         let chunk = self.chunks.front_mut()?;
         let rest = &chunk.bytes[chunk.at..];
         let (found, length) = key_in_log(rest)?;
@@ -147,18 +147,18 @@ impl Pending {
             let length = chunk.bytes.len();
             self.bytes -= length;
             self.chunks.pop_front();
-            if self.passed_on > 0 {
-                self.passed_on -= 1;
-                self.passed_on_bytes -= length;
+            if self.forwarded_chunks > 0 {
+                self.forwarded_chunks -= 1;
+                self.forwarded_bytes -= length;
             }
         }
         Some(waiter)
     }
 
     /// Discards all commands without a reply. Returns the connections that were waiting for a session.
-    pub(crate) fn give_up(&mut self) -> Vec<Waiter> {
+    pub(crate) fn discard_all(&mut self) -> Vec<Waiter> {
         let waiters = self.chunks.drain(..).filter_map(|chunk| chunk.waiter).collect();
-        (self.passed_on, self.passed_on_bytes, self.bytes) = (0, 0, 0);
+        (self.forwarded_chunks, self.forwarded_bytes, self.bytes) = (0, 0, 0);
         waiters
     }
 
@@ -169,8 +169,8 @@ impl Pending {
 
     /// Bytes in flight to the leader.
     #[cfg(any(test, feature = "simulation"))]
-    pub(crate) fn passed_on_bytes(&self) -> usize {
-        self.passed_on_bytes
+    pub(crate) fn forwarded_bytes(&self) -> usize {
+        self.forwarded_bytes
     }
 
     /// Number of chunks.
@@ -202,29 +202,29 @@ mod tests {
     }
 
     #[test]
-    fn commands_leave_from_the_front_and_the_rest_is_passed_on_again() {
+    fn commands_leave_from_the_front_and_the_rest_is_forwarded_again() {
         let mut pending = Pending::default();
         pending.push(refused(1..=3), None);
         pending.push(refused(4..=4), None);
         assert_eq!(pending.take_new(usize::MAX).count(), 2);
         assert!(!pending.has_new());
-        assert_eq!(pending.judged(key(2)), None, "not before the first");
-        assert_eq!(pending.judged(key(1)), Some(None));
+        assert_eq!(pending.complete(key(2)), None, "not before the first");
+        assert_eq!(pending.complete(key(1)), Some(None));
         pending.push(refused(5..=5), None);
         assert_eq!(pending.take_new(usize::MAX).collect::<Vec<_>>(), [refused(5..=5)]);
-        pending.pass_on_again();
+        pending.forward_again();
         assert_eq!(
             pending.take_new(usize::MAX).collect::<Vec<_>>(),
             [refused(2..=3), refused(4..=4), refused(5..=5)]
         );
         for number in 2..=5 {
-            assert_eq!(pending.judged(key(number)), Some(None));
+            assert_eq!(pending.complete(key(number)), Some(None));
         }
-        assert_eq!((pending.bytes(), pending.len(), pending.judged(key(5))), (0, 0, None));
+        assert_eq!((pending.bytes(), pending.len(), pending.complete(key(5))), (0, 0, None));
     }
 
     #[test]
-    fn what_is_passed_on_and_not_judged_is_bounded() {
+    fn forwarded_bytes_are_bounded_by_the_window() {
         let mut pending = Pending::default();
         for number in 1..=3 {
             pending.push(refused(number..=number), None);
@@ -232,25 +232,25 @@ mod tests {
         let one = refused(1..=1).len();
         assert_eq!(pending.take_new(3 * one - 1).count(), 2);
         assert_eq!((pending.take_new(3 * one - 1).count(), pending.has_new()), (0, true));
-        pending.judged(key(1)).unwrap();
-        pending.judged(key(2)).unwrap();
+        pending.complete(key(1)).unwrap();
+        pending.complete(key(2)).unwrap();
         assert_eq!(pending.take_new(1).collect::<Vec<_>>(), [refused(3..=3)], "a larger one goes alone");
     }
 
     #[test]
-    fn a_judged_command_makes_room_for_as_much_as_it_took() {
+    fn an_applied_command_frees_its_share_of_the_window() {
         let mut pending = Pending::default();
         for number in 1..=5 {
             pending.push(refused(number..=number), None);
         }
         let one = refused(1..=1).len();
-        let sizes = |pending: &Pending| (pending.bytes(), pending.passed_on_bytes());
+        let sizes = |pending: &Pending| (pending.bytes(), pending.forwarded_bytes());
         assert_eq!((pending.take_new(3 * one).count(), sizes(&pending)), (3, (5 * one, 3 * one)));
-        pending.judged(key(1)).unwrap();
+        pending.complete(key(1)).unwrap();
         assert_eq!(sizes(&pending), (4 * one, 2 * one));
         // The previous leader had accepted the next command. Nothing has been forwarded to the new leader yet.
-        pending.pass_on_again();
-        pending.judged(key(2)).unwrap();
+        pending.forward_again();
+        pending.complete(key(2)).unwrap();
         assert_eq!(sizes(&pending), (3 * one, 0));
         assert_eq!(pending.take_new(one).collect::<Vec<_>>(), [refused(3..=3)]);
     }
@@ -264,19 +264,19 @@ mod tests {
         assert!(pieces.len() >= 3 && pieces.iter().all(|piece| piece.len() < CHUNK_BYTES + 100));
         assert_eq!(pieces.concat(), refused(1..=count));
         for number in 1..=count {
-            assert_eq!(pending.judged(key(number)), Some(None));
+            assert_eq!(pending.complete(key(number)), Some(None));
         }
         assert_eq!(pending.bytes(), 0);
     }
 
     #[test]
-    fn giving_up_names_who_waits() {
+    fn discarding_returns_the_waiting_connections() {
         let waiter =
             Waiter { frontend: FrontendId(1), connection: ConnToken { id: crate::ConnId(2), serial: 3 } };
         let mut pending = Pending::default();
         pending.push(refused(1..=1), None);
         pending.push(refused(2..=2), Some(waiter));
-        assert_eq!(pending.give_up(), [waiter]);
+        assert_eq!(pending.discard_all(), [waiter]);
         assert_eq!((pending.bytes(), pending.has_new()), (0, false));
     }
 }

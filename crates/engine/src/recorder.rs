@@ -9,7 +9,7 @@
 
 mod connection;
 mod ended;
-mod names;
+mod identities;
 mod report;
 mod saved;
 
@@ -24,21 +24,21 @@ use ostler_types::{AuthId, Generation, ServerId, SessionId};
 use parking_lot::Mutex;
 
 use crate::{ConnectionEnd, Millis};
-use connection::{Connection, Life};
+use connection::{Connection, ConnectionHistory};
 pub(crate) use connection::{ENDS, SERVER_ENDED, place_of};
 pub(crate) use ended::Ended;
-use names::Names;
+use identities::IdentityTable;
 pub(crate) use report::Part;
 pub use report::{ListedSession, parse_session};
 
 /// A gap in the core's loop longer than this is recorded as a stall of the server. Heartbeats are seconds apart.
 const STALL_MS: Millis = 500;
 /// Minimum interval between observations of the core's loop, which may run thousands of times a second.
-const LOOK_MS: Millis = 20;
+const OBSERVE_INTERVAL_MS: Millis = 20;
 /// Number of stalls kept.
 const STALLS: usize = 64;
 /// A change of the wall clock's offset from the monotonic clock above this value is a clock jump.
-const CLOCK_SET_MS: u64 = 60_000;
+const CLOCK_JUMP_MS: u64 = 60_000;
 /// Time after a clock jump during which the wall clock is not trusted.
 const STEADY_MS: Millis = 600_000;
 
@@ -77,10 +77,10 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct Records {
     /// Live sessions that this server has served.
-    lives: HashMap<SessionId, Life, FixedState>,
+    histories: HashMap<SessionId, ConnectionHistory, FixedState>,
     ended: HashMap<SessionId, Box<Ended>, FixedState>,
-    past: Past,
-    names: Names,
+    past: EndedQueues,
+    names: IdentityTable,
     stalls: VecDeque<Stall>,
     changes: u64,
 }
@@ -88,7 +88,7 @@ struct Records {
 /// Ended sessions, oldest first. Sessions closed by their clients have a separate queue: scripts and probes open and
 /// close thousands, which must not evict the few that expired.
 #[derive(Debug, Default)]
-struct Past {
+struct EndedQueues {
     closed: VecDeque<SessionId>,
     others: VecDeque<SessionId>,
 }
@@ -111,13 +111,13 @@ impl Recorder {
     pub(crate) fn observe(&self, now: Millis, wall_ms: i64) {
         let before = self.observed.load(Ordering::Relaxed);
         let gap = now.saturating_sub(before);
-        if gap < LOOK_MS {
+        if gap < OBSERVE_INTERVAL_MS {
             return;
         }
         self.observed.store(now, Ordering::Relaxed);
         let offset_ms = wall_ms - now as i64;
         let moved_ms = offset_ms.abs_diff(self.offset_ms.swap(offset_ms, Ordering::Relaxed));
-        if before == 0 || moved_ms > CLOCK_SET_MS {
+        if before == 0 || moved_ms > CLOCK_JUMP_MS {
             self.set_at.store(now, Ordering::Relaxed);
         }
         if before == 0 {
@@ -132,7 +132,7 @@ impl Recorder {
         }
         // A wrong clock must not make all ended sessions look old.
         let is_steady = now.saturating_sub(self.set_at.load(Ordering::Relaxed)) >= STEADY_MS;
-        records.forget(&self.settings, is_steady.then_some(wall_ms));
+        records.evict(&self.settings, is_steady.then_some(wall_ms));
     }
 
     /// Returns this server's id.
@@ -142,7 +142,7 @@ impl Recorder {
 
     /// Returns the number of sessions that have expired since `at_ms`.
     pub fn expired_since(&self, at_ms: i64) -> usize {
-        let Records { past: Past { others, .. }, ended, .. } = &*self.records.lock();
+        let Records { past: EndedQueues { others, .. }, ended, .. } = &*self.records.lock();
         let first = others.partition_point(|session| ended[session].at_ms < at_ms);
         // A session without a cause is not counted: it may have been closed while this server was down.
         others.range(first..).filter(|session| ended[*session].cause == Some(EndCause::Expired)).count()
@@ -169,14 +169,14 @@ impl Recorder {
     ) {
         let opened_ms = self.wall_ms(now);
         let records = &mut *self.records.lock();
-        let who = records.names.of(auth);
-        let connection = Connection::new(generation, peer, timeout_ms, who, opened_ms);
+        let identity = records.names.of(auth);
+        let connection = Connection::new(generation, peer, timeout_ms, identity, opened_ms);
         // The session may have ended already, because apply is ahead of the frontends.
-        let life = match records.ended.get_mut(&session) {
-            Some(ended) => &mut ended.life,
-            None => records.lives.entry(session).or_default(),
+        let history = match records.ended.get_mut(&session) {
+            Some(ended) => &mut ended.history,
+            None => records.histories.entry(session).or_default(),
         };
-        life.add(connection);
+        history.add(connection);
         records.changes += 1;
     }
 
@@ -199,8 +199,8 @@ impl Recorder {
     /// Records the client's identities after authentication.
     pub(crate) fn identified(&self, session: SessionId, generation: Generation, auth: &[AuthId]) {
         let records = &mut *self.records.lock();
-        let who = records.names.of(auth);
-        records.change(session, generation, |connection| connection.who = who);
+        let identity = records.names.of(auth);
+        records.change(session, generation, |connection| connection.identity = identity);
     }
 
     /// Records client activity after a silence of `gap`.
@@ -240,14 +240,14 @@ impl Recorder {
         match records.ended.get_mut(&session) {
             // The session was noted as ended before the log gave the cause.
             Some(known) if known.cause.is_none() => {
-                let life = std::mem::take(&mut known.life);
-                **known = Ended { life, ..end };
+                let history = std::mem::take(&mut known.history);
+                **known = Ended { history, ..end };
             }
             // A replayed log repeats known ends.
             Some(_) => {}
             None => {
                 records.add_ended(session, end);
-                records.forget(&self.settings, None);
+                records.evict(&self.settings, None);
             }
         }
     }
@@ -256,11 +256,11 @@ impl Recorder {
     /// connection is open, and `None` if no connection is recorded.
     pub fn last_end(&self, session: SessionId) -> Option<Option<&'static str>> {
         let records = self.records.lock();
-        let life = match records.lives.get(&session) {
-            Some(life) => life,
-            None => &records.ended.get(&session)?.life,
+        let history = match records.histories.get(&session) {
+            Some(history) => history,
+            None => &records.ended.get(&session)?.history,
         };
-        Some(life.0.last()?.end_name())
+        Some(history.0.last()?.end_name())
     }
 
     /// Records a client's attempt to reconnect to a session that has ended.
@@ -277,20 +277,20 @@ impl Recorder {
     /// ended without a cause.
     pub(crate) fn caught_up(&self, state: &State) {
         let records = &mut *self.records.lock();
-        let gone = records.lives.keys().filter(|&&session| state.session(session).is_none());
+        let gone = records.histories.keys().filter(|&&session| state.session(session).is_none());
         let mut gone: Vec<SessionId> = gone.copied().collect();
         gone.sort_unstable();
         for session in gone {
             records.add_ended(session, Ended::unknown(state.time_ms()));
         }
-        records.forget(&self.settings, None);
+        records.evict(&self.settings, None);
     }
 }
 
 impl Records {
     fn add_ended(&mut self, session: SessionId, mut end: Ended) {
-        if let Some(life) = self.lives.remove(&session) {
-            end.life = life;
+        if let Some(history) = self.histories.remove(&session) {
+            end.history = history;
         }
         let is_closed = end.cause == Some(EndCause::Closed);
         if self.ended.insert(session, Box::new(end)).is_none() {
@@ -301,9 +301,9 @@ impl Records {
 
     /// Drops the oldest ended sessions if there are too many. If the time is known, it also drops sessions that ended
     /// too long ago.
-    fn forget(&mut self, settings: &RecorderSettings, now_ms: Option<i64>) {
+    fn evict(&mut self, settings: &RecorderSettings, now_ms: Option<i64>) {
         let oldest_ms = now_ms.map_or(i64::MIN, |now_ms| now_ms.saturating_sub(settings.ended_ms));
-        let Past { closed, others } = &mut self.past;
+        let EndedQueues { closed, others } = &mut self.past;
         for past in [&mut *closed, &mut *others] {
             while let Some(session) = past.pop_front_if(|session| self.ended[session].at_ms < oldest_ms) {
                 self.ended.remove(&session);
@@ -319,13 +319,13 @@ impl Records {
     /// Drops identities that no recorded connection uses. Otherwise a client that authenticates with a thousand names
     /// would fill the table permanently.
     fn drop_unused_names(&mut self) {
-        let mut names = Names::default();
+        let mut names = IdentityTable::default();
         let mut moved = vec![None; self.names.all().len()];
-        let ended = self.ended.values_mut().map(|ended| &mut ended.life);
-        for connection in self.lives.values_mut().chain(ended).flat_map(|life| &mut life.0) {
-            let Some(place) = usize::from(connection.who.0).checked_sub(1) else { continue };
-            let Some(text) = self.names.all().get(place) else { continue };
-            connection.who = *moved[place].get_or_insert_with(|| names.keep(text));
+        let ended = self.ended.values_mut().map(|ended| &mut ended.history);
+        for connection in self.histories.values_mut().chain(ended).flat_map(|history| &mut history.0) {
+            let Some(index) = usize::from(connection.identity.0).checked_sub(1) else { continue };
+            let Some(text) = self.names.all().get(index) else { continue };
+            connection.identity = *moved[index].get_or_insert_with(|| names.keep(text));
         }
         self.names = names;
     }
@@ -339,15 +339,15 @@ impl Records {
     }
 
     fn connection(&mut self, session: SessionId, generation: Generation) -> Option<&mut Connection> {
-        let life = match self.lives.get_mut(&session) {
-            Some(life) => life,
-            None => &mut self.ended.get_mut(&session)?.life,
+        let history = match self.histories.get_mut(&session) {
+            Some(history) => history,
+            None => &mut self.ended.get_mut(&session)?.history,
         };
-        life.connection(generation)
+        history.connection(generation)
     }
 }
 
-impl Past {
+impl EndedQueues {
     fn oldest_first(&self, ended: &HashMap<SessionId, Box<Ended>, FixedState>) -> Vec<SessionId> {
         let mut all: Vec<SessionId> = self.closed.iter().chain(&self.others).copied().collect();
         all.sort_by_key(|session| ended[session].at_ms);

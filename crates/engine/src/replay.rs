@@ -6,10 +6,10 @@ use bytes::Bytes;
 use ostler_replication::{EntryKind, LogEntry, MembershipEntry};
 use ostler_tree::State;
 
-use crate::batch::{Batch, singly};
+use crate::batch::{Batch, split_entry};
 use crate::command::parse_membership_context;
 use crate::core::{CoreError, to_tree};
-use crate::replica::{Replica, ReplicaSettings, Turn};
+use crate::replica::{ApplyBudget, Replica, ReplicaSettings};
 use crate::{Millis, SharedState};
 
 /// Applies `entries`, which must follow `state`. The caller decides which entries count as committed.
@@ -34,7 +34,7 @@ pub fn replay(state: &SharedState, entries: &[LogEntry]) -> Result<(), CoreError
         match entry.kind {
             EntryKind::Normal => {
                 replica
-                    .apply(at, &entry.data, (&mut Turn::endless(), None), None, NEVER, &mut woken)
+                    .apply(at, &entry.data, (&mut ApplyBudget::unlimited(), None), None, NEVER, &mut woken)
                     .map_err(|error| CoreError::Entry { index, error })?;
             }
             EntryKind::Membership => {
@@ -60,26 +60,26 @@ pub fn time_of(entry: &LogEntry) -> Result<Option<i64>, CoreError> {
     batch.map(|batch| Some(batch.time_ms)).map_err(|error| CoreError::Entry { index: entry.index, error })
 }
 
-/// Applies the entry that follows `state` command by command, and calls `is_enough` with the state after each. Stops
-/// and returns `true` as soon as `is_enough` does.
+/// Applies the entry that follows `state` command by command, and calls `should_stop` with the state after each. Stops
+/// and returns `true` as soon as `should_stop` does.
 ///
 /// # Errors
 /// The entry cannot be read. Some of it may be applied.
 pub fn replay_until(
     state: &SharedState,
     entry: &LogEntry,
-    is_enough: &mut dyn FnMut(&State) -> bool,
+    should_stop: &mut dyn FnMut(&State) -> bool,
 ) -> Result<bool, CoreError> {
     let index = entry.index;
     let parts = match entry.kind {
         EntryKind::Normal if !entry.data.is_empty() => {
-            singly(&entry.data).map_err(|error| CoreError::Entry { index, error })?
+            split_entry(&entry.data).map_err(|error| CoreError::Entry { index, error })?
         }
         _ => vec![Bytes::clone(&entry.data)],
     };
     for data in parts {
         replay(state, &[LogEntry { data, ..entry.clone() }])?;
-        if is_enough(&state.read()) {
+        if should_stop(&state.read()) {
             return Ok(true);
         }
     }
@@ -137,18 +137,18 @@ mod tests {
     fn a_replay_shows_the_state_after_each_command_and_can_end_there() {
         for (wanted, shown, is_found) in [(2, &[0, 1, 2][..], true), (9, &[0, 1, 2, 3], false)] {
             let (state, mut seen) = (empty(), Vec::new());
-            let mut is_enough = |state: &State| {
+            let mut should_stop = |state: &State| {
                 seen.push(boot(state));
                 boot(state) == wanted
             };
-            let found = log().map(|entry| replay_until(&state, &entry, &mut is_enough).unwrap());
+            let found = log().map(|entry| replay_until(&state, &entry, &mut should_stop).unwrap());
             assert_eq!((found, &seen[..]), ([false, is_found], shown));
             assert_eq!(Some(&boot(&state.read())), shown.last());
         }
     }
 
     #[test]
-    fn only_entries_with_commands_tell_their_time() {
+    fn only_entries_with_commands_have_a_time() {
         let [opening, commands] = log();
         let membership = LogEntry { kind: EntryKind::Membership, ..commands.clone() };
         let times = [opening, commands, membership].map(|entry| time_of(&entry).unwrap());

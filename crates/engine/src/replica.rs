@@ -6,7 +6,8 @@
 mod audited;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
-pub(crate) mod put_back;
+pub(crate) mod restore_subtree;
+pub(crate) use restore_subtree as put_back;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,10 +23,10 @@ use ostler_tree::{
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, Generation, LogIndex, ServerId, SessionId, Slot, Term, WriteId, Zxid};
 
+use crate::apply_guard::{ApplyGuard, BetweenSteps};
 use crate::audit::Audit;
 use crate::batch::Batch;
 use crate::command::{AuthCache, CommandBuffer, DecodedCommand, Introduction, LoggedRequest};
-use crate::held::{BetweenSteps, Held};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::leader::Leader;
 use crate::packed::PackedChanges;
@@ -145,17 +146,17 @@ enum Lane {
 
 /// Work budget for applying entries. Apply stops after the command that exhausts it, even in the middle of an entry.
 #[derive(Debug)]
-pub(crate) struct Turn {
+pub(crate) struct ApplyBudget {
     /// Remaining slices of work.
     pub(crate) slices: usize,
     /// Number of commands already applied from a partly applied entry.
     pub(crate) done: u32,
 }
 
-impl Turn {
+impl ApplyBudget {
     /// An unlimited budget.
-    pub(crate) fn endless() -> Turn {
-        Turn { slices: usize::MAX, done: 0 }
+    pub(crate) fn unlimited() -> ApplyBudget {
+        ApplyBudget { slices: usize::MAX, done: 0 }
     }
 }
 
@@ -373,8 +374,8 @@ impl Replica {
     }
 
     /// Marks all pending commands to be forwarded again, oldest first.
-    pub(crate) fn pass_on_again(&mut self) {
-        self.pending.pass_on_again();
+    pub(crate) fn forward_again(&mut self) {
+        self.pending.forward_again();
     }
 
     /// Returns the total bytes and the number of chunks of pending commands.
@@ -406,7 +407,7 @@ impl Replica {
         &mut self,
         (term, index): (Term, LogIndex),
         data: &[u8],
-        (turn, between_steps): (&mut Turn, BetweenSteps<'_>),
+        (budget, between_steps): (&mut ApplyBudget, BetweenSteps<'_>),
         mut leader: Option<&mut Leader>,
         now: Millis,
         woken: &mut Vec<FrontendId>,
@@ -421,53 +422,53 @@ impl Replica {
             return Ok(true);
         }
         let mut batch = Batch::parse(data)?;
-        batch.skip(turn.done)?;
+        batch.skip(budget.done)?;
         let inboxes = self.inboxes.clone();
-        let mut begun = turn.done > 0;
+        let mut begun = budget.done > 0;
         if !begun {
             self.bytes_since_snapshot += data.len() as u64;
             self.replayed_bytes += data.len() as u64 + ENTRY_BYTES;
         }
         let mut next = batch.next(&mut self.auth_cache)?;
         loop {
-            let mut held = Held::new(&shared, &inboxes, between_steps);
+            let mut guard = ApplyGuard::new(&shared, &inboxes, between_steps);
             if !begun {
                 begun = true;
                 match batch.witnessed_ms {
-                    None => held.state.begin_entry(term, index, batch.time_ms),
+                    None => guard.state.begin_entry(term, index, batch.time_ms),
                     Some(witnessed_ms) => {
                         let now = Moment { time_ms: batch.time_ms, witnessed_ms };
-                        held.state.begin_witnessed_entry(term, index, now);
+                        guard.state.begin_witnessed_entry(term, index, now);
                     }
                 }
             }
             let mut left = scaled(SLICE);
             // A long command starts a new slice, so that all earlier results are published before it yields to readers.
             while let Some(command) =
-                next.take_if(|command| left == scaled(SLICE) || held.work_of(command) <= left)
+                next.take_if(|command| left == scaled(SLICE) || guard.work_of(command) <= left)
             {
-                left = left.saturating_sub(held.work_of(&command));
-                self.apply_one(&mut held, &command, leader.as_deref_mut(), now)?;
-                turn.done += 1;
+                left = left.saturating_sub(guard.work_of(&command));
+                self.apply_one(&mut guard, &command, leader.as_deref_mut(), now)?;
+                budget.done += 1;
                 if !batch.is_next_long() {
                     next = batch.next(&mut self.auth_cache)?;
                 }
             }
-            turn.slices = turn.slices.saturating_sub(1 + held.pauses);
+            budget.slices = budget.slices.saturating_sub(1 + guard.pauses);
             if next.is_none() && !batch.is_next_long() {
-                self.end_entry(&held.state, index, woken);
+                self.end_entry(&guard.state, index, woken);
                 break;
             }
-            self.publish(&held.state, woken);
-            drop(held);
-            if turn.slices == 0 {
+            self.publish(&guard.state, woken);
+            drop(guard);
+            if budget.slices == 0 {
                 return Ok(false);
             }
             if next.is_none() {
                 next = batch.next(&mut self.auth_cache)?;
             }
         }
-        turn.done = 0;
+        budget.done = 0;
         self.number_handshakes(now);
         Ok(true)
     }
@@ -514,21 +515,21 @@ impl Replica {
     /// Applies one command and dispatches its outcome.
     fn apply_one(
         &mut self,
-        held: &mut Held<'_>,
+        guard: &mut ApplyGuard<'_>,
         command: &DecodedCommand<'_>,
         leader: Option<&mut Leader>,
         now: Millis,
     ) -> Result<(), CommandError> {
-        let zxid_before = held.state.last_zxid();
-        let audited = self.begin_audit(held, command);
-        let outcome = self.change_state(held, command)?;
-        held.pack(&mut self.changes);
-        let packed = (!held.packed.is_empty()).then(|| Arc::new(std::mem::take(&mut held.packed)));
+        let zxid_before = guard.state.last_zxid();
+        let audited = self.begin_audit(guard, command);
+        let outcome = self.change_state(guard, command)?;
+        guard.pack(&mut self.changes);
+        let packed = (!guard.packed.is_empty()).then(|| Arc::new(std::mem::take(&mut guard.packed)));
         self.audit(audited, &outcome, packed.as_ref());
-        if held.take_has_paused() {
+        if guard.take_has_paused() {
             self.published.iter_mut().for_each(|items| items.push(Published::Settled));
         }
-        let state = &*held.state;
+        let state = &*guard.state;
         self.since_snapshot += u64::from(state.last_zxid() != zxid_before);
         if matches!(
             outcome,
@@ -543,42 +544,42 @@ impl Replica {
             outcome,
             Outcome::Write(Verdict::Void(Void::Gap)) | Outcome::EndVoid { reason: Void::Gap, .. }
         );
-        let judged = key.filter(|_| !is_gap).and_then(|key| self.pending.judged(key));
-        let origin = Origin { key, is_ours: judged.is_some(), waiter: judged.flatten() };
-        self.tell_outcome(outcome, origin, state, leader, now);
+        let completed = key.filter(|_| !is_gap).and_then(|key| self.pending.complete(key));
+        let origin = Origin { key, is_ours: completed.is_some(), waiter: completed.flatten() };
+        self.dispatch_outcome(outcome, origin, state, leader, now);
         Ok(())
     }
 
     /// Applies a command to the state, and records a write's outcome if its client requested that (invariant 5d).
     fn change_state(
         &mut self,
-        held: &mut Held<'_>,
+        guard: &mut ApplyGuard<'_>,
         command: &DecodedCommand<'_>,
     ) -> Result<Outcome, CommandError> {
         let (id, auth, xid, any_id, introduction, request) = match command {
-            DecodedCommand::Plain(command) => return Ok(long::apply(held, command, &mut self.changes)),
+            DecodedCommand::Plain(command) => return Ok(long::apply(guard, command, &mut self.changes)),
             DecodedCommand::Write { id, auth, xid, any_id, introduction, request } => {
                 (*id, auth, *xid, *any_id, *introduction, request)
             }
         };
         if let LoggedRequest::PutBack(begin) = request {
-            return Ok(self.put_back(held, id, auth, xid, begin));
+            return Ok(self.restore_subtree(guard, id, auth, xid, begin));
         }
-        let is_long = held.work_of(command) > scaled(SLICE);
+        let is_long = guard.work_of(command) > scaled(SLICE);
         let to_operation = || request.to_operation(any_id);
-        let operation = if is_long { held.released(to_operation) } else { to_operation() };
+        let operation = if is_long { guard.released(to_operation) } else { to_operation() };
         let operation = operation.ok_or(CommandError::Malformed("operation kind"))?;
-        let outcome = long::apply(held, &Command::Write { id, auth, operation }, &mut self.changes);
+        let outcome = long::apply(guard, &Command::Write { id, auth, operation }, &mut self.changes);
         if let (Some(xid), Outcome::Write(Verdict::Applied { zxid, result, .. })) = (xid, &outcome) {
-            held.state.remember(id, reply::outcome(xid, *zxid, result));
+            guard.state.remember(id, reply::outcome(xid, *zxid, result));
         }
         if let Some(introduction) = introduction
             && let Outcome::Write(Verdict::Applied { result: Ok(_), .. }) = outcome
             && let Some(program) = request.written_path()
         {
-            held.state.introduce(id.session, program);
+            guard.state.introduce(id.session, program);
             if introduction == Introduction::Started {
-                self.program_started(id.session, program, &held.state);
+                self.program_started(id.session, program, &guard.state);
             }
         }
         Ok(outcome)
@@ -610,7 +611,7 @@ impl Replica {
     }
 
     /// Dispatches a command's outcome to the waiting connection and to the leader's expiry tracker.
-    fn tell_outcome(
+    fn dispatch_outcome(
         &mut self,
         outcome: Outcome,
         Origin { key, is_ours, waiter }: Origin,
@@ -678,7 +679,7 @@ impl Replica {
             leader.expiry.add(session, generation, timeout_ms, server, now);
         }
         if let Some(waiter) = waiter {
-            self.tell(waiter, |connection| Published::SessionReady {
+            self.reply_to_waiter(waiter, |connection| Published::SessionReady {
                 connection,
                 session,
                 generation,
@@ -690,7 +691,7 @@ impl Replica {
     /// Refuses a connection's request for a session. If the session `exists`, the client may retry.
     fn refuse_session(&mut self, waiter: Option<Waiter>, exists: bool) {
         if let Some(waiter) = waiter {
-            self.tell(waiter, |connection| Published::AttachRefused { connection, exists });
+            self.reply_to_waiter(waiter, |connection| Published::AttachRefused { connection, exists });
         }
     }
 
@@ -760,7 +761,11 @@ impl Replica {
     }
 
     /// Replies to a local connection that has requested a session.
-    fn tell(&mut self, Waiter { frontend, connection }: Waiter, what: impl FnOnce(ConnToken) -> Published) {
+    fn reply_to_waiter(
+        &mut self,
+        Waiter { frontend, connection }: Waiter,
+        what: impl FnOnce(ConnToken) -> Published,
+    ) {
         self.published[frontend.0 as usize].push(what(connection));
     }
 
@@ -796,7 +801,7 @@ impl Replica {
     /// disconnected first and must reconnect (invariant 6b).
     pub(crate) fn begin_install(&mut self, woken: &mut Vec<FrontendId>) {
         self.installs += 1;
-        self.pending.give_up();
+        self.pending.discard_all();
         self.held_back.clear();
         self.early.clear();
         self.attached.clear();

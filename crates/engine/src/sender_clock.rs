@@ -11,7 +11,7 @@ use crate::Millis;
 const DRIFT_US_PER_S: i64 = 200;
 /// If a report appears this many microseconds slower than the fastest, the sender's clock has jumped, stalled or
 /// drifted too fast, and the offset is estimated from scratch.
-const OTHER_CLOCK_US: i64 = 2_000_000;
+const CLOCK_JUMP_US: i64 = 2_000_000;
 
 /// Estimate of the offset between another server's clock and the local one.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl SenderClock {
         let seen = difference_us(now, clock);
         let elapsed = i64::try_from(now.saturating_sub(self.at)).unwrap_or(i64::MAX);
         let drifted = self.ahead_us.saturating_add(elapsed.saturating_mul(DRIFT_US_PER_S) / 1_000);
-        if seen.saturating_sub(drifted) > OTHER_CLOCK_US {
+        if seen.saturating_sub(drifted) > CLOCK_JUMP_US {
             *self = SenderClock::new(clock, now);
         } else {
             (self.ahead_us, self.at) = (seen.min(drifted), now);
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_quickest_report_tells_how_long_the_others_took() {
+    fn the_fastest_report_determines_the_delay_of_the_others() {
         // Their clock is 700 ms ahead of ours; the first report takes 30 ms.
         let mut clock = SenderClock::new(1_700, 1_030);
         assert_eq!(clock.sent_at(1_700, 1_030), 1_030);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_began_anew_is_another_one() {
+    fn a_restarted_clock_resets_the_estimate() {
         let mut clock = SenderClock::new(90_000_000, 50_000);
         assert_eq!(clock.sent_at(20_000, 60_000), 60_000);
         assert_eq!(clock.sent_at(20_100, 60_200), 60_101);

@@ -44,7 +44,7 @@ impl Agreement {
     }
 
     /// Resets the comparison for a new term.
-    pub(super) fn begin_again(&mut self) {
+    pub(super) fn restart(&mut self) {
         *self = Agreement::default();
     }
 }
@@ -77,7 +77,7 @@ impl Core {
         let wrong = at_index.iter().filter(|&(_, &digest)| digest != expected).map(|(&node, _)| node);
         for node in wrong.collect::<Vec<_>>() {
             if node == own_node {
-                self.judge_own_state(index, expected);
+                self.check_own_digest(index, expected);
             } else {
                 self.send(node, &PeerFrame::Diverged { index, expected }, false);
             }
@@ -85,7 +85,7 @@ impl Core {
     }
 
     /// Marks this server as diverged if its digest at `index` differs from `expected`, the majority's digest.
-    pub(super) fn judge_own_state(&mut self, index: LogIndex, expected: u64) {
+    pub(super) fn check_own_digest(&mut self, index: LogIndex, expected: u64) {
         let Some(ours) = self.replica.checkpoint(index).filter(|&ours| ours != expected) else { return };
         if !std::mem::replace(&mut self.status.diverged, true) {
             self.effects.push(CoreEffect::News(News::Diverged { index, ours, expected }));

@@ -19,11 +19,11 @@ use crate::peer::{PeerFrame, TELLS_TIME};
 
 /// Maximum normal skew between synchronised clocks, including message delay. The leader uses its own clock while it is
 /// within this distance of the majority's. If the clock steps back by less than this, log time holds still instead.
-const ORDINARY_MS: i64 = 5_000;
+const MAX_SKEW_MS: i64 = 5_000;
 /// Interval at which a server reports its wall clock.
-const TELL_MS: Millis = 1_000;
+const REPORT_INTERVAL_MS: Millis = 1_000;
 /// Validity period of a clock report.
-const FRESH_MS: Millis = 5_000;
+const REPORT_TTL_MS: Millis = 5_000;
 /// A pause longer than this is a stall. Clock reports that were queued during a stall are stale.
 const STALL_MS: Millis = 2_000;
 /// Time allowed after a stall for reading the stale reports.
@@ -44,10 +44,10 @@ pub(super) struct LogClock {
     others: BTreeMap<NodeId, (i64, Millis)>,
     /// The time at which this server last ran, and the time until which it ignores clock reports.
     ran: Millis,
-    deaf_until: Millis,
+    ignore_until: Millis,
     /// This server's last clock report: the leader and term, the time, and the offset of the wall clock from the
     /// monotonic clock.
-    told: Option<((Option<NodeId>, Term), Millis, i64)>,
+    last_report: Option<((Option<NodeId>, Term), Millis, i64)>,
     /// The last term in which this server became leader.
     noted_in: Option<Term>,
     is_alarmed: bool,
@@ -64,8 +64,8 @@ impl LogClock {
             has_begun: state.witnessed_ms().is_some(),
             others: BTreeMap::new(),
             ran: now,
-            deaf_until: now,
-            told: None,
+            ignore_until: now,
+            last_report: None,
             noted_in: None,
             is_alarmed: false,
         }
@@ -73,10 +73,10 @@ impl LogClock {
 
     /// Updates the clock after entries were applied. A leader may already have stamped newer entries.
     pub(super) fn applied(&mut self, state: &State, is_leader: bool, now: Millis) {
-        let told_ms = state.witnessed_ms();
+        let logged_ms = state.witnessed_ms();
         // A leader's stamped entries may still be in flight. Those of a former leader may have been lost.
-        self.has_begun = told_ms.is_some() || (is_leader && self.has_begun);
-        let witnessed_ms = told_ms.unwrap_or(0);
+        self.has_begun = logged_ms.is_some() || (is_leader && self.has_begun);
+        let witnessed_ms = logged_ms.unwrap_or(0);
         if !is_leader || witnessed_ms > self.witnessed(now) {
             (self.witnessed_ms, self.at) = (witnessed_ms, now);
         }
@@ -92,14 +92,14 @@ impl LogClock {
 
     /// Schedules a clock report after a new link, whose peer may not have received the last one.
     pub(super) fn linked(&mut self) {
-        self.told = None;
+        self.last_report = None;
     }
 
     /// Detects a stall of this server and discards the clock reports that it made stale.
     fn run(&mut self, now: Millis) {
         if now.saturating_sub(self.ran) > STALL_MS {
             self.others.clear();
-            self.deaf_until = now + BACKLOG_MS;
+            self.ignore_until = now + BACKLOG_MS;
         }
         self.ran = now;
     }
@@ -112,18 +112,18 @@ impl LogClock {
     }
 
     /// Returns the timestamp for a new entry, and the offset of this server's wall clock from the majority's.
-    /// `can_tell` selects the voters that have reported their clocks or will do so.
-    fn judge(
+    /// `can_report` selects the voters that have reported their clocks or will do so.
+    fn choose_time(
         &self,
         now: Millis,
         wall_ms: i64,
         voters: &[NodeId],
-        can_tell: impl Fn(NodeId) -> bool,
+        can_report: impl Fn(NodeId) -> bool,
     ) -> (Moment, i64) {
         let witnessed_ms = self.witnessed(now);
         let majority = voters.len() / 2 + 1;
         let fresh = voters.iter().filter_map(|node| self.others.get(node));
-        let fresh = fresh.filter(|&&(_, at)| now.saturating_sub(at) <= FRESH_MS);
+        let fresh = fresh.filter(|&&(_, at)| now.saturating_sub(at) <= REPORT_TTL_MS);
         let mut clocks: Vec<i64> =
             fresh.map(|&(ahead_ms, _)| ahead_ms.saturating_add_unsigned(now)).collect();
         clocks.push(wall_ms);
@@ -138,14 +138,14 @@ impl LogClock {
             let (least, most) = (clocks.len() - majority, majority - 1);
             let between = &clocks[least.min(most)..=least.max(most)];
             between.iter().copied().min_by_key(|clock| clock.abs_diff(log_ms)).unwrap_or(wall_ms)
-        } else if voters.iter().filter(|&&node| can_tell(node)).count() >= majority {
+        } else if voters.iter().filter(|&&node| can_report(node)).count() >= majority {
             log_ms
         } else {
             wall_ms
         };
         let off_ms = wall_ms.saturating_sub(agreed_ms);
-        let mut time_ms = if off_ms.saturating_abs() > ORDINARY_MS { agreed_ms } else { wall_ms };
-        if (0..=ORDINARY_MS).contains(&self.newest_ms.saturating_sub(time_ms)) {
+        let mut time_ms = if off_ms.saturating_abs() > MAX_SKEW_MS { agreed_ms } else { wall_ms };
+        if (0..=MAX_SKEW_MS).contains(&self.newest_ms.saturating_sub(time_ms)) {
             time_ms = self.newest_ms;
         }
         (Moment { time_ms, witnessed_ms }, off_ms)
@@ -164,14 +164,14 @@ impl Core {
     /// Returns the timestamp for an entry proposed now, and raises the clock alarm if needed.
     pub(super) fn log_time(&mut self, now: Millis, wall_ms: i64) -> Moment {
         let (own, links) = (self.replicator.node_id(), &self.links);
-        let can_tell =
+        let can_report =
             |node| node == own || links.get(&node).is_some_and(|link| link.up && link.version >= TELLS_TIME);
-        let (time, off_ms) = self.clock.judge(now, wall_ms, &self.membership.voters, can_tell);
-        if off_ms.saturating_abs() > ORDINARY_MS && !std::mem::replace(&mut self.clock.is_alarmed, true) {
+        let (time, off_ms) = self.clock.choose_time(now, wall_ms, &self.membership.voters, can_report);
+        if off_ms.saturating_abs() > MAX_SKEW_MS && !std::mem::replace(&mut self.clock.is_alarmed, true) {
             self.effects.push(CoreEffect::News(News::ClockAlarm(off_ms)));
         }
         // The alarm ends only at half the difference, so that it is not repeated for a clock at the limit.
-        self.clock.is_alarmed &= off_ms.saturating_abs() > ORDINARY_MS / 2;
+        self.clock.is_alarmed &= off_ms.saturating_abs() > MAX_SKEW_MS / 2;
         time
     }
 
@@ -192,12 +192,12 @@ impl Core {
     }
 
     /// Records another server's clock report.
-    pub(super) fn time_told(&mut self, node: NodeId, wall_ms: i64, now: Millis) {
+    pub(super) fn handle_clock_report(&mut self, node: NodeId, wall_ms: i64, now: Millis) {
         self.clock.run(now);
         let now_ms = i64::try_from(now).unwrap_or(i64::MAX);
         let voters = &self.membership.voters;
         self.clock.others.retain(|other, _| voters.contains(other));
-        if voters.contains(&node) && now >= self.clock.deaf_until {
+        if voters.contains(&node) && now >= self.clock.ignore_until {
             self.clock.others.insert(node, (wall_ms.saturating_sub(now_ms), now));
         }
     }
@@ -218,22 +218,22 @@ impl Core {
     /// Without a leader, the report goes to every voter, ahead of this server's vote. A new leader thus has the
     /// majority's time before its first entry. The log cannot supply it, because it does not record time without a
     /// leader.
-    pub(super) fn tell_time(&mut self, now: Millis, wall_ms: i64) {
+    pub(super) fn report_clock(&mut self, now: Millis, wall_ms: i64) {
         self.clock.run(now);
         if self.replicator.is_leader() {
-            self.clock.told = None;
+            self.clock.last_report = None;
             return self.note_time(now, wall_ms);
         }
         let ahead_ms = wall_ms.saturating_sub(i64::try_from(now).unwrap_or(i64::MAX));
-        let is_known = self.clock.told.is_some_and(|(under, at, told_ms)| {
+        let is_known = self.clock.last_report.is_some_and(|(under, at, reported_ms)| {
             under == self.known
-                && now < at + TELL_MS
-                && told_ms.abs_diff(ahead_ms) < ORDINARY_MS.unsigned_abs() / 2
+                && now < at + REPORT_INTERVAL_MS
+                && reported_ms.abs_diff(ahead_ms) < MAX_SKEW_MS.unsigned_abs() / 2
         });
         if is_known {
             return;
         }
-        self.clock.told = Some((self.known, now, ahead_ms));
+        self.clock.last_report = Some((self.known, now, ahead_ms));
         let mut listeners =
             self.known.0.map_or_else(|| self.membership.voters.clone(), |leader| vec![leader]);
         listeners
@@ -266,13 +266,13 @@ mod tests {
     }
 
     fn time(clock: &LogClock, wall_ms: i64, voters: &[u64]) -> (i64, i64) {
-        let (stamp, off_ms) = clock.judge(2_000, wall_ms, &nodes(voters), |_| true);
+        let (stamp, off_ms) = clock.choose_time(2_000, wall_ms, &nodes(voters), |_| true);
         assert_eq!(stamp.witnessed_ms, 1_000);
         (stamp.time_ms - WALL_MS, off_ms)
     }
 
     #[test]
-    fn what_most_clocks_say_counts() {
+    fn the_majority_clock_wins() {
         let days = 3 * DAY_MS;
         // The clocks of two voters, the leader's clock, and the resulting time, one second later.
         for (others, own, expected) in [
@@ -288,12 +288,12 @@ mod tests {
             let clock = clock(&[(2, others[0]), (3, others[1])]);
             let (time, off_ms) = time(&clock, WALL_MS + own, &[1, 2, 3]);
             assert_eq!(time, expected, "{others:?} {own}");
-            assert_eq!(off_ms.abs() > ORDINARY_MS, (own - expected).abs() > ORDINARY_MS);
+            assert_eq!(off_ms.abs() > MAX_SKEW_MS, (own - expected).abs() > MAX_SKEW_MS);
         }
     }
 
     #[test]
-    fn of_two_clocks_the_one_that_goes_on_as_before_is_believed() {
+    fn of_two_clocks_the_one_closer_to_the_log_wins() {
         let day = WALL_MS + DAY_MS;
         assert_eq!(time(&clock(&[(2, 0)]), day, &[1, 2]).0, 1_000);
         assert_eq!(time(&clock(&[(2, 0)]), day, &[1, 2, 3]).0, 1_000);
@@ -332,7 +332,7 @@ mod tests {
             assert_eq!(time(&clock(&[]), WALL_MS + day, &[1]), (day, 0));
         }
         let (stamp, _) =
-            clock(&[]).judge(2_000, WALL_MS + DAY_MS, &nodes(&[1, 2, 3]), |node| node == NodeId(1));
+            clock(&[]).choose_time(2_000, WALL_MS + DAY_MS, &nodes(&[1, 2, 3]), |node| node == NodeId(1));
         assert_eq!(stamp.time_ms, WALL_MS + DAY_MS, "the others are of a release that does not tell");
     }
 

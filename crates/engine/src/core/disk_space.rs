@@ -9,7 +9,7 @@ use ostler_types::{NodeId, ServerId};
 use super::Core;
 use super::memory::Shortage;
 use crate::Millis;
-use crate::peer::{PeerFrame, REPORTS_DISK};
+use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
 
 /// Delay before draining. Disks of equal size fill at the same time, and a new link brings its first report within a second.
 const DRAIN_AFTER_MS: Millis = 2_000;
@@ -26,8 +26,8 @@ impl Core {
     /// Records whether this server's log is out of space, and reports it to the other servers. Call on every tick.
     /// Returns the new draining state if it has changed.
     pub fn judge_disk(&mut self, is_full: bool, now: Millis) -> Option<bool> {
-        if self.disk_space.shortage.is_news(is_full, now) {
-            let up = self.links.iter().filter(|(_, link)| link.up && link.version >= REPORTS_DISK);
+        if self.disk_space.shortage.should_report(is_full, now) {
+            let up = self.links.iter().filter(|(_, link)| link.up && link.version >= DISK_REPORT_VERSION);
             for node in up.map(|(&node, _)| node).collect::<Vec<_>>() {
                 self.send(node, &PeerFrame::Disk { is_full }, false);
             }
@@ -41,7 +41,7 @@ impl Core {
             voters.iter().filter(|&&node| has_space(node)).count() > voters.len() / 2
         };
         // Earlier releases do not report their disk space. They cause neither draining nor refused writes.
-        let is_full_alone = is_full && has_quorum(REPORTS_DISK);
+        let is_full_alone = is_full && has_quorum(DISK_REPORT_VERSION);
         let full_voter = voters.iter().copied().find(|&node| is_reported(node)).filter(|_| !has_quorum(0));
 
         let space = &mut self.disk_space;

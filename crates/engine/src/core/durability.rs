@@ -7,19 +7,19 @@ use crate::Millis;
 /// Rounds that are not yet reported as durable, in order. A round with nothing to write becomes durable together with
 /// its predecessor, because reporting it earlier would report the predecessor too.
 #[derive(Debug, Default)]
-pub(super) struct Rounds {
+pub(super) struct PendingRounds {
     /// Each round's number and the time when it was submitted to the disk, or `None` if it has nothing to write.
     waiting: VecDeque<(u64, Option<Millis>)>,
 }
 
-impl Rounds {
+impl PendingRounds {
     pub(super) fn are_durable(&self) -> bool {
         self.waiting.is_empty()
     }
 
     /// Number of rounds in flight to the disk.
-    pub(super) fn at_disk(&self) -> usize {
-        self.waiting.iter().filter(|(_, at_disk)| at_disk.is_some()).count()
+    pub(super) fn in_flight(&self) -> usize {
+        self.waiting.iter().filter(|(_, in_flight)| in_flight.is_some()).count()
     }
 
     /// Submission time of the oldest round in flight.
@@ -44,8 +44,8 @@ impl Rounds {
     /// Records that the disk has completed all rounds up to `number`. Returns the last round that is now durable.
     pub(super) fn persisted(&mut self, number: u64) -> u64 {
         let mut durable = number;
-        while let Some(&(next, at_disk)) = self.waiting.front()
-            && (next <= number || at_disk.is_none())
+        while let Some(&(next, in_flight)) = self.waiting.front()
+            && (next <= number || in_flight.is_none())
         {
             durable = durable.max(next);
             self.waiting.pop_front();
@@ -60,15 +60,15 @@ mod tests {
 
     #[test]
     fn a_round_without_work_for_the_disk_is_durable_with_the_one_before_it() {
-        let mut rounds = Rounds::default();
+        let mut rounds = PendingRounds::default();
         assert!(rounds.skipped(1));
         rounds.sent(2, 20);
         assert!(!rounds.skipped(3));
         rounds.sent(4, 40);
         assert!(!rounds.skipped(5));
-        assert_eq!((rounds.at_disk(), rounds.oldest()), (2, Some(20)));
+        assert_eq!((rounds.in_flight(), rounds.oldest()), (2, Some(20)));
         assert_eq!(rounds.persisted(2), 3);
-        assert_eq!((rounds.at_disk(), rounds.are_durable()), (1, false));
+        assert_eq!((rounds.in_flight(), rounds.are_durable()), (1, false));
         assert_eq!(rounds.persisted(4), 5);
         assert!(rounds.are_durable());
     }

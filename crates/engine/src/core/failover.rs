@@ -31,8 +31,8 @@ impl super::Core {
         voters.retain(|&node| node != leader);
         if let Some(rank) = voters.iter().position(|&node| node == me) {
             // Rotate the order with each term.
-            let turn = (rank + self.replicator.term().0 as usize) % voters.len();
-            let next = now + turn as Millis * self.campaign_stagger();
+            let position = (rank + self.replicator.term().0 as usize) % voters.len();
+            let next = now + position as Millis * self.campaign_stagger();
             self.campaigns = Some(Campaigns { gone: leader, next, left: CAMPAIGNS });
             self.campaign_if_due(now);
         }
@@ -40,7 +40,7 @@ impl super::Core {
 
     /// Passes a message to Raft. A leader's last messages can arrive after its exit was detected, because each
     /// direction has its own connection. While campaigns are scheduled, such messages must not reinstate that leader.
-    pub(super) fn take_message(&mut self, message: PeerMessage) -> Result<(), CoreError> {
+    pub(super) fn step_raft(&mut self, message: PeerMessage) -> Result<(), CoreError> {
         let from = message.from();
         let is_late = self.is_from_dead_leader(from, message.term());
         self.replicator.receive(message)?;
@@ -65,7 +65,7 @@ impl super::Core {
     }
 
     /// Whether a voter has made more of this leader's log durable than the leader itself.
-    pub(super) fn has_quicker_disk(&self) -> bool {
+    pub(super) fn has_faster_voter(&self) -> bool {
         let durable = self.replicator.durable();
         self.replicator.progress().iter().any(|peer| peer.voter && peer.matched > durable)
     }

@@ -31,12 +31,12 @@ impl Core {
     /// Handles a Raft message. A snapshot offer is deferred until the snapshot has been fetched.
     pub(super) fn consensus(&mut self, node: NodeId, message: PeerMessage) -> Result<(), CoreError> {
         let Some(offer) = message.snapshot() else {
-            return self.take_message(message);
+            return self.step_raft(message);
         };
         if offer.index <= self.applied() || message.term() < self.replicator.term() {
             // Raft replies that its log is longer, or ignores a deposed leader. Such an offer must not replace the
             // current leader's offer, or that leader would wait forever.
-            return self.take_message(message);
+            return self.step_raft(message);
         }
         self.failed_offer = None;
         match &self.install {
@@ -49,7 +49,7 @@ impl Core {
             // Install the restored snapshot first. The leader offers another one if it is too old.
             Some(Install::Restored { index, .. }) => {
                 if offer.index > *index {
-                    self.tell_failure(node, offer.index);
+                    self.report_fetch_failure(node, offer.index);
                 }
             }
             _ => {
@@ -68,7 +68,7 @@ impl Core {
     pub fn snapshot_fetched(&mut self, index: LogIndex, state: Box<State>) -> Result<(), CoreError> {
         match self.install.take() {
             Some(Install::Fetching { message, offer }) if offer.index == index => {
-                self.take_message(*message)?;
+                self.step_raft(*message)?;
                 if self.replicator.has_taken_snapshot(index) {
                     self.install = Some(Install::Restored { index, state, round: None });
                 } else {
@@ -93,12 +93,12 @@ impl Core {
         {
             let leader = message.from();
             self.install = None;
-            self.tell_failure(leader, index);
+            self.report_fetch_failure(leader, index);
         }
     }
 
     /// Reports a failed fetch to the leader, which pauses replication to this server until it receives the report.
-    fn tell_failure(&mut self, leader: NodeId, index: LogIndex) {
+    fn report_fetch_failure(&mut self, leader: NodeId, index: LogIndex) {
         self.failed_offer = Some((leader, index));
         self.send(leader, &PeerFrame::SnapshotFailed { index }, true);
     }
@@ -107,13 +107,13 @@ impl Core {
     /// old link.
     pub(super) fn repeat_failure(&mut self, node: NodeId) {
         if let Some((_, index)) = self.failed_offer.filter(|&(leader, _)| leader == node) {
-            self.tell_failure(node, index);
+            self.report_fetch_failure(node, index);
         }
     }
 
     /// Handles a follower's failure to fetch a snapshot. The local file may be corrupt, but the cause is more often on
     /// the follower, so a new snapshot is written only after 4, 16, 64... failures.
-    pub(super) fn failure_told(&mut self, node: NodeId) {
+    pub(super) fn handle_fetch_failure(&mut self, node: NodeId) {
         let waiting =
             self.replicator.progress().into_iter().find(|peer| peer.node == node && peer.in_snapshot);
         self.replicator.snapshot_failed(node);
@@ -121,7 +121,7 @@ impl Core {
         let (matched, before) = link.failed_fetches;
         let failures = if matched == peer.matched { before + 1 } else { 1 };
         link.failed_fetches = (peer.matched, failures);
-        self.is_snapshot_asked |= failures > 1 && failures == 4_u64.pow(failures.ilog(4));
+        self.is_snapshot_requested |= failures > 1 && failures == 4_u64.pow(failures.ilog(4));
     }
 
     /// Starts to install a snapshot that Raft has accepted. The installation completes when round `number` is durable.
@@ -129,8 +129,8 @@ impl Core {
         self.replica.begin_install(&mut self.woken);
         // The snapshot includes these entries.
         self.committed.clear();
-        self.turn.done = 0;
-        self.contact.begin_again();
+        self.budget.done = 0;
+        self.contact.restart();
         match &mut self.install {
             Some(Install::Restored { index: restored, round, .. }) if *restored == index => {
                 *round = Some(number);
@@ -173,18 +173,18 @@ impl Core {
     /// Requests a snapshot of everything applied so far. A snapshot that is already in progress does not satisfy the
     /// request.
     pub fn ask_for_snapshot(&mut self) {
-        self.is_snapshot_asked = true;
+        self.is_snapshot_requested = true;
     }
 
     /// Repeats a pending snapshot offer to `node` after its link was interrupted.
-    pub(super) fn begin_snapshot_again(&mut self, node: NodeId) {
+    pub(super) fn reoffer_snapshot(&mut self, node: NodeId) {
         if self.replicator.progress().iter().any(|peer| peer.node == node && peer.in_snapshot) {
             self.replicator.snapshot_failed(node);
         }
     }
 
     /// Offers a snapshot again to followers that should be fetching one and are silent.
-    pub(super) fn give_up_on_silent_fetchers(&mut self, now: Millis) {
+    pub(super) fn retry_silent_fetchers(&mut self, now: Millis) {
         for peer in self.replicator.progress() {
             if peer.in_snapshot
                 && self
@@ -201,7 +201,7 @@ impl Core {
     fn start_snapshot(&mut self) {
         self.snapshot_running = true;
         self.replica.set_snapshot_running(true);
-        self.is_snapshot_asked = false;
+        self.is_snapshot_requested = false;
         self.replica.snapshot_taken();
         let state = self.replica.state().read();
         let (term, index) = (state.applied_term(), state.applied_index());
@@ -212,16 +212,16 @@ impl Core {
 
     /// Begins a snapshot if one is due, or if a follower needs a newer one. The caller must begin to walk the state
     /// before anything else is applied.
-    pub(super) fn want_snapshot(&mut self, now: Millis) {
+    pub(super) fn start_snapshot_if_due(&mut self, now: Millis) {
         if std::mem::take(&mut self.has_snapshot_failed) {
             // Without a backoff, a nearly full disk would be filled and cleared continuously.
             self.no_snapshot_before = now + SNAPSHOT_PAUSE_MS;
         }
-        if now < self.no_snapshot_before || self.turn.done > 0 {
+        if now < self.no_snapshot_before || self.budget.done > 0 {
             return;
         }
         let is_wanted = self.replicator.wanted_snapshot().is_some_and(|wanted| self.applied() >= wanted);
-        let is_due = is_wanted || self.is_snapshot_asked || self.replica.snapshot_due();
+        let is_due = is_wanted || self.is_snapshot_requested || self.replica.snapshot_due();
         if is_due && !self.snapshot_running && self.install.is_none() {
             self.start_snapshot();
         }

@@ -22,7 +22,7 @@ impl Core {
     }
 
     /// Detects whether the entries just applied have removed or added this server.
-    pub(super) fn judge_own_place(&mut self, was_node: bool) {
+    pub(super) fn check_own_membership(&mut self, was_node: bool) {
         if self.is_node() {
             self.status.removed = false;
         } else if was_node {
@@ -43,6 +43,6 @@ impl Core {
         }
         // The clients must find another server.
         self.lease.end();
-        self.contact.begin_again();
+        self.contact.restart();
     }
 }

@@ -4,7 +4,6 @@
 mod agreement;
 mod clients;
 mod clock;
-mod contact;
 mod disk_space;
 mod failover;
 mod forwarding;
@@ -12,6 +11,7 @@ mod mass_expiry;
 mod memory;
 mod programs;
 mod reconfig;
+mod session_reports;
 mod snapshots;
 mod status;
 mod upgrade;
@@ -27,7 +27,7 @@ use ostler_types::{
     ErrorCode, Generation, LogIndex, NodeId, Sequence, ServerId, SessionId, Slot, Term, WriteId,
 };
 
-use super::{Core, CoreEffect, CoreSettings, News, TURN_SLICES};
+use super::{APPLY_BUDGET_SLICES, Core, CoreEffect, CoreSettings, News};
 use crate::cleaner::CleanerSettings;
 use crate::command::CommandBuffer;
 use crate::expiry::ExpirySettings;
@@ -153,7 +153,7 @@ impl World {
             {
                 let now = self.now;
                 let ahead = self.ahead.get(&node).copied().unwrap_or(0);
-                let slices = if self.behind.contains(&node) { 0 } else { TURN_SLICES };
+                let slices = if self.behind.contains(&node) { 0 } else { APPLY_BUDGET_SLICES };
                 self.core(node).advance_briefly(now, now as i64 + ahead, slices).unwrap();
                 for effect in self.core(node).take_effects() {
                     is_busy = true;
@@ -313,12 +313,12 @@ fn the_end_of_a_session_does_not_wait_for_more_commands() {
     assert!(world.core(1).may_propose());
     assert!(world.core(1).kill(session, now, now as i64));
     world.settle();
-    assert_eq!(world.core(1).rounds.at_disk(), 2);
+    assert_eq!(world.core(1).rounds.in_flight(), 2);
     assert!(!world.core(1).may_propose(), "no other is ended meanwhile, whose client may come back");
 }
 
 #[test]
-fn whatever_its_place_in_line_somebody_stands_when_the_leaders_process_has_died() {
+fn every_follower_campaigns_after_the_leader_exits() {
     for lagging in 2..=3 {
         let mut world = World::led_by_first(3);
         world.dead.insert(1);
@@ -341,7 +341,7 @@ fn whatever_its_place_in_line_somebody_stands_when_the_leaders_process_has_died(
 }
 
 #[test]
-fn who_stood_before_the_others_had_noticed_stands_again() {
+fn a_candidate_that_was_too_early_campaigns_again() {
     for early in 2..=3 {
         let mut world = World::led_by_first(3);
         world.dead.insert(1);
@@ -363,7 +363,7 @@ fn who_stood_before_the_others_had_noticed_stands_again() {
 }
 
 #[test]
-fn a_new_disk_gets_the_place_of_one_that_stays_away_and_no_vote_before_it_has_the_log() {
+fn a_new_disk_replaces_an_absent_one_and_votes_only_after_catching_up() {
     let mut world = World::led_by_first(3);
     world.dead.extend([3, 4]);
     let now = world.now;
@@ -407,7 +407,7 @@ fn a_snapshot_that_could_not_be_written_is_not_begun_again_at_once() {
 }
 
 #[test]
-fn who_asks_for_a_snapshot_gets_one_that_was_begun_afterwards() {
+fn a_snapshot_request_is_served_by_a_later_snapshot() {
     let mut world = World::led_by_first(1);
     world.core(1).ask_for_snapshot();
     world.settle();
@@ -433,7 +433,7 @@ fn who_asks_for_a_snapshot_gets_one_that_was_begun_afterwards() {
 }
 
 #[test]
-fn a_new_disk_that_had_its_place_and_lost_it_again_gets_it_without_asking() {
+fn a_linked_disk_from_an_abandoned_replacement_is_proposed_again() {
     let mut world = World::led_by_first(3);
     world.dead.extend([3, 4]);
     let now = world.now;
@@ -452,7 +452,7 @@ fn a_new_disk_that_had_its_place_and_lost_it_again_gets_it_without_asking() {
 }
 
 #[test]
-fn a_change_of_membership_has_new_patience_each_time_a_server_is_missing() {
+fn the_reconfig_timeout_restarts_each_time_a_server_is_missing() {
     let mut world = World::led_by_first(3);
     let is_pending = |world: &mut World| world.core(1).replica.state().read().membership().pending.is_some();
     world.dead.extend([3, 4]);
@@ -483,7 +483,7 @@ fn an_empty_disk_does_not_stand_for_the_voter_it_replaces() {
     world.core(1).link_down(NodeId(3), true, now);
     world.core(1).unborn(3.into(), NodeId(4), now);
     let members = world.core(1).replica.state().read().membership().clone();
-    let there = [1, 2, 3].map(|server| world.core(1).is_there(&members, Slot(server), now));
+    let there = [1, 2, 3].map(|server| world.core(1).is_reachable(&members, Slot(server), now));
     assert_eq!(there, [true, true, false]);
     // Without the vote of server 2 nothing could be committed any more, the replacement of server 3 included.
     let core = world.core(1);
@@ -495,23 +495,23 @@ fn an_empty_disk_does_not_stand_for_the_voter_it_replaces() {
 }
 
 #[test]
-fn who_proves_nothing_may_be_counted_on_but_gets_no_place() {
+fn an_unauthenticated_peer_counts_as_reachable_but_replaces_no_disk() {
     let mut world = World::led_by_first(3);
     world.dead.insert(3);
     let now = world.now;
     world.core(1).link_down(NodeId(3), true, now);
     let mut members = world.core(1).replica.state().read().membership().clone();
     members.members.get_mut(&Slot(3)).unwrap().node = None;
-    assert!(!world.core(1).is_there(&members, Slot(3), now));
+    assert!(!world.core(1).is_reachable(&members, Slot(3), now));
     for _ in 0..8 {
         let now = world.now;
         world.core(1).stranger(3.into(), now);
-        assert!(world.core(1).is_there(&members, Slot(3), now));
+        assert!(world.core(1).is_reachable(&members, Slot(3), now));
         world.pass(1_000);
     }
     assert_eq!(world.core(1).membership.voters, [1, 2, 3].map(NodeId), "the old disk keeps its place");
     let later = world.now + 6_000;
-    assert!(!world.core(1).is_there(&members, Slot(3), later));
+    assert!(!world.core(1).is_reachable(&members, Slot(3), later));
 }
 
 #[test]
@@ -548,7 +548,7 @@ fn a_leader_whose_state_differs_from_both_followers_stops_serving() {
 }
 
 #[test]
-fn what_could_not_be_sent_is_reported_again() {
+fn a_dropped_report_is_sent_again() {
     let mut world = World::led_by_first(2);
     world.muted.insert(2);
     let session = SessionId(5);
@@ -594,7 +594,7 @@ fn a_server_that_does_not_lead_is_not_asked_twice_in_a_term() {
 }
 
 #[test]
-fn what_was_passed_on_in_another_term_is_not_taken() {
+fn commands_forwarded_for_another_term_are_dropped() {
     let mut world = World::led_by_first(2);
     world.ask_session(2);
     world.muted.insert(2);
@@ -669,7 +669,7 @@ fn requests_from_before_a_snapshot_are_dropped_with_their_connections() {
 }
 
 #[test]
-fn a_follower_passes_on_no_more_than_its_queue_takes() {
+fn a_follower_forwards_no_more_than_its_queue_holds() {
     let mut world = World::led_by_first(3);
     world.core(2).settings.queue_bytes = 4_000;
     world.muted.insert(2);
@@ -681,7 +681,7 @@ fn a_follower_passes_on_no_more_than_its_queue_takes() {
     });
     assert!((1_900..=2_000).contains(&forwarded.sum::<usize>()));
     world.muted.clear();
-    world.core(2).pass_on_again();
+    world.core(2).forward_again();
     world.settle();
     assert_eq!(world.sessions(2), 500, "the rest follows");
 }
@@ -694,7 +694,7 @@ fn a_snapshot_in_the_middle_of_an_entry_leaves_the_next_entry_whole() {
     (0..2_000).for_each(|_| world.ask_session(1));
     world.settle();
     world.core(2).advance_briefly(now, now as i64, 1).unwrap();
-    assert!(world.core(2).turn.done > 0, "a part of the entry is applied");
+    assert!(world.core(2).budget.done > 0, "a part of the entry is applied");
     // It misses an entry, and gets a snapshot instead.
     world.dead.insert(2);
     world.ask_session(1);
@@ -726,7 +726,7 @@ fn a_snapshot_that_could_not_be_fetched_is_fetched_when_it_is_offered_again() {
 }
 
 #[test]
-fn an_offer_that_comes_while_another_is_put_in_place_is_refused() {
+fn an_offer_during_an_installation_is_refused() {
     let mut world = World::led_by_first(2);
     let term = world.core(1).replicator.term();
     offer(&mut world, 500);
@@ -739,7 +739,7 @@ fn an_offer_that_comes_while_another_is_put_in_place_is_refused() {
 }
 
 #[test]
-fn a_late_offer_of_somebody_who_leads_no_more_does_not_replace_the_leaders() {
+fn a_late_offer_of_a_deposed_leader_does_not_replace_the_current_one() {
     let mut world = World::led_by_first(2);
     let term = world.core(1).replicator.term();
     offer(&mut world, 500);
@@ -767,7 +767,7 @@ fn elected_again_during_a_transfer() -> (World, Term, Term) {
 }
 
 #[test]
-fn a_snapshot_whose_leader_was_deposed_meanwhile_does_not_stand_in_the_way_of_the_next_leaders() {
+fn a_deposed_leaders_snapshot_does_not_block_the_next_leaders() {
     let (mut world, first, second) = elected_again_during_a_transfer();
     // Both events in one iteration.
     world.core(2).snapshot_fetched(LogIndex(500), state_at(500, first)).unwrap();
@@ -782,7 +782,7 @@ fn a_snapshot_whose_leader_was_deposed_meanwhile_does_not_stand_in_the_way_of_th
 
 #[test]
 #[should_panic(expected = "LostLog")]
-fn a_server_with_an_old_copy_of_its_log_hears_so_before_it_is_brought_up_to_date() {
+fn a_server_with_a_stale_log_copy_detects_the_loss_before_it_catches_up() {
     let mut world = World::led_by_first(3);
     world.ask_session(1);
     world.settle();
@@ -812,7 +812,7 @@ fn a_server_alone_knows_everything_only_when_its_log_is_applied() {
 }
 
 #[test]
-fn a_leader_takes_office_with_its_own_first_entry_not_with_older_ones() {
+fn leader_tasks_start_with_the_first_entry_of_the_term() {
     let mut world = World::new(1);
     let entry = |index| LogEntry {
         term: Term(1),
@@ -834,7 +834,7 @@ fn a_leader_takes_office_with_its_own_first_entry_not_with_older_ones() {
 }
 
 #[test]
-fn a_link_that_comes_back_gives_its_servers_sessions_a_third() {
+fn a_reconnect_extends_that_servers_sessions_by_a_third() {
     let mut world = World::led_by_first(3);
     world.ask_session(2);
     world.settle();
@@ -848,7 +848,7 @@ fn a_link_that_comes_back_gives_its_servers_sessions_a_third() {
 }
 
 #[test]
-fn an_operators_kill_goes_to_the_next_leader_if_the_last_one_has_not_heard_of_it() {
+fn a_lost_kill_is_forwarded_to_the_next_leader() {
     let mut world = World::led_by_first(3);
     world.ask_session(3);
     world.settle();
@@ -878,7 +878,7 @@ fn an_operators_kill_goes_to_the_next_leader_if_the_last_one_has_not_heard_of_it
 }
 
 #[test]
-fn what_a_leader_has_decided_ends_with_its_office() {
+fn unproposed_leader_commands_are_dropped_at_step_down() {
     let mut world = World::led_by_first(3);
     world.ask_session(2);
     world.settle();
@@ -888,7 +888,7 @@ fn what_a_leader_has_decided_ends_with_its_office() {
     world.stuck.insert(1);
     for _ in 0..5 {
         world.ask_session(2);
-        world.core(1).batch.hurry();
+        world.core(1).batch.mark_urgent();
         world.settle();
     }
     assert!(world.core(1).kill(session, now, now as i64));
@@ -909,7 +909,7 @@ fn what_a_leader_has_decided_ends_with_its_office() {
 }
 
 #[test]
-fn a_server_that_missed_its_own_removal_is_told_when_it_reports() {
+fn a_server_that_missed_its_removal_is_notified_when_it_reports() {
     let mut world = World::led_by_first(3);
     let now = world.now;
     let report = PeerFrame::Report(Report { number: 1, applied: LogIndex(1), ..Report::default() });
@@ -919,10 +919,10 @@ fn a_server_that_missed_its_own_removal_is_told_when_it_reports() {
         let answers = world.core(1).take_effects();
         let index = world.core(1).applied();
         let expected = PeerFrame::NotMember { index }.encode();
-        let is_told = answers.iter().any(
+        let is_notified = answers.iter().any(
             |effect| matches!(effect, CoreEffect::Send { node: NodeId(9), frame, .. } if *frame == expected),
         );
-        assert_eq!(is_told, version == PEER_VERSION, "to version {version}");
+        assert_eq!(is_notified, version == PEER_VERSION, "to version {version}");
     }
     // The node accepts the notice only from a server with a higher applied index.
     for (beyond, is_out) in [(0, false), (1, true)] {

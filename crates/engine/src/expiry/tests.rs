@@ -81,7 +81,7 @@ fn a_touch_moves_the_deadline() {
 }
 
 #[test]
-fn a_session_is_looked_at_when_a_third_of_its_time_may_be_left_and_when_none_is() {
+fn a_session_is_checked_at_two_thirds_of_its_timeout_and_at_its_deadline() {
     let mut expiry = expiry(ME);
     let mut seen = Vec::new();
     for now in (10_000..11_500).step_by(50) {
@@ -131,7 +131,7 @@ fn a_server_that_has_never_reported_may_have_heard_its_clients() {
 }
 
 #[test]
-fn a_leader_that_stood_still_has_not_missed_reports() {
+fn a_leader_stall_does_not_count_as_missed_reports() {
     let mut expiry = expiry(OTHER);
     assert_eq!(run(&mut expiry, 10_000, 10_500, Some(OTHER)), None);
     // The clients' heartbeats of these 700 ms are still unread in its sockets.
@@ -140,7 +140,7 @@ fn a_leader_that_stood_still_has_not_missed_reports() {
 }
 
 #[test]
-fn a_server_that_is_lost_while_the_leader_stands_still_counts_as_lost_from_the_end_of_that() {
+fn a_server_lost_during_a_leader_stall_counts_as_lost_from_its_end() {
     let mut expiry = expiry(OTHER);
     assert_eq!(run(&mut expiry, 10_000, 10_500, Some(OTHER)), None);
     assert_eq!(run(&mut expiry, 10_900, 20_000, None), Some(12_250), "a timeout and a third after 10,900");
@@ -239,13 +239,13 @@ fn nothing_ends_without_a_later_round_of_confirmation() {
         assert!(expiry.next_deadline() > Some(now), "it waits, and does not spin");
     }
     expiry.confirmed(10_999);
-    assert!(expiry.wants_confirmation(12_000));
+    assert!(expiry.needs_confirmation(12_000));
     assert_eq!(run(&mut expiry, 12_050, 13_000, Some(ME)), Some(12_050));
-    assert!(!expiry.wants_confirmation(12_050));
+    assert!(!expiry.needs_confirmation(12_050));
 }
 
 #[test]
-fn more_than_two_ticks_are_a_stall_and_more_than_a_second_is_told_once() {
+fn a_stall_is_more_than_two_ticks_and_a_long_one_is_reported_once() {
     for (gap, stalled, told) in
         [(100, 0, None), (101, 101, None), (1_000, 1_000, None), (1_001, 1_001, Some(1_001))]
     {
@@ -266,7 +266,7 @@ fn short_stalls_are_credited() {
 }
 
 #[test]
-fn a_stall_is_credited_to_who_was_heard_just_before_it_and_told_of_after_it() {
+fn a_stall_is_credited_to_activity_before_it_that_is_reported_after_it() {
     let mut expiry = expiry(ME);
     assert_eq!(run(&mut expiry, 10_000, 10_500, Some(ME)), None);
     expiry.observe(10_900);
@@ -282,7 +282,7 @@ fn a_stall_is_credited_to_who_was_heard_just_before_it_and_told_of_after_it() {
 }
 
 #[test]
-fn who_was_heard_during_a_stall_is_credited_with_the_rest_of_it() {
+fn activity_during_a_stall_is_credited_with_the_rest_of_it() {
     let mut expiry = expiry(ME);
     assert_eq!(run(&mut expiry, 10_000, 10_100, Some(ME)), None);
     expiry.observe(10_900);
@@ -300,14 +300,14 @@ fn only_the_last_stalls_are_kept() {
 }
 
 #[test]
-fn after_a_long_stall_everybody_has_a_timeout_and_a_third() {
+fn after_a_long_stall_all_sessions_get_a_timeout_and_a_third() {
     let mut expiry = expiry(ME);
     assert_eq!(run(&mut expiry, 10_000, 10_100, Some(ME)), None);
     assert_eq!(run(&mut expiry, 70_000, 90_000, Some(ME)), Some(71_350));
 }
 
 #[test]
-fn a_new_leader_grants_everybody_a_timeout_and_a_third() {
+fn a_new_leader_grants_all_sessions_a_timeout_and_a_third() {
     for server in [ME, OTHER] {
         let mut expiry = Expiry::new(ME, &ExpirySettings::default(), 10_000);
         expiry.reported(server, 10_000, 10_000);
@@ -381,7 +381,7 @@ fn no_more_end_in_a_second_than_allowed_and_those_due_first_go_first() {
 }
 
 #[test]
-fn who_is_heard_while_it_waits_its_turn_goes_on_living() {
+fn a_rate_limited_session_that_is_heard_survives() {
     let mut expiry = herd(&ExpirySettings { per_second: NonZeroU32::new(100), ..ExpirySettings::default() });
     let mut ended = Vec::new();
     for now in (10_000..16_000).step_by(50) {
@@ -396,7 +396,7 @@ fn who_is_heard_while_it_waits_its_turn_goes_on_living() {
 }
 
 #[test]
-fn who_waits_its_turn_needs_a_later_round_of_confirmation_too() {
+fn a_rate_limited_session_needs_a_later_confirmation_round_too() {
     let mut expiry = herd(&ExpirySettings { per_second: NonZeroU32::new(100), ..ExpirySettings::default() });
     for now in (10_000..=11_200).step_by(50) {
         turn(&mut expiry, now);
@@ -409,11 +409,11 @@ fn who_waits_its_turn_needs_a_later_round_of_confirmation_too() {
         expiry.propose_due(now, 0, &mut CommandBuffer::default());
     }
     assert!(!expiry.sessions[&SessionId(0)].ending);
-    assert!(expiry.wants_confirmation(16_000));
+    assert!(expiry.needs_confirmation(16_000));
 }
 
 #[test]
-fn an_alarm_tells_of_a_mass_that_is_about_to_expire_and_of_its_end() {
+fn the_mass_expiry_alarm_is_raised_and_cleared() {
     let mut expiry = herd(&ExpirySettings { alarm_percent: 50, ..ExpirySettings::default() });
     let mut alarms = Vec::new();
     for now in (10_000..=12_000).step_by(10) {
@@ -439,7 +439,7 @@ fn an_alarm_tells_of_a_mass_that_is_about_to_expire_and_of_its_end() {
 }
 
 #[test]
-fn the_alarm_falls_when_they_come_back() {
+fn the_alarm_clears_when_clients_reconnect() {
     let mut expiry = herd(&ExpirySettings { alarm_percent: 50, ..ExpirySettings::default() });
     let mut alarms = Vec::new();
     for now in (10_000..=10_550).step_by(10) {
@@ -478,7 +478,7 @@ fn jitter_lengthens_spreads_and_is_the_same_every_time() {
 }
 
 #[test]
-fn a_herd_with_jitter_ends_over_a_while_and_nobody_early() {
+fn jitter_spreads_a_mass_expiry_and_no_session_expires_early() {
     let mut expiry = herd(&ExpirySettings { jitter_percent: 100, ..ExpirySettings::default() });
     let mut ended = Vec::new();
     for now in (10_000..=13_000).step_by(10) {

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use ostler_tree::EndCause;
 use ostler_types::Generation;
 
-use super::{clamp, names::Name};
+use super::{clamp, identities::IdentityId};
 use crate::{ConnectionEnd, Millis};
 
 /// Number of connections kept per session: the first and the most recent ones.
@@ -33,7 +33,7 @@ pub(crate) struct Connection {
     pub(super) oversized: u16,
     pub(super) throttled: u16,
     pub(super) port: u16,
-    pub(super) who: Name,
+    pub(super) identity: IdentityId,
     /// Index in [`ENDS`] plus one, or 0 while the connection is open.
     pub(super) end: u8,
 }
@@ -46,7 +46,7 @@ impl Connection {
         generation: Generation,
         peer: SocketAddr,
         timeout_ms: u32,
-        who: Name,
+        identity: IdentityId,
         opened_ms: i64,
     ) -> Connection {
         let address = match peer.ip() {
@@ -66,7 +66,7 @@ impl Connection {
             oversized: 0,
             throttled: 0,
             port: peer.port(),
-            who,
+            identity,
             end: 0,
         }
     }
@@ -165,9 +165,9 @@ pub(crate) fn place_of(end: ConnectionEnd) -> usize {
 
 /// A session's connections to this server, oldest first: the very first and the most recent ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Life(pub(super) Box<[Connection]>);
+pub(crate) struct ConnectionHistory(pub(super) Box<[Connection]>);
 
-impl Life {
+impl ConnectionHistory {
     pub(super) fn add(&mut self, connection: Connection) {
         if self.0.len() < KEPT {
             let mut more = Vec::with_capacity(self.0.len() + 1);

@@ -3,10 +3,10 @@
 use ostler_tree::EndCause;
 use ostler_types::{Slot, Zxid};
 
-use super::connection::Life;
+use super::connection::ConnectionHistory;
 
 /// Maximum recorded length of a path, in bytes.
-const LONGEST_PATH: usize = 256;
+const MAX_PATH_BYTES: usize = 256;
 
 /// Record of a session that has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(crate) struct Ended {
     /// Time of the first reconnect that this server refused after the session's end, and the number of such attempts.
     pub(crate) asked_again: Option<(i64, u32)>,
     /// The session's connections to this server.
-    pub(crate) life: Life,
+    pub(crate) history: ConnectionHistory,
 }
 
 impl Ended {
@@ -50,13 +50,13 @@ impl Ended {
             ephemerals: 0,
             paths: Box::default(),
             asked_again: None,
-            life: Life::default(),
+            history: ConnectionHistory::default(),
         }
     }
 
     /// Adds a sample of the deleted ephemeral znodes' paths.
     pub(crate) fn with_paths(mut self, paths: Vec<String>) -> Ended {
-        let short = |path: String| Box::from(&path[..path.floor_char_boundary(LONGEST_PATH)]);
+        let short = |path: String| Box::from(&path[..path.floor_char_boundary(MAX_PATH_BYTES)]);
         self.paths = paths.into_iter().map(short).collect();
         self
     }

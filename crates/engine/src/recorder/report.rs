@@ -9,19 +9,19 @@ use serde::Serialize;
 
 use super::connection::Connection;
 use super::ended::Ended;
-use super::names::Names;
+use super::identities::IdentityTable;
 use super::{Recorder, Records, Stall, clamp};
 use crate::Millis;
 
 /// Version of the documents.
 const VERSION: u32 = 1;
 /// Maximum size of a response in bytes. Stock clients accept 1 MiB by default.
-const MOST_BYTES: usize = 1_000_000;
+const MAX_BYTES: usize = 1_000_000;
 /// Maximum number of session ids in one response, at 23 bytes each.
-const MOST_NAMES: usize = 20_000;
+const MAX_NAMES: usize = 20_000;
 /// Maximum numbers of live and of ended sessions in one page of the list. A page has fewer if it would be too large.
-const MOST_LIVE: usize = 4_000;
-const MOST_ENDED: usize = 1_000;
+const MAX_LIVE: usize = 4_000;
+const MAX_ENDED: usize = 1_000;
 
 #[derive(Serialize)]
 struct SessionReport<'a> {
@@ -59,11 +59,11 @@ struct EndReport<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     ephemeral_paths: &'a [Box<str>],
     #[serde(skip_serializing_if = "Option::is_none")]
-    came_back: Option<CameBack>,
+    came_back: Option<LateReconnects>,
 }
 
 #[derive(Serialize)]
-struct CameBack {
+struct LateReconnects {
     first_ms: i64,
     times: u32,
 }
@@ -204,8 +204,8 @@ impl Recorder {
         if row.is_none() && ended.is_none() {
             return None;
         }
-        let life = records.lives.get(&session).or_else(|| Some(&known?.life));
-        let connections = life.map_or(&[][..], |life| &life.0);
+        let history = records.histories.get(&session).or_else(|| Some(&known?.history));
+        let connections = history.map_or(&[][..], |history| &history.0);
         let since_ms = connections.first().map_or(i64::MAX, |first| first.opened_ms);
         let until_ms = ended.map_or(i64::MAX, |ended| ended.at_ms);
         let is_concerned = |stall: &&Stall| {
@@ -236,18 +236,18 @@ impl Recorder {
         Some(serde_json::to_vec_pretty(&report).expect("reports always serialize"))
     }
 
-    /// Calls `visit` with up to `most` live sessions in id order, starting at `first`. Returns the id of the next
+    /// Calls `visit` with up to `limit` live sessions in id order, starting at `first`. Returns the id of the next
     /// session.
     pub fn live(
         &self,
         state: &State,
         first: SessionId,
-        most: usize,
+        limit: usize,
         mut visit: impl FnMut(ListedSession<'_>),
     ) -> Option<SessionId> {
         let records = self.records.lock();
         let mut live = state.sessions_from(first);
-        live.by_ref().take(most).for_each(|(id, row)| visit(records.listed_live(id, row, state)));
+        live.by_ref().take(limit).for_each(|(id, row)| visit(records.listed_live(id, row, state)));
         live.next().map(|(id, _)| id)
     }
 
@@ -282,7 +282,7 @@ impl Recorder {
         let live = state.sessions().map(|(session, _)| session);
         let ended = records.past.oldest_first(&records.ended).into_iter().rev();
         // Reserve space for the most recently ended sessions, which are queried most often.
-        live.take(MOST_NAMES - MOST_ENDED).chain(ended).take(MOST_NAMES).map(|id| id.to_string()).collect()
+        live.take(MAX_NAMES - MAX_ENDED).chain(ended).take(MAX_NAMES).map(|id| id.to_string()).collect()
     }
 
     /// Returns one page of session summaries as JSON.
@@ -305,9 +305,9 @@ impl Recorder {
         let mut share = 1;
         loop {
             let mut live = live_from.into_iter().flat_map(|first| state.sessions_from(first));
-            let listed = live.by_ref().take((MOST_LIVE / share).max(1));
+            let listed = live.by_ref().take((MAX_LIVE / share).max(1));
             let mut sessions: Vec<_> = listed.map(|(id, row)| records.listed_live(id, row, state)).collect();
-            let (more, newest) = past.split_at(past.len().saturating_sub((MOST_ENDED / share).max(1)));
+            let (more, newest) = past.split_at(past.len().saturating_sub((MAX_ENDED / share).max(1)));
             sessions
                 .extend(newest.iter().rev().map(|&id| records.listed_ended(id, &records.ended[&id], state)));
             let next_live = live.next().map(|(id, _)| format!("live/{id}"));
@@ -322,7 +322,7 @@ impl Recorder {
             };
             let bytes = serde_json::to_vec(&report).expect("reports always serialize");
             // Addresses and identities may be long.
-            if bytes.len() <= MOST_BYTES {
+            if bytes.len() <= MAX_BYTES {
                 return bytes;
             }
             share *= 2;
@@ -332,17 +332,17 @@ impl Recorder {
 
 impl Records {
     fn listed_live(&self, session: SessionId, row: &Session, state: &State) -> ListedSession<'_> {
-        let life = self.lives.get(&session).map_or(&[][..], |life| &life.0);
+        let history = self.histories.get(&session).map_or(&[][..], |history| &history.0);
         // A connection from before the session moved to another server does not count.
-        let newest = life.last().filter(|connection| connection.generation == row.generation.0 as u32);
+        let newest = history.last().filter(|connection| connection.generation == row.generation.0 as u32);
         ListedSession {
             session: session.to_string(),
             state: "live",
             owner: id_of(state, row.server),
             timeout_ms: row.timeout_ms,
             peer: newest.map(|connection| connection.peer().to_string()),
-            identities: newest.and_then(|connection| self.names.text(connection.who)),
-            opened_ms: life.first().filter(|first| first.generation == 1).map(|first| first.opened_ms),
+            identities: newest.and_then(|connection| self.names.text(connection.identity)),
+            opened_ms: history.first().filter(|first| first.generation == 1).map(|first| first.opened_ms),
             cause: None,
             ended_ms: None,
             ephemerals: clamp(state.ephemeral_count_of(session) as u64),
@@ -350,16 +350,16 @@ impl Records {
     }
 
     fn listed_ended(&self, session: SessionId, ended: &Ended, state: &State) -> ListedSession<'_> {
-        let newest = ended.life.0.last();
+        let newest = ended.history.0.last();
         ListedSession {
             session: session.to_string(),
             state: "ended",
             owner: id_of(state, ended.owner),
             timeout_ms: ended.timeout_ms,
             peer: newest.map(|connection| connection.peer().to_string()),
-            identities: newest.and_then(|connection| self.names.text(connection.who)),
+            identities: newest.and_then(|connection| self.names.text(connection.identity)),
             opened_ms: ended
-                .life
+                .history
                 .0
                 .first()
                 .filter(|first| first.generation == 1)
@@ -384,7 +384,7 @@ impl Ended {
             stalled_ms: self.stalled_ms.filter(|_| expired),
             ephemerals: self.ephemerals,
             ephemeral_paths: &self.paths,
-            came_back: self.asked_again.map(|(first_ms, times)| CameBack { first_ms, times }),
+            came_back: self.asked_again.map(|(first_ms, times)| LateReconnects { first_ms, times }),
         }
     }
 }
@@ -400,7 +400,7 @@ fn cause_name(cause: Option<EndCause>) -> &'static str {
 }
 
 impl Connection {
-    fn report<'n>(&self, names: &'n Names) -> ConnectionReport<'n> {
+    fn report<'n>(&self, names: &'n IdentityTable) -> ConnectionReport<'n> {
         let end = self.end_name();
         let late = LateHeartbeats {
             times: self.gaps,
@@ -410,7 +410,7 @@ impl Connection {
         ConnectionReport {
             attach: self.generation,
             peer: self.peer().to_string(),
-            identities: names.text(self.who),
+            identities: names.text(self.identity),
             timeout_ms: self.timeout_ms,
             opened_ms: self.opened_ms,
             heard_ms: end.is_none().then_some(self.closed_ms),

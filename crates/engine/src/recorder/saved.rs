@@ -3,9 +3,9 @@
 use ostler_tree::EndCause;
 use ostler_types::{SessionId, Slot, Zxid};
 
-use super::connection::{Connection, Life, SERVER_ENDED};
+use super::connection::{Connection, ConnectionHistory, SERVER_ENDED};
 use super::ended::Ended;
-use super::names::{Name, Names};
+use super::identities::{IdentityId, IdentityTable};
 use super::{Recorder, Records};
 use crate::Millis;
 use crate::command::{CommandError, Fields};
@@ -20,17 +20,17 @@ impl Recorder {
         if records.names.is_full() {
             records.drop_unused_names();
         }
-        let mut out = Vec::with_capacity(100 * (records.lives.len() + records.ended.len()));
+        let mut out = Vec::with_capacity(100 * (records.histories.len() + records.ended.len()));
         out.push(VERSION);
         out.extend_from_slice(&self.wall_ms(now).to_be_bytes());
         put_count(&mut out, records.names.all().len());
         for name in records.names.all() {
             put_text(&mut out, name);
         }
-        put_count(&mut out, records.lives.len());
-        for (session, life) in &records.lives {
+        put_count(&mut out, records.histories.len());
+        for (session, history) in &records.histories {
             out.extend_from_slice(&session.0.to_be_bytes());
-            put_life(&mut out, life);
+            put_history(&mut out, history);
         }
         put_count(&mut out, records.ended.len());
         for session in records.past.oldest_first(&records.ended) {
@@ -55,15 +55,15 @@ impl Recorder {
         }
         fields.i64("time")?;
         let mut records = Records::default();
-        let mut names = Names::default();
-        let mut known = vec![Name::default()];
+        let mut names = IdentityTable::default();
+        let mut known = vec![IdentityId::default()];
         for _ in 0..fields.u32("number of names")? {
             known.push(names.keep(fields.text("name")?));
         }
         records.names = names;
         for _ in 0..fields.u32("number of sessions")? {
             let session = SessionId(fields.i64("session")?);
-            records.lives.insert(session, life(fields, &known)?);
+            records.histories.insert(session, history(fields, &known)?);
         }
         for _ in 0..fields.u32("number of ended sessions")? {
             let session = SessionId(fields.i64("session")?);
@@ -72,7 +72,7 @@ impl Recorder {
         if !fields.0.is_empty() {
             return Err(CommandError::Malformed("end of the record of sessions"));
         }
-        records.forget(&self.settings, None);
+        records.evict(&self.settings, None);
         *self.records.lock() = records;
         Ok(())
     }
@@ -87,9 +87,9 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
     out.extend_from_slice(text.as_bytes());
 }
 
-fn put_life(out: &mut Vec<u8>, life: &Life) {
-    out.push(life.0.len() as u8);
-    for connection in &life.0 {
+fn put_history(out: &mut Vec<u8>, history: &ConnectionHistory) {
+    out.push(history.0.len() as u8);
+    for connection in &history.0 {
         let &Connection {
             opened_ms,
             closed_ms,
@@ -103,7 +103,7 @@ fn put_life(out: &mut Vec<u8>, life: &Life) {
             oversized,
             throttled,
             port,
-            who,
+            identity,
             end,
         } = connection;
         out.extend_from_slice(&opened_ms.to_be_bytes());
@@ -112,15 +112,15 @@ fn put_life(out: &mut Vec<u8>, life: &Life) {
         for number in [generation, timeout_ms, silent_ms, longest_gap_ms, gap_over_cs] {
             out.extend_from_slice(&number.to_be_bytes());
         }
-        for number in [gaps, oversized, throttled, port, who.0] {
+        for number in [gaps, oversized, throttled, port, identity.0] {
             out.extend_from_slice(&number.to_be_bytes());
         }
         out.push(end);
     }
 }
 
-fn life(fields: &mut Fields<'_>, known: &[Name]) -> Result<Life, CommandError> {
-    let mut life = Life::default();
+fn history(fields: &mut Fields<'_>, known: &[IdentityId]) -> Result<ConnectionHistory, CommandError> {
+    let mut history = ConnectionHistory::default();
     for _ in 0..fields.u8("number of connections")? {
         let short = |fields: &mut Fields<'_>| fields.array("short number").map(u16::from_be_bytes);
         let mut connection = Connection {
@@ -136,15 +136,15 @@ fn life(fields: &mut Fields<'_>, known: &[Name]) -> Result<Life, CommandError> {
             oversized: short(fields)?,
             throttled: short(fields)?,
             port: short(fields)?,
-            who: known.get(usize::from(short(fields)?)).copied().unwrap_or(Name::MANY),
+            identity: known.get(usize::from(short(fields)?)).copied().unwrap_or(IdentityId::MANY),
             end: fields.u8("end of a connection")?,
         };
         if connection.end == 0 {
             connection.end = SERVER_ENDED;
         }
-        life.add(connection);
+        history.add(connection);
     }
-    Ok(life)
+    Ok(history)
 }
 
 fn put_ended(out: &mut Vec<u8>, ended: &Ended) {
@@ -160,7 +160,7 @@ fn put_ended(out: &mut Vec<u8>, ended: &Ended) {
         ephemerals,
         paths,
         asked_again,
-        life,
+        history,
     } = ended;
     out.push(cause.map_or(0, |cause| cause as u8));
     out.push(owner.0);
@@ -177,10 +177,10 @@ fn put_ended(out: &mut Vec<u8>, ended: &Ended) {
     for path in paths {
         put_text(out, path);
     }
-    put_life(out, life);
+    put_history(out, history);
 }
 
-fn ended(fields: &mut Fields<'_>, known: &[Name]) -> Result<Ended, CommandError> {
+fn ended(fields: &mut Fields<'_>, known: &[IdentityId]) -> Result<Ended, CommandError> {
     let cause = match fields.u8("cause")? {
         0 => None,
         code => Some(EndCause::from_code(code).ok_or(CommandError::Malformed("cause"))?),
@@ -201,6 +201,6 @@ fn ended(fields: &mut Fields<'_>, known: &[Name]) -> Result<Ended, CommandError>
             let count = fields.u8("number of paths")?;
             (0..count).map(|_| fields.text("path").map(Box::from)).collect::<Result<_, _>>()?
         },
-        life: life(fields, known)?,
+        history: history(fields, known)?,
     })
 }

@@ -70,7 +70,7 @@ fn described(recorder: &Recorder, session: i64) -> Option<Value> {
 }
 
 #[test]
-fn what_is_told_of_a_session_that_has_ended() {
+fn the_report_of_an_ended_session() {
     let recorder = recorder(10);
     connect(&recorder, 1, 1, 1_000);
     recorder.heard(SessionId(1), Generation(1), 6_000, 8_000);
@@ -189,7 +189,7 @@ fn only_sessions_that_expired_count_as_such() {
 }
 
 #[test]
-fn stalls_are_told_to_those_who_lived_through_them() {
+fn stalls_are_reported_for_the_sessions_that_they_overlap() {
     let recorder = recorder(10);
     connect(&recorder, 1, 1, 1_000);
     end(&recorder, 1, T0 + 500);
@@ -226,7 +226,7 @@ fn the_newest_64_gaps_of_more_than_half_a_second_are_kept_as_stalls() {
 }
 
 #[test]
-fn a_connection_tells_when_it_was_last_heard_until_it_has_ended() {
+fn an_open_connection_reports_its_last_activity() {
     let recorder = recorder(10);
     connect(&recorder, 1, 1, 1_000);
     recorder.disconnected(SessionId(1), Generation(1), ConnectionEnd::Moved, 0, 2_000);
@@ -256,7 +256,7 @@ fn the_end_of_the_last_connection_is_known_also_when_the_session_is_over() {
 }
 
 #[test]
-fn a_replayed_end_takes_nothing_from_what_is_known() {
+fn a_replayed_end_does_not_overwrite_the_record() {
     let recorder = recorder(10);
     end(&recorder, 1, T0);
     recorder.asked_again(SessionId(1), 2_000);
@@ -312,17 +312,17 @@ fn a_list_fits_into_the_buffers_of_stock_clients() {
 #[test]
 fn a_live_session_takes_at_most_256_bytes() {
     // An entry of the map and its control byte, where the map has just grown: 7 of 16 places are taken.
-    let entry = (size_of::<(SessionId, Life)>() + 1) * 16 / 7;
-    let mut life = Life::default();
+    let entry = (size_of::<(SessionId, ConnectionHistory)>() + 1) * 16 / 7;
+    let mut history = ConnectionHistory::default();
     for generation in 0..9 {
         let peer = "10.0.0.7:4711".parse().unwrap();
-        life.add(Connection::new(Generation(generation), peer, 1, names::Name::default(), 0));
+        history.add(Connection::new(Generation(generation), peer, 1, identities::IdentityId::default(), 0));
     }
-    assert!(entry + size_of_val(&*life.0) <= 256, "{entry} + {}", size_of_val(&*life.0));
+    assert!(entry + size_of_val(&*history.0) <= 256, "{entry} + {}", size_of_val(&*history.0));
 }
 
 #[test]
-fn an_address_is_not_told_as_an_identity() {
+fn an_address_is_not_reported_as_an_identity() {
     let recorder = recorder(10);
     connect(&recorder, 1, 1, 1_000);
     recorder.identified(SessionId(1), Generation(1), &[AuthId::new("ip", "10.0.0.7")]);
@@ -341,13 +341,13 @@ fn a_name_cannot_pass_for_something_else() {
 }
 
 #[test]
-fn names_that_nobody_has_any_more_make_room_for_others() {
+fn unused_identities_are_dropped_when_the_table_is_full() {
     let recorder = recorder(10);
     let name_of = |session, name: String| {
         recorder.identified(SessionId(session), Generation(1), &[AuthId::new("digest", name)]);
         let list = recorder.records.lock();
-        let who = list.lives[&SessionId(session)].0[0].who;
-        list.names.text(who).unwrap().to_owned()
+        let identity = list.histories[&SessionId(session)].0[0].identity;
+        list.names.text(identity).unwrap().to_owned()
     };
     connect(&recorder, 1, 1, 1_000);
     connect(&recorder, 2, 1, 1_000);
@@ -363,7 +363,7 @@ fn names_that_nobody_has_any_more_make_room_for_others() {
 }
 
 #[test]
-fn what_is_saved_is_known_to_the_next_run() {
+fn saved_records_are_loaded_by_the_next_run() {
     let old = recorder(10);
     connect(&old, 1, 1, 1_000);
     end(&old, 1, T0 + 500);

@@ -8,10 +8,10 @@ use ostler_tree::{Change, Command, Outcome, Verdict};
 use ostler_types::threshold::scaled;
 use ostler_types::{AuthId, EventType, SessionId, WriteId};
 
-use super::{Lane, Replica, SLICE, put_back};
+use super::{Lane, Replica, SLICE, restore_subtree};
+use crate::apply_guard::ApplyGuard;
 use crate::audit::{AuditEntry, AuditResult, AuditedAct};
 use crate::command::{DecodedCommand, LoggedRequest};
-use crate::held::Held;
 use crate::packed::PackedChanges;
 
 /// ZooKeeper's name for this audit operation.
@@ -40,14 +40,14 @@ pub(super) enum Audited {
 
 impl Replica {
     /// Captures the audit data of a command. Call before the command is applied.
-    pub(super) fn begin_audit(&self, held: &mut Held<'_>, command: &DecodedCommand<'_>) -> Audited {
+    pub(super) fn begin_audit(&self, guard: &mut ApplyGuard<'_>, command: &DecodedCommand<'_>) -> Audited {
         if self.settings.audit.is_none() {
             return Audited::Nothing;
         }
         let audited = match command {
             DecodedCommand::Write { id, auth, request, .. } if self.is_attached(*id) => {
                 let steps = match request {
-                    LoggedRequest::PutBack(begin) => put_back::steps(held, begin),
+                    LoggedRequest::PutBack(begin) => restore_subtree::steps(guard, begin),
                     _ => Vec::new(),
                 };
                 let acts = || match request {
@@ -55,8 +55,8 @@ impl Replica {
                     LoggedRequest::Keeper(writes) => AuditedAct::all_of_keeper(writes),
                     LoggedRequest::PutBack(_) => AuditedAct::all_of_steps(&steps),
                 };
-                let is_long = held.work_of(command) > scaled(SLICE);
-                let acts = if is_long { held.released(acts) } else { acts() };
+                let is_long = guard.work_of(command) > scaled(SLICE);
+                let acts = if is_long { guard.released(acts) } else { acts() };
                 Audited::Write { id: *id, identities: auth.clone(), acts }
             }
             // Until its boot is registered, a server is replaying entries from before its restart.
@@ -67,7 +67,7 @@ impl Replica {
             }
             _ => Audited::Nothing,
         };
-        held.is_audited = matches!(audited, Audited::SessionEnd(_));
+        guard.is_audited = matches!(audited, Audited::SessionEnd(_));
         audited
     }
 

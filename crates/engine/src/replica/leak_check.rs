@@ -40,7 +40,7 @@ impl Replica {
             ("commands of clients", pending.len()),
             ("commands that wait for a snapshot", held_back.len()),
             ("bytes of commands of clients", pending.bytes()),
-            ("bytes that the leader was sent", pending.passed_on_bytes()),
+            ("bytes that the leader was sent", pending.forwarded_bytes()),
             ("sessions that are over", attached.keys().filter(is_over).count()),
             ("handshakes that wait for a number", early.len()),
             ("changes of znodes", changes.len()),

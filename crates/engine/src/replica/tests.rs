@@ -3,7 +3,7 @@
 mod audit;
 mod membership;
 mod outcomes;
-mod put_back;
+mod restore_subtree;
 mod slices;
 mod snapshots;
 
@@ -57,7 +57,7 @@ impl World {
         world.replica.register();
         world.ask_session();
         world.settle();
-        world.told();
+        world.replied();
         let client = world.newest_client();
         (world, client)
     }
@@ -84,15 +84,15 @@ impl World {
         self.index += 1;
         let (at, mut done) = ((Term(1), LogIndex(self.index)), Vec::new());
         loop {
-            let mut turn = Turn { slices, done: done.last().copied().unwrap_or(0) };
+            let mut budget = ApplyBudget { slices, done: done.last().copied().unwrap_or(0) };
             if self
                 .replica
-                .apply(at, entry, (&mut turn, None), self.leader.as_mut(), NOW, &mut Vec::new())
+                .apply(at, entry, (&mut budget, None), self.leader.as_mut(), NOW, &mut Vec::new())
                 .unwrap()
             {
                 return done;
             }
-            done.push(turn.done);
+            done.push(budget.done);
         }
     }
 
@@ -103,7 +103,7 @@ impl World {
     }
 
     /// Drains the frontend's inbox, one element per publication.
-    fn told(&mut self) -> Vec<Vec<&'static str>> {
+    fn replied(&mut self) -> Vec<Vec<&'static str>> {
         let name = |item: &Published| match item {
             Published::Replied { .. } => "reply",
             Published::Changed(_) => "change",
@@ -115,7 +115,11 @@ impl World {
             other => panic!("{other:?}"),
         };
         self.replica.publish_now(&mut Vec::new());
-        self.replica.inboxes[0].take().iter().map(|told| told.items.iter().map(name).collect()).collect()
+        self.replica.inboxes[0]
+            .take()
+            .iter()
+            .map(|replied| replied.items.iter().map(name).collect())
+            .collect()
     }
 
     fn take_new(&mut self) -> Vec<Bytes> {
@@ -204,7 +208,7 @@ impl Client {
     }
 
     /// Requests a restore from the steps in `/steps-0` and the following znodes.
-    fn put_back(&mut self) -> Bytes {
+    fn restore_subtree(&mut self) -> Bytes {
         let path = ostler_wire::put_back::PATH.into();
         self.encode(
             &Request::SetData { path, data: Some(b"/steps-"), version: -1 },
@@ -340,15 +344,15 @@ fn a_snapshot_is_due_before_the_log_after_it_needs_more_memory_than_there_is() {
 }
 
 #[test]
-fn frontends_are_told_before_and_after_a_snapshot_replaces_the_state() {
+fn frontends_are_notified_before_and_after_a_snapshot_replaces_the_state() {
     let mut world = World::new();
     let mut woken = Vec::new();
     world.replica.begin_install(&mut woken);
     assert_eq!(std::mem::take(&mut woken), [FrontendId(0)]);
-    assert_eq!(world.told(), [["disconnect"]]);
+    assert_eq!(world.replied(), [["disconnect"]]);
     world.replica.install(State::with_index_seed(7), &mut woken);
     assert_eq!(woken, [FrontendId(0)]);
-    assert_eq!(world.told(), [["replaced"]]);
+    assert_eq!(world.replied(), [["replaced"]]);
 }
 
 #[test]

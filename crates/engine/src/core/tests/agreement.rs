@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::contact::frames;
+use super::session_reports::frames;
 use super::snapshots::install_on_second;
 use super::*;
 
@@ -80,7 +80,7 @@ fn three_different_states_have_no_majority() {
 }
 
 #[test]
-fn a_new_leader_is_told_the_last_digest() {
+fn a_new_leader_receives_the_last_digest() {
     let mut world = compared(3, &[]);
     assert!(world.core(1).hand_over());
     world.pass(300);

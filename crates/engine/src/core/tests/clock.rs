@@ -4,7 +4,7 @@ use ostler_tree::{Command, Moment, State};
 use ostler_types::{NodeId, Slot};
 
 use super::World;
-use super::contact::frames;
+use super::session_reports::frames;
 use super::snapshots::{finish_snapshot, with_third_far_behind};
 use crate::core::News;
 use crate::core::clock::LogClock;
@@ -13,7 +13,7 @@ use crate::peer::{PeerFrame, TELLS_TIME, VERSION};
 const DAYS_MS: i64 = 3 * 86_400_000;
 
 /// The error of the newest entry's wall time, and its witnessed time.
-fn told(world: &mut World, node: u64) -> (i64, Option<i64>) {
+fn last_report(world: &mut World, node: u64) -> (i64, Option<i64>) {
     let now = world.now as i64;
     let state = world.core(node).replica.state().read();
     (state.time_ms() - now, state.witnessed_ms())
@@ -35,11 +35,11 @@ fn a_leader_whose_clock_is_wrong_for_a_moment_dates_nothing_by_it() {
         world.ahead.insert(1, ahead);
         for _ in 0..40 {
             write(&mut world, 1);
-            assert!(told(&mut world, 2).0.abs() < 1_000);
+            assert!(last_report(&mut world, 2).0.abs() < 1_000);
         }
         world.ahead.clear();
         write(&mut world, 2);
-        assert!(told(&mut world, 2).0.abs() < 1_000);
+        assert!(last_report(&mut world, 2).0.abs() < 1_000);
     }
     let off: Vec<i64> = world
         .news
@@ -53,26 +53,26 @@ fn a_leader_whose_clock_is_wrong_for_a_moment_dates_nothing_by_it() {
 }
 
 #[test]
-fn time_goes_back_when_most_clocks_were_wrong_and_what_has_passed_does_not() {
+fn wall_time_may_go_back_but_witnessed_time_does_not() {
     let mut world = World::led_by_first(3);
-    let begun = told(&mut world, 1).1.unwrap();
+    let begun = last_report(&mut world, 1).1.unwrap();
     world.ahead.extend([(1, DAYS_MS), (2, DAYS_MS)]);
     world.pass(2_000);
     write(&mut world, 1);
-    assert!(told(&mut world, 3).0.abs_diff(DAYS_MS) < 1_000);
+    assert!(last_report(&mut world, 3).0.abs_diff(DAYS_MS) < 1_000);
     world.ahead.clear();
     world.pass(2_000);
     write(&mut world, 1);
-    let (off_ms, witnessed) = told(&mut world, 3);
+    let (off_ms, witnessed) = last_report(&mut world, 3);
     assert!(off_ms.abs() < 1_000, "{off_ms}");
     assert!((4_000..6_000).contains(&(witnessed.unwrap() - begun)), "{witnessed:?} {begun}");
 }
 
 #[test]
-fn the_next_leader_goes_on_counting() {
+fn the_next_leader_continues_the_witnessed_time() {
     let mut world = World::led_by_first(3);
     write(&mut world, 1);
-    let before = told(&mut world, 1).1.unwrap();
+    let before = last_report(&mut world, 1).1.unwrap();
     // No writes for a minute.
     world.pass(60_000);
     assert!(world.core(1).hand_over());
@@ -80,7 +80,7 @@ fn the_next_leader_goes_on_counting() {
     let leader = world.core(1).known.0.unwrap().0;
     assert_ne!(leader, 1);
     write(&mut world, leader);
-    let passed = told(&mut world, 3).1.unwrap() - before;
+    let passed = last_report(&mut world, 3).1.unwrap() - before;
     assert!((60_000..62_000).contains(&passed), "{passed}");
 }
 
@@ -100,12 +100,12 @@ fn a_new_leader_knows_the_time_before_its_first_entry() {
     world.settle();
     world.pass(1_000);
     assert_ne!(world.core(1).known.0, Some(NodeId(1)));
-    assert!(told(&mut world, 1).0.abs() < 2_000);
+    assert!(last_report(&mut world, 1).0.abs() < 2_000);
     assert!(!world.news.iter().any(|(_, news)| matches!(news, News::ClockAlarm(_))), "{:?}", world.news);
 }
 
 #[test]
-fn a_new_leader_keeps_the_time_that_its_voters_have_told_when_it_hears_them_no_more() {
+fn a_new_leader_keeps_its_voters_time_after_their_reports_stop() {
     let mut world = World::led_by_first(3);
     // The log's time is a minute old.
     world.pass(60_000);
@@ -123,26 +123,26 @@ fn a_new_leader_keeps_the_time_that_its_voters_have_told_when_it_hears_them_no_m
 }
 
 #[test]
-fn entries_tell_what_has_passed_when_every_member_has_shown_that_it_can_read_it() {
+fn entries_carry_witnessed_time_once_every_member_can_read_it() {
     let mut world = World::new(3);
     world.link(1, 3, TELLS_TIME - 1);
     world.core(1).replicator.campaign();
     world.settle();
     world.pass(500);
     write(&mut world, 1);
-    assert_eq!(told(&mut world, 3).1, None);
+    assert_eq!(last_report(&mut world, 3).1, None);
     // The node stops and restarts with a newer release.
     let now = world.now;
     world.core(1).link_down(NodeId(3), false, now);
     write(&mut world, 1);
-    assert_eq!(told(&mut world, 1).1, None);
+    assert_eq!(last_report(&mut world, 1).1, None);
     world.link(1, 3, VERSION);
     write(&mut world, 1);
-    assert_eq!(told(&mut world, 3).1, Some(0));
+    assert_eq!(last_report(&mut world, 3).1, Some(0));
 }
 
 #[test]
-fn entries_do_not_begin_to_tell_while_a_server_joins() {
+fn witnessed_time_does_not_start_while_a_server_joins() {
     let mut world = World::new(3);
     let leader = world.core(1);
     let state = leader.replica.state().clone();
@@ -157,7 +157,7 @@ fn entries_do_not_begin_to_tell_while_a_server_joins() {
 }
 
 #[test]
-fn a_state_that_is_installed_tells_what_time_it_is() {
+fn an_installed_snapshot_sets_the_log_clock() {
     const TIME_MS: i64 = 1_700_000_000_000;
     let mut world = with_third_far_behind();
     let (index, term) = (world.core(1).applied(), world.core(1).replicator.term());
@@ -196,7 +196,7 @@ fn times_told(world: &World) -> Vec<i64> {
 #[test]
 fn a_leaders_clock_may_be_off_by_five_seconds_and_an_alarm_ends_at_half_of_that() {
     let mut world = World::led_by_first(3);
-    for (ahead_ms, dated_ms, is_news) in [
+    for (ahead_ms, dated_ms, should_report) in [
         (5_000, 5_000, false),
         (5_001, 0, true),
         (2_501, 2_501, false),
@@ -207,13 +207,13 @@ fn a_leaders_clock_may_be_off_by_five_seconds_and_an_alarm_ends_at_half_of_that(
         world.news.clear();
         world.ahead.insert(1, ahead_ms);
         world.settle();
-        assert_eq!(world.news, Vec::from_iter(is_news.then_some((1, News::ClockAlarm(ahead_ms)))));
+        assert_eq!(world.news, Vec::from_iter(should_report.then_some((1, News::ClockAlarm(ahead_ms)))));
         assert_eq!(dated_ahead(&mut world, ahead_ms), dated_ms);
     }
 }
 
 #[test]
-fn a_follower_tells_its_time_each_second_and_at_once_on_a_new_link_or_when_its_clock_is_set() {
+fn a_follower_reports_its_clock_each_second_and_after_a_reconnect_or_jump() {
     let mut world = World::led_by_first(2);
     world.pass(2_000);
     assert_eq!((world.now, times_told(&world)), (3_500, vec![2_000, 3_000]));
@@ -228,7 +228,7 @@ fn a_follower_tells_its_time_each_second_and_at_once_on_a_new_link_or_when_its_c
 }
 
 #[test]
-fn among_earlier_releases_nobody_tells_the_time_and_the_leaders_clock_counts() {
+fn with_earlier_releases_the_leaders_own_clock_is_used() {
     let mut world = World::led_by_first(3);
     for other in [2, 3] {
         world.link(1, other, TELLS_TIME - 1);
@@ -238,7 +238,7 @@ fn among_earlier_releases_nobody_tells_the_time_and_the_leaders_clock_counts() {
 }
 
 #[test]
-fn times_that_may_have_waited_for_the_end_of_a_stall_are_not_believed() {
+fn clock_reports_queued_during_a_stall_are_ignored() {
     let mut world = World::led_by_first(3);
     for (after_ms, dated_ms) in [(10_000, 0), (499, 0), (1, DAYS_MS)] {
         world.now += after_ms;
@@ -251,7 +251,7 @@ fn times_that_may_have_waited_for_the_end_of_a_stall_are_not_believed() {
 }
 
 #[test]
-fn a_leader_that_has_stood_still_forgets_the_other_clocks_and_goes_on_from_its_log() {
+fn a_stalled_leader_discards_clock_reports_and_continues_from_its_log() {
     let mut world = World::led_by_first(3);
     world.ahead.extend([(2, DAYS_MS), (3, DAYS_MS)]);
     world.settle();

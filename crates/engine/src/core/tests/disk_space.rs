@@ -2,7 +2,7 @@
 
 use super::{TICK_MS, World};
 use crate::Millis;
-use crate::peer::{PeerFrame, REPORTS_DISK};
+use crate::peer::{DISK_REPORT_VERSION, PeerFrame};
 
 impl World {
     /// Lets time pass while these nodes are full.
@@ -59,7 +59,7 @@ fn a_full_standalone_server_keeps_its_clients() {
 #[test]
 fn an_earlier_release_gets_no_report_and_is_not_assumed_to_have_space() {
     let mut world = World::led_by_first(3);
-    world.link(2, 3, REPORTS_DISK - 1);
+    world.link(2, 3, DISK_REPORT_VERSION - 1);
     world.pass_full(5_000, &[3]);
     assert_eq!(world.serving(), [true; 3]);
     assert!(!world.sent.iter().any(|(_, to, frame)| *to == 2 && matches!(frame, PeerFrame::Disk { .. })));

@@ -1,6 +1,6 @@
 //! Elections after a leader has exited or stepped down.
 
-use super::contact::{ask_barrier, frames};
+use super::session_reports::{ask_barrier, frames};
 use super::*;
 
 /// Kills the leader and isolates `node`. Returns the delays after which `node` campaigns.
@@ -21,7 +21,7 @@ fn stands_after(world: &mut World, node: u64, step_ms: Millis) -> Vec<Millis> {
 }
 
 #[test]
-fn servers_stand_one_after_the_other_and_four_times_each() {
+fn servers_campaign_in_sequence_and_four_times_each() {
     for (node, times) in [(3, [0, 120, 240, 360]), (4, [30, 150, 270, 390]), (2, [60, 180, 300, 420])] {
         let mut world = World::led_by_first(4);
         assert_eq!(world.core(node).status().term, Term(2), "the order depends on it");
@@ -30,7 +30,7 @@ fn servers_stand_one_after_the_other_and_four_times_each() {
 }
 
 #[test]
-fn where_answers_take_long_elections_are_slower_and_servers_stand_further_apart() {
+fn high_latency_slows_elections_and_spreads_campaigns() {
     let mut world = World::led_by_first(3);
     world.muted.insert(3);
     world.pass(1_300);
@@ -45,7 +45,7 @@ fn where_answers_take_long_elections_are_slower_and_servers_stand_further_apart(
 }
 
 #[test]
-fn a_leader_whose_rounds_are_confirmed_late_has_more_patience() {
+fn late_confirmations_extend_the_leaders_election_timeout() {
     let mut world = World::led_by_first(2);
     world.muted.insert(2);
     for ticket in 1..=3 {
@@ -77,7 +77,7 @@ fn no_election_stays_planned_when_a_leader_is_heard() {
 }
 
 #[test]
-fn a_heartbeat_that_arrives_after_the_news_of_the_leaders_death_does_not_delay_the_election() {
+fn a_late_heartbeat_of_an_exited_leader_does_not_delay_the_election() {
     let mut world = World::led_by_first(3);
     world.sent.clear();
     world.pass(2 * TICK_MS);
@@ -94,7 +94,7 @@ fn a_heartbeat_that_arrives_after_the_news_of_the_leaders_death_does_not_delay_t
 }
 
 #[test]
-fn a_hand_over_that_arrives_after_the_news_of_the_leaders_death_is_taken() {
+fn a_late_leadership_transfer_of_an_exited_leader_is_accepted() {
     let mut world = World::led_by_first(3);
     let now = world.now;
     world.sent.clear();

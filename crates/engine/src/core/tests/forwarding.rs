@@ -3,7 +3,7 @@
 use ostler_wire::Request;
 
 use super::clients::write;
-use super::contact::frames;
+use super::session_reports::frames;
 use super::*;
 
 /// The length of each frame with commands that node 2 has sent to node 1.
@@ -16,7 +16,7 @@ fn forwarded(world: &World) -> Vec<usize> {
 }
 
 #[test]
-fn commands_are_passed_on_again_when_the_link_to_the_leader_is_back() {
+fn commands_are_forwarded_again_after_a_reconnect_to_the_leader() {
     let mut world = World::led_by_first(3);
     world.muted.insert(2);
     world.ask_session(2);
@@ -83,12 +83,12 @@ fn a_follower_that_is_asked_again_acknowledges_nothing_that_its_disk_has_not_wri
 }
 
 #[test]
-fn heartbeats_take_no_place_in_the_line_for_the_disk() {
+fn heartbeats_do_not_queue_for_the_disk() {
     let mut world = World::led_by_first(3);
     world.stuck.insert(1);
     world.ask_session(1);
     world.pass(300);
-    assert_eq!(world.core(1).rounds.at_disk(), 1);
+    assert_eq!(world.core(1).rounds.in_flight(), 1);
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_follower_whose_queue_was_full_is_sent_one_append_until_it_answers() {
 }
 
 #[test]
-fn commands_are_passed_on_again_if_the_same_server_leads_in_a_new_term() {
+fn commands_are_forwarded_again_if_the_same_server_leads_in_a_new_term() {
     let mut world = World::led_by_first(3);
     world.muted.insert(2);
     world.ask_session(2);

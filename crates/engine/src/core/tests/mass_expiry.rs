@@ -50,7 +50,7 @@ impl World {
 }
 
 #[test]
-fn a_herd_ends_at_the_pace_allowed_after_an_alarm() {
+fn a_mass_expiry_raises_the_alarm_and_obeys_the_rate_limit() {
     let mut world = herd();
     let opened = world.now;
     let mut left = vec![];
@@ -81,7 +81,7 @@ fn a_herd_ends_at_the_pace_allowed_after_an_alarm() {
 }
 
 #[test]
-fn who_is_heard_elsewhere_while_held_back_keeps_its_session() {
+fn a_rate_limited_session_heard_on_another_server_survives() {
     let mut world = herd();
     let opened = world.now;
     // Sessions that are due at the same moment end in the order of their numbers.

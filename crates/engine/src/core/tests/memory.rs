@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use ostler_types::{NodeId, ServerId};
 
-use super::contact::frames;
+use super::session_reports::frames;
 use super::{TICK_MS, World};
 use crate::Millis;
-use crate::peer::{PeerFrame, TELLS_MEMORY};
+use crate::peer::{MEMORY_REPORT_VERSION, PeerFrame};
 
 impl World {
     /// Lets time pass, while these nodes are short of memory.
@@ -32,7 +32,7 @@ impl World {
 }
 
 #[test]
-fn everybody_knows_who_is_short_of_memory_and_when_that_is_over() {
+fn all_servers_learn_of_a_memory_shortage_and_of_its_end() {
     let mut world = World::led_by_first(3);
     world.pass_short(100, &[]);
     assert_eq!(world.known_short(), BTreeMap::new());
@@ -46,7 +46,7 @@ fn everybody_knows_who_is_short_of_memory_and_when_that_is_over() {
 }
 
 #[test]
-fn a_server_that_has_gone_holds_up_nobody() {
+fn the_shortage_of_a_lost_server_expires() {
     let mut world = World::led_by_first(3);
     world.pass_short(100, &[3]);
     assert_eq!(world.known_short().len(), 2);
@@ -56,16 +56,16 @@ fn a_server_that_has_gone_holds_up_nobody() {
 }
 
 #[test]
-fn earlier_releases_are_not_told() {
+fn earlier_releases_receive_no_shortage_report() {
     let mut world = World::led_by_first(3);
     let now = world.now;
-    world.core(1).link_up(NodeId(2), 2.into(), TELLS_MEMORY - 1, now);
+    world.core(1).link_up(NodeId(2), 2.into(), MEMORY_REPORT_VERSION - 1, now);
     world.pass_short(100, &[1]);
     assert_eq!(world.known_short(), BTreeMap::from([(3, 1.into())]));
 }
 
 #[test]
-fn a_shortage_is_told_once_a_second() {
+fn a_shortage_is_reported_once_a_second() {
     let mut world = World::led_by_first(2);
     world.pass_short(2_500, &[2]);
     assert_eq!(frames(&world, 2, 1).filter(|frame| matches!(frame, PeerFrame::Memory { .. })).count(), 3);

@@ -26,7 +26,7 @@ fn asked_about(world: &World, node: u64) -> Vec<SessionId> {
 }
 
 #[test]
-fn the_server_that_knows_the_former_connection_ends_the_session_whoever_leads() {
+fn the_earlier_sessions_server_closes_it_across_a_leader_change() {
     let mut world = World::led_by_first(3);
     for (node, introduction) in [(2, Introduction::Running), (3, Introduction::Started)] {
         world.ask_session(node);

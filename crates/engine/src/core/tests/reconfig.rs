@@ -4,7 +4,7 @@ use ostler_wire::Request;
 
 use super::clients::write;
 use super::*;
-use crate::peer::KNOWS_ANY_ID;
+use crate::peer::ANY_ID_VERSION;
 
 /// An ensemble whose leader has a client that may reconfigure it.
 fn ensemble(nodes: u64) -> World {
@@ -130,7 +130,7 @@ fn a_change_waits_five_seconds_for_all_its_servers_and_half_a_minute_for_most() 
 }
 
 #[test]
-fn a_server_without_a_cluster_gets_its_place_if_it_was_heard_within_five_seconds() {
+fn an_uninitialized_server_joins_if_it_was_heard_within_five_seconds() {
     for (ago_ms, learners) in [(4_900, vec![3]), (5_100, vec![])] {
         let mut world = ensemble(2);
         world.dead.insert(3);
@@ -143,7 +143,7 @@ fn a_server_without_a_cluster_gets_its_place_if_it_was_heard_within_five_seconds
 }
 
 #[test]
-fn a_crowd_of_strangers_keeps_others_out_only_until_it_is_forgotten() {
+fn unauthenticated_peers_fill_the_table_only_until_they_expire() {
     for (ago_ms, expected) in [(4_000, Some(2)), (6_000, None)] {
         let mut world = ensemble(2);
         let now = world.now;
@@ -208,7 +208,7 @@ fn the_only_member_stays_one_unless_it_is_configured_to_stand_alone() {
 #[test]
 fn when_the_last_server_of_an_earlier_release_has_left_any_server_id_may_be_used() {
     let mut world = ensemble(3);
-    world.link(1, 3, KNOWS_ANY_ID - 1);
+    world.link(1, 3, ANY_ID_VERSION - 1);
     assert!(!world.core(1).lease.is_any_id_known());
     reconfig(&mut world, 1, &[], "", "3");
     world.pass(200);
@@ -243,7 +243,7 @@ fn the_end_of_a_change_is_proposed_once_while_the_log_is_slow() {
 }
 
 #[test]
-fn a_change_that_follows_an_abandoned_one_at_once_has_its_own_patience() {
+fn a_change_right_after_an_abandoned_one_has_its_own_timeout() {
     let mut world = ensemble(2);
     for sequence in [1, 2] {
         let now = world.now;
@@ -273,7 +273,7 @@ fn a_server_that_is_to_stand_alone_abandons_the_change_that_it_finds() {
 }
 
 #[test]
-fn a_server_that_has_got_a_cluster_is_not_taken_for_the_empty_disk_that_it_was() {
+fn an_initialized_server_is_not_mistaken_for_its_former_empty_disk() {
     let mut world = ensemble(2);
     world.dead.extend([3, 4]);
     let now = world.now;
@@ -285,7 +285,7 @@ fn a_server_that_has_got_a_cluster_is_not_taken_for_the_empty_disk_that_it_was()
 }
 
 #[test]
-fn a_disk_keeps_its_place_for_five_seconds_from_the_end_of_its_link() {
+fn a_disk_is_not_replaced_within_five_seconds_of_its_disconnect() {
     let mut world = World::led_by_first(3);
     world.skip(10_000);
     world.dead.extend([3, 4]);

@@ -1,8 +1,8 @@
 //! Writing, offering and fetching snapshots.
 
-use super::contact::{ask_barrier, frames, last_report};
+use super::session_reports::{ask_barrier, frames, last_report};
 use super::*;
-use crate::peer::KNOWS_ANY_ID;
+use crate::peer::ANY_ID_VERSION;
 
 /// Node 1 leads, and node 3 lacks entries that only a snapshot has.
 pub(super) fn with_third_far_behind() -> World {
@@ -129,7 +129,7 @@ fn a_report_ends_the_wait_for_a_follower_whose_answer_to_its_snapshot_is_lost() 
 }
 
 #[test]
-fn a_transfer_goes_on_for_the_next_leader_if_that_offers_the_same_snapshot() {
+fn a_transfer_continues_if_the_next_leader_offers_the_same_snapshot() {
     let (mut world, first, second) = elected_again_during_a_transfer();
     world.dead.insert(1);
     world.news.clear();
@@ -142,7 +142,7 @@ fn a_transfer_goes_on_for_the_next_leader_if_that_offers_the_same_snapshot() {
 #[test]
 fn a_snapshot_replaces_the_members_and_the_entries_that_wait() {
     let mut world = World::led_by_first(3);
-    world.link(2, 3, KNOWS_ANY_ID - 1);
+    world.link(2, 3, ANY_ID_VERSION - 1);
     world.behind.insert(2);
     world.ask_session(1);
     world.settle();
@@ -154,7 +154,7 @@ fn a_snapshot_replaces_the_members_and_the_entries_that_wait() {
 }
 
 #[test]
-fn what_was_not_acknowledged_before_a_snapshot_is_reported_again() {
+fn unacknowledged_reports_are_resent_after_a_snapshot() {
     let mut world = World::led_by_first(2);
     world.dead.insert(1);
     ask_barrier(&mut world, 2, 1);
@@ -165,7 +165,7 @@ fn what_was_not_acknowledged_before_a_snapshot_is_reported_again() {
 }
 
 #[test]
-fn a_failed_fetch_is_told_again_on_each_new_link_until_the_next_offer() {
+fn a_failed_fetch_is_reported_on_each_new_link_until_the_next_offer() {
     let mut world = World::led_by_first(3);
     let failures_on_link_to = |world: &mut World, node: u64| {
         world.settle();

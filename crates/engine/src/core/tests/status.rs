@@ -5,11 +5,11 @@ use ostler_wire::{AclEntry, Create, CreateForm, Request};
 use serde_json::{Value, json};
 
 use super::clients::{session_of, write};
-use super::contact::ask_barrier;
+use super::session_reports::ask_barrier;
 use super::*;
 
 #[test]
-fn the_status_tells_who_leads_and_since_when() {
+fn the_status_shows_the_leader_and_its_start_time() {
     let mut world = World::led_by_first(3);
     world.ask_session(3);
     world.news.clear();
@@ -32,7 +32,7 @@ fn the_status_tells_who_leads_and_since_when() {
 }
 
 #[test]
-fn the_status_tells_how_far_entries_have_come() {
+fn the_status_shows_replication_progress() {
     let mut world = World::led_by_first(3);
     let before = world.core(1).applied().0;
     world.behind.insert(1);
@@ -60,7 +60,7 @@ fn the_status_counts_sessions_that_are_about_to_expire() {
 }
 
 #[test]
-fn a_long_entry_is_applied_in_several_turns_and_the_leader_counts_its_commands_once() {
+fn a_long_entry_spans_several_iterations_and_its_commands_count_once() {
     let mut world = World::led_by_first(2);
     world.core(1).reset_proposals();
     world.behind.insert(1);
@@ -98,7 +98,7 @@ fn a_server_is_settled_when_it_waits_neither_for_its_disk_nor_for_commands_of_it
 }
 
 #[test]
-fn barriers_and_snapshots_that_were_asked_for_are_leftovers() {
+fn pending_barriers_and_snapshot_requests_appear_in_the_leak_check() {
     let mut world = World::led_by_first(1);
     ask_barrier(&mut world, 1, 1);
     assert_eq!(world.core(1).leftovers(), [("barriers", 1)]);
@@ -110,7 +110,7 @@ fn barriers_and_snapshots_that_were_asked_for_are_leftovers() {
 }
 
 #[test]
-fn a_quota_that_is_exceeded_is_told_once_by_the_server_of_the_client() {
+fn an_exceeded_quota_is_reported_once_by_the_clients_server() {
     let mut world = World::led_by_first(2);
     world.ask_session(2);
     world.settle();
@@ -134,7 +134,7 @@ fn a_quota_that_is_exceeded_is_told_once_by_the_server_of_the_client() {
 }
 
 #[test]
-fn a_stall_of_the_leader_is_logged_recorded_and_still_counted_after_its_office() {
+fn a_leader_stall_is_logged_recorded_and_still_counted_after_step_down() {
     let mut world = World::led_by_first(2);
     world.ask_session(1);
     world.settle();

@@ -1,7 +1,7 @@
 //! Feature levels while servers of two releases run together.
 
 use super::*;
-use crate::peer::{KNOWS_ANY_ID, KNOWS_CERTIFICATES, KNOWS_LARGE_REMOVALS};
+use crate::peer::{ANY_ID_VERSION, CERTIFICATES_VERSION, KNOWS_LARGE_REMOVALS};
 
 fn levels(world: &mut World) -> [u32; 3] {
     [1, 2, 3].map(|node| world.core(node).replica.state().read().settings().feature_level)
@@ -20,7 +20,7 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
     for core in &mut world.cores {
         core.settings.replicated.feature_level = Settings::KEEPER;
     }
-    link(&mut world, 3, KNOWS_CERTIFICATES - 1);
+    link(&mut world, 3, CERTIFICATES_VERSION - 1);
     world.core(1).replicator.campaign();
     world.pass(500);
     assert_eq!(levels(&mut world), [1; 3], "server 3 has the older release");
@@ -40,7 +40,7 @@ fn a_feature_is_used_when_the_last_server_knows_it() {
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
 
     // The level cannot be lowered once it is in the log.
-    link(&mut world, 2, KNOWS_CERTIFICATES - 1);
+    link(&mut world, 2, CERTIFICATES_VERSION - 1);
     world.core(3).replicator.campaign();
     world.pass(1_000);
     assert_eq!(levels(&mut world), [Settings::KEEPER; 3]);
@@ -64,7 +64,7 @@ fn the_level_is_the_one_that_the_oldest_server_knows() {
 #[test]
 fn any_server_id_may_be_used_while_every_member_knows_such_ids() {
     let mut world = World::led_by_first(3);
-    for (version, is_known) in [(KNOWS_ANY_ID - 1, false), (KNOWS_ANY_ID, true)] {
+    for (version, is_known) in [(ANY_ID_VERSION - 1, false), (ANY_ID_VERSION, true)] {
         link(&mut world, 3, version);
         assert_eq!(world.core(2).lease.is_any_id_known(), is_known, "version {version}");
     }

@@ -7,7 +7,7 @@ fn list(recorder: &Recorder, part: Part, state: &State) -> Value {
 }
 
 #[test]
-fn a_list_tells_of_a_client_only_what_this_server_knows() {
+fn a_list_shows_only_locally_recorded_client_data() {
     let (recorder, (state, live)) = (recorder(10), with_sessions(2));
     connect(&recorder, live[0].0, 1, 1_100);
     connect(&recorder, 1, 1, 1_200);
@@ -15,22 +15,22 @@ fn a_list_tells_of_a_client_only_what_this_server_knows() {
     connect(&recorder, 2, 2, 1_300);
     end(&recorder, 1, T0 + 500);
     end(&recorder, 2, T0 + 600);
-    let (peer, who) = ("10.0.0.7:4711", "digest:alice");
+    let (peer, identity) = ("10.0.0.7:4711", "digest:alice");
     assert_eq!(
         list(&recorder, Part::First, &state)["sessions"],
         json!([
             {
                 "session": "0x300000100000001", "state": "live", "owner": 3, "timeout_ms": 9_000, "ephemerals": 0,
-                "peer": peer, "identities": who, "opened_ms": T0 + 100,
+                "peer": peer, "identities": identity, "opened_ms": T0 + 100,
             },
             { "session": "0x300000100000002", "state": "live", "owner": 3, "timeout_ms": 9_000, "ephemerals": 0 },
             {
                 "session": "0x2", "state": "ended", "owner": 3, "timeout_ms": 9_000, "ephemerals": 7,
-                "peer": peer, "identities": who, "cause": "expired", "ended_ms": T0 + 600,
+                "peer": peer, "identities": identity, "cause": "expired", "ended_ms": T0 + 600,
             },
             {
                 "session": "0x1", "state": "ended", "owner": 3, "timeout_ms": 9_000, "ephemerals": 7,
-                "peer": peer, "identities": who, "opened_ms": T0 + 200, "cause": "expired", "ended_ms": T0 + 500,
+                "peer": peer, "identities": identity, "opened_ms": T0 + 200, "cause": "expired", "ended_ms": T0 + 500,
             },
         ])
     );
@@ -82,7 +82,7 @@ fn sessions_can_be_visited_a_few_at_a_time() {
 }
 
 #[test]
-fn among_the_names_there_is_room_for_ended_sessions_however_many_live() {
+fn the_id_list_reserves_space_for_ended_sessions() {
     let (recorder, (state, live)) = (recorder(10), with_sessions(19_001));
     end(&recorder, 1, T0 + 1);
     end(&recorder, 2, T0 + 2);

@@ -9,7 +9,7 @@ fn operations(world: &World) -> Vec<&'static str> {
 }
 
 #[test]
-fn a_server_tells_of_the_writes_of_its_own_clients_and_of_the_ephemerals_of_all() {
+fn a_server_audits_its_own_clients_writes_and_all_ephemeral_deletes() {
     let (mut world, mut ours) = World::with_client();
     world.apply(&sessions_of(Slot(2), 1));
     let mut theirs = world.newest_client();
@@ -19,7 +19,7 @@ fn a_server_tells_of_the_writes_of_its_own_clients_and_of_the_ephemerals_of_all(
 }
 
 #[test]
-fn a_restart_tells_nothing_again() {
+fn a_restart_audits_nothing_again() {
     let mut world = World::new();
     world.apply(&sessions_of(Slot(1), 1));
     let mut client = world.newest_client();

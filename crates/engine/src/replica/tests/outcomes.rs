@@ -16,7 +16,7 @@ fn a_handshake_is_given_up_after_a_third_of_its_timeout_or_five_seconds() {
     ] {
         world.ask_session_late(timeout_ms, late);
         world.settle();
-        assert_eq!(world.told(), [[answer]], "{late} of {timeout_ms} ms");
+        assert_eq!(world.replied(), [[answer]], "{late} of {timeout_ms} ms");
     }
 }
 
@@ -26,7 +26,7 @@ fn a_client_whose_session_is_not_created_does_not_wait_for_ever() {
     world.ask_session();
     world.apply(&[registered_by_another(2)]);
     world.settle();
-    assert_eq!(world.told(), [["try again"]]);
+    assert_eq!(world.replied(), [["try again"]]);
 }
 
 #[test]
@@ -34,18 +34,18 @@ fn commands_that_come_twice_or_too_early_are_not_answered() {
     let (mut world, mut client) = World::with_client();
     let (first, _lost, close) = (client.set(), client.set(), client.close());
     world.carry_out(std::slice::from_ref(&first));
-    assert_eq!(world.told(), [["reply"]]);
+    assert_eq!(world.replied(), [["reply"]]);
     world.apply(&[first, close]);
-    assert_eq!(world.told().concat(), [""; 0]);
+    assert_eq!(world.replied().concat(), [""; 0]);
 }
 
 #[test]
-fn only_a_frontend_with_watches_hears_of_changes() {
+fn only_a_frontend_with_watches_receives_changes() {
     let (mut world, mut client) = World::with_client();
-    for (is_watching, told) in [(false, &["reply"][..]), (true, &["change", "reply"])] {
+    for (is_watching, replied) in [(false, &["reply"][..]), (true, &["change", "reply"])] {
         world.replica.inboxes[0].set_watching(is_watching);
         world.carry_out(&[client.set()]);
-        assert_eq!(world.told(), [told]);
+        assert_eq!(world.replied(), [replied]);
     }
 }
 
@@ -102,17 +102,17 @@ fn a_write_that_goes_over_a_quota_is_reported_once() {
 #[test]
 fn a_replica_holds_a_command_until_it_is_applied_and_then_nothing() {
     let (mut world, _) = World::with_client();
-    let held = |world: &World| -> Vec<usize> {
+    let guard = |world: &World| -> Vec<usize> {
         world.replica.leftovers().into_iter().map(|(_, count)| count).filter(|&count| count > 0).collect()
     };
     world.ask_session();
     let commands = world.take_new();
     assert_eq!(
-        (held(&world), world.replica.is_settled()),
+        (guard(&world), world.replica.is_settled()),
         (vec![1, commands[0].len(), commands[0].len()], false)
     );
     world.apply(&commands);
-    assert_eq!((held(&world), world.replica.is_settled()), (vec![], true));
+    assert_eq!((guard(&world), world.replica.is_settled()), (vec![], true));
 }
 
 #[test]

@@ -10,7 +10,7 @@ fn long_multi(client: &mut Client) -> Bytes {
 }
 
 #[test]
-fn an_entry_may_take_several_turns() {
+fn an_entry_may_span_several_budgets() {
     let (mut at_once, mut in_turns) = (World::new(), World::new());
     let commands = sessions_of(Slot(1), 300);
     at_once.apply(&commands);
@@ -23,14 +23,14 @@ fn an_entry_may_take_several_turns() {
 }
 
 #[test]
-fn the_steps_of_a_long_command_use_up_a_turn() {
+fn the_steps_of_a_long_command_use_up_the_budget() {
     let (mut world, mut client) = World::with_client();
     let entry = world.entry(&[long_multi(&mut client), client.set()]);
     assert_eq!(world.apply_in_turns(&entry, 3), [1]);
 }
 
 #[test]
-fn a_large_command_begins_a_slice_of_the_same_turn() {
+fn a_large_command_starts_a_new_slice_within_the_same_budget() {
     let (mut world, mut client) = World::with_client();
     let entry = world.entry(&[client.set(), client.create("/large", &[7; 20_000], 0), client.set()]);
     assert_eq!(world.apply_in_turns(&entry, 2), [0; 0]);
@@ -38,12 +38,12 @@ fn a_large_command_begins_a_slice_of_the_same_turn() {
 }
 
 #[test]
-fn what_came_before_a_long_command_is_published_first_and_readers_are_told_of_its_end() {
+fn earlier_results_are_published_before_a_long_command_and_its_end_is_announced() {
     let (mut world, mut client) = World::with_client();
     world.carry_out(&[client.set(), client.set(), long_multi(&mut client), client.set()]);
-    assert_eq!(world.told(), [&["reply", "reply"][..], &["settled", "reply"], &["reply"]]);
-    world.carry_out(&[client.set(), client.put_back()]);
-    assert_eq!(world.told(), [["reply"], ["reply"]]);
+    assert_eq!(world.replied(), [&["reply", "reply"][..], &["settled", "reply"], &["reply"]]);
+    world.carry_out(&[client.set(), client.restore_subtree()]);
+    assert_eq!(world.replied(), [["reply"], ["reply"]]);
 }
 
 /// Yields to other threads after each write while the lock is held, so that a reader blocks on it even with one
@@ -62,16 +62,16 @@ fn a_reader_never_sees_a_state_that_is_ahead_of_its_inbox() {
     let (mut world, mut client) = World::with_client();
     world.replica.settings.audit = Some(Arc::new(Yields));
     let (state, inbox) = (world.replica.state.clone(), world.replica.inboxes[0].clone());
-    let mut told = state.read().last_zxid();
+    let mut replied = state.read().last_zxid();
     let reader = std::thread::spawn(move || {
         let mut looks = 0;
         while looks < 10 {
             std::thread::yield_now();
             let state = state.read();
             if let Some(newest) = inbox.take().pop_back() {
-                (told, looks) = (newest.zxid, looks + 1);
+                (replied, looks) = (newest.zxid, looks + 1);
             }
-            assert_eq!(state.last_zxid(), told);
+            assert_eq!(state.last_zxid(), replied);
         }
     });
     while !reader.is_finished() {

@@ -43,7 +43,7 @@ fn writes_wait_for_a_snapshot_that_they_have_outrun_and_sessions_do_not() {
         commands.push_command(&Command::Refused { id, error: ostler_types::ErrorCode::NoNode });
         world.replica.receive(FrontendId(0), commands, Vec::new(), 0, NOW);
         world.settle();
-        world.told().concat()
+        world.replied().concat()
     };
     world.replica.limit_replay(1);
     assert_eq!(write(&mut world, 1), ["reply"], "no snapshot is running");
@@ -55,8 +55,8 @@ fn writes_wait_for_a_snapshot_that_they_have_outrun_and_sessions_do_not() {
     assert!(write(&mut world, 4).is_empty(), "it must not overtake the one before");
     world.ask_session();
     world.settle();
-    assert_eq!((world.told().concat(), world.replica.is_settled()), (vec!["session"], false));
+    assert_eq!((world.replied().concat(), world.replica.is_settled()), (vec!["session"], false));
     world.replica.set_snapshot_running(false);
     world.settle();
-    assert_eq!(world.told().concat(), ["reply"; 2]);
+    assert_eq!(world.replied().concat(), ["reply"; 2]);
 }

@@ -6,7 +6,7 @@ use ostler_types::{AuthId, ErrorCode, WriteId, Xid};
 use ostler_wire::put_back;
 
 use super::Replica;
-use crate::held::Held;
+use crate::apply_guard::ApplyGuard;
 use crate::operation::to_put_back;
 use crate::reply;
 
@@ -28,15 +28,15 @@ pub(crate) fn memory_for(state: &State, begin: &str) -> u64 {
 
 /// Concatenates the pieces with the path prefix `begin`, yielding to readers after each. The result is empty if there
 /// are no pieces or they exceed the size limit.
-pub(super) fn steps(held: &mut Held<'_>, begin: &str) -> Vec<u8> {
+pub(super) fn steps(guard: &mut ApplyGuard<'_>, begin: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     for number in 0.. {
-        let Some(found) = piece(&held.state, begin, number) else { break };
+        let Some(found) = piece(&guard.state, begin, number) else { break };
         bytes.extend_from_slice(found);
         if bytes.len() > put_back::MOST_BYTES {
             return Vec::new();
         }
-        held.pause();
+        guard.pause();
     }
     bytes
 }
@@ -44,28 +44,28 @@ pub(super) fn steps(held: &mut Held<'_>, begin: &str) -> Vec<u8> {
 impl Replica {
     /// Applies the staged steps as one multi. If the client requested it, records the outcome as it appears in the
     /// reply (invariant 5d).
-    pub(super) fn put_back(
+    pub(super) fn restore_subtree(
         &mut self,
-        held: &mut Held<'_>,
+        guard: &mut ApplyGuard<'_>,
         id: WriteId,
         auth: &[AuthId],
         xid: Option<Xid>,
         begin: &str,
     ) -> Outcome {
-        let bytes = steps(held, begin);
+        let bytes = steps(guard, begin);
         // A replay after a restart needs the same memory.
-        self.replayed_bytes += memory_for(&held.state, begin);
-        let steps = held.released(|| put_back::decode(&bytes));
+        self.replayed_bytes += memory_for(&guard.state, begin);
+        let steps = guard.released(|| put_back::decode(&bytes));
         let outcome = match &steps {
             Ok(steps) => {
                 let operation = Operation::Multi(steps.iter().map(to_put_back).collect());
-                long::apply(held, &Command::Write { id, auth, operation }, &mut self.changes)
+                long::apply(guard, &Command::Write { id, auth, operation }, &mut self.changes)
             }
-            Err(_) => held.state.apply(&Command::Refused { id, error: ErrorCode::MarshallingError }, None),
+            Err(_) => guard.state.apply(&Command::Refused { id, error: ErrorCode::MarshallingError }, None),
         };
         if let (Some(xid), Outcome::Write(Verdict::Applied { zxid, result, .. })) = (xid, &outcome) {
-            let told = reply::of_put_back(result.clone(), *zxid);
-            held.state.remember(id, reply::outcome(xid, *zxid, &told));
+            let replied = reply::of_put_back(result.clone(), *zxid);
+            guard.state.remember(id, reply::outcome(xid, *zxid, &replied));
         }
         outcome
     }

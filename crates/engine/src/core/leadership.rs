@@ -10,28 +10,28 @@ use super::Core;
 use crate::Millis;
 use crate::command::membership_context;
 use crate::leader::Leader;
-use crate::peer::{KNOWS_CERTIFICATES, KNOWS_LARGE_REMOVALS};
+use crate::peer::{CERTIFICATES_VERSION, KNOWS_LARGE_REMOVALS};
 
 /// Maximum lag, in entries, at which a learner may be promoted to voter.
 const CAUGHT_UP_ENTRIES: u64 = 1_024;
 /// Time that a reconfig waits for missing servers before it is abandoned.
-const RECONFIG_PATIENCE_MS: Millis = 30_000;
+const RECONFIG_TIMEOUT_MS: Millis = 30_000;
 /// Time after an election during which the leader may not have links to all running servers yet.
 const NEW_LEADER_MS: Millis = 2_000;
 /// Time that a reconfig waits for all its servers. After that, a majority of them is enough.
 const AWAIT_ABSENT_MS: Millis = 5_000;
 /// Validity period of an uninitialized server's announcement.
-pub(super) const UNBORN_MS: Millis = 5_000;
+pub(super) const ANNOUNCEMENT_TTL_MS: Millis = 5_000;
 /// Time for which a server's old disk must be disconnected before an empty disk may replace it.
 const REPLACE_AFTER_MS: Millis = 5_000;
 /// Interval between checks for pending membership changes.
-const LOOK_MS: Millis = 50;
+const CHECK_INTERVAL_MS: Millis = 50;
 /// A proposed step of membership that has not applied after this time is proposed again.
 const STEP_TIMEOUT_MS: Millis = 2_000;
 
 /// The leader's progress with a membership change.
 #[derive(Debug, Default)]
-pub(super) struct Reconfiguring {
+pub(super) struct ReconfigProgress {
     /// When the last step was proposed, and the log index that must be passed before the next one.
     proposed: Option<(Millis, LogIndex)>,
     /// Time since which servers have been missing.
@@ -41,10 +41,10 @@ pub(super) struct Reconfiguring {
     /// The pending change, if enough of its servers were connected when it began.
     accepted: Option<LogIndex>,
     /// Time of the next periodic check, and the applied index at the last check.
-    next_look: Millis,
+    next_check: Millis,
     seen: LogIndex,
     /// Whether the last check found work. If so, the next applied entry triggers another check.
-    is_under_way: bool,
+    is_in_progress: bool,
 }
 
 impl Core {
@@ -55,7 +55,7 @@ impl Core {
         let Nodes { voters, learners } = &self.membership;
         let level_of = |node: &NodeId| match self.links.get(node).map(|link| link.version) {
             Some(KNOWS_LARGE_REMOVALS..) => Settings::LARGE_REMOVALS,
-            Some(KNOWS_CERTIFICATES..) => Settings::CERTIFICATES,
+            Some(CERTIFICATES_VERSION..) => Settings::CERTIFICATES,
             _ => 1,
         };
         let others = voters.iter().chain(learners).filter(|&&node| node != own);
@@ -74,7 +74,7 @@ impl Core {
     }
 
     /// Starts the leader's tasks. Called when the first entry of the term is applied.
-    pub(super) fn take_office(&mut self, now: Millis) {
+    pub(super) fn become_leader(&mut self, now: Millis) {
         let feature_level = self.feature_level();
         let state = self.replica.state().read();
         let mut leader = Leader::new(
@@ -91,8 +91,8 @@ impl Core {
         let pending = state.membership().pending.as_ref().map(|pending| pending.begun);
         drop(state);
         self.leader = Some(leader);
-        self.is_office_stirred = true;
-        self.reconfiguring = Reconfiguring { since: now, ..Reconfiguring::default() };
+        self.has_leader_work = true;
+        self.reconfiguring = ReconfigProgress { since: now, ..ReconfigProgress::default() };
         if self.replicator.is_alone() {
             if has_members && self.settings.is_standalone {
                 // The client of the pending reconfig is still waiting for a reply.
@@ -115,7 +115,7 @@ impl Core {
     }
 
     /// Stops the leader's tasks. Unproposed client commands are forwarded again by the servers that received them.
-    pub(super) fn leave_office(&mut self) {
+    pub(super) fn step_down(&mut self) {
         if let Some(leader) = self.leader.take() {
             self.status.stalled_ms = leader.expiry.stalled_ms();
         }
@@ -128,7 +128,7 @@ impl Core {
     }
 
     /// Runs one iteration of the leader's tasks: session expiry, the cleaner and membership changes.
-    pub(super) fn run_office(&mut self, now: Millis, wall_ms: i64) {
+    pub(super) fn run_leader_tasks(&mut self, now: Millis, wall_ms: i64) {
         let state = self.replica.state().clone();
         let may_propose = self.may_propose();
         if self.leader.is_none() {
@@ -163,9 +163,9 @@ impl Core {
         // As in ZooKeeper: a change is refused before it begins if half of its voters are not connected.
         let is_new_change = begun.is_some() && begun != self.reconfiguring.accepted;
         let has_quorum =
-            !is_new_change || members.has_wanted_quorum(|slot| self.is_there(members, slot, now));
+            !is_new_change || members.has_wanted_quorum(|slot| self.is_reachable(members, slot, now));
         drop(state);
-        self.reconfiguring.is_under_way = begun.is_some() || step != NextStep::Idle;
+        self.reconfiguring.is_in_progress = begun.is_some() || step != NextStep::Idle;
         if is_new_change && !has_quorum {
             if now.saturating_sub(self.reconfiguring.since) >= NEW_LEADER_MS {
                 self.abandon(begun, now);
@@ -191,11 +191,11 @@ impl Core {
             self.reconfiguring.proposed = None;
         }
         // Ordinary writes must not trigger checks while no change is in progress.
-        let has_news = self.reconfiguring.is_under_way && self.reconfiguring.seen != applied;
-        if self.reconfiguring.next_look > now && !has_news {
+        let has_applied_more = self.reconfiguring.is_in_progress && self.reconfiguring.seen != applied;
+        if self.reconfiguring.next_check > now && !has_applied_more {
             return false;
         }
-        (self.reconfiguring.next_look, self.reconfiguring.seen) = (now + LOOK_MS, applied);
+        (self.reconfiguring.next_check, self.reconfiguring.seen) = (now + CHECK_INTERVAL_MS, applied);
         true
     }
 
@@ -259,19 +259,19 @@ impl Core {
     fn node_of(&self, server: ServerId, now: Millis) -> Option<NodeId> {
         let linked = self.links.iter().find(|(_, link)| link.up && link.server == server);
         let unborn = self.unborn.get(&server);
-        let unborn = unborn.filter(|(_, heard)| now.saturating_sub(*heard) < UNBORN_MS);
+        let unborn = unborn.filter(|(_, heard)| now.saturating_sub(*heard) < ANNOUNCEMENT_TTL_MS);
         linked.map(|(&node, _)| node).or(unborn.map(|&(node, _)| node))
     }
 
     /// Whether a member is connected with the disk that holds its vote. An empty disk with the same server id cannot
     /// vote.
-    pub(super) fn is_there(&self, members: &Membership, slot: Slot, now: Millis) -> bool {
+    pub(super) fn is_reachable(&self, members: &Membership, slot: Slot, now: Millis) -> bool {
         match members.members.get(&slot).and_then(|member| member.node) {
             Some(node) => self.is_connected(node),
             None => {
                 let server = members.id_of(slot);
-                let said_so = self.strangers.get(&server);
-                said_so.is_some_and(|heard| now.saturating_sub(*heard) < UNBORN_MS)
+                let claimed_at = self.unauthenticated.get(&server);
+                claimed_at.is_some_and(|heard| now.saturating_sub(*heard) < ANNOUNCEMENT_TTL_MS)
                     || self.node_of(server, now).is_some()
             }
         }
@@ -298,7 +298,7 @@ impl Core {
     /// Abandons a change if its servers are missing for too long.
     fn wait_for_servers(&mut self, begun: Option<LogIndex>, now: Millis) {
         let since = *self.reconfiguring.waiting_since.get_or_insert(now);
-        if now.saturating_sub(since) > RECONFIG_PATIENCE_MS {
+        if now.saturating_sub(since) > RECONFIG_TIMEOUT_MS {
             self.abandon(begun, now);
         }
     }
@@ -327,13 +327,13 @@ impl Core {
         let old = state.membership().members.get(&server).and_then(|member| member.node);
         let may_replace = state.membership().may_replace(server, node);
         drop(state);
-        let is_there = old.is_some_and(|old| {
+        let is_reachable = old.is_some_and(|old| {
             let away_since = self.links.get(&old).map_or(self.reconfiguring.since, |link| {
                 if link.up { now } else { link.was_up.max(self.reconfiguring.since) }
             });
             old == self.replicator.node_id() || now.saturating_sub(away_since) < REPLACE_AFTER_MS
         });
-        if old.is_some() && may_replace && !is_there {
+        if old.is_some() && may_replace && !is_reachable {
             self.own_command(&Command::BeginReplace { server, node });
         }
     }

@@ -4,7 +4,7 @@ use ostler_types::{ErrorCode, NodeKind};
 use ostler_wire::put_back::{Act, Step, encode};
 
 use super::*;
-use crate::replica::put_back::{memory_for, steps};
+use crate::replica::restore_subtree::{memory_for, steps};
 
 /// Stages the steps for a world-readable znode `/t`.
 fn with_steps(data: &[u8]) -> (World, Client) {
@@ -16,9 +16,9 @@ fn with_steps(data: &[u8]) -> (World, Client) {
 }
 
 #[test]
-fn a_znode_comes_back_with_its_acl() {
+fn a_znode_is_restored_with_its_acl() {
     let (mut world, mut client) = with_steps(b"");
-    world.carry_out(&[client.put_back()]);
+    world.carry_out(&[client.restore_subtree()]);
     let state = world.replica.state.read();
     let znode = state.lookup("/t").unwrap();
     assert_eq!([Perms::READ, Perms::WRITE].map(|perms| znode.acl().allows(perms, &[])), [true, false]);
@@ -31,18 +31,18 @@ fn data_needs_memory_twice() {
 }
 
 #[test]
-fn readers_have_their_turn_while_the_pieces_are_gathered() {
+fn readers_run_while_the_pieces_are_collected() {
     let (mut world, mut client) = with_steps(b"");
-    world.told();
-    world.carry_out(&[client.put_back()]);
-    assert_eq!(world.told(), [["settled", "reply"]]);
+    world.replied();
+    world.carry_out(&[client.restore_subtree()]);
+    assert_eq!(world.replied(), [["settled", "reply"]]);
 }
 
 #[test]
-fn the_outcome_is_kept_as_the_client_is_told_it() {
+fn the_recorded_outcome_matches_the_reply() {
     let (mut world, mut client) = with_steps(b"");
     client.xid = Some(Xid(7));
-    world.carry_out(&[client.put_back(), client.put_back()]);
+    world.carry_out(&[client.restore_subtree(), client.restore_subtree()]);
     let state = world.replica.state.read();
     let kept = state.session(client.last.session).unwrap().in_doubt.as_ref().unwrap().outcomes();
     let kept: Vec<_> = kept.map(|kept| (kept.error, kept.reply.as_ref().unwrap().len())).collect();
@@ -56,7 +56,7 @@ fn the_memory_that_a_restart_would_need_for_the_steps_makes_a_snapshot_due() {
         let (mut world, mut client) = with_steps(data);
         world.replica.snapshot_taken();
         world.replica.limit_replay(20_000);
-        world.carry_out(&[client.put_back()]);
+        world.carry_out(&[client.restore_subtree()]);
         assert_eq!(world.replica.snapshot_due(), is_due);
     }
 }
@@ -67,6 +67,6 @@ fn pieces_of_more_than_64_mib_are_no_steps() {
     let (mut world, mut client) = World::with_client();
     for (piece, bytes, gathered) in [("/steps-0", MOST, MOST), ("/steps-1", 1, 0)] {
         world.apply(&[client.create(piece, &vec![0; bytes], 0)]);
-        assert_eq!(steps(&mut Held::new(&world.replica.state, &[], None), "/steps-").len(), gathered);
+        assert_eq!(steps(&mut ApplyGuard::new(&world.replica.state, &[], None), "/steps-").len(), gathered);
     }
 }

@@ -21,7 +21,7 @@ const PACK_FROM: usize = 1_024;
 pub type BetweenSteps<'b> = Option<&'b dyn Fn()>;
 
 /// A write guard on the state that can yield to readers during a long command.
-pub(crate) struct Held<'l> {
+pub(crate) struct ApplyGuard<'l> {
     pub(crate) state: RwLockWriteGuard<'l, State>,
     inboxes: &'l [Arc<Inbox>],
     between_steps: BetweenSteps<'l>,
@@ -35,14 +35,14 @@ pub(crate) struct Held<'l> {
     pub(crate) packed: PackedChanges,
 }
 
-impl<'l> Held<'l> {
+impl<'l> ApplyGuard<'l> {
     pub(crate) fn new(
         state: &'l RwLock<State>,
         inboxes: &'l [Arc<Inbox>],
         between_steps: BetweenSteps<'l>,
-    ) -> Held<'l> {
+    ) -> ApplyGuard<'l> {
         let state = state.write();
-        let mut held = Held {
+        let mut guard = ApplyGuard {
             state,
             inboxes,
             between_steps,
@@ -52,8 +52,8 @@ impl<'l> Held<'l> {
             pauses: 0,
             packed: PackedChanges::default(),
         };
-        held.look_who_watches();
-        held
+        guard.refresh_is_watched();
+        guard
     }
 
     /// The cost of a command, in operations.
@@ -78,12 +78,12 @@ impl<'l> Held<'l> {
     }
 
     /// Checks whether any frontend has watches. Watches are added only while readers hold the lock.
-    fn look_who_watches(&mut self) {
+    fn refresh_is_watched(&mut self) {
         self.is_watched = self.inboxes.iter().any(|inbox| inbox.is_watching());
     }
 }
 
-impl Hold for Held<'_> {
+impl Hold for ApplyGuard<'_> {
     fn state(&mut self) -> &mut State {
         &mut self.state
     }
@@ -95,12 +95,12 @@ impl Hold for Held<'_> {
             Some(readers) => RwLockWriteGuard::unlocked(&mut self.state, readers),
             None => RwLockWriteGuard::bump(&mut self.state),
         }
-        self.look_who_watches();
+        self.refresh_is_watched();
     }
 
     fn released<T>(&mut self, work: impl FnOnce() -> T) -> T {
         let result = RwLockWriteGuard::unlocked_fair(&mut self.state, work);
-        self.look_who_watches();
+        self.refresh_is_watched();
         result
     }
 
@@ -122,12 +122,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_has_its_turn_during_a_long_command_and_the_watch_that_it_sets_counts() {
-        let ways: [fn(&mut Held<'_>); 2] = [|held| held.pause(), |held| held.released(|| ())];
+    fn a_long_command_yields_to_readers_and_honours_their_new_watches() {
+        let ways: [fn(&mut ApplyGuard<'_>); 2] = [|guard| guard.pause(), |guard| guard.released(|| ())];
         for let_readers_in in ways {
             let (state, inboxes) = (RwLock::new(State::new()), [Arc::<Inbox>::default()]);
-            let mut held = Held::new(&state, &inboxes, None);
-            assert!(!held.is_watched());
+            let mut guard = ApplyGuard::new(&state, &inboxes, None);
+            assert!(!guard.is_watched());
             std::thread::scope(|scope| {
                 scope.spawn(|| {
                     let _reading = state.read();
@@ -135,10 +135,10 @@ mod tests {
                 });
                 while !inboxes[0].is_watching() {
                     std::thread::yield_now();
-                    let_readers_in(&mut held);
+                    let_readers_in(&mut guard);
                 }
             });
-            assert!(held.is_watched());
+            assert!(guard.is_watched());
         }
     }
 }

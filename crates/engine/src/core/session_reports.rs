@@ -17,7 +17,7 @@ use hashbrown::HashMap;
 use ostler_types::{LogIndex, NodeId, SessionId};
 
 use super::Core;
-use crate::peer::{CLOCK_IN_REPORTS, PeerFrame, Report, SAYS_NOT_MEMBER};
+use crate::peer::{NOT_MEMBER_VERSION, PeerFrame, REPORT_CLOCK_VERSION, Report};
 use crate::{FrontendId, Millis};
 
 /// Interval between reports, and between the leader's confirmation rounds when none is requested.
@@ -27,7 +27,7 @@ const REPORT_MS: Millis = 100;
 const ROUND_PAUSE_MS: Millis = 20;
 /// Maximum number of unacknowledged reports kept. The contents of older ones are reported again. At the usual interval
 /// this covers a latency of six seconds.
-const UNACKNOWLEDGED: usize = 64;
+const MAX_UNACKNOWLEDGED: usize = 64;
 /// With this many unacknowledged reports, barriers wait for the next regular report. A report per barrier would evict
 /// reports that are about to be acknowledged.
 const MANY_UNACKNOWLEDGED: usize = 8;
@@ -36,7 +36,7 @@ const MANY_UNACKNOWLEDGED: usize = 8;
 type Barriers = BTreeMap<u16, u64>;
 
 #[derive(Debug)]
-struct Sent {
+struct SentReport {
     number: u64,
     at: Millis,
     /// Send time in Raft ticks.
@@ -47,14 +47,14 @@ struct Sent {
 
 /// A confirmed contact at time `at`, which takes effect once `commit` is applied locally.
 #[derive(Debug)]
-struct Reached {
+struct ConfirmedContact {
     at: Millis,
     commit: LogIndex,
     barriers: Barriers,
 }
 
 #[derive(Debug)]
-struct Round {
+struct ConfirmationRound {
     number: u64,
     started: Millis,
     /// Start time in Raft ticks.
@@ -64,9 +64,9 @@ struct Round {
     reports: BTreeMap<NodeId, u64>,
 }
 
-impl Round {
+impl ConfirmationRound {
     /// Merges a later round, whose confirmation also covers this one.
-    fn merge(&mut self, later: Round) {
+    fn merge(&mut self, later: ConfirmationRound) {
         merge(&mut self.barriers, later.barriers);
         self.reports.extend(later.reports);
         (self.number, self.started, self.tick) = (later.number, later.started, later.tick);
@@ -75,7 +75,7 @@ impl Round {
 
 /// State of session reports and leadership confirmation rounds. See the module documentation.
 #[derive(Debug)]
-pub(super) struct Contact {
+pub(super) struct SessionReports {
     heard_through: Vec<Millis>,
     /// Session activity that is not reported yet.
     touches: HashMap<SessionId, Millis, FixedState>,
@@ -84,19 +84,19 @@ pub(super) struct Contact {
     /// Number of the last report. Each process starts at a random number, so that an acknowledgement meant for the
     /// previous process matches none of its reports.
     last_number: u64,
-    sent: VecDeque<Sent>,
-    reached: VecDeque<Reached>,
+    sent: VecDeque<SentReport>,
+    reached: VecDeque<ConfirmedContact>,
     /// On the leader: reports received since the last round started.
     counted: BTreeMap<NodeId, u64>,
     /// Confirmation rounds in flight, oldest first.
-    rounds: VecDeque<Round>,
+    rounds: VecDeque<ConfirmationRound>,
     last_round: u64,
 }
 
-impl Contact {
+impl SessionReports {
     /// `nonce` is a random number of this process.
-    pub(super) fn new(frontends: usize, nonce: u64, now: Millis) -> Contact {
-        Contact {
+    pub(super) fn new(frontends: usize, nonce: u64, now: Millis) -> SessionReports {
+        SessionReports {
             heard_through: vec![now; frontends],
             touches: HashMap::default(),
             barriers: Barriers::new(),
@@ -149,11 +149,11 @@ impl Contact {
     pub(super) fn acknowledged(&mut self, number: u64, commit: LogIndex) -> Option<u64> {
         let last = self.sent.iter().position(|sent| sent.number == number)?;
         let mut barriers = Barriers::new();
-        let Sent { at, tick, .. } = self.sent[last];
+        let SentReport { at, tick, .. } = self.sent[last];
         for sent in self.sent.drain(..=last) {
             merge(&mut barriers, sent.barriers);
         }
-        self.reached.push_back(Reached { at, commit, barriers });
+        self.reached.push_back(ConfirmedContact { at, commit, barriers });
         Some(tick)
     }
 
@@ -167,7 +167,7 @@ impl Contact {
     }
 
     /// Removes the rounds up to `number` and returns them merged into one.
-    fn take_rounds(&mut self, number: u64) -> Option<Round> {
+    fn take_rounds(&mut self, number: u64) -> Option<ConfirmationRound> {
         let mut all = self.rounds.pop_front_if(|round| round.number <= number)?;
         while let Some(later) = self.rounds.pop_front_if(|round| round.number <= number) {
             all.merge(later);
@@ -176,7 +176,7 @@ impl Contact {
     }
 
     /// Queues the contents of all unacknowledged reports again, because the reports may have been lost.
-    pub(super) fn begin_again(&mut self) {
+    pub(super) fn restart(&mut self) {
         for sent in std::mem::take(&mut self.sent) {
             self.report_again(sent);
         }
@@ -187,7 +187,7 @@ impl Contact {
         self.next_report = 0;
     }
 
-    fn report_again(&mut self, sent: Sent) {
+    fn report_again(&mut self, sent: SentReport) {
         for (session, at) in sent.touches {
             self.touch(session, at);
         }
@@ -216,9 +216,9 @@ fn merge(into: &mut Barriers, from: Barriers) {
 
 impl Core {
     /// Sends reports, starts confirmation rounds, and releases barriers.
-    pub(super) fn keep_contact(&mut self, now: Millis) {
+    pub(super) fn drive_reports(&mut self, now: Millis) {
         if self.replicator.is_leader() {
-            self.keep_contact_as_leader(now);
+            self.drive_confirmations(now);
         } else {
             self.report(now);
         }
@@ -226,7 +226,7 @@ impl Core {
             if front.commit > self.applied() {
                 break;
             }
-            let Reached { at, barriers, .. } =
+            let ConfirmedContact { at, barriers, .. } =
                 self.contact.reached.pop_front().expect("the queue is not empty");
             if !self.status.diverged && !self.status.removed {
                 self.lease.renew(at);
@@ -243,7 +243,7 @@ impl Core {
         }
     }
 
-    fn keep_contact_as_leader(&mut self, now: Millis) {
+    fn drive_confirmations(&mut self, now: Millis) {
         let Some(leader) = &mut self.leader else {
             // The first entry of the term is not applied yet.
             self.contact.next_report = now + REPORT_MS;
@@ -271,12 +271,12 @@ impl Core {
         let is_wanted = now >= self.contact.next_report
             || !self.contact.counted.is_empty()
             || !self.contact.barriers.is_empty()
-            || leader.expiry.wants_confirmation(now);
+            || leader.expiry.needs_confirmation(now);
         if is_wanted && self.replicator.has_committed_in_term() {
             self.contact.next_report = now + REPORT_MS;
             self.contact.last_round += 1;
             let number = self.contact.last_round;
-            self.contact.rounds.push_back(Round {
+            self.contact.rounds.push_back(ConfirmationRound {
                 number,
                 started: now,
                 tick: self.replicator.ticks(),
@@ -289,21 +289,23 @@ impl Core {
 
     /// Handles a majority's confirmation of leadership for round `number` and all earlier rounds.
     pub(super) fn confirmed(&mut self, number: u64, commit: LogIndex) {
-        let Some(Round { started, tick, barriers, reports, .. }) = self.contact.take_rounds(number) else {
+        let Some(ConfirmationRound { started, tick, barriers, reports, .. }) =
+            self.contact.take_rounds(number)
+        else {
             return;
         };
         self.replicator.answered(tick);
         if let Some(leader) = &mut self.leader {
             leader.expiry.confirmed(started);
         }
-        self.contact.reached.push_back(Reached { at: started, commit, barriers });
+        self.contact.reached.push_back(ConfirmedContact { at: started, commit, barriers });
         for (node, number) in reports {
             self.send(node, &PeerFrame::ReportAck { number, commit }, false);
         }
     }
 
     /// Handles the leader's acknowledgement of a report.
-    pub(super) fn take_report_ack(&mut self, number: u64, commit: LogIndex) {
+    pub(super) fn handle_report_ack(&mut self, number: u64, commit: LogIndex) {
         if let Some(sent) = self.contact.acknowledged(number, commit) {
             // This was two round trips: from here to the leader, and from the leader to a majority.
             let now = self.replicator.ticks();
@@ -312,7 +314,7 @@ impl Core {
     }
 
     /// Handles a follower's report.
-    pub(super) fn take_report(&mut self, node: NodeId, report: Report, now: Millis) {
+    pub(super) fn handle_report(&mut self, node: NodeId, report: Report, now: Millis) {
         // After a stall, reports are handled before the leader's own tasks. Record the stall first, so that it does not
         // count as silence of the reported sessions.
         if let Some(leader) = &mut self.leader {
@@ -322,7 +324,7 @@ impl Core {
         let Some(server) = self.slot_of(node).filter(|_| is_node) else {
             // The sender is unaware of its removal: its link may predate the removal, and it no longer receives the
             // log.
-            let understands = self.links.get(&node).is_some_and(|link| link.version >= SAYS_NOT_MEMBER);
+            let understands = self.links.get(&node).is_some_and(|link| link.version >= NOT_MEMBER_VERSION);
             if !is_node && understands && report.applied < self.applied {
                 self.send(node, &PeerFrame::NotMember { index: self.applied }, false);
             }
@@ -355,11 +357,11 @@ impl Core {
         if now < contact.next_report && !is_asked {
             return;
         }
-        let Some(leader) = self.known.0.filter(|_| self.can_pass_on) else {
+        let Some(leader) = self.known.0.filter(|_| self.can_forward) else {
             contact.next_report = now + REPORT_MS;
             return;
         };
-        if contact.sent.len() >= UNACKNOWLEDGED
+        if contact.sent.len() >= MAX_UNACKNOWLEDGED
             && let Some(oldest) = contact.sent.pop_front()
         {
             contact.report_again(oldest);
@@ -372,13 +374,13 @@ impl Core {
         let age = |at: Millis| u32::try_from(now.saturating_sub(at)).unwrap_or(u32::MAX);
         let report = Report {
             number: contact.last_number,
-            clock: self.links.get(&leader).filter(|link| link.version >= CLOCK_IN_REPORTS).map(|_| now),
+            clock: self.links.get(&leader).filter(|link| link.version >= REPORT_CLOCK_VERSION).map(|_| now),
             heard_through_age_ms: age(heard_through),
             applied: self.applied,
             checkpoint: self.agreement.next_to_report(self.replica.checkpoints()),
             touches: touches.iter().map(|&(session, at)| (session, age(at))).collect(),
         };
-        contact.sent.push_back(Sent {
+        contact.sent.push_back(SentReport {
             number: report.number,
             at: now,
             tick: self.replicator.ticks(),

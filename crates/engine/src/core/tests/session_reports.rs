@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ostler_types::{Generation, LogIndex, NodeId, SessionId, Slot};
 
 use super::{TICK_MS, World};
-use crate::core::contact::Contact;
+use crate::core::session_reports::SessionReports;
 use crate::inbox::Published;
 use crate::peer::{PeerFrame, Report, VERSION};
 use crate::{FrontendId, Millis};
@@ -96,7 +96,7 @@ fn a_leaders_contact_is_the_beginning_of_its_round() {
 /// Restarts the process of node 2.
 fn restart_second(world: &mut World, nonce: u64) {
     let now = world.now;
-    world.core(2).contact = Contact::new(1, nonce, now);
+    world.core(2).contact = SessionReports::new(1, nonce, now);
     world.core(1).link_up(NodeId(2), 2.into(), VERSION, now);
 }
 
@@ -165,7 +165,7 @@ fn many_barriers_do_not_push_out_reports_that_are_about_to_be_acknowledged() {
 }
 
 #[test]
-fn there_is_no_contact_and_no_barrier_is_passed_before_what_was_committed_is_applied() {
+fn contact_and_barriers_wait_until_the_commit_index_is_applied() {
     let mut world = World::led_by_first(3);
     let before = contact(&mut world, 2);
     world.now += 7;
@@ -199,7 +199,7 @@ fn listen(world: &mut World, ms: Millis) {
 }
 
 #[test]
-fn what_a_report_tells_is_dated_by_its_sending() {
+fn reported_activity_is_dated_by_the_send_time() {
     let mut world = World::led_by_first(3);
     listen(&mut world, 200);
     world.ask_session(2);
@@ -284,7 +284,7 @@ fn a_barrier_whose_report_is_lost_is_asked_for_again() {
 }
 
 #[test]
-fn a_barrier_of_a_leader_that_loses_its_office_is_asked_for_by_the_follower() {
+fn a_deposed_leader_reports_its_barrier_as_a_follower() {
     let mut world = World::led_by_first(3);
     passed(&world, 1);
     world.muted.extend([2, 3]);
@@ -321,7 +321,7 @@ fn a_report_that_is_the_first_thing_after_a_stall_earns_no_credit_for_it() {
 }
 
 #[test]
-fn a_core_with_nothing_to_do_wants_its_next_turn_when_a_report_is_due() {
+fn an_idle_core_wakes_when_a_report_is_due() {
     let mut not_in_office = World::new(1);
     not_in_office.stuck.insert(1);
     for (what, mut world) in [
@@ -338,7 +338,7 @@ fn a_core_with_nothing_to_do_wants_its_next_turn_when_a_report_is_due() {
 }
 
 #[test]
-fn while_a_round_is_under_way_the_next_begins_after_a_pause_if_somebody_waits() {
+fn an_overlapping_round_starts_after_a_pause_if_requested() {
     let mut world = World::led_by_first(2);
     world.dead.insert(2);
     let started = world.now;
@@ -353,7 +353,7 @@ fn while_a_round_is_under_way_the_next_begins_after_a_pause_if_somebody_waits() 
 }
 
 #[test]
-fn a_round_that_is_under_way_answers_no_report_of_the_process_before() {
+fn a_round_in_flight_acknowledges_no_report_of_the_previous_process() {
     let mut world = World::led_by_first(3);
     world.muted.extend([2, 3]);
     let now = world.now;

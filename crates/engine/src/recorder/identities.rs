@@ -2,50 +2,50 @@
 
 use ostler_types::AuthId;
 
-/// Maximum number of distinct identities. Further ones are recorded as [`Name::MANY`].
+/// Maximum number of distinct identities. Further ones are recorded as [`IdentityId::MANY`].
 const KEPT: usize = 1_000;
 /// Maximum length of an identity text in bytes, enough for a few names.
-const LONGEST: usize = 200;
+const MAX_TEXT_BYTES: usize = 200;
 /// The text for identities that are not kept.
 const MANY: &str = "(not recorded: too many different identities)";
 
-/// Index in [`Names`] plus one, or 0 for a client identified only by its address.
+/// Index in [`IdentityTable`] plus one, or 0 for a client identified only by its address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Name(pub(super) u16);
+pub(crate) struct IdentityId(pub(super) u16);
 
-impl Name {
+impl IdentityId {
     /// A client whose identity is not kept.
-    pub(super) const MANY: Name = Name(KEPT as u16 + 1);
+    pub(super) const MANY: IdentityId = IdentityId(KEPT as u16 + 1);
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Names(Vec<Box<str>>);
+pub(super) struct IdentityTable(Vec<Box<str>>);
 
-impl Names {
+impl IdentityTable {
     /// Interns a client's identities and returns their index.
-    pub(super) fn of(&mut self, auth: &[AuthId]) -> Name {
+    pub(super) fn of(&mut self, auth: &[AuthId]) -> IdentityId {
         let shown = auth.iter().filter(|id| id.scheme != "ip").map(|id| match &*id.scheme {
             // Drop the password hash that follows the user name.
-            "digest" => format!("digest:{}", in_one_word(id.id.split(':').next().unwrap_or_default())),
-            "sasl" => format!("sasl:{}", in_one_word(&id.id)),
+            "digest" => format!("digest:{}", sanitize(id.id.split(':').next().unwrap_or_default())),
+            "sasl" => format!("sasl:{}", sanitize(&id.id)),
             scheme => scheme.to_owned(),
         });
         let text = shown.collect::<Vec<_>>().join(" ");
         self.keep(&text)
     }
 
-    pub(super) fn keep(&mut self, text: &str) -> Name {
+    pub(super) fn keep(&mut self, text: &str) -> IdentityId {
         if text.is_empty() {
-            return Name(0);
+            return IdentityId(0);
         }
-        let text = &text[..text.floor_char_boundary(LONGEST)];
+        let text = &text[..text.floor_char_boundary(MAX_TEXT_BYTES)];
         match self.0.iter().position(|known| **known == *text) {
-            Some(place) => Name(place as u16 + 1),
+            Some(index) => IdentityId(index as u16 + 1),
             None if self.0.len() < KEPT => {
                 self.0.push(text.into());
-                Name(self.0.len() as u16)
+                IdentityId(self.0.len() as u16)
             }
-            None => Name::MANY,
+            None => IdentityId::MANY,
         }
     }
 
@@ -57,14 +57,14 @@ impl Names {
         &self.0
     }
 
-    pub(super) fn text(&self, name: Name) -> Option<&str> {
-        let place = usize::from(name.0).checked_sub(1)?;
-        Some(self.0.get(place).map_or(MANY, |text| text))
+    pub(super) fn text(&self, name: IdentityId) -> Option<&str> {
+        let index = usize::from(name.0).checked_sub(1)?;
+        Some(self.0.get(index).map_or(MANY, |text| text))
     }
 }
 
 /// Sanitizes a client-chosen user name, so that it cannot imitate another identity, start a new line or control a
 /// terminal.
-fn in_one_word(user: &str) -> String {
+fn sanitize(user: &str) -> String {
     user.replace(|c: char| c.is_control() || c.is_whitespace(), "?")
 }

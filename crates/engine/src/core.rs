@@ -779,6 +779,10 @@ impl Core {
             let persist = Persist { number, install, entries, hard_state, must_sync, then_send };
             self.effects.push(CoreEffect::Persist(persist));
         } else {
+            debug_assert!(
+                then_send.is_empty() || self.rounds.are_durable(),
+                "invariant 1: acknowledgements wait until all earlier rounds are durable"
+            );
             for (node, frame) in then_send {
                 self.effects.push(CoreEffect::Send { node, frame, must_deliver: false });
             }
@@ -799,6 +803,10 @@ impl Core {
         while self.budget.slices > 0
             && let Some(entry) = self.committed.pop_front()
         {
+            debug_assert!(
+                entry.index <= self.replicator.committed(),
+                "invariant 1: only committed entries are applied"
+            );
             let at = (entry.term, entry.index);
             if self.leader.is_some() && entry.kind == EntryKind::Normal && self.budget.done == 0 {
                 // The entry that opens a term has no commands.

@@ -299,6 +299,7 @@ impl Expiry {
     /// Proposes the expiry of overdue sessions.
     pub(crate) fn propose_due(&mut self, now: Millis, wall_ms: i64, out: &mut CommandBuffer) {
         self.check_due(now);
+        debug_assert!(self.late <= self.sessions.len(), "invariant 8: only tracked sessions count as late");
         let mut available = self.rate_limit.available(now).min(ROUND_EXPIRIES);
         while available > 0 {
             let Some((due, session)) = self.over.pop_due(now) else { return };
@@ -307,6 +308,12 @@ impl Expiry {
                 continue;
             }
             let Some(liveness) = self.sessions.get_mut(&session) else { continue };
+            let timeout_at = liveness.last_heard + Millis::from(liveness.timeout_ms);
+            debug_assert!(timeout_at <= now, "invariant 8: a session never expires early");
+            debug_assert!(
+                liveness.queued <= self.confirmed,
+                "invariant 8c: an expiry needs a confirmation round begun after the deadline"
+            );
             liveness.ending = true;
             let (generation, server) = (liveness.generation, liveness.server);
             let condition = EndCondition::StillGeneration(generation);

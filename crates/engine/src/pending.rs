@@ -120,6 +120,7 @@ impl Pending {
             self.forwarded_bytes += chunk.bytes.len();
             self.forwarded_chunks += 1;
         }
+        self.assert_consistent();
         self.chunks.range(from..self.forwarded_chunks).map(|chunk| chunk.bytes.slice(chunk.at..))
     }
 
@@ -152,6 +153,7 @@ impl Pending {
                 self.forwarded_bytes -= length;
             }
         }
+        self.assert_consistent();
         Some(waiter)
     }
 
@@ -160,6 +162,23 @@ impl Pending {
         let waiters = self.chunks.drain(..).filter_map(|chunk| chunk.waiter).collect();
         (self.forwarded_chunks, self.forwarded_bytes, self.bytes) = (0, 0, 0);
         waiters
+    }
+
+    fn assert_consistent(&self) {
+        debug_assert!(
+            self.forwarded_chunks <= self.chunks.len() && self.forwarded_bytes <= self.bytes,
+            "invariant 6a: the forwarded commands are a prefix of the pending ones"
+        );
+        debug_assert_eq!(
+            self.forwarded_chunks == 0,
+            self.forwarded_bytes == 0,
+            "invariant 6a: the window counts exactly the forwarded chunks"
+        );
+        debug_assert_eq!(
+            self.chunks.is_empty(),
+            self.bytes == 0,
+            "invariant 6: the byte count matches the pending commands"
+        );
     }
 
     /// Size of all pending commands in bytes.

@@ -341,6 +341,7 @@ impl Replica {
                     unreachable!("handshakes are numbered when there is a lane");
                 };
                 *last_number += 1;
+                debug_assert!(*last_number <= LANE_NUMBERS, "invariant 5b: session ids are never reused");
                 let (boot, number) = (*boot, *last_number);
                 let create = Command::CreateSession { server, boot, number, timeout_ms, secret_hash };
                 self.push_pending(&create, Some(waiter));
@@ -438,7 +439,12 @@ impl Replica {
                     None => guard.state.begin_entry(term, index, batch.time_ms),
                     Some(witnessed_ms) => {
                         let now = Moment { time_ms: batch.time_ms, witnessed_ms };
+                        let before = guard.state.witnessed_ms();
                         guard.state.begin_witnessed_entry(term, index, now);
+                        debug_assert!(
+                            guard.state.witnessed_ms() >= before,
+                            "invariant 14: witnessed time never goes back"
+                        );
                     }
                 }
             }
@@ -787,6 +793,10 @@ impl Replica {
 
     /// Hands the results of a slice to the frontends. The borrowed state proves that the lock is held.
     fn publish(&mut self, state: &State, woken: &mut Vec<FrontendId>) {
+        debug_assert!(
+            self.changes.is_empty(),
+            "invariant 7a: events are published with the state that caused them"
+        );
         for (frontend, (inbox, items)) in self.inboxes.iter().zip(&mut self.published).enumerate() {
             if !items.is_empty() {
                 let items = std::mem::take(items);

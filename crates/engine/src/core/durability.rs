@@ -29,6 +29,7 @@ impl PendingRounds {
 
     /// Records that round `number` was submitted to the disk.
     pub(super) fn sent(&mut self, number: u64, now: Millis) {
+        self.assert_is_newest(number);
         self.waiting.push_back((number, Some(now)));
     }
 
@@ -37,8 +38,16 @@ impl PendingRounds {
         if self.waiting.is_empty() {
             return true;
         }
+        self.assert_is_newest(number);
         self.waiting.push_back((number, None));
         false
+    }
+
+    fn assert_is_newest(&self, number: u64) {
+        debug_assert!(
+            self.waiting.back().is_none_or(|&(last, _)| last < number),
+            "invariant 1: rounds are persisted in order"
+        );
     }
 
     /// Records that the disk has completed all rounds up to `number`. Returns the last round that is now durable.

@@ -199,6 +199,7 @@ impl Core {
 
     /// Begins a snapshot of the state at the last applied entry.
     fn start_snapshot(&mut self) {
+        debug_assert_eq!(self.budget.done, 0, "invariant 16: a snapshot starts between two entries");
         self.snapshot_running = true;
         self.replica.set_snapshot_running(true);
         self.is_snapshot_requested = false;

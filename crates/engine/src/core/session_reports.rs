@@ -226,9 +226,13 @@ impl Core {
             if front.commit > self.applied() {
                 break;
             }
-            let ConfirmedContact { at, barriers, .. } =
+            let ConfirmedContact { at, commit, barriers } =
                 self.contact.reached.pop_front().expect("the queue is not empty");
             if !self.status.diverged && !self.status.removed {
+                debug_assert!(
+                    commit <= self.applied,
+                    "invariant 8b: contact counts only once its commit index is applied"
+                );
                 self.lease.renew(at);
             }
             self.pass_barriers(barriers);

@@ -1,8 +1,7 @@
 //! The administrative interfaces of a server: HTTP, four-letter words and metrics.
 
-pub mod api;
-pub mod facts;
 pub mod four_letter;
+pub mod handle;
 pub mod http;
 pub mod metrics;
 pub mod not_serving;

@@ -10,11 +10,11 @@ use ostler_engine::{Modes, WatchFacts};
 use ostler_runtime::client_io::worker::{Question, WorkerMessage};
 use ostler_types::SessionId;
 
-use crate::facts::Facts;
 use crate::four_letter::{self, Environment, Memory};
+use crate::handle::ServerHandle;
 
 pub struct Reporter {
-    pub facts: Arc<Facts>,
+    pub server: Arc<ServerHandle>,
 }
 
 impl Reporter {
@@ -22,7 +22,7 @@ impl Reporter {
     pub fn run(&self, questions: &Receiver<Question>) {
         for question in questions {
             let text = self.answer(&question.bytes);
-            let worker = &self.facts.workers[question.frontend.0 as usize];
+            let worker = &self.server.workers[question.frontend.0 as usize];
             worker.send(WorkerMessage::Answer(question.connection, text));
         }
     }
@@ -32,16 +32,16 @@ impl Reporter {
             // Not a word: ZooKeeper takes it for a length and closes.
             return Vec::new();
         };
-        if !self.facts.config.words.allows(word) {
+        if !self.server.config.words.allows(word) {
             return four_letter::not_whitelisted(word).into_bytes();
         }
         match word.effect() {
             Effect::None => {}
-            Effect::ResetConnections => self.facts.reset_connections(),
-            Effect::ResetServer => self.facts.reset_server(),
+            Effect::ResetConnections => self.server.reset_connections(),
+            Effect::ResetServer => self.server.reset_server(),
             Effect::SetTraceMask => {
                 if let Some(mask) = bytes.get(4..).and_then(|rest| rest.first_chunk()) {
-                    self.facts.trace_mask.store(i64::from_be_bytes(*mask), Ordering::Relaxed);
+                    self.server.trace_mask.store(i64::from_be_bytes(*mask), Ordering::Relaxed);
                 }
             }
         }
@@ -49,51 +49,51 @@ impl Reporter {
     }
 
     fn text(&self, word: Word) -> String {
-        let facts = &*self.facts;
-        if word.needs_serving() && facts.metrics.mode().is_none() {
-            return four_letter::not_serving(facts.metrics.trouble());
+        let server = &*self.server;
+        if word.needs_serving() && server.metrics.mode().is_none() {
+            return four_letter::not_serving(server.metrics.trouble());
         }
         match word {
             Word::Conf => {
-                let ports = [facts.client_port, facts.secure_port];
-                four_letter::conf(&facts.config, ports, &facts.data_sizes(), &facts.membership())
+                let ports = [server.client_port, server.secure_port];
+                four_letter::conf(&server.config, ports, &server.data_sizes(), &server.membership())
             }
-            Word::Cons => four_letter::cons(&facts.connections()),
+            Word::Cons => four_letter::cons(&server.connections()),
             Word::Crst => four_letter::CONNECTION_STATS_RESET.to_owned(),
-            Word::Dirs => four_letter::dirs(&facts.data_sizes()),
-            Word::Dump => four_letter::dump(facts.dump()),
+            Word::Dirs => four_letter::dirs(&server.data_sizes()),
+            Word::Dump => four_letter::dump(server.dump()),
             Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
-            Word::Gtmk | Word::Stmk => four_letter::trace_mask(facts.trace_mask.load(Ordering::Relaxed)),
-            Word::Hash => four_letter::hash(&facts.digests()),
-            Word::Isro => four_letter::isro(facts.metrics.mode()).to_owned(),
-            Word::Mntr => four_letter::mntr(&facts.metrics.table()),
-            Word::Path => four_letter::path(facts.ask_workers(WorkerMessage::Paths).into_iter().flatten()),
+            Word::Gtmk | Word::Stmk => four_letter::trace_mask(server.trace_mask.load(Ordering::Relaxed)),
+            Word::Hash => four_letter::hash(&server.digests()),
+            Word::Isro => four_letter::isro(server.metrics.mode()).to_owned(),
+            Word::Mntr => four_letter::mntr(&server.metrics.table()),
+            Word::Path => four_letter::path(server.ask_workers(WorkerMessage::Paths).into_iter().flatten()),
             Word::Ruok => four_letter::IMOK.to_owned(),
             Word::Srst => four_letter::SERVER_STATS_RESET.to_owned(),
-            Word::Srvr => four_letter::srvr(&facts.metrics.server()),
-            Word::Stat => four_letter::stat(&facts.metrics.server(), &facts.connections()),
+            Word::Srvr => four_letter::srvr(&server.metrics.server()),
+            Word::Stat => four_letter::stat(&server.metrics.server(), &server.connections()),
             Word::Wcha => {
                 let mut by_path: BTreeMap<String, BTreeMap<SessionId, Modes>> = BTreeMap::new();
-                for WatchFacts { path, session, modes } in facts.watches() {
+                for WatchFacts { path, session, modes } in server.watches() {
                     by_path.entry(path).or_default().insert(session, modes);
                 }
                 four_letter::wcha(by_path)
             }
             Word::Wchc => {
                 let mut by_session: BTreeMap<SessionId, Vec<String>> = BTreeMap::new();
-                for (session, path) in facts.data_watches() {
+                for (session, path) in server.data_watches() {
                     by_session.entry(session).or_default().push(path);
                 }
                 four_letter::wchc(by_session)
             }
             Word::Wchp => {
                 let mut by_path: BTreeMap<String, Vec<SessionId>> = BTreeMap::new();
-                for (session, path) in facts.data_watches() {
+                for (session, path) in server.data_watches() {
                     by_path.entry(path).or_default().push(session);
                 }
                 four_letter::wchp(by_path)
             }
-            Word::Wchs => four_letter::wchs(facts.watch_totals()),
+            Word::Wchs => four_letter::wchs(server.watch_totals()),
         }
     }
 }

@@ -30,7 +30,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel, sync_channel}
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ostler_admin::api;
+use ostler_admin::http::api;
 use ostler_admin::metrics::Metrics;
 use ostler_admin::not_serving::TurnAway;
 use ostler_config::ServerConfig;
@@ -236,8 +236,8 @@ impl Server {
 
     /// The facts behind the HTTP port, for tests that call its routes without a socket.
     #[cfg(test)]
-    pub(crate) fn http_facts(&self) -> ostler_admin::http::LateFacts {
-        self.web.as_ref().expect("the server has an HTTP port").facts()
+    pub(crate) fn http_context(&self) -> ostler_admin::http::ContextSlot {
+        self.web.as_ref().expect("the server has an HTTP port").context()
     }
 
     /// Puts everything together around what was recovered.
@@ -289,7 +289,7 @@ impl Server {
             reporting.metrics.snapshot_loaded(took);
         }
         if let Some(peers) = &links {
-            api::join(peers, &reporting.reporter.facts);
+            api::join(peers, &reporting.context);
         }
         let drops_early = secure.as_ref().is_some_and(|secure| secure.drops_early);
         let door = SecureDoor {
@@ -332,10 +332,10 @@ impl Server {
         let Parts { disk, memory, consensus, workers, archive, reporting, secure, acceptor, identity } =
             parts;
         let (mut archive, archive_events) = archive;
-        let Reporting { metrics, reporter } = reporting;
+        let Reporting { metrics, reporter, context } = reporting;
         // Before the data is served, so that a start that takes long can be watched.
         if let Some(web) = &mut self.web {
-            web.inform(&reporter.facts)?;
+            web.inform(&context)?;
         }
         self.launch_disk(disk)?;
         if let Some(mut memory) = memory {
@@ -361,9 +361,13 @@ impl Server {
             *self.serving.get_mut() = Some((serving, metrics));
         }
         self.backups =
-            backups::start(backup_sources(&reporter.facts), identity, reporter.facts.metrics.backups())?;
+            backups::start(backup_sources(&reporter.server), identity, reporter.server.metrics.backups())?;
         let questions = workers.questions;
-        self.side.push(side_task::spawn("report", move || reporter.run(&questions))?);
+        self.side.push(side_task::spawn("report", move || {
+            // The peer links hold the context weakly, and query it even if this server has no HTTP port.
+            let _context = &context;
+            reporter.run(&questions);
+        })?);
         if let Some(logins) = workers.logins {
             for index in 0..SlowLogins::THREADS {
                 let logins = logins.clone();
@@ -520,16 +524,16 @@ impl Server {
     }
 }
 
-fn backup_sources(facts: &ostler_admin::facts::Facts) -> backups::BackupSources {
+fn backup_sources(server: &ostler_admin::handle::ServerHandle) -> backups::BackupSources {
     backups::BackupSources {
-        config: facts.config.clone(),
-        id: facts.recorder.server(),
-        state: facts.state.clone(),
-        status: facts.metrics.clone(),
-        gate: facts.gate.clone(),
-        peers: facts.peers.get().cloned().unwrap_or_default(),
-        archive: facts.archive.clone(),
-        snapshots: facts.snapshots.clone(),
+        config: server.config.clone(),
+        id: server.recorder.server(),
+        state: server.state.clone(),
+        status: server.metrics.clone(),
+        gate: server.gate.clone(),
+        peers: server.peers.get().cloned().unwrap_or_default(),
+        archive: server.archive.clone(),
+        snapshots: server.snapshots.clone(),
     }
 }
 

@@ -43,11 +43,11 @@ fn file(request: &Request) -> Response {
 mod tests {
     use http_body_util::BodyExt;
 
-    use super::super::LateFacts;
+    use super::super::ContextSlot;
     use super::*;
 
     async fn get(path: &str, headers: &[(&str, &str)]) -> (u16, hyper::HeaderMap, usize) {
-        let mut routes = Routes::new(LateFacts::default());
+        let mut routes = Routes::new(ContextSlot::default());
         add(&mut routes);
         let (parts, body) =
             routes.answer(Request::of_test(Method::GET, path, headers, "")).await.into_parts();

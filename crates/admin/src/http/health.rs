@@ -15,8 +15,7 @@ use ostler_runtime::stats::Mode;
 use parking_lot::Mutex;
 use serde::{Serialize, Serializer};
 
-use super::{LateFacts, Request, Response, Routes, reply};
-use crate::facts::Facts;
+use super::{Context, ContextSlot, Request, Response, Routes, reply};
 use crate::four_letter::Trouble;
 
 /// A thread that owes an answer for so long is stuck. Under the heaviest load it takes a second or two.
@@ -46,15 +45,15 @@ const READY: &[Check] = &[Check::Data, Check::Majority, Check::Disk];
 const HEALTHY: &[Check] =
     &[Check::Threads, Check::Data, Check::Majority, Check::Disk, Check::Log, Check::Memory, Check::Snapshots];
 
-pub(super) fn add(routes: &mut Routes, late: &LateFacts) {
+pub(super) fn add(routes: &mut Routes, late: &ContextSlot) {
     let pulses = Arc::new(Pulses::default());
     for (path, checks) in [("/livez", ALIVE), ("/readyz", READY), ("/ready", READY), ("/health", HEALTHY)] {
         let (late, pulses) = (late.clone(), pulses.clone());
         routes.add(Method::GET, path, move |request: Request| {
-            let facts = late.get().map(|facts| &**facts);
+            let context = late.get().map(|context| &**context);
             let excluded: Vec<String> = request.parameters("exclude").collect();
-            let health = Health::of(checks, &excluded, |check| check.fault(facts, &pulses));
-            let mode = facts.and_then(|facts| facts.metrics.mode());
+            let health = Health::of(checks, &excluded, |check| check.fault(context, &pulses));
+            let mode = context.and_then(|context| context.server.metrics.mode());
             let response = health.response(mode);
             async { response }
         });
@@ -75,20 +74,20 @@ impl Check {
     }
 
     /// `None` if all is well, as far as this check goes.
-    fn fault(self, facts: Option<&Facts>, pulses: &Pulses) -> Option<String> {
-        let Some(facts) = facts else {
+    fn fault(self, context: Option<&Context>, pulses: &Pulses) -> Option<String> {
+        let Some(context) = context else {
             return (self == Check::Data).then(|| "the server is starting: it reads its data".to_owned());
         };
         let trouble = |is_meant: fn(&Trouble) -> bool| {
-            facts.metrics.troubles().find(is_meant).map(|trouble| trouble.to_string())
+            context.server.metrics.troubles().find(is_meant).map(|trouble| trouble.to_string())
         };
         match self {
-            Check::Threads => pulses.fault(facts),
-            Check::Data => (!facts.metrics.status().serving).then(|| {
-                let (applied, last) = facts.metrics.applied_of();
+            Check::Threads => pulses.fault(context),
+            Check::Data => (!context.server.metrics.status().serving).then(|| {
+                let (applied, last) = context.server.metrics.applied_of();
                 format!("the server is starting: {applied} of {last} log entries are applied")
             }),
-            Check::Majority => match facts.metrics.mode() {
+            Check::Majority => match context.server.metrics.mode() {
                 Some(Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer) => None,
                 Some(Mode::ReadOnly) => Some(
                     "the server is out of touch with a majority, and serves read-only clients alone"
@@ -96,7 +95,7 @@ impl Check {
                 ),
                 None => Some("the server is out of touch with a majority, or behind it".to_owned()),
             },
-            Check::Disk => facts.metrics.is_draining().then(|| {
+            Check::Disk => context.server.metrics.is_draining().then(|| {
                 "the log cannot grow on this server, so it sends its clients to the others".to_owned()
             }),
             Check::Log => trouble(|trouble| matches!(trouble, Trouble::Log(_) | Trouble::LogElsewhere(_))),
@@ -186,18 +185,19 @@ struct Pulses(Mutex<Vec<Pulse>>);
 type Pulse = Option<(Instant, Receiver<()>)>;
 
 impl Pulses {
-    fn fault(&self, facts: &Facts) -> Option<String> {
+    fn fault(&self, context: &Context) -> Option<String> {
         let mut pulses = self.0.lock();
-        pulses.resize_with(facts.workers.len() + 1, || None);
+        pulses.resize_with(context.server.workers.len() + 1, || None);
         let (core, workers) = pulses.split_first_mut().expect("there is one more than workers");
         let ask_core = |answer| {
             // It ends with the server.
-            let _ = facts.core.send(CoreEvent::Pulse(answer));
+            let _ = context.server.core.send(CoreEvent::Pulse(answer));
         };
         let core = [("core".to_owned(), silence(core, ask_core))];
-        let workers = workers.iter_mut().zip(&facts.workers).enumerate().map(|(index, (pulse, worker))| {
-            (format!("io-{index}"), silence(pulse, |answer| worker.send(WorkerMessage::Pulse(answer))))
-        });
+        let workers =
+            workers.iter_mut().zip(&context.server.workers).enumerate().map(|(index, (pulse, worker))| {
+                (format!("io-{index}"), silence(pulse, |answer| worker.send(WorkerMessage::Pulse(answer))))
+            });
         // All of them are asked, whatever the first ones say.
         let all: Vec<_> = core.into_iter().chain(workers).collect();
         let stuck = all.into_iter().find(|(_, silence)| *silence >= STUCK);
@@ -258,7 +258,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_that_reads_its_data_is_alive_and_not_ready() {
-        let late = LateFacts::default();
+        let late = ContextSlot::default();
         let mut routes = Routes::new(late.clone());
         add(&mut routes, &late);
         for (path, status) in

@@ -2,22 +2,21 @@
 
 use hyper::{Method, StatusCode};
 
-use super::{Request, Response, Routes, reply};
-use crate::facts::Facts;
+use super::{Context, Request, Response, Routes, reply};
 use crate::metrics::prometheus;
 
 /// With figures of the process if `process`.
 pub(super) fn add(routes: &mut Routes, process: bool) {
-    routes.add_with_facts(Method::GET, "/metrics", move |facts, _: Request| async move {
+    routes.add_with_context(Method::GET, "/metrics", move |context, _: Request| async move {
         // It waits for nobody, and so a scrape does not wait behind questions that do.
-        exposition(&facts, process)
+        exposition(&context, process)
     });
 }
 
-fn exposition(facts: &Facts, process: bool) -> Response {
-    let mut rows = facts.metrics.table();
+fn exposition(context: &Context, process: bool) -> Response {
+    let mut rows = context.server.metrics.table();
     if process {
-        rows.extend(facts.metrics.process());
+        rows.extend(context.server.metrics.process());
     }
     match prometheus::text(&rows) {
         Ok(text) => reply(StatusCode::OK, prometheus::CONTENT_TYPE, text),

@@ -6,18 +6,20 @@
 //! ```
 //!
 //! Everything but those questions happens on one thread, `ostler-http`. So a handler must not wait for a lock that is held
-//! for long, for another thread or for the disk: [`Facts::ask`](crate::facts::Facts::ask) does that elsewhere.
+//! for long, for another thread or for the disk: `Context::run_blocking` does that elsewhere.
 //!
 //! To add a page, write a module with a function that takes [`Routes`], and call it in [`admin_routes`]. That function adds a
 //! handler for each method and path, as `metrics` does. A page that shows znodes, clients or settings must use
 //! [`Routes::add_guarded`].
 
 mod activity;
+pub mod api;
 mod authenticator;
 mod bodies;
 mod commands;
 mod connection;
 mod console;
+mod context;
 mod guesses;
 mod health;
 mod https;
@@ -28,11 +30,11 @@ mod response;
 mod routes;
 mod server;
 
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-pub use authenticator::Authenticator;
-pub use guesses::Guesses;
+use authenticator::Authenticator;
+pub use context::{Context, ContextSlot};
+use guesses::Guesses;
 pub(crate) use guesses::make_room;
 pub use https::Https;
 pub use request::{Client, Request};
@@ -42,8 +44,6 @@ pub(crate) use routes::starting;
 pub use server::{HttpServer, Limits};
 
 use ostler_config::AdminConfig;
-
-use crate::facts::Facts;
 
 /// Connections to the admin port at a time. A browser opens six.
 pub const ADMIN_CONNECTIONS: usize = 64;
@@ -57,23 +57,20 @@ pub fn admin_limits(config: &AdminConfig) -> Limits {
     Limits { connections: ADMIN_CONNECTIONS, quiet: config.idle_timeout, keeps_alive: true }
 }
 
-/// The facts about a server, once its data has been read.
-pub type LateFacts = Arc<OnceLock<Arc<Facts>>>;
-
 /// What the admin port serves.
-pub fn admin_routes(config: &AdminConfig, facts: LateFacts) -> Routes {
-    let mut routes = Routes::new(facts.clone());
-    commands::add(&mut routes, &facts, config);
+pub fn admin_routes(config: &AdminConfig, context: ContextSlot) -> Routes {
+    let mut routes = Routes::new(context.clone());
+    commands::add(&mut routes, &context, config);
     console::add(&mut routes);
-    health::add(&mut routes, &facts);
+    health::add(&mut routes, &context);
     metrics::add(&mut routes, true);
-    crate::api::add(&mut routes);
+    api::add(&mut routes);
     routes
 }
 
 /// The routes of `metricsProvider.httpPort`: metrics, and with `process` also the figures of the process.
-pub fn metrics_routes(facts: LateFacts, process: bool) -> Routes {
-    let mut routes = Routes::new(facts);
+pub fn metrics_routes(context: ContextSlot, process: bool) -> Routes {
+    let mut routes = Routes::new(context);
     metrics::add(&mut routes, process);
     routes
 }

@@ -8,9 +8,8 @@ use hyper::header::{ALLOW, CACHE_CONTROL, HeaderValue, RETRY_AFTER, X_CONTENT_TY
 use hyper::{Method, StatusCode};
 
 use super::response::plain;
-use super::{LateFacts, Request, Response};
-use crate::api::{ApiError, Need, Who, admit};
-use crate::facts::Facts;
+use super::{Context, ContextSlot, Request, Response};
+use crate::http::api::{ApiError, Need, Who, admit};
 
 type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
 type Handler = Box<dyn Fn(Request) -> Answer + Send + Sync>;
@@ -28,15 +27,15 @@ struct Entry {
 
 /// What a port serves.
 pub struct Routes {
-    facts: LateFacts,
+    context: ContextSlot,
     exact: BTreeMap<String, Route>,
     /// By what their paths begin with.
     below: BTreeMap<String, Route>,
 }
 
 impl Routes {
-    pub fn new(facts: LateFacts) -> Routes {
-        Routes { facts, exact: BTreeMap::new(), below: BTreeMap::new() }
+    pub fn new(context: ContextSlot) -> Routes {
+        Routes { context, exact: BTreeMap::new(), below: BTreeMap::new() }
     }
 
     /// Adds a handler that every peer may use. It must show nothing of znodes, clients or settings.
@@ -69,17 +68,17 @@ impl Routes {
         path: &str,
         need: Need,
         refuse: impl Fn(&Request, Option<ApiError>) -> Response + Copy + Send + Sync + 'static,
-        handler: impl Fn(Arc<Facts>, Who, Request) -> A + Send + Sync + 'static,
+        handler: impl Fn(Arc<Context>, Who, Request) -> A + Send + Sync + 'static,
     ) where
         A: Future<Output = Response> + Send + 'static,
     {
-        let (late, handler) = (self.facts.clone(), Arc::new(handler));
+        let (late, handler) = (self.context.clone(), Arc::new(handler));
         let guarded = move |request: Request| -> Answer {
-            let (facts, handler) = (late.get().cloned(), handler.clone());
+            let (context, handler) = (late.get().cloned(), handler.clone());
             Box::pin(async move {
-                let Some(facts) = facts else { return refuse(&request, None) };
-                match facts.ask(move |facts| (admit(need, &request, facts), request)).await {
-                    (Ok(who), request) => handler(facts, who, request).await,
+                let Some(context) = context else { return refuse(&request, None) };
+                match context.run_blocking(move |context| (admit(need, &request, context), request)).await {
+                    (Ok(who), request) => handler(context, who, request).await,
                     (Err(error), request) => refuse(&request, Some(error)),
                 }
             })
@@ -110,17 +109,17 @@ impl Routes {
     }
 
     /// Like [`add`](Self::add), for a handler that needs the server's data. Until they have been read, the answer is 503.
-    pub(crate) fn add_with_facts<A>(
+    pub(crate) fn add_with_context<A>(
         &mut self,
         method: impl Into<Option<Method>>,
         path: &str,
-        handler: impl Fn(Arc<Facts>, Request) -> A + Send + Sync + 'static,
+        handler: impl Fn(Arc<Context>, Request) -> A + Send + Sync + 'static,
     ) where
         A: Future<Output = Response> + Send + 'static,
     {
-        let late = self.facts.clone();
+        let late = self.context.clone();
         self.add(method, path, move |request| {
-            let answer = late.get().map(|facts| handler(facts.clone(), request));
+            let answer = late.get().map(|context| handler(context.clone(), request));
             async move {
                 match answer {
                     Some(answer) => answer.await,
@@ -195,14 +194,14 @@ mod tests {
 
     #[tokio::test]
     async fn the_most_exact_route_answers() {
-        let mut routes = Routes::new(LateFacts::default());
+        let mut routes = Routes::new(ContextSlot::default());
         for path in ["/a", "/a/*", "/a/b/*", "/a/b/c"] {
             let handler = move |_: Request| async move { plain(StatusCode::OK, path) };
             routes.add(Method::GET, path, handler);
         }
         routes.add(Method::POST, "/a", |_| async { plain(StatusCode::CREATED, "posted") });
         routes.add(None, "/a/b/c", |_| async { plain(StatusCode::OK, "any other") });
-        routes.add_with_facts(Method::GET, "/facts", |_, _| async { plain(StatusCode::OK, "facts") });
+        routes.add_with_context(Method::GET, "/context", |_, _| async { plain(StatusCode::OK, "context") });
         for (path, expected) in [
             ("/a?b", "/a"),
             ("/a/", "/a/*"),
@@ -218,7 +217,7 @@ mod tests {
         assert_eq!(ask(&routes, Method::PUT, "/a/b/c").await, (200, "any other".to_owned()));
         assert_eq!(ask(&routes, Method::PUT, "/a").await, (405, "GET, POST, HEAD only\n".to_owned()));
         let (status, text) = ask(&routes, Method::GET, "/").await;
-        assert!(status == 404 && text.ends_with(" at /a, /facts, /a/\n"), "{text}");
-        assert_eq!(ask(&routes, Method::GET, "/facts").await.0, 503, "there are no data yet");
+        assert!(status == 404 && text.ends_with(" at /a, /context, /a/\n"), "{text}");
+        assert_eq!(ask(&routes, Method::GET, "/context").await.0, 503, "there are no data yet");
     }
 }

@@ -149,7 +149,7 @@ mod tests {
 
     use super::*;
     use crate::http::response::plain;
-    use crate::http::{LateFacts, Request};
+    use crate::http::{ContextSlot, Request};
 
     const LIMITS: Limits = Limits { connections: 8, quiet: Duration::from_secs(60), keeps_alive: true };
     const HELLO: &str = "GET /hello HTTP/1.1\r\nHost: x\r\n\r\n";
@@ -157,7 +157,7 @@ mod tests {
     const LARGE: usize = 64 << 20;
 
     fn serve(limits: Limits) -> (HttpServer, SocketAddr) {
-        let mut routes = Routes::new(LateFacts::default());
+        let mut routes = Routes::new(ContextSlot::default());
         routes.add(Method::GET, "/hello", |_| async { plain(StatusCode::OK, "hello") });
         let large = Bytes::from(vec![b'x'; LARGE]);
         routes.add(Method::GET, "/large", move |_| {
@@ -338,7 +338,7 @@ mod tests {
             let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
             listener.set_nonblocking(true).unwrap();
             let address = listener.local_addr().unwrap();
-            let mut routes = metrics_routes(LateFacts::default(), false);
+            let mut routes = metrics_routes(ContextSlot::default(), false);
             routes.add(hyper::Method::GET, "/bug", |_| async {
                 tokio::task::spawn_blocking(|| panic!("in the pool")).await.unwrap()
             });

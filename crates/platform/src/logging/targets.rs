@@ -7,7 +7,7 @@ const CRATES: [&str; 7] = ["admin", "backup", "config", "datadir", "peers", "pla
 const MODULES: &[(&str, &str)] = &[
     ("acceptor", "runtime::client_io::acceptor"),
     ("admission", "runtime::limits::admission"),
-    ("api", "admin::api"),
+    ("api", "admin::http::api"),
     ("archive", "runtime::disk::snapshot_download"),
     ("audit", "runtime::audit"),
     ("backup", "runtime::backups"),

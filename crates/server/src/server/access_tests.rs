@@ -3,7 +3,7 @@
 
 use http_body_util::BodyExt as _;
 use hyper::Method;
-use ostler_admin::api::Need;
+use ostler_admin::http::api::Need;
 use ostler_admin::http::{Client, Request, Routes, admin_routes};
 use ostler_config::{Overrides, Word, parse};
 use ostler_tls::Authority;
@@ -72,7 +72,7 @@ impl World {
         let config = parse("zoo.cfg", text.as_bytes(), &Overrides::default()).unwrap().config;
         let admin = config.admin.clone().unwrap();
         let server = Server::start(config).unwrap();
-        World { routes: admin_routes(&admin, server.http_facts()), server, _dir: dir }
+        World { routes: admin_routes(&admin, server.http_context()), server, _dir: dir }
     }
 
     async fn ask(&self, peer: Peer, method: Method, path: &str, body: &'static str) -> (u16, String) {

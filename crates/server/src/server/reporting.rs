@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
 
-use ostler_admin::api::{Api, Policy};
-use ostler_admin::facts::{ASKED_AT_ONCE, Facts, TRACE_MASK};
-use ostler_admin::http::{Authenticator, Guesses};
+use ostler_admin::handle::{ServerHandle, TRACE_MASK};
+use ostler_admin::http::Context;
+use ostler_admin::http::api::Policy;
 use ostler_admin::metrics::{Metrics, Sources};
 use ostler_admin::reports::Reporter;
 use ostler_config::ServerConfig;
@@ -17,7 +17,6 @@ use ostler_runtime::backups::BackupStats;
 use ostler_runtime::client_io::tls::TlsStats;
 use ostler_runtime::disk::snapshot_download::ArchiveEvent;
 use ostler_storage::SnapshotStore;
-use tokio::sync::Semaphore;
 
 use super::core::Consensus;
 use super::disk::Disk;
@@ -30,6 +29,7 @@ use super::workers::Workers;
 pub(super) struct Reporting {
     pub(super) metrics: Arc<Metrics>,
     pub(super) reporter: Reporter,
+    pub(super) context: Arc<Context>,
 }
 
 impl Reporting {
@@ -74,7 +74,7 @@ impl Reporting {
             admins: config.sessions.records.admins.clone().into(),
             ..auth_settings(&config.auth)
         };
-        let facts = Facts {
+        let server = Arc::new(ServerHandle {
             client_port: port(addresses.clients),
             secure_port: port(addresses.secure),
             state: shared.state.clone(),
@@ -83,21 +83,13 @@ impl Reporting {
             metrics: metrics.clone(),
             gate: shared.gate.clone(),
             recorder: shared.recorder.clone(),
-            api: Api::default(),
             peers: OnceLock::new(),
             archive,
             snapshots,
-            authenticator: Authenticator {
-                settings,
-                is_behind_proxy: config.auth.is_behind_proxy,
-                guesses: Guesses::new(shared.audit()),
-            },
-            policy,
-            audit: shared.audit(),
             trace_mask: AtomicI64::new(TRACE_MASK),
-            asking: Arc::new(Semaphore::new(ASKED_AT_ONCE)),
             config,
-        };
-        Reporting { metrics, reporter: Reporter { facts: Arc::new(facts) } }
+        });
+        let context = Arc::new(Context::new(server.clone(), settings, policy, shared.audit()));
+        Reporting { metrics, reporter: Reporter { server }, context }
     }
 }

@@ -4,8 +4,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
-use ostler_admin::facts::Facts;
-use ostler_admin::http::{self, HttpServer, Https, LateFacts};
+use ostler_admin::http::{self, Context, ContextSlot, HttpServer, Https};
 use ostler_config::ServerConfig;
 use ostler_platform::tls::CertificateEnds;
 use ostler_runtime::limits::memory::Sizes;
@@ -14,7 +13,7 @@ use super::ports::Ports;
 
 pub(super) struct Web {
     server: HttpServer,
-    facts: LateFacts,
+    context: ContextSlot,
     /// The port for metrics, until it is served.
     scrapers: Vec<TcpListener>,
     /// Dropped, it ends the thread that remembers the last minutes.
@@ -33,33 +32,34 @@ impl Web {
         if admin.is_empty() && scrapers.is_empty() {
             return Ok(None);
         }
-        let (server, facts) = (HttpServer::start(Sizes::new(config).bodies)?, LateFacts::default());
+        let (server, context) = (HttpServer::start(Sizes::new(config).bodies)?, ContextSlot::default());
         if let Some((config, address)) = config.admin.as_ref().zip(ports.addresses.admin) {
             tracing::info!(%address, "serving HTTP for operators");
-            let routes = http::admin_routes(config, facts.clone());
+            let routes = http::admin_routes(config, context.clone());
             server.serve(admin, routes, http::admin_limits(config), https)?;
         }
-        Ok(Some(Web { server, facts, scrapers, pulse: None }))
+        Ok(Some(Web { server, context, scrapers, pulse: None }))
     }
 
     #[cfg(test)]
-    pub(super) fn facts(&self) -> LateFacts {
-        self.facts.clone()
+    pub(super) fn context(&self) -> ContextSlot {
+        self.context.clone()
     }
 
     /// Serves what is about the server's data too, which have been read.
-    pub(super) fn inform(&mut self, facts: &Arc<Facts>) -> std::io::Result<()> {
+    pub(super) fn inform(&mut self, context: &Arc<Context>) -> std::io::Result<()> {
         // It is told once.
-        let _ = self.facts.set(facts.clone());
-        if facts.config.admin.is_some() {
+        let _ = self.context.set(context.clone());
+        if context.server.config.admin.is_some() {
             let (sender, stop) = channel();
-            let facts = facts.clone();
-            let remember = move || facts.api.pulse.run(&facts.metrics, &stop);
+            let context = context.clone();
+            let remember = move || context.record_history(&stop);
             ostler_platform::side_task::spawn("pulse", remember)?;
             self.pulse = Some(sender);
         }
-        let process = facts.config.metrics.prometheus.as_ref().is_some_and(|endpoint| endpoint.process);
-        let routes = http::metrics_routes(self.facts.clone(), process);
+        let process =
+            context.server.config.metrics.prometheus.as_ref().is_some_and(|endpoint| endpoint.process);
+        let routes = http::metrics_routes(self.context.clone(), process);
         self.server.serve(std::mem::take(&mut self.scrapers), routes, http::SCRAPER_LIMITS, None)
     }
 }

@@ -78,7 +78,6 @@ fn every_server_tells_of_the_whole_ensemble() {
     }
     wait_for("the loss of the majority", || {
         let health = worlds[0].get("overview", &[])["health"].clone();
-        health["level"] == json!("critical")
-            && health["summary"].as_str().unwrap().contains("Quorum lost")
+        health["level"] == json!("critical") && health["summary"].as_str().unwrap().contains("Quorum lost")
     });
 }

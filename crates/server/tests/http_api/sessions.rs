@@ -71,7 +71,8 @@ fn sessions_that_are_lost_together_are_one_event() {
         });
         let event = &losses["events"][0];
         assert_eq!((&event["sessions"], &event["network"]), (&json!(7), &json!("127.0.0.1")), "{losses}");
-        let summary = "7 sessions from 127.0.0.1 were lost: heartbeats stopped (client pause or network fault).";
+        let summary =
+            "7 sessions from 127.0.0.1 were lost: heartbeats stopped (client pause or network fault).";
         // On a machine that is busy enough the server stands still.
         assert!(event["summary"] == json!(summary) || event["cause"] == json!("server_stalled"), "{losses}");
         let (from, until) = (&event["from_ms"], &event["until_ms"]);

@@ -6,8 +6,8 @@ use ostler_types::SessionId;
 use serde::Serialize;
 
 use super::reply::Ordered;
-use crate::facts::Facts;
 use crate::four_letter::{ConnectionReport, LastOperation, SessionDeadline, Sessions, WatchTotals};
+use crate::handle::ServerHandle;
 
 /// One connection in short.
 #[derive(Serialize)]
@@ -51,10 +51,10 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    pub(super) fn of(facts: &Facts, detail: Detail) -> Connections {
-        let encrypted = facts.encrypted_peers();
+    pub(super) fn of(server: &ServerHandle, detail: Detail) -> Connections {
+        let encrypted = server.encrypted_peers();
         let (secure, plain): (Vec<_>, Vec<_>) =
-            facts.connections().into_iter().partition(|connection| encrypted.contains(&connection.peer));
+            server.connections().into_iter().partition(|connection| encrypted.contains(&connection.peer));
         let all = |some: Vec<ConnectionReport>| some.iter().map(|one| Connection::new(one, detail)).collect();
         Connections { connections: all(plain), secure_connections: all(secure) }
     }
@@ -102,8 +102,8 @@ pub(super) struct Dump {
     session_id_to_ephemeral_paths: BTreeMap<i64, Vec<String>>,
 }
 
-pub(super) fn dump(facts: &Facts) -> Dump {
-    let report = facts.dump();
+pub(super) fn dump(server: &ServerHandle) -> Dump {
+    let report = server.dump();
     let mut expiry_time_to_session_ids: BTreeMap<u64, Vec<i64>> = BTreeMap::new();
     if let Sessions::Deadlines(sessions) = report.sessions {
         for SessionDeadline { expires_unix_ms, session } in sessions {
@@ -118,18 +118,18 @@ pub(super) fn dump(facts: &Facts) -> Dump {
 }
 
 /// Paths by session.
-pub(super) fn watches(facts: &Facts) -> Ordered<BTreeMap<i64, Vec<String>>> {
+pub(super) fn watches(server: &ServerHandle) -> Ordered<BTreeMap<i64, Vec<String>>> {
     let mut all: BTreeMap<i64, Vec<String>> = BTreeMap::new();
-    for (SessionId(session), path) in facts.data_watches() {
+    for (SessionId(session), path) in server.data_watches() {
         all.entry(session).or_default().push(path);
     }
     Ordered(vec![("session_id_to_watched_paths".to_owned(), all)])
 }
 
 /// Sessions by path.
-pub(super) fn watches_by_path(facts: &Facts) -> Ordered<BTreeMap<String, Vec<i64>>> {
+pub(super) fn watches_by_path(server: &ServerHandle) -> Ordered<BTreeMap<String, Vec<i64>>> {
     let mut all: BTreeMap<String, Vec<i64>> = BTreeMap::new();
-    for (SessionId(session), path) in facts.data_watches() {
+    for (SessionId(session), path) in server.data_watches() {
         all.entry(path).or_default().push(session);
     }
     Ordered(vec![("path_to_session_ids".to_owned(), all)])
@@ -142,7 +142,7 @@ pub(super) struct WatchSummary {
     num_total_watches: u64,
 }
 
-pub(super) fn watch_summary(facts: &Facts) -> WatchSummary {
-    let WatchTotals { connections, paths, watches } = facts.watch_totals();
+pub(super) fn watch_summary(server: &ServerHandle) -> WatchSummary {
+    let WatchTotals { connections, paths, watches } = server.watch_totals();
     WatchSummary { num_connections: connections, num_paths: paths, num_total_watches: watches }
 }

@@ -8,7 +8,7 @@ use ostler_types::member::{PeerAddress, ServerSpec};
 use ostler_types::{NodeId, Zxid};
 use serde::Serialize;
 
-use crate::facts::Facts;
+use crate::handle::ServerHandle;
 
 #[derive(Serialize)]
 pub(super) struct Leader {
@@ -18,10 +18,10 @@ pub(super) struct Leader {
 }
 
 /// `None` without an ensemble.
-pub(super) fn leader(facts: &Facts) -> Option<Leader> {
-    facts.config.ensemble.as_ref().filter(|_| !facts.config.is_standalone())?;
-    let status = facts.metrics.status();
-    let leader = status.leader.and_then(|node| member(facts, node));
+pub(super) fn leader(server: &ServerHandle) -> Option<Leader> {
+    server.config.ensemble.as_ref().filter(|_| !server.config.is_standalone())?;
+    let status = server.metrics.status();
+    let leader = status.leader.and_then(|node| member(server, node));
     Some(Leader {
         is_leader: status.is_leader,
         leader_id: leader.as_ref().map_or(-1, |(id, _)| *id),
@@ -30,8 +30,8 @@ pub(super) fn leader(facts: &Facts) -> Option<Leader> {
 }
 
 /// The number and the addresses of a server.
-fn member(facts: &Facts, node: NodeId) -> Option<(i64, ServerSpec)> {
-    let state = facts.state.read();
+fn member(server: &ServerHandle, node: NodeId) -> Option<(i64, ServerSpec)> {
+    let state = server.state.read();
     let membership = state.membership();
     let slot = membership.server_of(node)?;
     let spec = membership.members.get(&slot)?.spec.clone();
@@ -53,11 +53,11 @@ struct Observer {
 }
 
 /// The connected observers, if this server leads.
-pub(super) fn observers(facts: &Facts) -> Observers {
-    let status = facts.metrics.status();
+pub(super) fn observers(server: &ServerHandle) -> Observers {
+    let status = server.metrics.status();
     let active = status.peers.iter().filter(|peer| peer.active);
     let observer = |peer: &ostler_replication::PeerProgress| {
-        let (sid, spec) = member(facts, peer.node).filter(|(_, spec)| !spec.votes())?;
+        let (sid, spec) = member(server, peer.node).filter(|(_, spec)| !spec.votes())?;
         let lag = status.last.0.saturating_sub(peer.matched.0);
         Some(Observer { remote_socket_address: quorum_address(&spec.addresses[0]), sid, lag })
     };
@@ -79,8 +79,8 @@ struct Voter {
 }
 
 /// Nobody without an ensemble.
-pub(super) fn voting_view(facts: &Facts) -> VotingView {
-    let state = facts.state.read();
+pub(super) fn voting_view(server: &ServerHandle) -> VotingView {
+    let state = server.state.read();
     let membership = state.membership();
     let voters = membership.members.iter().filter(|(_, member)| member.spec.votes());
     let voter = |spec: &ServerSpec| Voter {
@@ -90,7 +90,7 @@ pub(super) fn voting_view(facts: &Facts) -> VotingView {
         learner_type: spec.role.to_string(),
     };
     let all = voters.map(|(&slot, member)| (membership.id_of(slot).get(), voter(&member.spec)));
-    VotingView { current_config: if facts.config.is_standalone() { BTreeMap::new() } else { all.collect() } }
+    VotingView { current_config: if server.config.is_standalone() { BTreeMap::new() } else { all.collect() } }
 }
 
 #[derive(Serialize)]
@@ -107,12 +107,12 @@ pub(super) struct ZabState {
     zabstate: &'static str,
 }
 
-pub(super) fn zabstate(facts: &Facts) -> ZabState {
-    let (status, mode) = (facts.metrics.status(), facts.metrics.mode());
-    let ServerConfig { ensemble, .. } = &facts.config;
-    let ensemble = ensemble.as_ref().filter(|_| !facts.config.is_standalone());
+pub(super) fn zabstate(server: &ServerHandle) -> ZabState {
+    let (status, mode) = (server.metrics.status(), server.metrics.mode());
+    let ServerConfig { ensemble, .. } = &server.config;
+    let ensemble = ensemble.as_ref().filter(|_| !server.config.is_standalone());
     let own = ensemble.map(|ensemble| ensemble.this());
-    let Zxid(zxid) = facts.state.read().last_zxid();
+    let Zxid(zxid) = server.state.read().last_zxid();
     ZabState {
         myid: ensemble.map_or(0, |ensemble| ensemble.server_id.get()),
         is_leader: mode == Some(Mode::Leader),

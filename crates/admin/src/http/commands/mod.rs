@@ -22,10 +22,10 @@ use self::clients::{Connections, Detail};
 use self::reply::{Nothing, Ordered, answer, refuse};
 use self::snapshot::Snapshots;
 use super::response::plain;
-use super::{LateFacts, Request, Response, Routes, reply as page};
-use crate::api::{ApiError, Need};
-use crate::facts::Facts;
+use super::{Context, ContextSlot, Request, Response, Routes, reply as page};
 use crate::four_letter;
+use crate::handle::ServerHandle;
+use crate::http::api::{ApiError, Need};
 
 struct Command {
     /// The first is the one that replies have.
@@ -47,7 +47,7 @@ enum Work {
 }
 
 /// From the name of the command, and the value of the parameter `traceMask`.
-type Report = fn(&Facts, &str, Option<&str>) -> Response;
+type Report = fn(&ServerHandle, &str, Option<&str>) -> Response;
 
 const fn report(names: &'static [&'static str], need: Need, report: Report) -> Command {
     Command { names, need, is_idle: false, work: Work::Report(report) }
@@ -59,52 +59,54 @@ const fn idle(names: &'static [&'static str], need: Need, report: Report) -> Com
 
 /// In the order of their names.
 static COMMANDS: [Command; 28] = [
-    report(&["configuration", "conf", "config"], Need::Report(Some(Word::Conf)), |facts, name, _| {
-        answer(name, server::configuration(facts))
+    report(&["configuration", "conf", "config"], Need::Report(Some(Word::Conf)), |server, name, _| {
+        answer(name, server::configuration(server))
     }),
-    report(&["connection_stat_reset", "crst"], Need::Restricted(Word::Crst), |facts, name, _| {
-        facts.reset_connections();
+    report(&["connection_stat_reset", "crst"], Need::Restricted(Word::Crst), |server, name, _| {
+        server.reset_connections();
         answer(name, Nothing {})
     }),
-    report(&["connections", "cons"], Need::Restricted(Word::Cons), |facts, name, _| {
-        answer(name, Connections::of(facts, Detail::Full))
+    report(&["connections", "cons"], Need::Restricted(Word::Cons), |server, name, _| {
+        answer(name, Connections::of(server, Detail::Full))
     }),
-    report(&["dirs"], Need::Report(Some(Word::Dirs)), |facts, name, _| answer(name, server::dirs(facts))),
-    report(&["dump"], Need::Restricted(Word::Dump), |facts, name, _| answer(name, clients::dump(facts))),
+    report(&["dirs"], Need::Report(Some(Word::Dirs)), |server, name, _| answer(name, server::dirs(server))),
+    report(&["dump"], Need::Restricted(Word::Dump), |server, name, _| answer(name, clients::dump(server))),
     idle(&["environment", "env", "envi"], Need::Report(Some(Word::Envi)), |_, name, _| {
         answer(name, server::environment())
     }),
-    idle(&["get_trace_mask", "gtmk"], Need::Nothing, |facts, name, _| answer(name, trace_mask(facts))),
-    report(&["hash"], Need::Report(Some(Word::Hash)), |facts, name, _| answer(name, server::hash(facts))),
-    report(&["initial_configuration", "icfg"], Need::Report(None), |facts, name, _| {
-        answer(name, server::initial_configuration(facts))
+    idle(&["get_trace_mask", "gtmk"], Need::Nothing, |server, name, _| answer(name, trace_mask(server))),
+    report(&["hash"], Need::Report(Some(Word::Hash)), |server, name, _| answer(name, server::hash(server))),
+    report(&["initial_configuration", "icfg"], Need::Report(None), |server, name, _| {
+        answer(name, server::initial_configuration(server))
     }),
-    report(&["is_read_only", "isro"], Need::Nothing, |facts, name, _| {
-        let is_read_only = facts.metrics.mode() == Some(Mode::ReadOnly);
+    report(&["is_read_only", "isro"], Need::Nothing, |server, name, _| {
+        let is_read_only = server.metrics.mode() == Some(Mode::ReadOnly);
         answer(name, Ordered(vec![("read_only".to_owned(), is_read_only)]))
     }),
-    report(&["last_snapshot", "lsnp"], Need::Nothing, |facts, name, _| {
-        answer(name, server::last_snapshot(facts))
+    report(&["last_snapshot", "lsnp"], Need::Nothing, |server, name, _| {
+        answer(name, server::last_snapshot(server))
     }),
-    report(&["leader", "lead"], Need::Nothing, |facts, name, _| match ensemble::leader(facts) {
+    report(&["leader", "lead"], Need::Nothing, |server, name, _| match ensemble::leader(server) {
         Some(leader) => answer(name, leader),
         None => refuse(StatusCode::OK, name, "server is not initialized"),
     }),
-    idle(&["monitor", "mntr"], Need::Nothing, |facts, name, _| answer(name, server::monitor(facts))),
+    idle(&["monitor", "mntr"], Need::Nothing, |server, name, _| answer(name, server::monitor(server))),
     report(&["observer_connection_stat_reset", "orst"], Need::Report(None), |_, name, _| {
         answer(name, Nothing {})
     }),
-    report(&["observers", "obsr"], Need::Nothing, |facts, name, _| answer(name, ensemble::observers(facts))),
+    report(&["observers", "obsr"], Need::Nothing, |server, name, _| {
+        answer(name, ensemble::observers(server))
+    }),
     Command { names: &["restore", "rest"], need: Need::Super, is_idle: false, work: Work::Restore },
     report(&["ruok"], Need::Nothing, |_, name, _| answer(name, Nothing {})),
-    report(&["server_stats", "srvr"], Need::Nothing, |facts, name, _| {
-        answer(name, server::server_stats(facts))
+    report(&["server_stats", "srvr"], Need::Nothing, |server, name, _| {
+        answer(name, server::server_stats(server))
     }),
-    idle(&["set_trace_mask", "stmk"], Need::Restricted(Word::Stmk), |facts, name, mask| {
+    idle(&["set_trace_mask", "stmk"], Need::Restricted(Word::Stmk), |server, name, mask| {
         match mask.map(str::parse) {
             Some(Ok(mask)) => {
-                facts.trace_mask.store(mask, Ordering::Relaxed);
-                answer(name, trace_mask(facts))
+                server.trace_mask.store(mask, Ordering::Relaxed);
+                answer(name, trace_mask(server))
             }
             Some(Err(_)) | None => {
                 refuse(StatusCode::OK, name, "the parameter traceMask must be a decimal number")
@@ -112,34 +114,34 @@ static COMMANDS: [Command; 28] = [
         }
     }),
     Command { names: &["snapshot", "snap"], need: Need::Super, is_idle: false, work: Work::Snapshot },
-    report(&["stat_reset", "srst"], Need::Restricted(Word::Srst), |facts, name, _| {
-        facts.reset_server();
+    report(&["stat_reset", "srst"], Need::Restricted(Word::Srst), |server, name, _| {
+        server.reset_server();
         answer(name, Nothing {})
     }),
-    report(&["stats", "stat"], Need::Report(Some(Word::Stat)), |facts, name, _| {
-        answer(name, server::stats(facts))
+    report(&["stats", "stat"], Need::Report(Some(Word::Stat)), |server, name, _| {
+        answer(name, server::stats(server))
     }),
-    idle(&["system_properties", "sysp"], Need::Report(None), |facts, name, _| {
-        answer(name, server::system_properties(facts))
+    idle(&["system_properties", "sysp"], Need::Report(None), |server, name, _| {
+        answer(name, server::system_properties(server))
     }),
-    report(&["voting_view"], Need::Nothing, |facts, name, _| answer(name, ensemble::voting_view(facts))),
-    report(&["watch_summary", "wchs"], Need::Nothing, |facts, name, _| {
-        answer(name, clients::watch_summary(facts))
+    report(&["voting_view"], Need::Nothing, |server, name, _| answer(name, ensemble::voting_view(server))),
+    report(&["watch_summary", "wchs"], Need::Nothing, |server, name, _| {
+        answer(name, clients::watch_summary(server))
     }),
-    report(&["watches", "wchc"], Need::Restricted(Word::Wchc), |facts, name, _| {
-        answer(name, clients::watches(facts))
+    report(&["watches", "wchc"], Need::Restricted(Word::Wchc), |server, name, _| {
+        answer(name, clients::watches(server))
     }),
-    report(&["watches_by_path", "wchp"], Need::Restricted(Word::Wchp), |facts, name, _| {
-        answer(name, clients::watches_by_path(facts))
+    report(&["watches_by_path", "wchp"], Need::Restricted(Word::Wchp), |server, name, _| {
+        answer(name, clients::watches_by_path(server))
     }),
-    idle(&["zabstate"], Need::Nothing, |facts, name, _| answer(name, ensemble::zabstate(facts))),
+    idle(&["zabstate"], Need::Nothing, |server, name, _| answer(name, ensemble::zabstate(server))),
 ];
 
-fn trace_mask(facts: &Facts) -> Ordered<i64> {
-    Ordered(vec![("tracemask".to_owned(), facts.trace_mask.load(Ordering::Relaxed))])
+fn trace_mask(server: &ServerHandle) -> Ordered<i64> {
+    Ordered(vec![("tracemask".to_owned(), server.trace_mask.load(Ordering::Relaxed))])
 }
 
-pub(super) fn add(routes: &mut Routes, late: &LateFacts, config: &AdminConfig) {
+pub(super) fn add(routes: &mut Routes, late: &ContextSlot, config: &AdminConfig) {
     let url = &config.command_url;
     let below = format!("{}/", url.trim_end_matches('/'));
     for path in [url.as_str(), &below] {
@@ -166,8 +168,8 @@ pub(super) fn add(routes: &mut Routes, late: &LateFacts, config: &AdminConfig) {
                     &path,
                     command.need,
                     refuse,
-                    move |facts, who, request| {
-                        run(command, name, Some(facts), snapshots.clone(), who.identities, request)
+                    move |context, who, request| {
+                        run(command, name, Some(context), snapshots.clone(), who.identities, request)
                     },
                 );
             }
@@ -199,28 +201,28 @@ fn list(below: &str) -> String {
 async fn run(
     command: &Command,
     name: &str,
-    facts: Option<Arc<Facts>>,
+    context: Option<Arc<Context>>,
     snapshots: Arc<Snapshots>,
     mut identities: Vec<AuthId>,
     request: Request,
 ) -> Response {
-    let is_serving = |facts: &Arc<Facts>| command.is_idle || facts.metrics.mode().is_some();
-    let Some(facts) = facts.filter(is_serving) else { return not_serving(name) };
+    let is_serving = |context: &Arc<Context>| command.is_idle || context.server.metrics.mode().is_some();
+    let Some(context) = context.filter(is_serving) else { return not_serving(name) };
     let primary = command.names[0];
     match command.work {
         Work::Report(report) => {
             let mask = request.parameter("traceMask");
-            facts.ask(move |facts| report(facts, primary, mask.as_deref())).await
+            context.run_blocking(move |context| report(&context.server, primary, mask.as_deref())).await
         }
         Work::Restore => refuse(StatusCode::SERVICE_UNAVAILABLE, primary, snapshot::NO_RESTORE),
         Work::Snapshot => {
             // The audit log names the address also for a request that has no `ip` identity.
             identities.retain(|id| id.scheme != "ip");
             identities
-                .insert(0, peer_id(facts.authenticator.address(&request.parts.headers, &request.client)));
+                .insert(0, peer_id(context.authenticator.address(&request.parts.headers, &request.client)));
             let is_streamed =
                 request.parameter("streaming").is_none_or(|text| !text.eq_ignore_ascii_case("false"));
-            snapshots.answer(primary, &facts, identities, is_streamed).await
+            snapshots.answer(primary, &context, identities, is_streamed).await
         }
     }
 }
@@ -283,9 +285,9 @@ mod tests {
 
     #[tokio::test]
     async fn probes_find_the_name_in_the_reply_of_a_server_that_does_not_serve() {
-        let mut routes = Routes::new(LateFacts::default());
+        let mut routes = Routes::new(ContextSlot::default());
         let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
-        add(&mut routes, &LateFacts::default(), &config.admin.unwrap());
+        add(&mut routes, &ContextSlot::default(), &config.admin.unwrap());
         for (method, path, status, part) in [
             (
                 Method::GET,

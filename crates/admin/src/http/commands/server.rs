@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::clients::{Connections, Detail};
 use super::reply::Ordered;
-use crate::facts::Facts;
 use crate::four_letter::{self, DigestReport, Environment, Memory, ServerReport, VERSION};
+use crate::handle::ServerHandle;
 
 #[derive(Serialize)]
 pub(super) struct Configuration {
@@ -25,11 +25,11 @@ pub(super) struct Configuration {
     client_port_listen_backlog: i64,
 }
 
-pub(super) fn configuration(facts: &Facts) -> Configuration {
-    let ServerConfig { listen, sessions, ensemble, .. } = &facts.config;
-    let data = facts.data_sizes();
+pub(super) fn configuration(server: &ServerHandle) -> Configuration {
+    let ServerConfig { listen, sessions, ensemble, .. } = &server.config;
+    let data = server.data_sizes();
     Configuration {
-        client_port: facts.client_port.map_or(-1, i32::from),
+        client_port: server.client_port.map_or(-1, i32::from),
         data_dir: data.snapshot_dir.display().to_string(),
         data_log_dir: data.log_dir.display().to_string(),
         tick_time: sessions.tick_ms.get(),
@@ -47,8 +47,8 @@ pub(super) struct Dirs {
     logdir_size: u64,
 }
 
-pub(super) fn dirs(facts: &Facts) -> Dirs {
-    let data = facts.data_sizes();
+pub(super) fn dirs(server: &ServerHandle) -> Dirs {
+    let data = server.data_sizes();
     Dirs { datadir_size: data.snapshot_bytes, logdir_size: data.log_bytes }
 }
 
@@ -64,13 +64,13 @@ pub(super) struct InitialConfiguration {
     initial_configuration: String,
 }
 
-pub(super) fn initial_configuration(facts: &Facts) -> InitialConfiguration {
-    InitialConfiguration { initial_configuration: facts.config.given.clone() }
+pub(super) fn initial_configuration(server: &ServerHandle) -> InitialConfiguration {
+    InitialConfiguration { initial_configuration: server.config.given.clone() }
 }
 
 /// The settings in use under the names of ZooKeeper's system properties, and Java's names for facts of the process.
-pub(super) fn system_properties(facts: &Facts) -> Ordered<String> {
-    let settings = ostler_config::shown(&facts.config).into_iter().filter_map(|(name, value)| {
+pub(super) fn system_properties(server: &ServerHandle) -> Ordered<String> {
+    let settings = ostler_config::shown(&server.config).into_iter().filter_map(|(name, value)| {
         let value = match value {
             Value::Null => return None,
             Value::String(text) => text,
@@ -93,10 +93,10 @@ struct Digest {
     digest: i64,
 }
 
-pub(super) fn hash(facts: &Facts) -> Ordered<Vec<impl Serialize>> {
+pub(super) fn hash(server: &ServerHandle) -> Ordered<Vec<impl Serialize>> {
     let digest =
         |DigestReport { zxid, digest }| Digest { zxid: zxid.0, digest_version: TREE_DIGEST_VERSION, digest };
-    Ordered(vec![("digests".to_owned(), facts.digests().into_iter().map(digest).collect())])
+    Ordered(vec![("digests".to_owned(), server.digests().into_iter().map(digest).collect())])
 }
 
 #[derive(Serialize)]
@@ -105,16 +105,16 @@ pub(super) struct LastSnapshot {
     timestamp: i64,
 }
 
-pub(super) fn last_snapshot(facts: &Facts) -> LastSnapshot {
-    let newest = facts.newest_snapshot();
+pub(super) fn last_snapshot(server: &ServerHandle) -> LastSnapshot {
+    let newest = server.newest_snapshot();
     let (zxid, created_ms) =
         newest.map_or((-1, -1_000), |info| (info.meta.zxid, info.meta.created_ms as i64));
     LastSnapshot { zxid: format!("{zxid:x}"), timestamp: created_ms / 1_000 }
 }
 
 /// The lines of the word `mntr`.
-pub(super) fn monitor(facts: &Facts) -> Ordered<Value> {
-    let text = four_letter::mntr(&facts.metrics.table());
+pub(super) fn monitor(server: &ServerHandle) -> Ordered<Value> {
+    let text = four_letter::mntr(&server.metrics.table());
     let pairs = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
     let value = |text: &str| {
         let whole = text.parse::<i64>().map(Value::from);
@@ -150,41 +150,41 @@ impl Sizes {
     }
 }
 
-pub(super) fn server_stats(facts: &Facts) -> ServerStats {
-    let server = facts.metrics.server();
+pub(super) fn server_stats(server: &ServerHandle) -> ServerStats {
+    let report = server.metrics.server();
     ServerStats {
         version: VERSION,
-        read_only: server.mode == Mode::ReadOnly,
-        server_stats: figures(facts, &server),
+        read_only: report.mode == Mode::ReadOnly,
+        server_stats: figures(server, &report),
         client_response: Sizes::new(None),
-        proposal_stats: (server.mode == Mode::Leader).then(|| Sizes::new(server.proposal_sizes)),
-        node_count: server.nodes,
+        proposal_stats: (report.mode == Mode::Leader).then(|| Sizes::new(report.proposal_sizes)),
+        node_count: report.nodes,
     }
 }
 
 /// With the names that a library for Java gives to the getters of a class.
-fn figures(facts: &Facts, server: &ServerReport) -> Ordered<Value> {
-    let Ordered(monitor) = monitor(facts);
+fn figures(server: &ServerHandle, report: &ServerReport) -> Ordered<Value> {
+    let Ordered(monitor) = monitor(server);
     let figure = |name: &str| {
         let found = monitor.iter().find(|(known, _)| known == name);
         found.map_or(Value::from(0), |(_, value)| value.clone())
     };
-    let data = facts.data_sizes();
-    let latency = &server.latency_ms;
+    let data = server.data_sizes();
+    let latency = &report.latency_ms;
     let all = [
-        ("packets_sent", json!(server.sent)),
-        ("packets_received", json!(server.received)),
+        ("packets_sent", json!(report.sent)),
+        ("packets_received", json!(report.received)),
         ("fsync_threshold_exceed_count", figure("ostler_fsync_threshold_exceed_count")),
         ("client_response_stats", json!(Sizes::new(None))),
-        ("server_state", json!(server.mode.to_string())),
+        ("server_state", json!(report.mode.to_string())),
         ("min_latency", json!(latency.min)),
         ("avg_latency", json!(latency.average())),
         ("max_latency", json!(latency.max)),
-        ("outstanding_requests", json!(server.outstanding)),
-        ("last_processed_zxid", json!(server.zxid.0)),
+        ("outstanding_requests", json!(report.outstanding)),
+        ("last_processed_zxid", json!(report.zxid.0)),
         ("data_dir_size", json!(data.snapshot_bytes)),
         ("log_dir_size", json!(data.log_bytes)),
-        ("num_alive_client_connections", json!(server.connections)),
+        ("num_alive_client_connections", json!(report.connections)),
         ("uptime", figure("uptime")),
         ("provider_null", json!(false)),
         ("auth_failed_count", figure("auth_failed_count")),
@@ -202,6 +202,6 @@ pub(super) struct Stats {
     connections: Connections,
 }
 
-pub(super) fn stats(facts: &Facts) -> Stats {
-    Stats { server: server_stats(facts), connections: Connections::of(facts, Detail::Brief) }
+pub(super) fn stats(server: &ServerHandle) -> Stats {
+    Stats { server: server_stats(server), connections: Connections::of(server, Detail::Brief) }
 }

@@ -17,9 +17,8 @@ use serde::Deserialize;
 use tokio::sync::oneshot;
 
 use super::reply::{Nothing, answer, refuse};
-use crate::facts::Facts;
 use crate::http::response::BodyError;
-use crate::http::{Response, reply as page};
+use crate::http::{Context, Response, reply as page};
 
 /// The members of an ensemble have one log: data that one of them alone took back would be lost, or split the ensemble.
 pub(super) const NO_RESTORE: &str = "a running server takes no snapshot back: make a data directory of it with `ostler snapshot \
@@ -56,7 +55,7 @@ impl Snapshots {
     pub(super) async fn answer(
         &self,
         command: &str,
-        facts: &Facts,
+        context: &Context,
         identities: Vec<AuthId>,
         is_streamed: bool,
     ) -> Response {
@@ -73,11 +72,11 @@ impl Snapshots {
             refusal.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
             return refusal;
         }
-        if let Some(audit) = &facts.audit {
+        if let Some(audit) = &context.audit {
             audit.record(AuditEntry::snapshot(None, identities.into()));
         }
-        match describe(&facts.archive).await {
-            Some(description) => respond(command, &facts.archive, &description, is_streamed),
+        match describe(&context.server.archive).await {
+            Some(description) => respond(command, &context.server.archive, &description, is_streamed),
             None => {
                 *self.last.lock() = None;
                 let error = "the snapshot could not be written: the log says why";

@@ -10,7 +10,7 @@ use super::super::error::{ApiError, Result};
 use super::super::who::Who;
 use super::super::{Answer, Call};
 use super::{Kind, readable};
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// Places looked at under one hold of the state's lock.
 const AT_ONCE: u32 = 4_096;
@@ -44,7 +44,7 @@ struct Found {
     bytes: usize,
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let (top, most) = (query.path(Some("/"))?, query.limit()?);
     let text = query.text("text").filter(|text| !text.is_empty());
@@ -54,9 +54,9 @@ pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Ans
     query.finish()?;
     let text =
         text.ok_or_else(|| ApiError::bad_request("the parameter text is missing: what is to be found"))?;
-    readable(&facts.state.read(), &top, who)?;
+    readable(&context.server.state.read(), &top, who)?;
     let search = Search { top, text: text.into_bytes(), place, most };
-    Answer::json(&search.run(facts, who, SurveyCursor::at(after)))
+    Answer::json(&search.run(context, who, SurveyCursor::at(after)))
 }
 
 struct Search {
@@ -67,7 +67,7 @@ struct Search {
 }
 
 impl Search {
-    fn run(&self, facts: &Facts, who: &Who, cursor: SurveyCursor) -> Page {
+    fn run(&self, context: &Context, who: &Who, cursor: SurveyCursor) -> Page {
         let began = Instant::now();
         let mut page = Page { found: Vec::new(), visited: 0, next: None };
         let mut next = Some(cursor);
@@ -75,7 +75,7 @@ impl Search {
             && page.found.len() < self.most
             && began.elapsed() < PATIENCE
         {
-            let state = facts.state.read();
+            let state = context.server.state.read();
             // It may have gone meanwhile.
             let Some(top) = state.lookup(&self.top) else { return page };
             let mut bytes = 0;

@@ -14,8 +14,7 @@ use super::access::{Denial, Need};
 use super::error::{ApiError, Result};
 use super::logins::{Login, Logins};
 use super::{Answer, Call, guard};
-use crate::facts::Facts;
-use crate::http::Client;
+use crate::http::{Client, Context};
 
 /// Access control lists looked at under one hold of the lock.
 const LISTS_AT_ONCE: u32 = 2_000;
@@ -36,9 +35,9 @@ pub(crate) struct Who {
 
 impl Who {
     /// The sender as far as its connection identifies it.
-    pub(super) fn anonymous(call: &Call, facts: &Facts) -> Who {
+    pub(super) fn anonymous(call: &Call, context: &Context) -> Who {
         let (headers, client) = (&call.parts.headers, &call.client);
-        let is_direct = guard::is_direct(headers, || guard::own_names(facts));
+        let is_direct = guard::is_direct(headers, || guard::own_names(&context.server));
         let address = address_identity(client.address.ip()).filter(|_| is_direct);
         Who {
             client: client.clone(),
@@ -51,9 +50,9 @@ impl Who {
     }
 
     /// Adds the login of the request. It is ignored for a peer that no client port accepts, which must not test passwords.
-    pub(super) fn with_login(mut self, call: &Call, facts: &Facts) -> Result<Who> {
-        if facts.policy.check_connection(&self.client).is_ok()
-            && let Some(login) = login_of(call, &facts.api.logins, facts)?
+    pub(super) fn with_login(mut self, call: &Call, context: &Context) -> Result<Who> {
+        if context.policy.check_connection(&self.client).is_ok()
+            && let Some(login) = login_of(call, &context.api.logins, context)?
         {
             self.add(login);
         }
@@ -75,8 +74,8 @@ impl Who {
         self.identities.iter().any(|id| id.scheme == "super")
     }
 
-    pub(super) fn check(&self, need: Need, facts: &Facts) -> Result<(), Denial> {
-        facts.policy.check(need, self, &facts.authenticator.settings)
+    pub(super) fn check(&self, need: Need, context: &Context) -> Result<(), Denial> {
+        context.policy.check(need, self, &context.authenticator.settings)
     }
 
     /// 401 if a login may help, otherwise 403.
@@ -89,7 +88,7 @@ impl Who {
 }
 
 /// The login that a request shows: a cookie, or a header with user and password.
-fn login_of(call: &Call, logins: &Logins, facts: &Facts) -> Result<Option<Login>> {
+fn login_of(call: &Call, logins: &Logins, context: &Context) -> Result<Option<Login>> {
     if let Some(header) = call.parts.headers.get(AUTHORIZATION) {
         let expected = || {
             ApiError::bad_request("Authorization: expected `digest USER:PASSWORD` or `sasl USER:PASSWORD`")
@@ -104,7 +103,7 @@ fn login_of(call: &Call, logins: &Logins, facts: &Facts) -> Result<Option<Login>
             (b"ip" | b"x509", _) => return Ok(None),
             _ => return Err(expected()),
         };
-        return log_in(credentials, schemes, call, facts).map(Some);
+        return log_in(credentials, schemes, call, context).map(Some);
     }
     Ok(token_of(call).and_then(|token| logins.find(&token, Instant::now())))
 }
@@ -118,8 +117,8 @@ struct Schemes {
 }
 
 /// Checks `USER:PASSWORD`.
-fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, facts: &Facts) -> Result<Login> {
-    let (authenticator, now) = (&facts.authenticator, Instant::now());
+fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) -> Result<Login> {
+    let (authenticator, now) = (&context.authenticator, Instant::now());
     let address = authenticator.address(&call.parts.headers, &call.client);
     if let Some(seconds) = authenticator.guesses.seconds_to_wait(address, now) {
         let message = "Too many logins from this address have failed.";
@@ -135,7 +134,7 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, facts: &Facts) -> R
             "The servers take no such passwords (DigestAuthenticationProvider.enabled, ostler.jaasFile).";
         return Err(ApiError::not_allowed(message, "Use a certificate, or let the servers take passwords."));
     }
-    match judge(sasl, digest.map(|ids| (standing(&ids, facts), ids))) {
+    match judge(sasl, digest.map(|ids| (standing(&ids, context), ids))) {
         Ok(login) => {
             // A new user says nothing about the passwords that were tried before.
             if login.is_known {
@@ -195,8 +194,8 @@ fn user_of(id: &str) -> &str {
     id.split(':').next().unwrap_or_default()
 }
 
-fn standing(identities: &[AuthId], facts: &Facts) -> Standing {
-    let settings = &facts.authenticator.settings;
+fn standing(identities: &[AuthId], context: &Context) -> Standing {
+    let settings = &context.authenticator.settings;
     let mine: Vec<&str> = identities.iter().filter(|id| id.scheme == "digest").map(|id| &*id.id).collect();
     let name = mine.first().map(|id| user_of(id)).unwrap_or_default();
     let look = |standing: Standing, other: &str| {
@@ -215,7 +214,11 @@ fn standing(identities: &[AuthId], facts: &Facts) -> Standing {
     while let Some(from) = cursor
         && standing != Standing::Known
     {
-        cursor = facts.state.read().digest_users(from, LISTS_AT_ONCE, |id| standing = look(standing, &id.id));
+        cursor = context
+            .server
+            .state
+            .read()
+            .digest_users(from, LISTS_AT_ONCE, |id| standing = look(standing, &id.id));
     }
     standing
 }
@@ -265,7 +268,7 @@ struct Rights {
 }
 
 impl Who {
-    fn portrait(&self, facts: &Facts) -> Portrait {
+    fn portrait(&self, context: &Context) -> Portrait {
         let shown = |id: &AuthId| Identity {
             scheme: id.scheme.clone(),
             id: match &*id.scheme {
@@ -276,23 +279,23 @@ impl Who {
         let mut identities: Vec<Identity> = self.identities.iter().map(shown).collect();
         identities.dedup_by(|one, other| (&one.scheme, &one.id) == (&other.scheme, &other.id));
         Portrait {
-            server: facts.server_id(),
+            server: context.server.server_id(),
             identities,
             is_logged_in: self.is_logged_in,
             is_super: self.is_super(),
             may: Rights {
-                sessions: self.check(Need::Admin, facts).is_ok(),
-                end_sessions: self.check(Need::Super, facts).is_ok(),
-                change_members: super::members::why_not(self, facts).is_none(),
+                sessions: self.check(Need::Admin, context).is_ok(),
+                end_sessions: self.check(Need::Super, context).is_ok(),
+                change_members: super::members::why_not(self, context).is_none(),
             },
-            logins: schemes(facts),
+            logins: schemes(context),
         }
     }
 }
 
 /// The schemes by which users can log in here.
-fn schemes(facts: &Facts) -> Vec<&'static str> {
-    let AuthSettings { digest_enabled, sasl, .. } = &facts.authenticator.settings;
+fn schemes(context: &Context) -> Vec<&'static str> {
+    let AuthSettings { digest_enabled, sasl, .. } = &context.authenticator.settings;
     let has_passwords = sasl.as_ref().is_some_and(|sasl| !sasl.mechanism.may_wait());
     [("digest", *digest_enabled), ("sasl", has_passwords)]
         .into_iter()
@@ -300,8 +303,8 @@ fn schemes(facts: &Facts) -> Vec<&'static str> {
         .collect()
 }
 
-pub(super) fn whoami(_: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
-    Answer::json(&who.portrait(facts))
+pub(super) fn whoami(_: &Call, who: &Who, context: &Context) -> Result<Answer> {
+    Answer::json(&who.portrait(context))
 }
 
 #[derive(Deserialize)]
@@ -311,27 +314,27 @@ struct Credentials {
     password: String,
 }
 
-pub(super) fn login(call: &Call, _: &Who, facts: &Facts) -> Result<Answer> {
-    let (logins, mut who) = (&facts.api.logins, Who::anonymous(call, facts));
-    facts.policy.check_connection(&call.client).map_err(|denial| denial.error(&who, facts))?;
+pub(super) fn login(call: &Call, _: &Who, context: &Context) -> Result<Answer> {
+    let (logins, mut who) = (&context.api.logins, Who::anonymous(call, context));
+    context.policy.check_connection(&call.client).map_err(|denial| denial.error(&who, context))?;
     let Credentials { user, password } = call.body()?;
     if user.is_empty() || user.contains(':') {
         return Err(ApiError::bad_request("user: a name without a colon is expected"));
     }
     let schemes = Schemes { digest: true, sasl: true };
-    let login = log_in(format!("{user}:{password}").as_bytes(), schemes, call, facts)?;
+    let login = log_in(format!("{user}:{password}").as_bytes(), schemes, call, context)?;
     if let Some(old) = token_of(call) {
         logins.end(&old);
     }
     let token = logins.begin(login.clone(), Instant::now());
     who.add(login);
-    Ok(Answer::json(&who.portrait(facts))?.with_cookie(cookie(call, &token, "")))
+    Ok(Answer::json(&who.portrait(context))?.with_cookie(cookie(call, &token, "")))
 }
 
-pub(super) fn logout(call: &Call, _: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn logout(call: &Call, _: &Who, context: &Context) -> Result<Answer> {
     if let Some(token) = token_of(call) {
-        facts.api.logins.end(&token);
+        context.api.logins.end(&token);
     }
-    let who = Who::anonymous(call, facts);
-    Ok(Answer::json(&who.portrait(facts))?.with_cookie(cookie(call, "", "; Max-Age=0")))
+    let who = Who::anonymous(call, context);
+    Ok(Answer::json(&who.portrait(context))?.with_cookie(cookie(call, "", "; Max-Age=0")))
 }

@@ -8,7 +8,7 @@ use hyper::header::{HOST, ORIGIN};
 use hyper::{HeaderMap, StatusCode};
 
 use super::error::{ApiError, Result};
-use crate::facts::Facts;
+use crate::handle::ServerHandle;
 
 /// Headers that proxies add.
 const PROXIES: [&str; 6] =
@@ -50,11 +50,11 @@ pub(super) fn is_direct(headers: &HeaderMap, own_names: impl FnOnce() -> Vec<Str
 }
 
 /// Names by which users reach this server: its machine's, and those in its configuration and its ensemble's.
-pub(super) fn own_names(facts: &Facts) -> Vec<String> {
+pub(super) fn own_names(server: &ServerHandle) -> Vec<String> {
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let mut names = vec![machine.trim().to_owned()];
-    names.extend(facts.config.listen.client.iter().filter_map(|address| address.host.clone()));
-    let state = facts.state.read();
+    names.extend(server.config.listen.client.iter().filter_map(|address| address.host.clone()));
+    let state = server.state.read();
     for member in state.membership().members.values() {
         names.extend(member.spec.addresses.iter().map(|address| address.host.clone()));
         names.extend(member.spec.client.iter().filter_map(|client| client.host.clone()));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::super::error::Result;
 use super::super::others::{NoAnswer, Question, Told, ask_all};
 use super::super::{Answer, Call};
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// A session that hears of changes.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -28,23 +28,24 @@ struct Page<'a> {
 }
 
 /// The watchers that are connected to this server.
-pub(in super::super) fn here(path: &str, facts: &Facts) -> Vec<Watcher> {
-    let server = facts.server_id();
+pub(in super::super) fn here(path: &str, context: &Context) -> Vec<Watcher> {
+    let server = context.server.server_id();
     let watcher = |WatchFacts { path, session, modes }| Watcher {
         session: session.to_string(),
         server,
         path,
         kinds: modes.to_string().split(',').map(str::to_owned).collect(),
     };
-    let told = facts.ask_workers(|answer| WorkerMessage::WatchersOf(path.to_owned(), answer));
+    let told = context.server.ask_workers(|answer| WorkerMessage::WatchersOf(path.to_owned(), answer));
     told.into_iter().flatten().map(watcher).collect()
 }
 
-pub(in super::super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let (path, most) = (query.path(None)?, query.limit()?);
     query.finish()?;
-    let Told { answers, no_answer } = ask_all(facts, &Question::Watchers(path.clone()), here(&path, facts));
+    let Told { answers, no_answer } =
+        ask_all(context, &Question::Watchers(path.clone()), here(&path, context));
     let mut watchers: Vec<Watcher> = answers.into_iter().flatten().collect();
     watchers.sort();
     let total = watchers.len();

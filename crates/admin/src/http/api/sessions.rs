@@ -19,7 +19,7 @@ use super::others::{NoAnswer, Question, Told, ask_all};
 use super::query::Query;
 use super::who::Who;
 use super::{Answer, Call};
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// Sessions looked at under one hold of the locks.
 const AT_ONCE: usize = 250;
@@ -39,16 +39,16 @@ pub(super) struct All {
 pub(super) struct Own(Vec<Listed>);
 
 impl Own {
-    pub(super) fn gather(facts: &Facts) -> Own {
+    pub(super) fn gather(context: &Context) -> Own {
         let mut sessions = Vec::new();
         let mut add = |listed: ListedSession<'_>| sessions.push(owned(&listed));
         let mut next = Some(SessionId(i64::MIN));
         while let Some(first) = next {
-            next = facts.recorder.live(&facts.state.read(), first, AT_ONCE, &mut add);
+            next = context.server.recorder.live(&context.server.state.read(), first, AT_ONCE, &mut add);
         }
-        for past in facts.recorder.past() {
+        for past in context.server.recorder.past() {
             for part in past.chunks(AT_ONCE) {
-                facts.recorder.ended_among(&facts.state.read(), part, &mut add);
+                context.server.recorder.ended_among(&context.server.state.read(), part, &mut add);
             }
         }
         Own(sessions)
@@ -71,8 +71,8 @@ fn owned(listed: &ListedSession<'_>) -> Listed {
 }
 
 impl All {
-    fn gather(facts: &Facts) -> All {
-        let Told { answers, no_answer } = ask_all(facts, &Question::Sessions, Own::gather(facts));
+    fn gather(context: &Context) -> All {
+        let Told { answers, no_answer } = ask_all(context, &Question::Sessions, Own::gather(context));
         let sessions = merge(answers.into_iter().flat_map(|Own(sessions)| sessions));
         All { now_ms: clock::wall_ms(), sessions, no_answer }
     }
@@ -219,13 +219,13 @@ struct Page<'a> {
     no_answer: &'a [NoAnswer],
 }
 
-pub(super) fn list(call: &Call, facts: &Facts) -> Result<Answer> {
+pub(super) fn list(call: &Call, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let filter = Filter::read(&mut query)?;
     let order = order(&mut query)?;
     let (most, offset) = (query.limit()?, query.number("offset")?.unwrap_or(0));
     query.finish()?;
-    let all = facts.api.sessions.get(|| All::gather(facts));
+    let all = context.api.sessions.get(|| All::gather(context));
     let mut rows: Vec<&Listed> = all.sessions.iter().filter(|listed| filter.takes(listed)).collect();
     sort(&mut rows, order);
     let total = rows.len();
@@ -255,27 +255,28 @@ fn parse(id: &str) -> Result<SessionId> {
 }
 
 /// What this server has recorded of a session.
-pub(super) fn record(session: SessionId, facts: &Facts) -> Option<Record> {
-    let told = facts.recorder.describe(session, &facts.state.read(), clock::now())?;
+pub(super) fn record(session: SessionId, context: &Context) -> Option<Record> {
+    let told = context.server.recorder.describe(session, &context.server.state.read(), clock::now())?;
     serde_json::from_slice(&told).ok()
 }
 
 /// The same for another server.
-pub(super) fn record_of(session: &str, facts: &Facts) -> Option<serde_json::Value> {
-    let told = facts.recorder.describe(parse(session).ok()?, &facts.state.read(), clock::now())?;
+pub(super) fn record_of(session: &str, context: &Context) -> Option<serde_json::Value> {
+    let told =
+        context.server.recorder.describe(parse(session).ok()?, &context.server.state.read(), clock::now())?;
     serde_json::from_slice(&told).ok()
 }
 
-pub(super) fn explain(id: &str, call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn explain(id: &str, call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     call.query().finish()?;
     let session = parse(id)?;
     let Told { answers, no_answer } =
-        ask_all(facts, &Question::Session(session.to_string()), record(session, facts));
+        ask_all(context, &Question::Session(session.to_string()), record(session, context));
     let records: Vec<Record> = answers.into_iter().flatten().collect();
     let life = Life::of(session.to_string(), records).ok_or_else(|| no_session(session))?;
     let (ephemerals, ephemeral_paths) = match life.state {
         State::Live => {
-            let mut paths = facts.state.read().ephemerals_of(session);
+            let mut paths = context.server.state.read().ephemerals_of(session);
             let count = paths.len();
             paths.truncate(PATHS);
             (Some(count), paths)
@@ -296,11 +297,11 @@ fn no_session(session: SessionId) -> ApiError {
 }
 
 /// Ends a session, as `ostler session kill` does.
-pub(super) fn end(id: &str, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn end(id: &str, who: &Who, context: &Context) -> Result<Answer> {
     let session = parse(id)?;
     let path = format!("{RECORDS}/{session}");
     let request = Request::Delete { path: (&*path).into(), version: -1 };
-    match Session::open(who, facts)?.change(&request, &path) {
+    match Session::open(who, &context.server)?.change(&request, &path) {
         Err(error) if error.code == "no_node" => {
             let remedy = "Look at its record: it may have ended meanwhile.";
             let message = format!("There is no live session {session}.");
@@ -308,7 +309,7 @@ pub(super) fn end(id: &str, who: &Who, facts: &Facts) -> Result<Answer> {
         }
         ended => {
             ended?;
-            facts.api.sessions.forget();
+            context.api.sessions.forget();
             Answer::json(&json!({ "ended": session.to_string() }))
         }
     }

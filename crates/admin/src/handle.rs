@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use ostler_config::ServerConfig;
-use ostler_engine::{Audit, ConnectionFacts, Millis, Recorder, SharedState, WatchFacts};
+use ostler_engine::{ConnectionFacts, Millis, Recorder, SharedState, WatchFacts};
 use ostler_peers::Peers;
 use ostler_platform::clock;
 use ostler_runtime::client_io::worker::{WorkerHandle, WorkerMessage};
@@ -22,25 +22,20 @@ use ostler_runtime::stats::Mode;
 use ostler_storage::{SnapshotInfo, SnapshotStore};
 use ostler_types::SessionId;
 use ostler_wire::OpCode;
-use tokio::sync::Semaphore;
 
-use crate::api::{Api, Policy};
 use crate::four_letter::{
     ConnectionDeadline, ConnectionReport, DataSizes, DigestReport, DumpReport, LastOperation,
     SessionDeadline, SessionReport, Sessions, Summary, WatchTotals,
 };
-use crate::http::Authenticator;
 use crate::metrics::Metrics;
 
 /// Limit for a thread's answer. After it the report goes out without that thread.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Questions of HTTP clients that are worked on at a time. Others wait for their turn.
-pub const ASKED_AT_ONCE: usize = 8;
 /// ZooKeeper's trace mask at its start.
 pub const TRACE_MASK: i64 = 306;
 
 /// Everything a report may speak of. Asking may take as long as the threads that are asked.
-pub struct Facts {
+pub struct ServerHandle {
     pub config: ServerConfig,
     pub client_port: Option<u16>,
     pub secure_port: Option<u16>,
@@ -53,39 +48,14 @@ pub struct Facts {
     pub recorder: Arc<Recorder>,
     /// The links to the other servers, if there can be any.
     pub peers: OnceLock<Weak<Peers>>,
-    pub api: Api,
     /// Has snapshots written, and reads their files.
     pub archive: Sender<ArchiveEvent>,
     pub snapshots: SnapshotStore,
-    pub authenticator: Authenticator,
-    pub policy: Policy,
-    pub audit: Option<Arc<dyn Audit>>,
     /// Shown and set for tools that ask; nothing depends on it.
     pub trace_mask: AtomicI64,
-    pub asking: Arc<Semaphore>,
 }
 
-impl Facts {
-    /// The answer to a question that may take long, from a thread on which that holds up nobody else. For the tasks of the
-    /// HTTP server.
-    pub async fn ask<T: Send + 'static>(
-        self: &Arc<Self>,
-        question: impl FnOnce(&Facts) -> T + Send + 'static,
-    ) -> T {
-        // A client that goes away while its question waits here leaves nothing behind.
-        let turn = self.asking.clone().acquire_owned().await.expect("it is never closed");
-        let facts = self.clone();
-        let work = move || {
-            let _turn = turn;
-            question(&facts)
-        };
-        match tokio::task::spawn_blocking(work).await {
-            Ok(answer) => answer,
-            // The runtime ends, and this task with it, before it could hear of a question that was given up.
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        }
-    }
-
+impl ServerHandle {
     /// What `crst` does.
     pub(crate) fn reset_connections(&self) {
         self.ask_workers(WorkerMessage::ResetConnections);

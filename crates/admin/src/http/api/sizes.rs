@@ -6,7 +6,7 @@ use ostler_platform::clock;
 use ostler_tree::SurveyCursor;
 use serde::Serialize;
 
-use crate::facts::Facts;
+use crate::handle::ServerHandle;
 
 /// Places looked at under one hold of the state's lock.
 const AT_ONCE: u32 = 4_096;
@@ -53,11 +53,11 @@ struct Inner {
 }
 
 impl Sizes {
-    pub(super) fn measure(facts: &Facts) -> Sizes {
+    pub(super) fn measure(server: &ServerHandle) -> Sizes {
         let mut inner: HashMap<u32, Inner> = HashMap::new();
         let mut next = Some(SurveyCursor::default());
         while let Some(cursor) = next {
-            next = facts.state.read().survey(cursor, AT_ONCE, |znode| {
+            next = server.state.read().survey(cursor, AT_ONCE, |znode| {
                 let own = Sum { znodes: 1, bytes: znode.data().unwrap_or_default().len() as u64 };
                 let parent = znode.parent().map(|parent| parent.place());
                 // A leaf counts for its parent: there are far more of them.
@@ -73,7 +73,7 @@ impl Sizes {
         }
         let mut largest = largest(&inner);
         largest.truncate(MOST);
-        let state = facts.state.read();
+        let state = server.state.read();
         // A znode may have gone meanwhile.
         let path = |place: u32| state.znode_at(place).map(|znode| znode.path());
         let subtree = |(place, Sum { znodes, bytes })| Some(Subtree { path: path(place)?, znodes, bytes });

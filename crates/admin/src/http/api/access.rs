@@ -17,8 +17,7 @@ use ostler_types::AuthId;
 use super::Call;
 use super::error::{ApiError, Result};
 use super::who::Who;
-use crate::facts::Facts;
-use crate::http::{Client, Request};
+use crate::http::{Client, Context, Request};
 
 /// The access that a route requires. All but `Nothing` require that a client port would accept the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,21 +64,21 @@ pub struct Policy {
 }
 
 /// Identifies the sender of a request, and refuses it unless it meets `need`. This can wait for the state's lock.
-pub(crate) fn admit(need: Need, request: &Request, facts: &Facts) -> Result<Who> {
+pub(crate) fn admit(need: Need, request: &Request, context: &Context) -> Result<Who> {
     let call = Call { parts: request.parts.clone(), client: request.client.clone(), body: Bytes::new() };
-    let anonymous = Who::anonymous(&call, facts);
+    let anonymous = Who::anonymous(&call, context);
     // As in ZooKeeper, commands ignore credentials that they do not need. These may be meant for a proxy.
-    if matches!(need, Need::Report(_) | Need::Restricted(_)) && anonymous.check(need, facts).is_ok() {
+    if matches!(need, Need::Report(_) | Need::Restricted(_)) && anonymous.check(need, context).is_ok() {
         return Ok(anonymous);
     }
-    let who = anonymous.with_login(&call, facts)?;
-    let Err(denial) = who.check(need, facts) else { return Ok(who) };
-    if let Some(audit) = facts.audit.as_ref().filter(|_| need == Need::Super) {
+    let who = anonymous.with_login(&call, context)?;
+    let Err(denial) = who.check(need, context) else { return Ok(who) };
+    if let Some(audit) = context.audit.as_ref().filter(|_| need == Need::Super) {
         let reason = format!("over HTTP: {} needs the super user", request.path());
-        let address = facts.authenticator.address(&call.parts.headers, &call.client);
+        let address = context.authenticator.address(&call.parts.headers, &call.client);
         audit.record(AuditEntry::of_stranger(address, reason));
     }
-    Err(denial.error(&who, facts))
+    Err(denial.error(&who, context))
 }
 
 impl Policy {
@@ -169,7 +168,7 @@ fn reaches(client: &Client, bound: &[IpAddr]) -> bool {
 }
 
 impl Denial {
-    pub(super) fn error(self, who: &Who, facts: &Facts) -> ApiError {
+    pub(super) fn error(self, who: &Who, context: &Context) -> ApiError {
         match self {
             Denial::Unreachable => ApiError::not_allowed(
                 "No client port listens on the address that this request came to, so it offers only health checks and statistics.",
@@ -180,7 +179,7 @@ impl Denial {
                 "Use HTTPS with such a certificate (admin.portUnification and admin.needClientAuth), or the ostler command.",
             ),
             Denial::WrongScheme => {
-                let schemes = facts.authenticator.settings.required.join(" or ");
+                let schemes = context.authenticator.settings.required.join(" or ");
                 who.refusal(&format!("Clients of this server must authenticate by {schemes}."))
             }
             Denial::Unverified => who.refusal(

@@ -11,7 +11,7 @@ use super::super::error::Result;
 use super::super::who::Who;
 use super::super::{Answer, Call};
 use super::{Kind, child, readable, settled};
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// How often a list is begun again because the znode has lost children meanwhile. After that it is made in one step.
 const BEGINNINGS: u32 = 5;
@@ -36,11 +36,11 @@ pub(super) struct Wanted<'w> {
 }
 
 /// Finds names in one pass over the children, however many there are, and keeps no more than are wanted.
-pub(super) fn names(facts: &Facts, who: &Who, path: &str, wanted: Wanted<'_>) -> Result<Names> {
+pub(super) fn names(context: &Context, who: &Who, path: &str, wanted: Wanted<'_>) -> Result<Names> {
     let (mut cursor, mut beginnings) = (ListingCursor::default(), 1);
     let (mut first, mut total) = (BinaryHeap::new(), 0);
     loop {
-        let state = settled(facts, path);
+        let state = settled(context, path);
         let znode = readable(&state, path, who)?;
         let at_once = if beginnings < BEGINNINGS { CHILDREN_AT_ONCE } else { usize::MAX };
         let listed = znode.list_children(&mut cursor, at_once, |name| {
@@ -113,15 +113,15 @@ impl ChildFacts {
     }
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let (path, most) = (query.path(None)?, query.limit()?);
     let [prefix, after] = ["prefix", "after"].map(|name| query.text(name).unwrap_or_default());
     query.finish()?;
     let wanted = Wanted { prefix: &prefix, after: &after, most };
-    let Names { names, total, has_more } = names(facts, who, &path, wanted)?;
+    let Names { names, total, has_more } = names(context, who, &path, wanted)?;
     let next = names.last().filter(|_| has_more).cloned();
-    let state = facts.state.read();
+    let state = context.server.state.read();
     // What has gone meanwhile is left out.
     let shown = |name: String| {
         let znode = state.lookup(&child(&path, &name))?;

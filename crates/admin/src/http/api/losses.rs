@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::error::{ApiError, Result};
 use super::others::{NoAnswer, Question, Told, ask_all};
 use super::{Answer, Call, sessions};
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// What is shown unless something else is asked for.
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -30,15 +30,15 @@ const FRESH_MS: i64 = 300_000;
 pub(super) struct Known(Mutex<HashMap<SessionId, Loss>>);
 
 impl Known {
-    pub(super) fn look(&self, facts: &Facts) -> Vec<Loss> {
-        let [_, lost] = facts.recorder.past();
+    pub(super) fn look(&self, context: &Context) -> Vec<Loss> {
+        let [_, lost] = context.server.recorder.past();
         let now_ms = clock::wall_ms();
         let mut known = self.0.lock();
         let still: HashSet<SessionId> = lost.iter().copied().collect();
         known.retain(|session, loss| still.contains(session) && now_ms - loss.at_ms > FRESH_MS);
         for session in lost {
             if !known.contains_key(&session)
-                && let Some(loss) = loss(session, facts)
+                && let Some(loss) = loss(session, context)
             {
                 known.insert(session, loss);
             }
@@ -47,8 +47,8 @@ impl Known {
     }
 }
 
-fn loss(session: SessionId, facts: &Facts) -> Option<Loss> {
-    let (life, cause) = sessions::cause(session, sessions::record(session, facts)?)?;
+fn loss(session: SessionId, context: &Context) -> Option<Loss> {
+    let (life, cause) = sessions::cause(session, sessions::record(session, context)?)?;
     let end = life.end.as_ref()?;
     let peer = life.connections.last().and_then(|last| last.peer.parse::<SocketAddr>().ok());
     Some(Loss {
@@ -70,9 +70,9 @@ pub(super) struct All {
 }
 
 impl All {
-    pub(super) fn gather(facts: &Facts) -> All {
-        let own = (facts.server_id(), facts.api.lost.look(facts));
-        let Told { answers, no_answer } = ask_all(facts, &Question::Losses, own);
+    pub(super) fn gather(context: &Context) -> All {
+        let own = (context.server.server_id(), context.api.lost.look(context));
+        let Told { answers, no_answer } = ask_all(context, &Question::Losses, own);
         All { losses: merge(answers), no_answer }
     }
 
@@ -137,7 +137,7 @@ fn points(losses: &[Loss], every_ms: i64) -> Vec<Point> {
     points.into_iter().map(|(at_ms, causes)| Point { at_ms, causes }).collect()
 }
 
-pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
+pub(super) fn get(call: &Call, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let now_ms = clock::wall_ms();
     let until_ms = query.number("until_ms")?.unwrap_or(now_ms);
@@ -146,7 +146,7 @@ pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
     if from_ms >= until_ms {
         return Err(ApiError::bad_request("from_ms must be before until_ms"));
     }
-    let all = facts.api.losses.get(|| All::gather(facts));
+    let all = context.api.losses.get(|| All::gather(context));
     let losses = all.between(from_ms, until_ms);
     let length = until_ms.saturating_sub(from_ms) / POINTS;
     let every_ms = STEPS_MS.into_iter().find(|&step| step >= length).unwrap_or(STEPS_MS[6]);
@@ -156,8 +156,8 @@ pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
         events.truncate(MOST_EVENTS);
         events.sort_by_key(|event| std::cmp::Reverse(event.until_ms));
     }
-    let kept_ms = facts.config.sessions.records.ended_for.as_millis() as i64;
-    let is_full = all.losses.len() >= facts.config.sessions.records.ended / 2;
+    let kept_ms = context.server.config.sessions.records.ended_for.as_millis() as i64;
+    let is_full = all.losses.len() >= context.server.config.sessions.records.ended / 2;
     let oldest_ms = all.losses.first().filter(|_| is_full).map(|loss| loss.at_ms);
     Answer::json(&Timeline {
         from_ms,

@@ -18,7 +18,7 @@ use super::super::who::Who;
 use super::super::{Answer, Call};
 use super::subtree::{self, Subtree};
 use super::znode::AclShown;
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// Znodes deleted in one transaction, and bytes of their paths.
 const BATCH: usize = 1_000;
@@ -88,8 +88,8 @@ impl New {
 }
 
 /// Refuses data that no client could send either.
-fn must_fit(data: Option<&[u8]>, facts: &Facts) -> Result<()> {
-    let most = facts.config.requests.max_frame_bytes.get() as usize;
+fn must_fit(data: Option<&[u8]>, context: &Context) -> Result<()> {
+    let most = context.server.config.requests.max_frame_bytes.get() as usize;
     if data.unwrap_or_default().len() + OTHER_FIELDS <= most {
         return Ok(());
     }
@@ -107,7 +107,7 @@ fn entry(entry: &AclShown) -> Result<AclEntry<'_>> {
     Ok(AclEntry { perms: entry.perms()?, scheme: Some(scheme.into()), id: Some(id.into()) })
 }
 
-pub(in super::super) fn create(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn create(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let new: New = call.body()?;
     // A sequential znode may be nothing but its number.
     if !new.sequential || !new.path.ends_with('/') {
@@ -116,12 +116,12 @@ pub(in super::super) fn create(call: &Call, who: &Who, facts: &Facts) -> Result<
     let (form, mode) = new.mode()?;
     let flags = mode as i32;
     let data = bytes(new.text, new.base64)?;
-    must_fit(data.as_deref(), facts)?;
+    must_fit(data.as_deref(), context)?;
     let open = [AclShown { scheme: "world".into(), id: "anyone".into(), perms: "cdrwa".into() }];
     let acl = Some(entries(new.acl.as_deref().unwrap_or(&open))?);
     let request =
         Request::Create(Create { form, path: (&*new.path).into(), data: data.as_deref(), acl, flags });
-    let path = match Session::open(who, facts)?.change(&request, &new.path)? {
+    let path = match Session::open(who, &context.server)?.change(&request, &new.path)? {
         Response::Path { path } | Response::PathAndStat { path, .. } => path,
         _ => new.path.clone(),
     };
@@ -150,17 +150,17 @@ struct Changed<'a> {
     version: i32,
 }
 
-pub(in super::super) fn set(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let NewData { path, text, base64, version } = call.body()?;
     valid(&path)?;
     if text.is_none() && base64.is_none() {
         return Err(ApiError::bad_request("the data are missing: text or base64; \"text\": null for none"));
     }
     let data = bytes(text.flatten(), base64)?;
-    must_fit(data.as_deref(), facts)?;
+    must_fit(data.as_deref(), context)?;
     let version = version.unwrap_or(ANY_VERSION);
     let request = Request::SetData { path: (&*path).into(), data: data.as_deref(), version };
-    let version = match Session::open(who, facts)?.change(&request, &path)? {
+    let version = match Session::open(who, &context.server)?.change(&request, &path)? {
         Response::Stat { stat } => stat.version,
         _ => version,
     };
@@ -175,12 +175,12 @@ struct NewAcl {
     version: Option<i32>,
 }
 
-pub(in super::super) fn set_acl(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn set_acl(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let NewAcl { path, acl, version } = call.body()?;
     valid(&path)?;
     let version = version.unwrap_or(ANY_VERSION);
     let request = Request::SetAcl { path: (&*path).into(), acl: Some(entries(&acl)?), version };
-    let version = match Session::open(who, facts)?.change(&request, &path)? {
+    let version = match Session::open(who, &context.server)?.change(&request, &path)? {
         Response::Stat { stat } => stat.aversion,
         _ => version,
     };
@@ -196,27 +196,28 @@ struct Deletion {
     recursive: bool,
 }
 
-pub(in super::super) fn delete(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn delete(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let Deletion { path, version, recursive } = call.body()?;
     valid(&path)?;
     match (recursive, version) {
         (true, Some(_)) => Err(ApiError::bad_request("recursive and version exclude each other")),
-        (true, None) => delete_all(&path, who, facts),
+        (true, None) => delete_all(&path, who, context),
         (false, version) => {
             let version = version.unwrap_or(ANY_VERSION);
-            Session::open(who, facts)?.change(&Request::Delete { path: (&*path).into(), version }, &path)?;
+            Session::open(who, &context.server)?
+                .change(&Request::Delete { path: (&*path).into(), version }, &path)?;
             Answer::json(&json!({ "deleted": 1, "is_complete": true }))
         }
     }
 }
 
 /// Deletes `top` and what is below it, in transactions of many znodes.
-fn delete_all(top: &str, who: &Who, facts: &Facts) -> Result<Answer> {
+fn delete_all(top: &str, who: &Who, context: &Context) -> Result<Answer> {
     if top == "/" {
         return Err(ApiError::bad_request("/ cannot be deleted: name what is below it"));
     }
-    let found = Subtree::walk(facts, who, top, subtree::MOST)?;
-    let mut session = Session::open(who, facts)?;
+    let found = Subtree::walk(context, who, top, subtree::MOST)?;
+    let mut session = Session::open(who, &context.server)?;
     let began = Instant::now();
     let (mut deleted, mut is_complete) = (0, found.is_complete());
     for batch in batches(found.removable()) {

@@ -13,7 +13,7 @@ use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Respons
 
 use super::error::{ApiError, Result};
 use super::who::Who;
-use crate::facts::Facts;
+use crate::handle::ServerHandle;
 
 /// Asked for; a server may grant more.
 const TIMEOUT_MS: i32 = 10_000;
@@ -34,17 +34,17 @@ pub(super) struct Session {
 
 impl Session {
     /// A new session with the identities of `who`.
-    pub(super) fn open(who: &Who, facts: &Facts) -> Result<Session> {
+    pub(super) fn open(who: &Who, server: &ServerHandle) -> Result<Session> {
         let refused = |why: &str| ApiError::not_serving(format!("The server takes no changes now: {why}."));
         let system = |error: std::io::Error| refused(&error.to_string());
         let (ours, theirs) = UnixStream::pair().map_err(system)?;
         theirs.set_nonblocking(true).map_err(system)?;
         ours.set_write_timeout(Some(PATIENCE)).map_err(system)?;
-        let place = facts
+        let place = server
             .gate
             .admit(Door::Http, who.address().ip())
             .map_err(|_| refused("it has too many connections"))?;
-        let mut dealer = Dealer::new(facts.workers.clone());
+        let mut dealer = Dealer::new(server.workers.clone());
         dealer.give(Arrival {
             stream: OwnedFd::from(theirs).into(),
             peer: who.address(),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::account::Account;
 use super::pulse::History;
 use super::{hot, sessions, tree};
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// How long the others may take. A value that took so long is kept for some seconds.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -47,9 +47,9 @@ pub(super) struct Told<T> {
 }
 
 /// Puts a question to all other servers at once, and adds this server's own answer.
-pub(super) fn ask_all<T: DeserializeOwned>(facts: &Facts, question: &Question, own: T) -> Told<T> {
+pub(super) fn ask_all<T: DeserializeOwned>(context: &Context, question: &Question, own: T) -> Told<T> {
     let mut told = Told { answers: vec![own], no_answer: Vec::new() };
-    for (server, answer) in ask_others(facts, question) {
+    for (server, answer) in ask_others(context, question) {
         match answer.and_then(|json| serde_json::from_slice(&json).map_err(|_| OLDER.to_owned())) {
             Ok(answer) => told.answers.push(answer),
             Err(error) => told.no_answer.push(NoAnswer { server, error }),
@@ -61,30 +61,32 @@ pub(super) fn ask_all<T: DeserializeOwned>(facts: &Facts, question: &Question, o
 const OLDER: &str = "it is of a release that does not know this question";
 
 /// The answer of this server to another one.
-pub fn answer(question: &[u8], facts: &Facts) -> Vec<u8> {
+pub fn answer(question: &[u8], context: &Context) -> Vec<u8> {
     let answer = match serde_json::from_slice(question) {
-        Ok(Question::Account) => serde_json::to_vec(&Account::own(facts)),
-        Ok(Question::History) => serde_json::to_vec(&History::own(facts)),
-        Ok(Question::Sessions) => serde_json::to_vec(&sessions::Own::gather(facts)),
-        Ok(Question::Session(id)) => serde_json::to_vec(&sessions::record_of(&id, facts)),
-        Ok(Question::Losses) => serde_json::to_vec(&(facts.server_id(), facts.api.lost.look(facts))),
-        Ok(Question::Hot) => serde_json::to_vec(&hot::Own::gather(facts)),
-        Ok(Question::Watchers(path)) => serde_json::to_vec(&tree::watchers::here(&path, facts)),
+        Ok(Question::Account) => serde_json::to_vec(&Account::own(context)),
+        Ok(Question::History) => serde_json::to_vec(&History::own(context)),
+        Ok(Question::Sessions) => serde_json::to_vec(&sessions::Own::gather(context)),
+        Ok(Question::Session(id)) => serde_json::to_vec(&sessions::record_of(&id, context)),
+        Ok(Question::Losses) => {
+            serde_json::to_vec(&(context.server.server_id(), context.api.lost.look(context)))
+        }
+        Ok(Question::Hot) => serde_json::to_vec(&hot::Own::gather(context)),
+        Ok(Question::Watchers(path)) => serde_json::to_vec(&tree::watchers::here(&path, context)),
         // A newer server's question. What is no answer to it tells that.
         Err(_) => Ok(b"null".to_vec()),
     };
     answer.expect("nothing in an answer can fail")
 }
 
-fn ask_others(facts: &Facts, question: &Question) -> Vec<(i64, Result<Vec<u8>, String>)> {
-    let me = facts.recorder.server();
+fn ask_others(context: &Context, question: &Question) -> Vec<(i64, Result<Vec<u8>, String>)> {
+    let me = context.server.recorder.server();
     let others: Vec<ServerId> = {
-        let state = facts.state.read();
+        let state = context.server.state.read();
         let members = state.membership().by_id(&state.membership().members);
         members.keys().copied().filter(|&id| id != me).collect()
     };
     // A server alone has no others.
-    let Some(peers) = facts.peers() else { return Vec::new() };
+    let Some(peers) = context.server.peers() else { return Vec::new() };
     let question = serde_json::to_vec(question).expect("nothing in a question can fail");
     let asked: Vec<_> = others.into_iter().map(|id| (id, peers.ask(id, &question, PATIENCE))).collect();
     asked.into_iter().map(|(id, asked)| (id.get(), asked.wait().map_err(|error| error.to_string()))).collect()

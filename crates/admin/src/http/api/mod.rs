@@ -6,7 +6,7 @@
 //!                                                     changes: client, a session as any client has it
 //! ```
 //!
-//! Answers may wait for other threads, so they are made on those of `Facts::ask`. No resource holds the state's lock for
+//! Answers may wait for other threads, so they are made on those of `Context::run_blocking`. No resource holds the state's lock for
 //! longer than it takes to look at some thousand znodes or some hundred sessions. `fresh` keeps what many ask for.
 
 mod access;
@@ -51,33 +51,33 @@ use self::query::Query;
 pub(crate) use self::who::Who;
 use ostler_peers::Peers;
 
-use crate::facts::{ASKED_AT_ONCE, Facts};
-use crate::http::{Client, Request, Response, Routes, reply, starting};
+use crate::http::context::MAX_BLOCKING_QUERIES;
+use crate::http::{Client, Context, Request, Response, Routes, reply, starting};
 
 const ROOT: &str = "/api/v1/";
 const JSON: &str = "application/json";
 /// What a request needs besides the data of a znode.
 const SMALL_BODY: usize = 64 << 10;
 
-type Handler = fn(&Call, &Who, &Facts) -> Result<Answer>;
+type Handler = fn(&Call, &Who, &Context) -> Result<Answer>;
 
 /// Every resource below [`ROOT`], with the access that it requires. The rows of one resource are adjacent.
 static RESOURCES: &[(&str, Method, Need, Handler)] = &[
-    ("history", Method::GET, Need::Nothing, |call, _, facts| pulse::get(call, facts)),
-    ("hot", Method::GET, Need::Admin, |call, _, facts| hot::get(call, facts)),
+    ("history", Method::GET, Need::Nothing, |call, _, context| pulse::get(call, context)),
+    ("hot", Method::GET, Need::Admin, |call, _, context| hot::get(call, context)),
     ("login", Method::POST, Need::Nothing, who::login),
     ("logout", Method::POST, Need::Nothing, who::logout),
-    ("losses", Method::GET, Need::Admin, |call, _, facts| losses::get(call, facts)),
+    ("losses", Method::GET, Need::Admin, |call, _, context| losses::get(call, context)),
     // The pods of the chart read this from each other without credentials.
     ("members", Method::GET, Need::Nothing, members::get),
     ("members", Method::POST, Need::Znodes, members::set),
-    ("overview", Method::GET, Need::Nothing, |call, _, facts| overview::get(call, facts)),
+    ("overview", Method::GET, Need::Nothing, |call, _, context| overview::get(call, context)),
     ("search", Method::GET, Need::Znodes, tree::search::get),
-    ("sessions", Method::GET, Need::Admin, |call, _, facts| sessions::list(call, facts)),
-    ("sessions/*", Method::GET, Need::Admin, |call, who, facts| {
-        sessions::explain(call.id(), call, who, facts)
+    ("sessions", Method::GET, Need::Admin, |call, _, context| sessions::list(call, context)),
+    ("sessions/*", Method::GET, Need::Admin, |call, who, context| {
+        sessions::explain(call.id(), call, who, context)
     }),
-    ("sessions/*", Method::DELETE, Need::Super, |call, who, facts| sessions::end(call.id(), who, facts)),
+    ("sessions/*", Method::DELETE, Need::Super, |call, who, context| sessions::end(call.id(), who, context)),
     ("whoami", Method::GET, Need::Nothing, who::whoami),
     ("znode", Method::GET, Need::Znodes, tree::znode::get),
     ("znode", Method::POST, Need::Znodes, tree::changes::create),
@@ -87,7 +87,7 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("znode/children", Method::GET, Need::Znodes, tree::children::get),
     ("znode/data", Method::GET, Need::Znodes, tree::znode::download),
     ("znode/subtree", Method::GET, Need::Znodes, tree::subtree::get),
-    ("znode/watchers", Method::GET, Need::Admin, |call, _, facts| tree::watchers::get(call, facts)),
+    ("znode/watchers", Method::GET, Need::Admin, |call, _, context| tree::watchers::get(call, context)),
 ];
 
 /// Adds the API to what a port serves.
@@ -97,7 +97,7 @@ pub(crate) fn add(routes: &mut Routes) {
         for &(_, ref method, need, handler) in rows {
             let refuse =
                 |_: &Request, error: Option<ApiError>| error.map_or_else(starting, |error| error.response());
-            let handler = move |facts, who, request| serve(handler, facts, who, request);
+            let handler = move |context, who, request| serve(handler, context, who, request);
             routes.add_guarded(method.clone(), &path, need, refuse, handler);
         }
         let methods = rows.iter().map(|row| row.1.as_str()).collect::<Vec<_>>().join(", ");
@@ -116,30 +116,30 @@ fn resource(path: &str) -> &str {
     path.strip_prefix(ROOT).unwrap_or_default()
 }
 
-async fn serve(handler: Handler, facts: Arc<Facts>, who: Who, mut request: Request) -> Response {
+async fn serve(handler: Handler, context: Arc<Context>, who: Who, mut request: Request) -> Response {
     // In base64 a znode's data are longer by a third, and escaped text may be several times as long.
-    let most = facts.config.requests.max_frame_bytes.get() as usize * 2 + SMALL_BODY;
+    let most = context.server.config.requests.max_frame_bytes.get() as usize * 2 + SMALL_BODY;
     let body = request.body(most).await.map_err(|refusal| no_body(&refusal, most));
-    let turn = facts.api.turns.clone().acquire_owned().await.expect("it is never closed");
-    let work = move |facts: &Facts| {
+    let turn = context.api.turns.clone().acquire_owned().await.expect("it is never closed");
+    let work = move |context: &Context| {
         let (_turn, Request { parts, client, .. }) = (turn, request);
         let call = Call { parts, client, body: body? };
         guard::refuse_foreign_pages(&call.parts.headers)?;
         if ![Method::GET, Method::HEAD].contains(&call.parts.method) {
             call.must_be_json()?;
         }
-        handler(&call, &who, facts)
+        handler(&call, &who, context)
     };
-    facts.ask(work).await.map_or_else(|error| error.response(), |Answer(response)| response)
+    context.run_blocking(work).await.map_or_else(|error| error.response(), |Answer(response)| response)
 }
 
 /// Lets this server ask the others of its ensemble, and answer them.
-pub fn join(peers: &Arc<Peers>, facts: &Arc<Facts>) {
+pub fn join(peers: &Arc<Peers>, context: &Arc<Context>) {
     // It is told once.
-    let _ = facts.peers.set(Arc::downgrade(peers));
-    let facts = Arc::downgrade(facts);
+    let _ = context.server.peers.set(Arc::downgrade(peers));
+    let context = Arc::downgrade(context);
     peers.answer_with(Arc::new(move |question: Bytes| {
-        facts.upgrade().map(|facts| others::answer(&question, &facts)).unwrap_or_default()
+        context.upgrade().map(|context| others::answer(&question, &context)).unwrap_or_default()
     }));
 }
 
@@ -183,7 +183,7 @@ impl Default for Api {
     fn default() -> Api {
         let seconds = Duration::from_secs;
         Api {
-            turns: Arc::new(Semaphore::new(ASKED_AT_ONCE / 2)),
+            turns: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES / 2)),
             pulse: Pulse::default(),
             logins: Logins::default(),
             changes: members::Changes::default(),

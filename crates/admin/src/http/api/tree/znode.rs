@@ -12,8 +12,7 @@ use super::super::error::{ApiError, Result};
 use super::super::who::Who;
 use super::super::{Answer, Call};
 use super::{Kind, readable, settled};
-use crate::facts::Facts;
-use crate::http::reply;
+use crate::http::{Context, reply};
 
 /// Bytes of data that are shown unless more are asked for.
 const SHOWN: usize = 64 << 10;
@@ -161,11 +160,11 @@ fn may(state: &State, znode: &ZnodeRef<'_>, who: &Who) -> Vec<&'static str> {
     may
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let (path, most) = (query.path(None)?, query.number("most_bytes")?.unwrap_or(SHOWN));
     query.finish()?;
-    let state = settled(facts, &path);
+    let state = settled(context, &path);
     let znode = state.lookup(&path).ok_or_else(|| ApiError::no_node(&path))?;
     let may = may(&state, &znode, who);
     if !may.contains(&"read") && !may.contains(&"admin") {
@@ -187,11 +186,11 @@ pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Ans
 }
 
 /// The data as a file. A browser saves it and never shows it: it could be a page.
-pub(in super::super) fn download(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn download(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let path = query.path(None)?;
     query.finish()?;
-    let state = settled(facts, &path);
+    let state = settled(context, &path);
     let data = readable(&state, &path, who)?.data().unwrap_or_default().to_vec();
     drop(state);
     let mut response = reply(StatusCode::OK, "application/octet-stream", data);

@@ -8,7 +8,7 @@ use ostler_types::{ServerId, Zxid};
 use serde::{Deserialize, Serialize};
 
 use super::pulse::rounded;
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// Facts that a server tells the others. The first ones are members' fields of `overview`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -45,14 +45,14 @@ pub(super) struct Account {
 }
 
 impl Account {
-    pub(super) fn own(facts: &Facts) -> Account {
-        let metrics = &facts.metrics;
-        let (status, rates) = (metrics.status(), facts.api.pulse.rates());
+    pub(super) fn own(context: &Context) -> Account {
+        let metrics = &context.server.metrics;
+        let (status, rates) = (metrics.status(), context.api.pulse.rates());
         let report = metrics.server();
-        let room = facts.gate.memory().room();
-        let connected = facts.peers().map(|peers| peers.connected()).unwrap_or_default();
+        let room = context.server.gate.memory().room();
+        let connected = context.server.peers().map(|peers| peers.connected()).unwrap_or_default();
         Account {
-            server: facts.server_id(),
+            server: context.server.server_id(),
             mode: metrics.mode().map(|mode| mode.to_string()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             up_since_ms: metrics.started_ms(),
@@ -70,7 +70,7 @@ impl Account {
             watches: metrics.watches(),
             notes: report.notes.to_string(),
             connected: connected.into_iter().map(ServerId::get).collect(),
-            progress: progress(&status, facts),
+            progress: progress(&status, context),
             about_to_expire: status.expiry.about_to_expire,
             is_removed: status.removed,
             backup: metrics.backups().map(|backups| backups.state()),
@@ -97,8 +97,8 @@ impl Account {
 }
 
 /// For people who wait for a server to join.
-fn progress(status: &CoreStatus, facts: &Facts) -> Vec<(i64, String)> {
-    let state = facts.state.read();
+fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
+    let state = context.server.state.read();
     let membership = state.membership();
     let told = |peer: &PeerProgress| {
         let id = membership.id_of(membership.server_of(peer.node)?).get();

@@ -20,7 +20,7 @@ use super::error::{ApiError, Result};
 use super::overview::{Member, Overview};
 use super::who::Who;
 use super::{Answer, Call};
-use crate::facts::Facts;
+use crate::http::Context;
 
 const CONFIG: &str = "/zookeeper/config";
 /// How long a request waits for the change that it has begun. Most refusals come at once.
@@ -78,8 +78,8 @@ struct Change {
 }
 
 /// Why `who` cannot change the members.
-pub(super) fn why_not(who: &Who, facts: &Facts) -> Option<String> {
-    let state = facts.state.read();
+pub(super) fn why_not(who: &Who, context: &Context) -> Option<String> {
+    let state = context.server.state.read();
     if state.membership().members.is_empty() {
         let text = "The server runs alone: its configuration has no server.N lines, or a single one and reconfigEnabled=false.";
         return Some(text.to_owned());
@@ -87,7 +87,7 @@ pub(super) fn why_not(who: &Who, facts: &Facts) -> Option<String> {
     if !state.settings().reconfig_enabled {
         return Some("Set reconfigEnabled=true in the configuration of every server.".to_owned());
     }
-    let may_write = who.check(Need::Znodes, facts).is_ok()
+    let may_write = who.check(Need::Znodes, context).is_ok()
         && state
             .lookup(CONFIG)
             .is_some_and(|config| state.is_allowed(&config, Perms::WRITE, &who.identities));
@@ -136,18 +136,18 @@ impl Changes {
     }
 }
 
-pub(super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     call.query().finish()?;
-    show(StatusCode::OK, who, facts)
+    show(StatusCode::OK, who, context)
 }
 
-fn show(status: StatusCode, who: &Who, facts: &Facts) -> Result<Answer> {
-    let overview = facts.api.overview.get(|| Overview::gather(facts));
-    let why_not = why_not(who, facts);
-    let last_change = facts.api.changes.0.lock().last.clone();
-    let state = facts.state.read();
+fn show(status: StatusCode, who: &Who, context: &Context) -> Result<Answer> {
+    let overview = context.api.overview.get(|| Overview::gather(context));
+    let why_not = why_not(who, context);
+    let last_change = context.api.changes.0.lock().last.clone();
+    let state = context.server.state.read();
     let membership = state.membership();
-    let since_ms = facts.api.changes.since_ms(membership.pending.as_ref().map(|pending| pending.begun));
+    let since_ms = context.api.changes.since_ms(membership.pending.as_ref().map(|pending| pending.begun));
     let lines = membership.by_id(&membership.members);
     let line = |id: i64| {
         lines.iter().find(|(known, _)| known.get() == id).map(|(_, member)| member.spec.to_string())
@@ -265,26 +265,26 @@ fn refused(code: ErrorCode) -> ApiError {
 }
 
 /// Begins a change. Its end may come much later, and is told by `last_change`.
-pub(super) fn set(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let wanted: Wanted = call.body()?;
     let ((mut joining, mut leaving, mut members), mut config_id) = (wanted.lists()?, wanted.version()?);
-    if let Some(why) = why_not(who, facts) {
+    if let Some(why) = why_not(who, context) {
         return Err(who.refusal(&why));
     }
     if wanted.needs_all_members() {
-        if facts.secure_port.is_none() {
+        if context.server.secure_port.is_none() {
             let text = "a joining server has no client port: add ;CLIENTPORT to its line. Only where clients connect with TLS \
                         (secureClientPort) can it do without";
             return Err(ApiError::bad_request(text));
         }
-        let state = facts.state.read();
+        let state = context.server.state.read();
         let membership = state.membership();
         (joining, leaving, members) = (None, None, Some(wanted.all_members(membership)?));
         // If somebody else changes the members meanwhile, this list is wrong.
         config_id = if config_id == -1 { membership.version.0 } else { config_id };
     }
-    let mut session = Session::open(who, facts)?;
-    let changes = facts.api.changes.clone();
+    let mut session = Session::open(who, &context.server)?;
+    let changes = context.api.changes.clone();
     let (sender, end) = channel();
     let work = move || {
         let request = Request::Reconfig {
@@ -307,12 +307,12 @@ pub(super) fn set(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
     spawned
         .map_err(|error| ApiError::not_serving(format!("The server cannot begin the change: {error}.")))?;
     let ended = end.recv_timeout(AT_ONCE);
-    facts.api.overview.forget();
+    context.api.overview.forget();
     match ended {
         Ok(Some(error)) => Err(error),
-        Ok(None) => show(StatusCode::OK, who, facts),
+        Ok(None) => show(StatusCode::OK, who, context),
         Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
-            show(StatusCode::ACCEPTED, who, facts)
+            show(StatusCode::ACCEPTED, who, context)
         }
     }
 }

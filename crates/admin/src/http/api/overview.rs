@@ -12,7 +12,7 @@ use super::account::Account;
 use super::others::{Question, Told, ask_all};
 use super::pulse::rounded;
 use super::{Answer, Call, Result};
-use crate::facts::Facts;
+use crate::http::Context;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -120,8 +120,8 @@ struct Configured {
     address: Option<String>,
 }
 
-fn configured(facts: &Facts) -> Vec<Configured> {
-    let state = facts.state.read();
+fn configured(context: &Context) -> Vec<Configured> {
+    let state = context.server.state.read();
     let members = state.membership().by_id(&state.membership().members);
     let member = |(id, member): (ostler_types::ServerId, &ostler_tree::Member)| Configured {
         id: id.get(),
@@ -137,16 +137,17 @@ fn configured(facts: &Facts) -> Vec<Configured> {
         return members;
     }
     // A server alone has no list of members.
-    let address = facts.client_port.or(facts.secure_port).map(|port| format!("localhost:{port}"));
-    vec![Configured { id: facts.server_id(), role: "participant".to_owned(), votes: true, address }]
+    let address =
+        context.server.client_port.or(context.server.secure_port).map(|port| format!("localhost:{port}"));
+    vec![Configured { id: context.server.server_id(), role: "participant".to_owned(), votes: true, address }]
 }
 
 impl Overview {
-    pub(super) fn gather(facts: &Facts) -> Overview {
-        let Told { answers, no_answer } = ask_all(facts, &Question::Account, Account::own(facts));
+    pub(super) fn gather(context: &Context) -> Overview {
+        let Told { answers, no_answer } = ask_all(context, &Question::Account, Account::own(context));
         let errors: BTreeMap<i64, String> =
             no_answer.into_iter().map(|silent| (silent.server, silent.error)).collect();
-        let members = configured(facts);
+        let members = configured(context);
         let accounts: BTreeMap<i64, &Account> =
             answers.iter().map(|account| (account.server, account)).collect();
         let is_heard = |id: i64| answers.iter().any(|account| account.connected.contains(&id));
@@ -168,11 +169,11 @@ impl Overview {
         let newest = answers.iter().map(Account::zxid).max().unwrap_or_default();
         Overview {
             now_ms: clock::wall_ms(),
-            server: facts.server_id(),
-            health: Health::of(&judged, Scope::Ensemble, &format!("server {}", facts.server_id())),
+            server: context.server.server_id(),
+            health: Health::of(&judged, Scope::Ensemble, &format!("server {}", context.server.server_id())),
             links: links(&members, &answers),
             rates: rates(&answers),
-            totals: totals(facts, &answers),
+            totals: totals(context, &answers),
             backup: answers
                 .iter()
                 .filter_map(|account| account.backup.clone())
@@ -255,9 +256,9 @@ fn rates(accounts: &[Account]) -> RatesShown {
     }
 }
 
-fn totals(facts: &Facts, accounts: &[Account]) -> Totals {
+fn totals(context: &Context, accounts: &[Account]) -> Totals {
     let since_ms = clock::wall_ms() - HOUR_MS;
-    let state = facts.state.read();
+    let state = context.server.state.read();
     Totals {
         znodes: state.node_count(),
         data_bytes: state.approximate_data_size(),
@@ -265,13 +266,13 @@ fn totals(facts: &Facts, accounts: &[Account]) -> Totals {
         ephemerals: state.ephemeral_count(),
         watches: accounts.iter().map(|account| account.watches).sum(),
         about_to_expire: accounts.iter().map(|account| account.about_to_expire).sum(),
-        expired_last_hour: facts.recorder.expired_since(since_ms),
+        expired_last_hour: context.server.recorder.expired_since(since_ms),
     }
 }
 
-pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
+pub(super) fn get(call: &Call, context: &Context) -> Result<Answer> {
     call.query().finish()?;
-    Answer::json(&*facts.api.overview.get(|| Overview::gather(facts)))
+    Answer::json(&*context.api.overview.get(|| Overview::gather(context)))
 }
 
 #[cfg(test)]

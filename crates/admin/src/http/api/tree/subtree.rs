@@ -10,7 +10,7 @@ use super::super::who::Who;
 use super::super::{Answer, Call};
 use super::children::{self, Names, Wanted};
 use super::{child, owner, readable, settled};
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// Znodes that one request visits.
 pub(super) const MOST: usize = 100_000;
@@ -31,7 +31,7 @@ pub(super) struct Subtree {
 
 impl Subtree {
     /// Visits at most `most` znodes.
-    pub(super) fn walk(facts: &Facts, who: &Who, top: &str, most: usize) -> Result<Subtree> {
+    pub(super) fn walk(context: &Context, who: &Who, top: &str, most: usize) -> Result<Subtree> {
         let mut found = Subtree::default();
         let mut left = vec![top.to_owned()];
         while let Some(path) = left.pop() {
@@ -40,7 +40,7 @@ impl Subtree {
                 break;
             }
             let is_parent = {
-                let state = settled(facts, &path);
+                let state = settled(context, &path);
                 match readable(&state, &path, who) {
                     Ok(znode) => {
                         found.bytes += znode.data().unwrap_or_default().len() as u64;
@@ -57,7 +57,7 @@ impl Subtree {
             if is_parent {
                 let room = most.saturating_sub(found.paths.len() + left.len()).max(1);
                 let wanted = Wanted { most: room, ..Wanted::default() };
-                let Ok(Names { names, has_more, .. }) = children::names(facts, who, &path, wanted) else {
+                let Ok(Names { names, has_more, .. }) = children::names(context, who, &path, wanted) else {
                     continue;
                 };
                 left.extend(names.iter().rev().map(|name| child(&path, name)));
@@ -101,11 +101,11 @@ struct Preview<'a> {
     is_complete: bool,
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, facts: &Facts) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let path = query.path(None)?;
     query.finish()?;
-    let found = Subtree::walk(facts, who, &path, MOST)?;
+    let found = Subtree::walk(context, who, &path, MOST)?;
     Answer::json(&Preview {
         path: &path,
         znodes: found.paths.len(),

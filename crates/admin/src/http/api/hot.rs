@@ -14,8 +14,9 @@ use super::others::{NoAnswer, Question, Told, ask_all};
 use super::pulse::rounded;
 use super::sizes::Sizes;
 use super::{Answer, Call, Result};
-use crate::facts::{Facts, last_operation};
 use crate::four_letter::paths::{rate, sum};
+use crate::handle::last_operation;
+use crate::http::Context;
 
 /// What each server tells of each kind: more than are shown, because the others' are added.
 const TOLD: usize = 500;
@@ -82,26 +83,30 @@ impl Counts {
 }
 
 impl Own {
-    pub(super) fn gather(facts: &Facts) -> Own {
-        let mut paths = sum(facts.ask_workers(WorkerMessage::Paths).into_iter().flatten());
+    pub(super) fn gather(context: &Context) -> Own {
+        let mut paths = sum(context.server.ask_workers(WorkerMessage::Paths).into_iter().flatten());
         // The slowest paths are listed too, however few their requests are.
         paths.sort_by(|a, b| rate(b).total_cmp(&rate(a)));
         let mut slow = paths.split_off(paths.len().min(TOLD / 2));
         slow.sort_by_key(|path| std::cmp::Reverse(path.latency_max_ms));
         paths.extend(slow.into_iter().take(TOLD / 2));
-        Own { paths, clients: clients(facts), watched: facts.api.watched.get(|| watched(facts)).to_vec() }
+        Own {
+            paths,
+            clients: clients(context),
+            watched: context.api.watched.get(|| watched(context)).to_vec(),
+        }
     }
 }
 
-fn clients(facts: &Facts) -> Vec<BusyClient> {
-    let told = facts.ask_workers(WorkerMessage::Connections).into_iter().flatten();
+fn clients(context: &Context) -> Vec<BusyClient> {
+    let told = context.server.ask_workers(WorkerMessage::Connections).into_iter().flatten();
     let connections: Vec<ConnectionFacts> = told.filter(|told| told.session != SessionId::NONE).collect();
     let mut rates: Vec<(f64, &ConnectionFacts)> =
-        facts.api.counts.rates(&connections).into_iter().zip(&connections).collect();
+        context.api.counts.rates(&connections).into_iter().zip(&connections).collect();
     rates.sort_by(|(one, _), (other, _)| other.total_cmp(one));
     let client = |(rate, connection): (f64, &ConnectionFacts)| BusyClient {
         session: connection.session.to_string(),
-        server: facts.server_id(),
+        server: context.server.server_id(),
         address: connection.peer.to_string(),
         received_per_s: rounded(rate),
         queued: connection.outstanding,
@@ -111,15 +116,15 @@ fn clients(facts: &Facts) -> Vec<BusyClient> {
 }
 
 /// The znodes that most clients of this server watch.
-fn watched(facts: &Facts) -> Vec<Watched> {
+fn watched(context: &Context) -> Vec<Watched> {
     let mut sums: HashMap<String, usize> = HashMap::new();
-    for worker in &facts.workers {
+    for worker in &context.server.workers {
         let (mut top, mut cursor): (Vec<(String, usize)>, _) = (Vec::new(), Some(0));
         while let Some(from) = cursor {
             // Only what would be among the first is worth its text.
             let least = if top.len() < TOLD { 1 } else { top.last().map_or(1, |(_, watchers)| watchers + 1) };
             let Some((more, next)) =
-                facts.ask_worker(worker, |answer| WorkerMessage::WatchedMost(from, least, answer))
+                context.server.ask_worker(worker, |answer| WorkerMessage::WatchedMost(from, least, answer))
             else {
                 break;
             };
@@ -153,8 +158,8 @@ pub(super) struct All {
 }
 
 impl All {
-    fn gather(facts: &Facts) -> All {
-        let Told { answers, no_answer } = ask_all(facts, &Question::Hot, Own::gather(facts));
+    fn gather(context: &Context) -> All {
+        let Told { answers, no_answer } = ask_all(context, &Question::Hot, Own::gather(context));
         let (mut paths, mut clients, mut watched) = (Vec::new(), Vec::new(), Vec::new());
         for answer in answers {
             paths.extend(answer.paths);
@@ -184,12 +189,12 @@ struct Page<'a> {
     no_answer: &'a [NoAnswer],
 }
 
-pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
+pub(super) fn get(call: &Call, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let most = query.limit()?;
     query.finish()?;
-    let all = facts.api.hot.get(|| All::gather(facts));
-    let sizes = facts.api.sizes.get(|| Sizes::measure(facts));
+    let all = context.api.hot.get(|| All::gather(context));
+    let sizes = context.api.sizes.get(|| Sizes::measure(&context.server));
     Answer::json(&Page {
         now_ms: all.now_ms,
         busiest_paths: all.top(most, rate),

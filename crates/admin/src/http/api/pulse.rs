@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::others::{NoAnswer, Question, Told, ask_all};
 use super::{Answer, Call, Result};
-use crate::facts::Facts;
+use crate::http::Context;
 use crate::metrics::{Beat, Metrics, Rates};
 
 /// Time between two looks.
@@ -81,8 +81,8 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn own(facts: &Facts) -> History {
-        facts.api.pulse.history(facts.server_id())
+    pub(super) fn own(context: &Context) -> History {
+        context.api.pulse.history(context.server.server_id())
     }
 }
 
@@ -93,10 +93,10 @@ pub(super) struct Histories {
     no_answer: Vec<NoAnswer>,
 }
 
-pub(super) fn get(call: &Call, facts: &Facts) -> Result<Answer> {
+pub(super) fn get(call: &Call, context: &Context) -> Result<Answer> {
     call.query().finish()?;
-    let all = facts.api.history.get(|| {
-        let Told { answers, no_answer } = ask_all(facts, &Question::History, History::own(facts));
+    let all = context.api.history.get(|| {
+        let Told { answers, no_answer } = ask_all(context, &Question::History, History::own(context));
         Histories { every_ms: EVERY.as_millis() as u64, servers: answers, no_answer }
     });
     Answer::json(&*all)

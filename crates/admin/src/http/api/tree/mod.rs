@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::error::{ApiError, Result};
 use super::who::Who;
-use crate::facts::Facts;
+use crate::http::Context;
 
 /// A command that is applied in steps is complete after a fraction of this.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
@@ -48,10 +48,10 @@ fn child(parent: &str, name: &str) -> String {
 }
 
 /// The state, when `path` shows no command that is half applied.
-fn settled<'f>(facts: &'f Facts, path: &str) -> RwLockReadGuard<'f, State> {
+fn settled<'f>(context: &'f Context, path: &str) -> RwLockReadGuard<'f, State> {
     let began = Instant::now();
     loop {
-        let state = facts.state.read();
+        let state = context.server.state.read();
         if state.is_settled_at(path) || began.elapsed() > SETTLED_AFTER {
             return state;
         }

@@ -1,0 +1,70 @@
+//! State shared by the HTTP handlers.
+
+use std::sync::mpsc::Receiver;
+use std::sync::{Arc, OnceLock};
+
+use ostler_engine::{Audit, AuthSettings};
+use tokio::sync::Semaphore;
+
+use super::api::{Api, Policy};
+use super::{Authenticator, Guesses};
+use crate::handle::ServerHandle;
+
+/// Maximum number of blocking queries that run concurrently. Further queries wait.
+pub(super) const MAX_BLOCKING_QUERIES: usize = 8;
+
+/// The context, set once the server has loaded its data. The HTTP port is served before that.
+pub type ContextSlot = Arc<OnceLock<Arc<Context>>>;
+
+/// A handle to the running server, with the caches and access control of the HTTP interface.
+pub struct Context {
+    pub server: Arc<ServerHandle>,
+    pub(super) api: Api,
+    pub(super) authenticator: Authenticator,
+    pub(super) policy: Policy,
+    pub(super) audit: Option<Arc<dyn Audit>>,
+    query_permits: Arc<Semaphore>,
+}
+
+impl Context {
+    pub fn new(
+        server: Arc<ServerHandle>,
+        settings: AuthSettings,
+        policy: Policy,
+        audit: Option<Arc<dyn Audit>>,
+    ) -> Context {
+        let is_behind_proxy = server.config.auth.is_behind_proxy;
+        Context {
+            server,
+            api: Api::default(),
+            authenticator: Authenticator { settings, is_behind_proxy, guesses: Guesses::new(audit.clone()) },
+            policy,
+            audit,
+            query_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
+        }
+    }
+
+    /// Samples the server's counters for `/api/v1/history` until the sender of `stop` is dropped.
+    pub fn record_history(&self, stop: &Receiver<()>) {
+        self.api.pulse.run(&self.server.metrics, stop);
+    }
+
+    /// Runs `query` on the blocking thread pool, so that it does not stall the HTTP thread.
+    pub(super) async fn run_blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        query: impl FnOnce(&Context) -> T + Send + 'static,
+    ) -> T {
+        // If the client disconnects while this waits for a permit, the query is never started.
+        let permit = self.query_permits.clone().acquire_owned().await.expect("the semaphore is never closed");
+        let context = self.clone();
+        let work = move || {
+            let _permit = permit;
+            query(&context)
+        };
+        match tokio::task::spawn_blocking(work).await {
+            Ok(result) => result,
+            // The error is always a panic: a query is cancelled only at shutdown, which drops this task first.
+            Err(error) => std::panic::resume_unwind(error.into_panic()),
+        }
+    }
+}

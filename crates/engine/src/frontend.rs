@@ -1,16 +1,30 @@
-//! The connections of one I/O thread: handshakes, the order of requests, reads, watches.
+//! Serves the client connections of one I/O thread: handshakes, request ordering, reads and watches.
+//!
+//! [`Frontend`] coordinates four parts. Each has private state, on the connections too, and documents its invariants:
+//!
+//! * [`Connections`] is the connection table, indexed by id and by session.
+//! * [`FlowControl`] counts requests and bytes, and pauses and resumes connections.
+//! * [`Barriers`] tracks the connections that wait for the state to advance.
+//! * [`Heartbeats`] collects client activity for the core.
+//!
+//! [`request`] dispatches requests, [`ordering`] decides when each is served, and [`publication`] turns applied writes into
+//! replies and watch events.
 
 mod acl_entries;
 mod audited;
+mod barriers;
 mod budget;
 mod connection;
+mod connections;
+mod flow_control;
 mod growth;
 mod handshake;
-mod input;
+mod heartbeats;
 mod keeper;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod login;
+mod ordering;
 mod publication;
 mod read;
 mod read_only;
@@ -24,16 +38,12 @@ mod stats;
 mod tally;
 mod unsettled;
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
 use ostler_tree::State;
 use ostler_types::{AuthId, ErrorCode, ServerId, SessionId};
 use ostler_wire::{Limits, frame};
-use slab::Slab;
 
 use crate::audit::Audit;
 use crate::auth::AuthSettings;
@@ -44,11 +54,14 @@ use crate::replica::{FrontendRequests, Handshake};
 use crate::watches::{Modes, WatchTable};
 use crate::{ConnId, ConnToken, FrontendId, Lease, Millis, SharedState};
 
+use barriers::Barriers;
 use budget::Budget;
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
-use connection::{Connection, Deferred, Pause, Phase, Spares};
+use connection::{Connection, Pause, Phase, Spares};
+use connections::Connections;
+use flow_control::{FlowControl, Ready};
 pub use handshake::hash_secret;
-use input::InputBudget;
+use heartbeats::Heartbeats;
 pub use login::{LoginAnswer, LoginStep};
 pub use reading::{CHILDREN_AT_ONCE, ReadMemory};
 pub use samples::PathFacts;
@@ -59,31 +72,18 @@ pub use tally::{Spread, Tally};
 
 /// How often the connections are looked at while the lease does not hold for all of them.
 const LEASE_LOOK_MS: Millis = 10;
-/// Longest time between two reports of who was heard from.
-const REPORT_MS: Millis = 100;
-/// A connection with more unsent output than this is not read from until its client takes some.
-const OUTPUT_HIGH_WATER: usize = 1 << 20;
 /// A client is closed when this much output has piled up. Only watch events can add so much, because a client with more
-/// than [`OUTPUT_HIGH_WATER`] is not read from.
+/// than [`flow_control::OUTPUT_HIGH_WATER`] is not read from.
 const OUTPUT_LIMIT: usize = 64 << 20;
-/// Past this many times [`FrontendSettings::held_limit`], requests larger than [`LARGE_REQUEST`] wait even on connections
-/// without other requests. Smaller ones cannot add up to much.
-const HELD_TIMES_LARGE: usize = 4;
-/// See [`HELD_TIMES_LARGE`].
-const LARGE_REQUEST: usize = 4 << 10;
-/// Requests may hold one part in so many of the [headroom](Admission::headroom). A request is copied several times on its way to the
-/// disk and to other servers, and there are several frontends.
-const HELD_SHARE: u64 = 64;
-/// They may hold so many bytes even without headroom.
-const LEAST_HELD: usize = 64 << 10;
-/// Entries that a queue may hold for closed connections, beyond one for each open connection.
-const QUEUE_SLACK: usize = 1024;
 /// A client may send this many bytes ahead of its session; the rest stays in its socket until it has one.
 const EARLY_BYTES: usize = 64 << 10;
 /// Watched paths that are looked at in one step. Others wait for a fraction of a millisecond.
 const WATCHED_AT_ONCE: u32 = 5_000;
 /// The answer to a write for which there is no room on the disk or in memory: it was not executed and may be tried again.
 const NO_ROOM: ErrorCode = ErrorCode::ThrottledOp;
+
+/// Debug builds check the invariants of about this many connections and requests per iteration, on average.
+const CHECKED_PER_ITERATION: usize = 8;
 
 /// How a frontend behaves.
 pub struct FrontendSettings {
@@ -183,58 +183,32 @@ pub struct Frontend {
     state: SharedState,
     inbox: Arc<Inbox>,
     stats: Arc<FrontendStats>,
-    connections: Slab<Connection>,
-    serial: u64,
-    sessions: HashMap<SessionId, ConnId, FixedState>,
+    connections: Connections,
+    flow: FlowControl,
+    barriers: Barriers,
+    heartbeats: Heartbeats,
     read_only: read_only::ReadOnly,
     /// Start of this frontend.
     began: Millis,
     watches: WatchTable,
     commands: CommandBuffer,
     handshakes: Vec<Handshake>,
-    /// Connections heard from since the last report.
-    heard: Vec<ConnId>,
-    /// Sessions whose connection has closed since the last report, and when their client was last heard.
-    departed: Vec<(SessionId, Millis)>,
-    next_report: Millis,
-    /// The `heard_through` of the last report.
-    reported_through: Millis,
-    /// Connections that are not read from, in no order.
-    paused: Vec<ConnId>,
-    /// Connections that wait until the frontend holds fewer requests, longest first. Only the first is looked at. A
-    /// connection that has closed or goes on for another reason stays here until its turn.
-    room_queue: VecDeque<ConnToken>,
-    /// Connections that wait until there is less unsent output, longest first. As in `room_queue`, closed ones may be
-    /// among them.
-    output_queue: VecDeque<ConnToken>,
-    /// Unsent output of all connections, bytes.
-    unsent: usize,
-    /// Connections without a session, and when they are closed for it, oldest first.
-    sessionless: VecDeque<(Millis, ConnToken)>,
-    outstanding: usize,
-    held_bytes: usize,
-    input: InputBudget,
     session_budget: Budget,
     watch_budget: Budget,
     effects: Vec<Effect>,
     notified: Vec<ConnId>,
-    /// Connections that wait for a barrier, by its number: until everything that was committed anywhere is applied
-    /// here.
-    barriers: VecDeque<(u64, ConnToken)>,
-    last_barrier: u64,
-    /// So many of the last barriers the core must still be told of.
-    new_barriers: usize,
+
     /// How many snapshots of the leader have replaced the state. Each closed all connections.
     installs: u64,
     /// Next check of the connections' leases, while some have run out.
     next_lease_look: Millis,
-    /// Connections that may be able to go on: with deferred requests, or with input.
-    runnable: Vec<ConnId>,
+
     readings: reading::Readings,
-    /// Connections whose reads wait for a command that is half applied.
-    unsettled: Vec<ConnToken>,
+
     samples: Samples,
     spares: Spares,
+    /// Iterations until the next [`check_invariants`](Self::check_invariants).
+    checks_to_skip: usize,
 }
 
 impl Frontend {
@@ -253,50 +227,31 @@ impl Frontend {
             state,
             inbox,
             stats,
-            connections: Slab::new(),
-            serial: 0,
-            sessions: HashMap::default(),
+            connections: Connections::default(),
+            flow: FlowControl::default(),
+            barriers: Barriers::default(),
+            heartbeats: Heartbeats::new(now),
             read_only: read_only::ReadOnly::default(),
             began: now,
             watches: WatchTable::default(),
             commands: CommandBuffer::default(),
             handshakes: Vec::new(),
-            heard: Vec::new(),
-            next_report: now,
-            reported_through: now,
-            paused: Vec::new(),
-            room_queue: VecDeque::new(),
-            output_queue: VecDeque::new(),
-            unsent: 0,
-            sessionless: VecDeque::new(),
-            outstanding: 0,
-            held_bytes: 0,
-            input: InputBudget::default(),
             session_budget: Budget::default(),
             watch_budget: Budget::default(),
-            departed: Vec::new(),
             effects: Vec::new(),
             notified: Vec::new(),
-            barriers: VecDeque::new(),
-            last_barrier: 0,
-            new_barriers: 0,
             installs: 0,
             next_lease_look: 0,
-            runnable: Vec::new(),
             readings: reading::Readings::default(),
-            unsettled: Vec::new(),
             samples: Samples::default(),
             spares: Spares::default(),
+            checks_to_skip: 0,
         }
     }
 
     /// A client has connected.
     pub fn open(&mut self, peer: SocketAddr, now: Millis) -> ConnId {
-        self.serial += 1;
-        let id = ConnId(self.connections.vacant_key() as u32);
-        self.connections.insert(Connection::new(self.serial, peer, now));
-        let token = ConnToken { id, serial: self.serial };
-        self.sessionless.push_back((now + self.settings.sessionless_timeout_ms, token));
+        let id = self.connections.insert(peer, self.settings.sessionless_timeout_ms, now);
         self.stats.connections.set(self.connections.len() as u64);
         id
     }
@@ -305,14 +260,14 @@ impl Frontend {
     /// arrived.
     pub fn open_linearizable(&mut self, peer: SocketAddr, now: Millis) -> ConnId {
         let id = self.open(peer, now);
-        self.connections[id.0 as usize].is_linearizable = true;
+        self.connections[id].is_linearizable = true;
         id
     }
 
     /// The client has proved who it is before it said anything, by its certificate. Returns whether there was room for these
     /// identities.
     pub fn identify(&mut self, id: ConnId, identities: Vec<AuthId>) -> bool {
-        identities.is_empty() || self.connections[id.0 as usize].add_identities(identities)
+        identities.is_empty() || self.connections[id].add_identities(identities)
     }
 
     /// Takes all the bytes that a connection's socket held.
@@ -362,63 +317,54 @@ impl Frontend {
             self.go_on_reading(now);
         }
         self.resume_long_requests(now);
-        while let Some(&(deadline, token)) = self.sessionless.front() {
-            if deadline > now {
-                break;
-            }
-            self.sessionless.pop_front();
-            if self.is_current(token) && self.connections[token.id.0 as usize].phase.is_sessionless() {
-                self.stats.sessionless_closed.add(1);
-                self.close(token.id, ConnectionEnd::NoSession);
-            }
+        while let Some(id) = self.connections.pop_handshake_timeout(now) {
+            self.stats.sessionless_closed.add(1);
+            self.close(id, ConnectionEnd::NoSession);
         }
     }
 
     /// Takes what this frontend has for the core. `heard_through` is a time before which everything that had arrived on
     /// the sockets has been read.
     pub fn take_requests(&mut self, heard_through: Millis, now: Millis) -> Option<FrontendRequests> {
-        let report = now >= self.next_report;
-        if !report && self.commands.is_empty() && self.handshakes.is_empty() && self.new_barriers == 0 {
+        if cfg!(debug_assertions) {
+            self.check_invariants();
+        }
+        let report = self.heartbeats.is_report_due(now);
+        if !report
+            && self.commands.is_empty()
+            && self.handshakes.is_empty()
+            && !self.barriers.has_unrequested()
+        {
             return None;
         }
-        let mut touches = Vec::new();
-        if report {
-            self.next_report = now + REPORT_MS;
-            // The time goes with the touches. Otherwise a session could count as silent although its touch is still to
-            // be reported.
-            self.reported_through = heard_through;
-            touches.append(&mut self.departed);
-            for id in std::mem::take(&mut self.heard) {
-                if let Some(connection) = self.connections.get_mut(id.0 as usize) {
-                    connection.is_in_heard = false;
-                    if connection.has_row() {
-                        touches.push((connection.session, connection.last_heard));
-                    }
-                }
-            }
-            // A client that is not read from cannot be heard. That must not cost its session, unless the client itself
-            // takes no output.
-            for &id in &self.paused {
-                if let Some(connection) = self.connections.get(id.0 as usize)
-                    && connection.has_row()
-                    && connection
-                        .output
-                        .blocked_since
-                        .is_none_or(|since| now.saturating_sub(since) < Millis::from(connection.timeout_ms))
-                {
-                    touches.push((connection.session, heard_through));
-                }
-            }
-        }
+        let touches = if report {
+            self.heartbeats.take_report(&mut self.connections, self.flow.paused(), heard_through, now)
+        } else {
+            Vec::new()
+        };
         Some(FrontendRequests {
             frontend: self.id,
             commands: std::mem::take(&mut self.commands),
             handshakes: std::mem::take(&mut self.handshakes),
             touches,
-            heard_through: self.reported_through,
-            barrier: self.take_barrier(),
+            heard_through: self.heartbeats.reported_through(),
+            barrier: self.barriers.take_request(&mut self.connections, ordering::can_share_barrier),
             installs: self.installs,
         })
+    }
+
+    /// Asserts the invariants of all parts, once per event loop iteration. A large frontend skips iterations in proportion
+    /// to its size, so that the amortized cost stays constant.
+    fn check_invariants(&mut self) {
+        if self.checks_to_skip > 0 {
+            self.checks_to_skip -= 1;
+            return;
+        }
+        self.checks_to_skip = (self.connections.len() + self.flow.outstanding()) / CHECKED_PER_ITERATION;
+        self.connections.check_invariants();
+        self.flow.check_invariants(&self.connections);
+        self.barriers.check_invariants(&self.connections);
+        self.heartbeats.check_invariants(&self.connections);
     }
 
     /// When [`tick`](Self::tick) or [`take_requests`](Self::take_requests) has something to do next.
@@ -426,7 +372,8 @@ impl Frontend {
         if !self.watches.is_swept() || self.has_reading() {
             return 0;
         }
-        self.sessionless.front().map_or(self.next_report, |&(at, _)| at.min(self.next_report))
+        let report = self.heartbeats.next_report();
+        self.connections.next_handshake_deadline().map_or(report, |deadline| deadline.min(report))
     }
 
     /// Whether there is something the server must do.
@@ -449,7 +396,7 @@ impl Frontend {
 
     /// A connection's unsent output.
     pub fn output(&mut self, id: ConnId) -> Option<&mut Output> {
-        let Connection { output, transport, phase, .. } = self.connections.get_mut(id.0 as usize)?;
+        let Connection { output, transport, phase, .. } = self.connections.get_mut(id)?;
         if let (Some(transport), Phase::Established) = (transport, phase) {
             output.translate(transport);
         }
@@ -458,33 +405,31 @@ impl Frontend {
 
     /// The server has written some of a connection's output, or found that the socket takes no more.
     pub fn output_progress(&mut self, id: ConnId, now: Millis) {
-        let Some(connection) = self.connections.get_mut(id.0 as usize) else { return };
+        let Some(connection) = self.connections.get_mut(id) else { return };
         connection.is_in_flush = false;
-        let unsent = connection.output.len();
         if connection.output.unsent().is_empty() {
             connection.output.blocked_since = None;
             connection.output.shrink(&mut self.spares);
         } else {
             connection.output.blocked_since.get_or_insert(now);
         }
-        if unsent <= OUTPUT_HIGH_WATER {
-            let waits = std::mem::take(&mut connection.waits_for_output);
-            if waits || connection.paused == Some(Pause::Output) {
-                self.make_runnable(id);
-            }
-        }
-        self.count_unsent(id);
-        if self.has_much_unsent() {
+        self.flow.output_written(connection);
+        if self.flow.is_over_output_limit(&self.settings) {
             self.drop_unsent();
         }
-        if !self.runnable.is_empty() || self.can_go_on() {
+        if self.flow.has_runnable() || self.can_go_on() {
             self.resume(now);
         }
     }
 
     /// Whether the server should read from this connection now.
     pub fn wants_read(&self, id: ConnId) -> bool {
-        self.connections.get(id.0 as usize).is_some_and(|c| c.paused.is_none() && c.end.is_none())
+        self.connections.get(id).is_some_and(|c| c.flow.paused().is_none() && c.end.is_none())
+    }
+
+    /// Returns the maximum number of bytes that the server should read from this connection at once.
+    pub fn read_limit(&self, id: ConnId) -> usize {
+        self.flow.read_limit(&self.connections, id, &self.settings)
     }
 
     /// Whether the connection is to be closed as soon as its output is written.
@@ -494,37 +439,26 @@ impl Frontend {
 
     /// Why the connection is to be closed, if it is.
     pub fn end_of(&self, id: ConnId) -> Option<ConnectionEnd> {
-        self.connections.get(id.0 as usize)?.end
+        self.connections.get(id)?.end
     }
 
     /// Whether the connection is to be closed now, as its last output is written. To be asked after
     /// [`output_progress`](Self::output_progress), which may add output.
     pub fn is_finished(&self, id: ConnId) -> bool {
-        self.connections.get(id.0 as usize).is_some_and(|c| c.end.is_some() && c.output.unsent().is_empty())
+        self.connections.get(id).is_some_and(|c| c.end.is_some() && c.output.unsent().is_empty())
     }
 
     /// Removes a connection whose socket is closed or about to be. `end` is the reason, unless the frontend has given
     /// one before.
     pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: Millis) -> Option<ClosedConnection> {
-        self.connections.get(id.0 as usize)?;
-        self.unpause(id);
-        self.release_input(id);
+        self.connections.get(id)?;
         self.samples.gone(id);
-        let mut connection = self.connections.remove(id.0 as usize);
+        let mut connection = self.flow.remove(&mut self.connections, id);
         let end = connection.end.take().unwrap_or(end);
         self.stats.close(end);
-        self.outstanding -= connection.outstanding();
-        self.unsent -= connection.unsent;
-        self.held_bytes -= connection.in_flight.iter().map(|r| r.bytes).sum::<usize>();
-        self.held_bytes -= connection.deferred.iter().map(Deferred::bytes).sum::<usize>();
-        if connection.is_in_heard && connection.has_row() {
-            self.departed.push((connection.session, connection.last_heard));
-        }
-        if connection.session != SessionId::NONE && self.sessions.get(&connection.session) == Some(&id) {
-            self.sessions.remove(&connection.session);
-        }
+        self.heartbeats.connection_removed(&connection);
         if connection.has_row() {
-            let silent = now.saturating_sub(connection.last_heard);
+            let silent = now.saturating_sub(connection.activity.last_heard());
             let (session, generation) = (connection.session, connection.generation);
             connection.record_refused(&self.settings.recorder);
             self.settings.recorder.disconnected(session, generation, end, silent, now);
@@ -532,15 +466,7 @@ impl Frontend {
         self.watches.remove_connection(id);
         self.watching_changed();
         self.stats.connections.set(self.connections.len() as u64);
-        self.stats.outstanding.set(self.outstanding as u64);
-        let connections = &self.connections;
-        for queue in [&mut self.room_queue, &mut self.output_queue, &mut self.input.queue] {
-            if queue.len() > 2 * connections.len() + QUEUE_SLACK {
-                queue.retain(|token| {
-                    connections.get(token.id.0 as usize).is_some_and(|c| c.serial == token.serial)
-                });
-            }
-        }
+        self.stats.outstanding.set(self.flow.outstanding() as u64);
         if self.can_go_on() {
             self.resume(now);
         }
@@ -548,27 +474,27 @@ impl Frontend {
             peer: connection.peer,
             session: (connection.session != SessionId::NONE).then_some(connection.session),
             end,
-            silent_ms: now.saturating_sub(connection.last_heard),
+            silent_ms: now.saturating_sub(connection.activity.last_heard()),
             oversized: connection.oversized,
         })
     }
 
     /// Answers a four-letter word. The connection closes after that.
     pub fn answer_text(&mut self, connection: ConnToken, text: &[u8]) {
-        if self.is_current(connection) {
-            self.connections[connection.id.0 as usize].output.bytes().extend_from_slice(text);
+        if self.connections.is_current(connection) {
+            self.connections[connection.id].output.bytes().extend_from_slice(text);
             self.close(connection.id, ConnectionEnd::TextAnswered);
         }
     }
 
     /// The facts about every connection, for the words `cons` and `stat`.
     pub fn connection_facts(&self, now: Millis) -> Vec<ConnectionFacts> {
-        self.connections.iter().map(|(_, c)| c.facts(now)).collect()
+        self.connections.iter().map(|c| c.facts(now)).collect()
     }
 
     /// Sets the counters of every connection to zero (`crst`).
     pub fn reset_connection_stats(&mut self) {
-        for (_, connection) in &mut self.connections {
+        for connection in self.connections.iter_mut() {
             connection.stats.reset();
         }
     }
@@ -578,7 +504,7 @@ impl Frontend {
         self.watches
             .watches()
             .filter_map(|(id, path, modes)| {
-                Some(WatchFacts { path, session: self.connections.get(id.0 as usize)?.session, modes })
+                Some(WatchFacts { path, session: self.connections.get(id)?.session, modes })
             })
             .collect()
     }
@@ -587,7 +513,7 @@ impl Frontend {
     pub fn watchers_of(&self, path: &str) -> Vec<WatchFacts> {
         let watchers = self.watches.watchers_of(path).into_iter();
         let facts = |(id, path, modes): (ConnId, &str, Modes)| {
-            let session = self.connections.get(id.0 as usize)?.session;
+            let session = self.connections.get(id)?.session;
             Some(WatchFacts { path: path.to_owned(), session, modes })
         };
         watchers.filter_map(facts).collect()
@@ -605,49 +531,36 @@ impl Frontend {
 
     /// Every connection, for shutting down.
     pub fn connection_ids(&self) -> Vec<ConnId> {
-        self.connections.iter().map(|(key, _)| ConnId(key as u32)).collect()
+        self.connections.iter().map(|connection| connection.token.id).collect()
     }
 
     /// Takes no further requests. Each connection closes when the requests it has sent are answered. Incomplete
     /// requests are dropped.
     pub fn begin_shutdown(&mut self) {
-        self.room_queue.clear();
+        self.flow.clear_room_queue(&mut self.connections);
         for id in self.connection_ids() {
             self.pause(id, Pause::Stopping);
-            self.connections[id.0 as usize].input = Vec::new();
-            self.release_input(id);
+            self.connections[id].input = Vec::new();
+            self.flow.release_input(&mut self.connections[id]);
             self.close_if_stopped(id);
         }
     }
 
     /// Closes a connection of a server that is stopping when all its requests are answered.
     fn close_if_stopped(&mut self, id: ConnId) {
-        let connection = &self.connections[id.0 as usize];
-        if connection.paused == Some(Pause::Stopping) && connection.outstanding() == 0 {
+        let connection = &self.connections[id];
+        if connection.flow.paused() == Some(Pause::Stopping) && connection.flow.outstanding() == 0 {
             self.close(id, ConnectionEnd::Shutdown);
         }
     }
 
-    /// Any byte counts as a sign of life.
     fn note_heard(&mut self, id: ConnId, now: Millis) {
-        let connection = &mut self.connections[id.0 as usize];
-        if now.saturating_sub(connection.heard_recorded) > Millis::from(connection.timeout_ms) / 4 {
-            connection.record_heard(&self.settings.recorder, now);
-        }
-        connection.last_heard = now;
-        if !connection.is_in_heard {
-            connection.is_in_heard = true;
-            self.heard.push(id);
-        }
-    }
-
-    fn is_current(&self, token: ConnToken) -> bool {
-        self.connections.get(token.id.0 as usize).is_some_and(|c| c.serial == token.serial)
+        self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now);
     }
 
     /// Marks a connection for closing once its output is written. The first reason stays.
     fn close(&mut self, id: ConnId, end: ConnectionEnd) {
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         if connection.end.is_none() {
             connection.end = Some(end);
             connection.input = Vec::new();
@@ -655,30 +568,18 @@ impl Frontend {
             if end == ConnectionEnd::NotReading {
                 connection.output.discard();
             }
-            self.release_input(id);
+            self.flow.release_input(connection);
             self.flush(id);
         }
     }
 
     fn flush(&mut self, id: ConnId) {
-        self.count_unsent(id);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
+        self.flow.count_unsent(connection);
         if !connection.is_in_flush {
             connection.is_in_flush = true;
             self.effects.push(Effect::Flush(id));
         }
-    }
-
-    /// Updates the sum of unsent output. To be called whenever a connection's output has changed.
-    fn count_unsent(&mut self, id: ConnId) {
-        let connection = &mut self.connections[id.0 as usize];
-        let unsent = connection.output.len();
-        self.unsent = self.unsent - connection.unsent + unsent;
-        connection.unsent = unsent;
-    }
-
-    fn has_much_unsent(&self) -> bool {
-        self.unsent > self.settings.unsent_limit
     }
 
     /// Closes clients that are not reading, those with the most unsent output first, until an eighth of the limit is
@@ -688,18 +589,18 @@ impl Frontend {
         let mut blocked: Vec<_> = self
             .connections
             .iter()
-            .filter(|(_, c)| c.output.blocked_since.is_some())
-            .map(|(key, c)| (c.unsent, ConnId(key as u32)))
+            .filter(|c| c.output.blocked_since.is_some())
+            .map(|c| (c.flow.counted_output(), c.token.id))
             .collect();
         blocked.sort_unstable_by(|a, b| b.cmp(a));
         let target = self.settings.unsent_limit - self.settings.unsent_limit / 8;
         for (_, id) in blocked {
-            if self.unsent <= target {
+            if self.flow.unsent() <= target {
                 break;
             }
             self.close(id, ConnectionEnd::NotReading);
             // If it was closing for another reason already, `close` has kept its output.
-            self.connections[id.0 as usize].output.discard();
+            self.connections[id].output.discard();
             self.flush(id);
         }
     }
@@ -711,14 +612,14 @@ impl Frontend {
 
     /// Splits the received bytes into frames and handles them until the connection has to wait.
     fn feed(&mut self, id: ConnId, bytes: &[u8], state: &State, now: Millis) {
-        if !self.connections.contains(id.0 as usize) {
+        if !self.connections.contains(id) {
             return;
         }
         if !bytes.is_empty() {
             self.stats.bytes_received.add(bytes.len() as u64);
             self.note_heard(id, now);
         }
-        let Some(connection) = self.connections.get_mut(id.0 as usize) else { return };
+        let Some(connection) = self.connections.get_mut(id) else { return };
         connection.output.make_room(bytes.len(), &mut self.spares);
         // Whole frames are handled in place; only the rest is copied.
         let mut kept = std::mem::take(&mut connection.input);
@@ -729,14 +630,14 @@ impl Frontend {
             &kept
         };
         let mut at = 0;
-        while let Some(connection) = self.connections.get_mut(id.0 as usize) {
+        while let Some(connection) = self.connections.get_mut(id) {
             if connection.end.is_some() {
                 return;
             }
             if let Some(left) = connection.discard(available.len() - at) {
                 at = available.len() - left;
             }
-            if connection.paused.is_some() || connection.discarding() {
+            if connection.flow.paused().is_some() || connection.discarding() {
                 break;
             }
             if let Some(why) = self.obstacle(id) {
@@ -749,7 +650,7 @@ impl Frontend {
                 None => break,
             }
         }
-        let Some(connection) = self.connections.get_mut(id.0 as usize) else { return };
+        let Some(connection) = self.connections.get_mut(id) else { return };
         if connection.end.is_some() {
             return;
         }
@@ -763,22 +664,15 @@ impl Frontend {
                 connection.input = kept;
             }
         }
-        if self.is_early(id) {
-            self.pause(id, Pause::Session);
+        if connection.is_early() {
+            self.flow.pause(connection, Pause::Session);
         }
-        self.count_input(id, now);
-    }
-
-    /// Whether the client has sent more than [`EARLY_BYTES`] before it has a session.
-    fn is_early(&self, id: ConnId) -> bool {
-        let connection = &self.connections[id.0 as usize];
-        matches!(connection.phase, Phase::Connecting(_) | Phase::Checking(_))
-            && connection.input.len() >= EARLY_BYTES
+        self.flow.count_input(connection, &self.settings, now);
     }
 
     /// Handles the frame at the front of `rest`. Returns its length, or nothing if it is incomplete.
     fn take_frame(&mut self, id: ConnId, rest: &[u8], state: &State, now: Millis) -> Option<usize> {
-        match &self.connections[id.0 as usize].phase {
+        match &self.connections[id].phase {
             Phase::Fresh => self.take_first_frame(id, rest, state, now),
             // Requests behind the ConnectRequest wait for its answer.
             Phase::Connecting(_) | Phase::Checking(_) => None,
@@ -789,10 +683,10 @@ impl Frontend {
     }
 
     fn take_request(&mut self, id: ConnId, rest: &[u8], state: &State, now: Millis) -> Option<usize> {
-        if self.connections[id.0 as usize].arriving_watches.is_some() {
+        if self.connections[id].arriving_watches.is_some() {
             return self.take_watches(id, rest, state, now);
         }
-        if self.connections[id.0 as usize].arriving_read.is_some() {
+        if self.connections[id].arriving_read.is_some() {
             return self.take_long_request(id, rest, state, now);
         }
         if self.refuse_stranger(id, rest, now) {
@@ -804,8 +698,7 @@ impl Frontend {
         match frame::scan(rest, self.settings.max_frame) {
             frame::Scan::NeedMore(_) => None,
             frame::Scan::Frame(range) => {
-                // This applies also to a connection without other requests: there may be thousands of them.
-                if range.len() > LARGE_REQUEST && self.holds_much() {
+                if self.flow.is_too_large_now(range.len(), &self.settings) {
                     self.pause(id, Pause::Room);
                     return None;
                 }
@@ -821,79 +714,30 @@ impl Frontend {
         }
     }
 
-    fn has_room(&self) -> bool {
-        // Long replies do not count: they wait for each other only.
-        let outstanding = self.outstanding.saturating_sub(self.readings.len());
-        outstanding < self.settings.outstanding_limit && self.held_bytes < self.held_limit()
-    }
-
-    /// [`FrontendSettings::held_limit`], or less while memory is scarce.
-    fn held_limit(&self) -> usize {
-        let share = usize::try_from(self.settings.admission.headroom() / HELD_SHARE).unwrap_or(usize::MAX);
-        self.settings.held_limit.min(share.max(LEAST_HELD))
-    }
-
-    /// Whether large requests wait even on connections without other requests.
-    fn holds_much(&self) -> bool {
-        self.held_bytes >= self.held_limit().saturating_mul(HELD_TIMES_LARGE)
-    }
-
     /// The reason why a connection cannot take one more request now.
     fn obstacle(&self, id: ConnId) -> Option<Pause> {
-        let connection = &self.connections[id.0 as usize];
-        if self.is_early(id) {
-            Some(Pause::Session)
-        } else if connection.output.len() > OUTPUT_HIGH_WATER || reading::is_backed_up(connection) {
-            Some(Pause::Output)
-        } else if self.has_much_unsent() {
-            Some(Pause::SharedOutput)
-        } else if connection.outstanding() > 0 && !self.has_room() {
-            Some(Pause::Room)
-        } else {
-            None
-        }
+        self.flow.pause_reason(&self.connections[id], &self.settings, self.readings.len())
     }
 
     fn pause(&mut self, id: ConnId, why: Pause) {
-        let connection = &mut self.connections[id.0 as usize];
-        connection.was_paused = true;
-        if connection.paused.replace(why).is_none() {
-            connection.paused_at = self.paused.len();
-            self.paused.push(id);
-        }
-        if why == Pause::Room && !connection.is_in_room_queue {
-            connection.is_in_room_queue = true;
-            self.room_queue.push_back(ConnToken { id, serial: connection.serial });
-        }
-        if why == Pause::SharedOutput {
-            self.wait_for_shared_output(id);
-        }
+        self.flow.pause(&mut self.connections[id], why);
     }
 
-    fn wait_for_shared_output(&mut self, id: ConnId) {
-        let connection = &mut self.connections[id.0 as usize];
-        if !connection.is_in_output_queue {
-            connection.is_in_output_queue = true;
-            self.output_queue.push_back(ConnToken { id, serial: connection.serial });
-        }
+    fn make_runnable(&mut self, id: ConnId) {
+        self.flow.make_runnable(&mut self.connections[id]);
     }
 
-    /// Whether a waiting connection can go on.
+    /// Whether a waiting connection can resume.
     fn can_go_on(&self) -> bool {
-        !self.has_much_unsent()
-            && (!self.output_queue.is_empty()
-                || (!self.room_queue.is_empty() && self.has_room())
-                || self.can_grant_input())
+        self.flow.can_resume(&self.connections, &self.settings, self.readings.len())
     }
 
-    fn unpause(&mut self, id: ConnId) {
-        let connection = &mut self.connections[id.0 as usize];
-        if connection.paused.take().is_some() {
-            let at = connection.paused_at;
-            self.paused.swap_remove(at);
-            if let Some(moved) = self.paused.get(at) {
-                self.connections[moved.0 as usize].paused_at = at;
-            }
+    /// Closes connections that hold an input reservation without making progress while others wait for one.
+    fn evict_stalled_input(&mut self, now: Millis) {
+        let Some(stalled) = self.flow.find_stalled_input(&self.connections, now) else { return };
+        stalled.into_iter().for_each(|id| self.close(id, ConnectionEnd::Throttled));
+        if self.can_go_on() {
+            self.resume(now);
         }
     }
 
@@ -910,7 +754,7 @@ impl Frontend {
         if self.settings.lease.holds_for_all(now) {
             return true;
         }
-        let Some(connection) = self.connections.get(id.0 as usize) else { return true };
+        let Some(connection) = self.connections.get(id) else { return true };
         if connection.is_read_only {
             // Read-only sessions are served only while there is no contact.
             return true;
@@ -932,70 +776,37 @@ impl Frontend {
         }
         self.next_lease_look = now + LEASE_LOOK_MS;
         for id in self.connection_ids() {
-            if self.connections[id.0 as usize].end.is_none() && !self.lease_holds(id, now) {
+            if self.connections[id].end.is_none() && !self.lease_holds(id, now) {
                 self.close(id, ConnectionEnd::LeaseOver);
             }
         }
     }
 
-    /// Has a connection wait until everything that was committed anywhere by now is applied here.
-    fn await_barrier(&mut self, id: ConnId) {
-        self.last_barrier += 1;
-        self.new_barriers += 1;
-        let serial = self.connections[id.0 as usize].serial;
-        self.barriers.push_back((self.last_barrier, ConnToken { id, serial }));
-        self.stats.barriers.set(self.barriers.len() as u64);
-    }
-
     /// Runs all requests that can go on: first deferred ones, then those of connections that waited for room.
     fn settle(&mut self, state: &State, now: Millis) {
-        loop {
-            while let Some(id) = self.runnable.pop() {
-                self.run_deferred(id, state, now);
-            }
-            if !self.has_much_unsent()
-                && let Some(token) = self.output_queue.pop_front()
-            {
-                if self.is_current(token) {
-                    self.connections[token.id.0 as usize].is_in_output_queue = false;
-                    self.make_runnable(token.id);
-                }
-                continue;
-            }
-            if self.grant_input(state, now) {
-                continue;
-            }
-            let Some(&token) = self.room_queue.front() else { break };
-            let waits = self.is_current(token)
-                && self.connections[token.id.0 as usize].paused == Some(Pause::Room)
-                && self.connections[token.id.0 as usize].end.is_none();
-            if waits && !self.has_room() {
-                break;
-            }
-            self.room_queue.pop_front();
-            if self.is_current(token) {
-                self.connections[token.id.0 as usize].is_in_room_queue = false;
-            }
-            if waits {
-                self.go_on(token.id, state, now);
+        while let Some(ready) =
+            self.flow.next_ready(&mut self.connections, &self.settings, self.readings.len(), now)
+        {
+            match ready {
+                Ready::Deferred(id) => self.run_deferred(id, state, now),
+                Ready::Input(id) => self.go_on(id, state, now),
             }
         }
-        self.stats.outstanding.set(self.outstanding as u64);
+        self.stats.outstanding.set(self.flow.outstanding() as u64);
     }
 
     /// Goes on with a connection's received bytes, and reads from it again, if no obstacle is left.
     fn go_on(&mut self, id: ConnId, state: &State, now: Millis) {
-        let connection = &self.connections[id.0 as usize];
-        if connection.end.is_some() || connection.paused == Some(Pause::Stopping) {
+        let connection = &self.connections[id];
+        if connection.end.is_some() || connection.flow.paused() == Some(Pause::Stopping) {
             return;
         }
-        let was_paused = connection.paused.is_some();
+        let was_paused = connection.flow.paused().is_some();
         if was_paused {
             if let Some(why) = self.obstacle(id) {
                 return self.pause(id, why);
             }
-            self.unpause(id);
-            self.connections[id.0 as usize].share.resumed(now);
+            self.flow.resume(&mut self.connections, id, now);
         }
         self.feed(id, &[], state, now);
         self.feed_translated(id, state, now);

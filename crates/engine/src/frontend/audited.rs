@@ -52,7 +52,7 @@ impl Frontend {
     }
 
     fn audited(&self, id: ConnId) -> (Option<SessionId>, Arc<[AuthId]>) {
-        let connection = &self.connections[id.0 as usize];
+        let connection = &self.connections[id];
         let session = Some(connection.session).filter(|&session| session != SessionId::NONE);
         (session, connection.auth.clone())
     }

@@ -1,6 +1,5 @@
 //! One client connection.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,15 +9,18 @@ use ostler_types::{AuthId, ErrorCode, Generation, Sequence, SessionId, WriteId, 
 use ostler_wire::keeper::{self, KeeperOp, Transport};
 use ostler_wire::{OpCode, ReplyWriter, in_doubt};
 
-use super::input::InputShare;
+use super::EARLY_BYTES;
+use super::barriers::ConnectionBarrier;
+use super::flow_control::ConnectionFlow;
+use super::heartbeats::Activity;
 use super::login::Login;
 use super::reading::LongRequest;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
-use crate::Millis;
 use crate::auth::address_identity;
 use crate::command::{EncodedAuth, Introduction, NumberedWrite};
 use crate::recorder::Recorder;
+use crate::{ConnToken, Millis};
 
 /// Output buffers up to this size are kept between replies, bytes.
 const KEEP_OUTPUT: usize = 512;
@@ -93,14 +95,14 @@ impl fmt::Debug for Connecting {
 /// Why a connection is not read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
-    /// The frontend holds as many requests as it may. The connection goes on in the order of `Frontend::room_queue`, or
+    /// The frontend holds as many requests as it may. The connection goes on in the order of `FlowControl::room_queue`, or
     /// when all of its own requests are answered.
     Room,
     /// It has begun a large request, and waits until memory is reserved for the rest.
     Input,
     /// It has much unsent output. It goes on when its client takes some.
     Output,
-    /// All clients together have much unsent output. It goes on in the order of `Frontend::output_queue`.
+    /// All clients together have much unsent output. It goes on in the order of `FlowControl::output_queue`.
     SharedOutput,
     /// It has sent much before it has a session. It goes on when it has one.
     Session,
@@ -142,19 +144,6 @@ impl Deferred {
     }
 }
 
-/// The state of the first deferred read, if it must show everything that was committed when it arrived.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Barrier {
-    /// It waits for nothing.
-    None,
-    /// It waits for a barrier.
-    Waiting,
-    /// The barrier has passed.
-    Passed,
-    /// It waits for a command that is half applied.
-    Unsettled,
-}
-
 #[derive(Debug)]
 pub(super) enum Waiting {
     Request(OpCode, Box<[u8]>),
@@ -168,7 +157,7 @@ pub(super) enum Waiting {
     LongRead(Box<LongRequest>),
     /// A request in Keeper's form.
     Keeper(KeeperOp, Box<[u8]>),
-    /// A request with a long reply, which is in `Frontend::readings`, and its share of `Frontend::held_bytes`.
+    /// A request with a long reply, which is in `Frontend::readings`, and its share of `FlowControl::held_bytes`.
     Reading(usize),
 }
 
@@ -302,7 +291,7 @@ struct Discard {
 
 #[derive(Debug)]
 pub(super) struct Connection {
-    pub(super) serial: u64,
+    pub(super) token: ConnToken,
     pub(super) peer: SocketAddr,
     pub(super) phase: Phase,
     pub(super) session: SessionId,
@@ -312,11 +301,12 @@ pub(super) struct Connection {
     pub(super) auth: Arc<[AuthId]>,
     pub(super) encoded_auth: EncodedAuth,
     pub(super) login: Login,
-    pub(super) in_flight: VecDeque<InFlight>,
-    pub(super) deferred: VecDeque<Deferred>,
-    pub(super) barrier: Barrier,
-    /// So many of the next reads came before a barrier that has passed since, or that the read before them waits for.
-    pub(super) covered: usize,
+    pub(super) flow: ConnectionFlow,
+    pub(super) barrier: ConnectionBarrier,
+    pub(super) activity: Activity,
+    /// The zxid of the latest reply to a write.
+    #[cfg(debug_assertions)]
+    pub(super) last_write_zxid: Zxid,
     /// Whether every read shows everything that was committed before it arrived.
     pub(super) is_linearizable: bool,
     /// Whether the outcomes of its writes are kept, because its client has asked for it (5d).
@@ -335,30 +325,12 @@ pub(super) struct Connection {
     /// The form of its bytes, if it has asked for one in Keeper's handshake.
     pub(super) transport: Option<Box<Transport>>,
     pub(super) input: Vec<u8>,
-    pub(super) share: InputShare,
     discard: Option<Discard>,
     pub(super) arriving_watches: Option<Box<ArrivingWatches>>,
     pub(super) arriving_read: Option<Box<LongRequest>>,
     pub(super) output: Output,
-    pub(super) last_heard: Millis,
-    /// When the recorder was last told that the client was heard.
-    pub(super) heard_recorded: Millis,
-    pub(super) is_in_heard: bool,
+    /// Set from an [`Effect::Flush`](super::Effect::Flush) until the server has tried to write.
     pub(super) is_in_flush: bool,
-    pub(super) is_runnable: bool,
-    pub(super) paused: Option<Pause>,
-    /// Whether it has been paused since the recorder was last told. A silence then says nothing about the client.
-    pub(super) was_paused: bool,
-    /// Its place in `Frontend::paused`, if it is paused.
-    pub(super) paused_at: usize,
-    /// Whether `Frontend::room_queue` has an entry for it.
-    pub(super) is_in_room_queue: bool,
-    /// Whether `Frontend::output_queue` has an entry for it.
-    pub(super) is_in_output_queue: bool,
-    /// Its part of `Frontend::unsent`.
-    pub(super) unsent: usize,
-    /// Whether deferred requests wait only because the client takes no output.
-    pub(super) waits_for_output: bool,
     pub(super) oversized: u32,
     /// Writes refused for lack of room.
     pub(super) throttled: u32,
@@ -367,10 +339,10 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(serial: u64, peer: SocketAddr, now: Millis) -> Self {
+    pub(super) fn new(token: ConnToken, peer: SocketAddr, now: Millis) -> Self {
         let auth: Arc<[AuthId]> = address_identity(peer.ip()).into_iter().collect();
         Connection {
-            serial,
+            token,
             peer,
             phase: Phase::Fresh,
             session: SessionId::NONE,
@@ -380,10 +352,11 @@ impl Connection {
             encoded_auth: EncodedAuth::new(&auth),
             auth,
             login: Login::NotBegun,
-            in_flight: VecDeque::new(),
-            deferred: VecDeque::new(),
-            barrier: Barrier::None,
-            covered: 0,
+            flow: ConnectionFlow::default(),
+            barrier: ConnectionBarrier::default(),
+            activity: Activity::new(now),
+            #[cfg(debug_assertions)]
+            last_write_zxid: Zxid::ZERO,
             is_linearizable: false,
             is_remembered: false,
             is_read_only: false,
@@ -393,23 +366,11 @@ impl Connection {
             names_told: 0,
             transport: None,
             input: Vec::new(),
-            share: InputShare::default(),
             discard: None,
             arriving_watches: None,
             arriving_read: None,
             output: Output::default(),
-            last_heard: now,
-            heard_recorded: now,
-            is_in_heard: false,
             is_in_flush: false,
-            is_runnable: false,
-            paused: None,
-            was_paused: false,
-            paused_at: 0,
-            is_in_room_queue: false,
-            is_in_output_queue: false,
-            unsent: 0,
-            waits_for_output: false,
             oversized: 0,
             throttled: 0,
             end: None,
@@ -422,15 +383,9 @@ impl Connection {
         self.session != SessionId::NONE && !self.is_read_only
     }
 
-    /// Records that the client was heard. This happens a few times in each timeout, however much it sends.
-    pub(super) fn record_heard(&mut self, recorder: &Recorder, now: Millis) {
-        // A client cannot be heard while its socket is not read.
-        let was_paused = std::mem::take(&mut self.was_paused);
-        self.heard_recorded = now;
-        if self.has_row() {
-            let gap = if was_paused { 0 } else { now.saturating_sub(self.last_heard) };
-            recorder.heard(self.session, self.generation, gap, now);
-        }
+    /// Whether the client has sent [`EARLY_BYTES`] or more before its session is established.
+    pub(super) fn is_early(&self) -> bool {
+        matches!(self.phase, Phase::Connecting(_) | Phase::Checking(_)) && self.input.len() >= EARLY_BYTES
     }
 
     /// Records how many requests were refused so far.
@@ -440,15 +395,13 @@ impl Connection {
         }
     }
 
-    /// Whether the newest request in flight is a reconfig.
-    pub(super) fn awaits_reconfig(&self) -> bool {
-        self.in_flight.back().is_some_and(|request| request.op == OpCode::Reconfig)
-    }
-
     /// Whether a setWatches waits for its turn.
     pub(super) fn awaits_watches(&self) -> bool {
         let is_it = |op: OpCode| matches!(op, OpCode::SetWatches | OpCode::SetWatches2);
-        self.deferred.iter().any(|deferred| matches!(deferred.what, Waiting::Request(op, _) if is_it(op)))
+        self.flow
+            .deferred()
+            .iter()
+            .any(|deferred| matches!(deferred.what, Waiting::Request(op, _) if is_it(op)))
     }
 
     /// The id of the newest write or close.
@@ -481,11 +434,6 @@ impl Connection {
     pub(super) fn reply_error(&mut self, xid: Xid, zxid: Zxid, error: ErrorCode) {
         let err = self.error_code(error);
         ReplyWriter::begin_with_code(self.output.bytes(), xid, zxid, err);
-    }
-
-    /// Requests that are not answered yet.
-    pub(super) fn outstanding(&self) -> usize {
-        self.in_flight.len() + self.deferred.len()
     }
 
     pub(super) fn start_discarding(&mut self, bytes: usize) {

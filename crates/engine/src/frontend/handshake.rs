@@ -69,23 +69,23 @@ impl Frontend {
     }
 
     fn take_word(&mut self, id: ConnId, bytes: Vec<u8>) {
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.phase = Phase::Text;
         connection.stats.received += 1;
-        let token = ConnToken { id, serial: connection.serial };
+        let token = connection.token;
         self.effects.push(Effect::Text(token, bytes));
     }
 
     /// The client has closed its side of the connection. Returns whether it still gets an answer. After a four-letter
     /// word it does: `nc` closes its side at the end of its input, and then reads.
     pub fn input_ended(&mut self, id: ConnId) -> bool {
-        let Some(connection) = self.connections.get_mut(id.0 as usize) else { return false };
+        let Some(connection) = self.connections.get_mut(id) else { return false };
         if matches!(connection.phase, Phase::Fresh) && is_word(&connection.input) {
             // No argument will follow.
             let word = std::mem::take(&mut connection.input);
             self.take_word(id, word);
         }
-        matches!(self.connections[id.0 as usize].phase, Phase::Text)
+        matches!(self.connections[id].phase, Phase::Text)
     }
 
     pub(super) fn handle_connect(&mut self, id: ConnId, payload: &[u8], state: &State, now: Millis) {
@@ -94,9 +94,9 @@ impl Frontend {
         };
         self.stats.received.add(1);
         self.stats.connect_requests.add(1);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.stats.received += 1;
-        let token = ConnToken { id, serial: connection.serial };
+        let token = connection.token;
         let attach = request.session != SessionId::NONE;
         if !self.settings.admission.connect_allowed(attach, now) {
             return self.close(id, ConnectionEnd::Throttled);
@@ -132,7 +132,7 @@ impl Frontend {
                 return self.close(id, ConnectionEnd::Throttled);
             }
             let secret = (self.settings.draw_secret)();
-            self.connections[id.0 as usize].phase = Phase::Connecting(Box::new(connecting(secret)));
+            self.connections[id].phase = Phase::Connecting(Box::new(connecting(secret)));
             self.handshakes.push(Handshake::Create {
                 connection: token,
                 timeout_ms,
@@ -148,8 +148,9 @@ impl Frontend {
         let is_ahead = request.last_zxid_seen > state.last_zxid();
         if (is_ahead || state.session(request.session).is_none()) && !self.settings.lease.is_alone() {
             // The session may have been opened, or its client seen a later state, on another server just now.
-            self.connections[id.0 as usize].phase = Phase::Checking(Box::new(checking));
-            return self.await_barrier(id);
+            self.connections[id].phase = Phase::Checking(Box::new(checking));
+            self.barriers.add(token);
+            return self.stats.barriers.set(self.barriers.len() as u64);
         }
         self.judge_checked(id, checking, state);
     }
@@ -164,7 +165,7 @@ impl Frontend {
             // This is judged before the session is touched. Otherwise the attempts of a client that cannot be served
             // would keep its session alive.
             Some((row, _)) if connecting.last_zxid_seen > state.last_zxid() => {
-                let peer = self.connections[id.0 as usize].peer;
+                let peer = self.connections[id].peer;
                 let Connecting { received, .. } = connecting;
                 self.settings.recorder.came_ahead(session, row.generation, peer, timeout_ms, received);
                 self.close(id, ConnectionEnd::ClientAhead);
@@ -179,8 +180,8 @@ impl Frontend {
                         SecretChange::Offer(hash_secret(&offered))
                     }
                 };
-                let connection = &mut self.connections[id.0 as usize];
-                let token = ConnToken { id, serial: connection.serial };
+                let connection = &mut self.connections[id];
+                let token = connection.token;
                 let received = connecting.received;
                 connection.phase = Phase::Connecting(Box::new(connecting));
                 self.handshakes.push(Handshake::Attach {
@@ -219,7 +220,7 @@ impl Frontend {
 
     /// Tells the client that its session has expired.
     pub(super) fn refuse_session(&mut self, id: ConnId, has_read_only: bool) {
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         let protocol_version = connection.protocol_version();
         let expired = ConnectResponse::expired(has_read_only.then_some(false));
         ConnectResponse { protocol_version, ..expired }.encode(connection.output.bytes());
@@ -241,10 +242,10 @@ impl Frontend {
     ) {
         let id = token.id;
         // The client may have gone meanwhile; its session then waits for it to come back.
-        if !self.is_current(token) || self.connections[id.0 as usize].end.is_some() {
+        if !self.connections.is_open(token) {
             return;
         }
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         let Phase::Connecting(connecting) = std::mem::replace(&mut connection.phase, Phase::Established)
         else {
             unreachable!("a connection asks for a session once");
@@ -255,7 +256,7 @@ impl Frontend {
         connection.generation = generation;
         connection.sequence = Sequence(0);
         connection.timeout_ms = timeout_ms;
-        connection.last_heard = now;
+        connection.activity.restart(now);
         connection.is_newcomer = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;
         // Another attach of the same client may have been applied, with the secret that it offered. The old secret
         // counts in any case.
@@ -273,16 +274,16 @@ impl Frontend {
         }
         .encode(connection.output.bytes());
         connection.output.keep_form();
-        self.sessions.insert(session, id);
+        self.connections.bind_session(id);
         // `cons` shows the handshake as an operation, as in ZooKeeper.
         self.answered(id, OpCode::CreateSession, Xid(0), zxid, connecting.received, now);
         let opened =
             if connecting.attach { &self.stats.sessions_attached } else { &self.stats.sessions_created };
         opened.add(1);
         // Requests that the client sent behind its ConnectRequest can go on now.
-        if !self.connections[id.0 as usize].input.is_empty()
-            || self.connections[id.0 as usize].paused.is_some()
-            || self.connections[id.0 as usize].transport.is_some()
+        if !self.connections[id].input.is_empty()
+            || self.connections[id].flow.paused().is_some()
+            || self.connections[id].transport.is_some()
         {
             self.make_runnable(id);
         }

@@ -10,63 +10,45 @@ mod program;
 mod writing;
 pub(super) mod znodes;
 
-use ostler_tree::State;
-use ostler_types::Xid;
 use ostler_wire::keeper::KeeperOp;
 
 use super::Frontend;
 use super::connection::Waiting;
-use crate::{ConnId, Millis};
+use super::request::RequestContext;
+use crate::ConnId;
 
 impl Frontend {
     /// The operation of a request in Keeper's form. A multiRead is in this form if its client is known to be Keeper's.
     #[inline]
     pub(super) fn keeper_op(&self, id: ConnId, code: i32) -> Option<KeeperOp> {
-        let is_multi_read = code == KeeperOp::MultiRead.code() && self.connections[id.0 as usize].is_keeper;
+        let is_multi_read = code == KeeperOp::MultiRead.code() && self.connections[id].is_keeper;
         if is_multi_read { Some(KeeperOp::MultiRead) } else { KeeperOp::from_code(code) }
     }
 
     /// Handles a request in Keeper's form.
-    pub(super) fn handle_keeper_request(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        op: KeeperOp,
-        body: &[u8],
-        state: &State,
-        now: Millis,
-    ) {
-        self.connections[id.0 as usize].is_keeper = true;
+    pub(super) fn handle_keeper_request(&mut self, cx: RequestContext<'_>, op: KeeperOp, body: &[u8]) {
+        let RequestContext { id, xid, now, .. } = cx;
+        self.connections[id].is_keeper = true;
         self.samples.arrived(id, xid, op.nearest(), body, now);
-        if self.refuse_read_only(id, xid, op.nearest(), op.is_write(), state, now) {
+        if self.refuse_read_only(cx, op.nearest(), op.is_write()) {
             return;
         }
-        if self.must_wait(id, !op.is_write()) {
+        if self.connections[id].must_defer(!op.is_write()) {
             self.defer(id, xid, Waiting::Keeper(op, body.into()), now);
         } else {
-            self.serve_keeper(id, xid, op, body, now, state, now);
+            self.serve_keeper(cx, op, body);
         }
     }
 
     /// Serves a request whose turn has come.
-    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
-    pub(super) fn serve_keeper(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        op: KeeperOp,
-        body: &[u8],
-        received: Millis,
-        state: &State,
-        now: Millis,
-    ) {
+    pub(super) fn serve_keeper(&mut self, cx: RequestContext<'_>, op: KeeperOp, body: &[u8]) {
         if op.is_write() {
-            return self.number_keeper_write(id, xid, op, body, received, state, now);
+            return self.number_keeper_write(cx, op, body);
         }
         let what = || Waiting::Keeper(op, body.into());
-        if self.wait_for_barrier(id, xid, false, received, what) {
+        if self.wait_for_barrier(cx, false, what) {
             return;
         }
-        self.serve_reads(id, xid, (op.nearest(), op.code(), true), body, what, received, state, now);
+        self.serve_reads(cx, (op.nearest(), op.code(), true), body, what);
     }
 }

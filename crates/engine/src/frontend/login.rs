@@ -59,7 +59,7 @@ impl Frontend {
             // ZooKeeper's answer when no logins are set up. The client has no user then.
             return self.answer_login_token(id, xid, None, None, now);
         };
-        let (connection, draw) = (&mut self.connections[id.0 as usize], &mut self.settings.draw_secret);
+        let (connection, draw) = (&mut self.connections[id], &mut self.settings.draw_secret);
         let mut login = match std::mem::replace(&mut connection.login, Login::NotBegun) {
             Login::NotBegun => Box::new(ServerSession::new(&sasl.mechanism, draw())),
             Login::Here(login) => login,
@@ -70,7 +70,7 @@ impl Frontend {
         };
         if sasl.mechanism.may_wait() {
             connection.login = Login::Away(xid);
-            let connection = ConnToken { id, serial: connection.serial };
+            let connection = connection.token;
             return self.effects.push(Effect::Login(LoginStep { connection, login, token: token.to_vec() }));
         }
         let step = login.step(token);
@@ -81,10 +81,10 @@ impl Frontend {
     /// The answer to [`Effect::Login`].
     pub fn answer_login(&mut self, answer: LoginAnswer, now: Millis) {
         let LoginAnswer { connection: token, login, step } = answer;
-        if !self.is_current(token) || self.connections[token.id.0 as usize].end.is_some() {
+        if !self.connections.is_open(token) {
             return;
         }
-        let state = std::mem::replace(&mut self.connections[token.id.0 as usize].login, Login::Here(login));
+        let state = std::mem::replace(&mut self.connections[token.id].login, Login::Here(login));
         if let Login::Away(xid) = state {
             self.go_on_with_login(token.id, xid, step, now);
         }
@@ -113,7 +113,7 @@ impl Frontend {
     pub(super) fn is_known(&self, id: ConnId) -> bool {
         let required = &self.settings.auth.required;
         let is_required = |identity: &AuthId| required.iter().any(|scheme| *scheme == *identity.scheme);
-        required.is_empty() || self.connections[id.0 as usize].auth.iter().any(is_required)
+        required.is_empty() || self.connections[id].auth.iter().any(is_required)
     }
 
     /// Refuses the request that begins with `rest` and closes the connection, unless it comes from a [known](Self::is_known)
@@ -131,7 +131,7 @@ impl Frontend {
         let required = self.settings.auth.required.join(" or ");
         self.audit_login(id, format_args!("it has no identity by {required}, which this server requires"));
         // This is the first request of Keeper's clients.
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.is_keeper |= op == Some(OpCode::GetData)
             && Request::path_of(OpCode::GetData, body).is_some_and(|path| path == FEATURE_FLAGS);
         connection.reply_error(xid, Zxid(0), ErrorCode::SessionClosedRequireSaslAuth);
@@ -143,7 +143,7 @@ impl Frontend {
 
     fn fail_login(&mut self, id: ConnId, xid: Xid, failure: Failure, now: Millis) {
         self.audit_login(id, &failure);
-        self.effects.push(Effect::LoginFailed(self.connections[id.0 as usize].peer, failure));
+        self.effects.push(Effect::LoginFailed(self.connections[id].peer, failure));
         let keeps_failed = self.settings.auth.sasl.as_ref().is_some_and(|sasl| sasl.keeps_failed);
         if keeps_failed && !self.requires_sasl() {
             self.stats.auth_failed.add(1);
@@ -174,7 +174,7 @@ impl Frontend {
         token: Option<&[u8]>,
         now: Millis,
     ) {
-        let output = self.connections[id.0 as usize].output.bytes();
+        let output = self.connections[id].output.bytes();
         ReplyWriter::begin(output, xid, Zxid(0), error).token(token);
         self.answered(id, OpCode::Sasl, xid, Zxid(0), now, now);
     }
@@ -308,9 +308,9 @@ mod tests {
     /// The first step of a login, under way as with Kerberos, which needs a server of its own.
     fn with_step_away() -> (Frontend, ConnId, LoginStep) {
         let (mut frontend, id) = requiring(&[], false);
-        frontend.connections[id.0 as usize].login = Login::Away(Xid(5));
+        frontend.connections[id].login = Login::Away(Xid(5));
         let login = Box::new(ServerSession::new(&mechanism(), [1; 16]));
-        let step = LoginStep { connection: frontend.token(id), login, token: Vec::new() };
+        let step = LoginStep { connection: frontend.connections[id].token, login, token: Vec::new() };
         (frontend, id, step)
     }
 

@@ -4,7 +4,8 @@ use ostler_tree::{Change, EndCause, OpResult, State, Verdict};
 use ostler_types::{ErrorCode, Perms, SessionId, WriteId, Xid, Zxid};
 use ostler_wire::{OpCode, ReplyWriter, event, keeper};
 
-use super::connection::{Barrier, ConnectionEnd, InFlight, Pause, Phase};
+use super::connection::{ConnectionEnd, InFlight, Pause, Phase};
+use super::request::RequestContext;
 use super::set_watches::CATCH_UP_ZXID;
 use super::{Frontend, OUTPUT_LIMIT};
 use crate::command::CommandBuffer;
@@ -34,9 +35,8 @@ impl Frontend {
                 self.session_ready(connection, session, generation, timeout_ms, zxid, state, now);
             }
             Published::AttachRefused { connection, exists } => {
-                if self.is_current(connection)
-                    && self.connections[connection.id.0 as usize].end.is_none()
-                    && let Phase::Connecting(connecting) = &self.connections[connection.id.0 as usize].phase
+                if self.connections.is_open(connection)
+                    && let Phase::Connecting(connecting) = &self.connections[connection.id].phase
                 {
                     if exists {
                         self.close(connection.id, ConnectionEnd::AttachLost);
@@ -47,7 +47,7 @@ impl Frontend {
                 }
             }
             Published::BarrierPassed(ticket) => {
-                while let Some((_, token)) = self.barriers.pop_front_if(|&mut (at, _)| at <= ticket) {
+                while let Some(token) = self.barriers.pop_passed(ticket) {
                     self.barrier_passed(token, state);
                 }
                 self.stats.barriers.set(self.barriers.len() as u64);
@@ -55,22 +55,22 @@ impl Frontend {
             Published::Settled => self.settled(),
             Published::SnapshotInstalled => {
                 for id in self.connection_ids() {
-                    let phase = &self.connections[id.0 as usize].phase;
+                    let phase = &self.connections[id].phase;
                     if matches!(phase, Phase::Established | Phase::Checking(_) | Phase::Connecting(_)) {
                         self.close(id, ConnectionEnd::SnapshotInstalled);
                     }
                 }
-                self.sessions.clear();
+                self.connections.unbind_all_sessions();
                 self.installs += 1;
                 self.commands = CommandBuffer::default();
                 self.handshakes.clear();
             }
             Published::StateReplaced => self.close_read_only(ConnectionEnd::SnapshotInstalled),
             Published::SessionMoved { session, generation } => {
-                if let Some(&id) = self.sessions.get(&session)
-                    && self.connections[id.0 as usize].generation < generation
+                if let Some(id) = self.connections.of_session(session)
+                    && self.connections[id].generation < generation
                 {
-                    self.sessions.remove(&session);
+                    self.connections.unbind_session(session);
                     self.close(id, ConnectionEnd::Moved);
                 }
             }
@@ -85,15 +85,15 @@ impl Frontend {
 
     /// A connection's barrier has passed.
     fn barrier_passed(&mut self, token: ConnToken, state: &State) {
-        if !self.is_current(token) || self.connections[token.id.0 as usize].end.is_some() {
+        if !self.connections.is_open(token) {
             return;
         }
-        let connection = &mut self.connections[token.id.0 as usize];
+        let connection = &mut self.connections[token.id];
         match std::mem::replace(&mut connection.phase, Phase::Fresh) {
             Phase::Checking(checking) => self.judge_checked(token.id, *checking, state),
             phase => {
                 connection.phase = phase;
-                connection.barrier = Barrier::Passed;
+                connection.barrier.set_passed();
                 self.make_runnable(token.id);
             }
         }
@@ -108,7 +108,7 @@ impl Frontend {
             self.watching_changed();
         }
         for id in notified.drain(..) {
-            let Some(connection) = self.connections.get_mut(id.0 as usize) else { continue };
+            let Some(connection) = self.connections.get_mut(id) else { continue };
             // The one-shot watch is used up even if the event is withheld, as in ZooKeeper.
             let may_read = state.settings().skip_acl || change.acl.allows(Perms::READ, &connection.auth);
             if connection.end.is_some() || !may_read {
@@ -118,7 +118,7 @@ impl Frontend {
             event::encode(connection.output.bytes(), zxid, change.event, &change.path);
             connection.stats.sent += 1;
             self.stats.sent.add(1);
-            self.stats.framed(connection.output.len().saturating_sub(connection.unsent), now);
+            self.stats.framed(connection.output.len().saturating_sub(connection.flow.counted_output()), now);
             if self.has_too_many_events(id) {
                 self.close(id, ConnectionEnd::NotReading);
             } else {
@@ -131,20 +131,20 @@ impl Frontend {
     /// Events cannot wait, as responses can. So when all output together has outgrown the memory, a connection with more than its
     /// share is closed. Its client sets its watches again when it reconnects.
     fn has_too_many_events(&self, id: ConnId) -> bool {
-        let (own, limit) = (self.connections[id.0 as usize].output.len(), self.settings.unsent_limit);
+        let (own, limit) = (self.connections[id].output.len(), self.settings.unsent_limit);
         own > OUTPUT_LIMIT
-            || self.unsent.saturating_sub(limit) as u64 > self.settings.admission.headroom() / 4
+            || self.flow.unsent().saturating_sub(limit) as u64 > self.settings.admission.headroom() / 4
                 && own > limit / self.connections.len()
     }
 
     fn answer_write(&mut self, write: WriteId, verdict: Verdict, now: Millis) {
         let WriteId { session, generation, sequence } = write;
-        let Some(&id) = self.sessions.get(&session) else { return };
-        let connection = &mut self.connections[id.0 as usize];
+        let Some(id) = self.connections.of_session(session) else { return };
+        let connection = &mut self.connections[id];
         // The answer is for an older connection of the session, or this connection does not wait for it any more.
         if connection.generation != generation
             || connection.end.is_some()
-            || connection.in_flight.front().is_none_or(|front| front.sequence != sequence)
+            || connection.flow.in_flight().front().is_none_or(|front| front.sequence != sequence)
         {
             return;
         }
@@ -155,10 +155,12 @@ impl Frontend {
             // The numbers of a current connection are always right, so another connection must have the session now.
             Verdict::Void(_) => return self.close(id, ConnectionEnd::Moved),
         };
-        let InFlight { xid, op, received, bytes, .. } =
-            connection.in_flight.pop_front().expect("just looked at");
-        self.outstanding -= 1;
-        self.held_bytes -= bytes;
+        let InFlight { xid, op, received, .. } = self.flow.pop_in_flight(connection).expect("checked above");
+        #[cfg(debug_assertions)]
+        {
+            let previous = std::mem::replace(&mut connection.last_write_zxid, zxid);
+            debug_assert!(previous <= zxid, "the zxids of a connection's writes never decrease");
+        }
         // The delete of a session's record is a multi in the log.
         let is_kill = op == OpCode::Delete && matches!(result, Ok(OpResult::Multi(_)));
         let is_put_back = op == OpCode::SetData && matches!(result, Ok(OpResult::Multi(_)));
@@ -170,9 +172,10 @@ impl Frontend {
         let code = if connection.has_keepers_codes() { keeper::error_code } else { ErrorCode::code };
         encode_result(connection.output.bytes(), xid, zxid, &result, code);
         self.answered(id, op, xid, zxid, received, now);
-        let connection = &self.connections[id.0 as usize];
-        if connection.in_flight.is_empty() {
-            if !connection.deferred.is_empty() || matches!(connection.paused, Some(Pause::Room | Pause::Turn))
+        let connection = &self.connections[id];
+        if connection.flow.in_flight().is_empty() {
+            if !connection.flow.deferred().is_empty()
+                || matches!(connection.flow.paused(), Some(Pause::Room | Pause::Turn))
             {
                 self.make_runnable(id);
             } else {
@@ -189,11 +192,11 @@ impl Frontend {
         closed_by: Option<WriteId>,
         now: Millis,
     ) {
-        let Some(id) = self.sessions.remove(&session) else { return };
-        let connection = &mut self.connections[id.0 as usize];
+        let Some(id) = self.connections.unbind_session(session) else { return };
+        let connection = &mut self.connections[id];
         // A closing connection gets no more events, so it must not see a later state.
         if connection.end.is_none()
-            && let Some(front) = connection.in_flight.front()
+            && let Some(front) = connection.flow.in_flight().front()
             && closed_by == Some(WriteId { sequence: front.sequence, ..connection.newest_write() })
         {
             let (xid, op, received) = (front.xid, front.op, front.received);
@@ -201,7 +204,7 @@ impl Frontend {
             self.answered(id, op, xid, zxid, received, now);
         }
         // The client's heartbeats may have waited behind requests that were not read, because it took no output.
-        let is_full = self.connections[id.0 as usize].paused == Some(Pause::Output);
+        let is_full = self.connections[id].flow.paused() == Some(Pause::Output);
         self.close(
             id,
             match cause {
@@ -221,9 +224,14 @@ impl Frontend {
         received: Millis,
         now: Millis,
     ) {
-        let connection = &self.connections[id.0 as usize];
-        let bytes = connection.output.len().saturating_sub(connection.unsent);
+        let connection = &self.connections[id];
+        let bytes = connection.output.len().saturating_sub(connection.flow.counted_output());
         self.answered_with(id, (op, bytes), xid, zxid, received, now);
+    }
+
+    /// Like [`answered`](Self::answered), for a reply that carries the zxid of the current state.
+    pub(super) fn answered_locally(&mut self, cx: RequestContext<'_>, op: OpCode) {
+        self.answered(cx.id, op, cx.xid, cx.state.last_zxid(), cx.received, cx.now);
     }
 
     /// The same for a reply of known length, which may be sent in part already.
@@ -239,20 +247,17 @@ impl Frontend {
         let latency = now.saturating_sub(received);
         self.stats.answered(op, latency, now);
         self.samples.answered(id, xid, now);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
+        // The exception is a read that closes its own connection because there is no memory for one of its watches.
+        debug_assert!(
+            matches!(connection.end, None | Some(ConnectionEnd::Throttled)),
+            "a closing connection gets no replies"
+        );
         connection.stats.answered(op, xid, zxid, latency, now);
         // ZooKeeper does not count the answer to a handshake.
         if op != OpCode::CreateSession {
             self.stats.framed(bytes, now);
         }
         self.flush(id);
-    }
-
-    pub(super) fn make_runnable(&mut self, id: ConnId) {
-        let connection = &mut self.connections[id.0 as usize];
-        if !connection.is_runnable {
-            connection.is_runnable = true;
-            self.runnable.push(id);
-        }
     }
 }

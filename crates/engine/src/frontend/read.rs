@@ -6,41 +6,35 @@ use ostler_types::{ErrorCode, Perms, Stat, Xid};
 use ostler_wire::{ReplyWriter, Request};
 
 use super::records::{is_record, record_read};
+use super::request::RequestContext;
 use super::set_watches::CATCH_UP_ZXID;
 use super::{ConnectionEnd, Frontend, NO_ROOM};
+use crate::ConnId;
 use crate::watches::Modes;
-use crate::{ConnId, Millis};
 
 impl Frontend {
-    pub(super) fn serve_read(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        request: &Request<'_>,
-        received: Millis,
-        state: &State,
-        now: Millis,
-    ) {
+    pub(super) fn serve_read(&mut self, cx: RequestContext<'_>, request: &Request<'_>) {
+        let RequestContext { id, xid, state, .. } = cx;
         if self.refuses_watch(id, request) {
-            self.connections[id.0 as usize].reply_error(xid, state.last_zxid(), NO_ROOM);
-            return self.answered(id, request.op(), xid, state.last_zxid(), received, now);
+            self.connections[id].reply_error(xid, state.last_zxid(), NO_ROOM);
+            return self.answered_locally(cx, request.op());
         }
         let read = match self.try_read(id, xid, request, state) {
             // Records are looked up only after znodes, so that reads of znodes do not pay for it.
             Err(ErrorCode::NoNode) if let Some(what) = record_read(request) => {
                 if let Some(read) = self.snapshot_read(id, request, what) {
-                    return self.fetch_snapshot(id, xid, read, received);
+                    return self.fetch_snapshot(cx, read);
                 }
-                self.read_records(id, xid, request, what, state, now)
+                self.read_records(cx, request, what)
             }
             Err(ErrorCode::NoNode) => self.read_keeper_znode(id, xid, request, state),
             read => read,
         };
         match read {
             Ok(()) => self.recognise_keeper(id, request, state),
-            Err(error) => self.connections[id.0 as usize].reply_error(xid, state.last_zxid(), error),
+            Err(error) => self.connections[id].reply_error(xid, state.last_zxid(), error),
         }
-        self.answered(id, request.op(), xid, state.last_zxid(), received, now);
+        self.answered_locally(cx, request.op());
     }
 
     /// Puts the whole reply into the output, or nothing.
@@ -78,7 +72,7 @@ impl Frontend {
             }
             Request::GetAcl { path } => {
                 let znode = state.lookup(path).ok_or(ErrorCode::NoNode)?;
-                let auth = &self.connections[id.0 as usize].auth;
+                let auth = &self.connections[id].auth;
                 if !state.is_allowed(&znode, Perms::READ | Perms::ADMIN, auth) {
                     return Err(ErrorCode::NoAuth);
                 }
@@ -89,12 +83,12 @@ impl Frontend {
                 let prefix = prefix.as_deref().unwrap_or_default();
                 // Java's `trim`: control characters too, but none beyond ASCII.
                 let all = matches!(prefix.trim_matches(|c| c <= ' '), "" | "/");
-                let paths = state.ephemerals_of(self.connections[id.0 as usize].session);
+                let paths = state.ephemerals_of(self.connections[id].session);
                 let shown = paths.iter().filter(|path| all || path.starts_with(prefix));
                 self.begin_reply(id, xid, state).strings(shown);
             }
             Request::WhoAmI => {
-                let auth = self.connections[id.0 as usize].auth.clone();
+                let auth = self.connections[id].auth.clone();
                 let shown = auth.iter().map(|id| (&*id.scheme, display_name(&id.scheme, &id.id)));
                 self.begin_reply(id, xid, state).who_am_i(shown);
             }
@@ -146,7 +140,7 @@ impl Frontend {
         // would name a state that the client has not seen for those watches, and their events would be lost.
         let is_batch = matches!(request, Request::SetWatches(_) | Request::SetWatches2 { .. });
         if is_batch && self.may_refuse_watches() {
-            ReplyWriter::begin(self.connections[id.0 as usize].output.bytes(), xid, CATCH_UP_ZXID, None);
+            ReplyWriter::begin(self.connections[id].output.bytes(), xid, CATCH_UP_ZXID, None);
             return Ok(());
         }
         self.begin_reply(id, xid, state);
@@ -155,7 +149,7 @@ impl Frontend {
 
     /// Begins a successful reply.
     pub(super) fn begin_reply(&mut self, id: ConnId, xid: Xid, state: &State) -> ReplyWriter<'_> {
-        let output = self.connections[id.0 as usize].output.bytes();
+        let output = self.connections[id].output.bytes();
         ReplyWriter::begin(output, xid, state.last_zxid(), None)
     }
 
@@ -173,7 +167,7 @@ impl Frontend {
     }
 
     fn require_read(&self, id: ConnId, node: &ZnodeRef<'_>, state: &State) -> Result<(), ErrorCode> {
-        let auth = &self.connections[id.0 as usize].auth;
+        let auth = &self.connections[id].auth;
         if state.is_allowed(node, Perms::READ, auth) { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 

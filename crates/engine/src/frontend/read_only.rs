@@ -11,8 +11,8 @@ use ostler_types::{ErrorCode, SessionId, Xid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyWriter};
 
 use super::Frontend;
-use super::connection::{ConnectionEnd, Deferred, Phase, Waiting};
-use super::request::is_write;
+use super::connection::{ConnectionEnd, Phase, Waiting};
+use super::request::{RequestContext, is_write};
 use crate::{ConnId, ConnToken, Millis};
 
 /// This bit marks the ids of read-only sessions. Other ids have a server's slot, from 1, in the top byte.
@@ -47,7 +47,7 @@ impl Frontend {
         state: &State,
         now: Millis,
     ) -> bool {
-        let connection = &self.connections[id.0 as usize];
+        let connection = &self.connections[id];
         let is_wanted = request.read_only == Some(true)
             && !connection.is_linearizable
             // Keeper's client always allows it, and its first write would end the session.
@@ -68,12 +68,12 @@ impl Frontend {
             }
             (request.session, secret)
         };
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.phase = Phase::Established;
         connection.is_read_only = true;
         connection.session = session;
         connection.timeout_ms = timeout_ms;
-        connection.last_heard = now;
+        connection.activity.restart(now);
         ConnectResponse {
             protocol_version: 0,
             timeout_ms: timeout_ms as i32,
@@ -82,7 +82,7 @@ impl Frontend {
             read_only: Some(true),
         }
         .encode(connection.output.bytes());
-        self.read_only.connections.push(ConnToken { id, serial: connection.serial });
+        self.read_only.connections.push(connection.token);
         self.answered(id, OpCode::CreateSession, Xid(0), state.last_zxid(), now, now);
         true
     }
@@ -100,14 +100,12 @@ impl Frontend {
     /// Refuses requests of a read-only session that need other servers. Returns whether it has refused this one.
     pub(super) fn refuse_read_only(
         &mut self,
-        id: ConnId,
-        xid: Xid,
+        cx: RequestContext<'_>,
         op: OpCode,
         needs_others: bool,
-        state: &State,
-        now: Millis,
     ) -> bool {
-        let connection = &mut self.connections[id.0 as usize];
+        let RequestContext { id, .. } = cx;
+        let connection = &self.connections[id];
         if !connection.is_read_only {
             return false;
         }
@@ -117,36 +115,23 @@ impl Frontend {
         if is_write(op) {
             self.audit_refused(id, op, None, ErrorCode::NotReadOnly);
         }
-        let connection = &self.connections[id.0 as usize];
-        let what = Waiting::Refused(op, ErrorCode::NotReadOnly);
-        if connection.deferred.is_empty() {
-            self.answer_refused(id, xid, &what, now, state, now);
-        } else {
-            self.outstanding += 1;
-            self.connections[id.0 as usize].deferred.push_back(Deferred { xid, received: now, what });
-        }
+        self.refuse_received(cx, Waiting::Refused(op, ErrorCode::NotReadOnly));
         true
     }
 
     /// Ends a read-only session at its client's request.
-    pub(super) fn end_read_only(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        received: Millis,
-        state: &State,
-        now: Millis,
-    ) {
+    pub(super) fn end_read_only(&mut self, cx: RequestContext<'_>) {
+        let RequestContext { id, xid, state, .. } = cx;
         let zxid = state.last_zxid();
-        ReplyWriter::begin(self.connections[id.0 as usize].output.bytes(), xid, zxid, None);
-        self.answered(id, OpCode::CloseSession, xid, zxid, received, now);
+        ReplyWriter::begin(self.connections[id].output.bytes(), xid, zxid, None);
+        self.answered_locally(cx, OpCode::CloseSession);
         self.close(id, ConnectionEnd::SessionEnded(EndCause::Closed));
     }
 
     /// Closes all connections with read-only sessions.
     pub(super) fn close_read_only(&mut self, end: ConnectionEnd) {
         for token in std::mem::take(&mut self.read_only.connections) {
-            if self.is_current(token) {
+            if self.connections.is_current(token) {
                 self.close(token.id, end);
             }
         }
@@ -161,14 +146,15 @@ impl Frontend {
         let is_over = !self.settings.lease.is_cut_off(self.began, now);
         let mut left = std::mem::take(&mut self.read_only.connections);
         left.retain(|&token| {
-            if !self.is_current(token) {
+            if !self.connections.is_current(token) {
                 return false;
             }
-            let connection = &self.connections[token.id.0 as usize];
-            let is_silent = now.saturating_sub(connection.last_heard) > Millis::from(connection.timeout_ms);
+            let connection = &self.connections[token.id];
+            let is_silent =
+                now.saturating_sub(connection.activity.last_heard()) > Millis::from(connection.timeout_ms);
             if is_over {
                 self.close(token.id, ConnectionEnd::ReadOnlyOver);
-            } else if is_silent && connection.paused.is_none() {
+            } else if is_silent && connection.flow.paused().is_none() {
                 let is_own = is_read_only_id(connection.session);
                 let end = ConnectionEnd::SessionEnded(EndCause::Expired);
                 self.close(token.id, if is_own { end } else { ConnectionEnd::PeerClosed });

@@ -24,6 +24,7 @@ use ostler_wire::{OpCode, ReplyWriter, Request};
 
 use super::Frontend;
 use super::connection::{Connection, ConnectionEnd, Deferred, Waiting};
+use super::request::RequestContext;
 use crate::{ConnId, ConnToken, Millis};
 
 use encoder::{Encoder, Part};
@@ -44,8 +45,6 @@ const PARTS_IN_UNSENT: usize = 32;
 const BUFFERS_IN_UNSENT: usize = 16;
 /// Most replies that share the turns. Those that wait for their clients do not count.
 const MOST_ACTIVE: usize = 4;
-/// Most requests that are taken from a connection behind its long reply.
-const MOST_BEHIND: usize = 8;
 /// Old versions of znodes may take this fraction of the spare memory, if that is more than their fixed limit.
 const PINNED_IN_HEADROOM: u64 = 4;
 
@@ -129,68 +128,57 @@ impl Frontend {
     }
 
     /// Serves a request whose turn has come and whose barrier has passed. `waiting` makes the request wait again.
-    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
     pub(super) fn serve_reads(
         &mut self,
-        id: ConnId,
-        xid: Xid,
+        cx: RequestContext<'_>,
         (op, code, is_keepers): (OpCode, i32, bool),
         body: &[u8],
         waiting: impl FnOnce() -> Waiting,
-        received: Millis,
-        state: &State,
-        now: Millis,
     ) {
+        let RequestContext { id, xid, state, .. } = cx;
         let mut outline = Outline::new(code, is_keepers);
-        if !self.check_outline(id, xid, op, (&mut outline, body), received, state, now) {
+        if !self.check_outline(cx, op, &mut outline, body) {
             return;
         }
         if !outline::is_settled(Reads { code, body, limits: self.settings.limits }, state) {
-            return self.await_settled(id, Deferred { xid, received, what: waiting() });
+            return self.await_settled(cx, waiting());
         }
         // The attempt would be wasted on a list that is known to be long.
         let is_long = outline.form == ReplyForm::Single && !is_keepers;
         if !is_long && self.reply_at_once(id, xid, &outline, body, state) {
-            return self.answered(id, op, xid, state.last_zxid(), received, now);
+            return self.answered_locally(cx, op);
         }
-        let connection = self.token(id);
-        self.enqueue(
-            Reading { connection, op, outline, body: body.to_vec(), reservation: None },
-            xid,
-            received,
-        );
+        let connection = self.connections[id].token;
+        self.enqueue(cx, Reading { connection, op, outline, body: body.to_vec(), reservation: None });
     }
 
     /// Completes the outline of a request, or refuses the request. Returns whether it is valid.
-    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
     fn check_outline(
         &mut self,
-        id: ConnId,
-        xid: Xid,
+        cx: RequestContext<'_>,
         op: OpCode,
-        (outline, body): (&mut Outline, &[u8]),
-        received: Millis,
-        state: &State,
-        now: Millis,
+        outline: &mut Outline,
+        body: &[u8],
     ) -> bool {
+        let RequestContext { id, .. } = cx;
         let error = if outline.extend(body, self.settings.limits, self.settings.max_frame).is_err() {
             ErrorCode::MarshallingError
         } else {
-            self.connections[id.0 as usize].is_keeper |= outline.form == ReplyForm::Keeper;
+            self.connections[id].is_keeper |= outline.form == ReplyForm::Keeper;
             // All watches are set in one step, so they have the limit of any other request.
             if outline.watch_bytes <= self.settings.max_frame {
                 return true;
             }
             ErrorCode::BadArguments
         };
-        self.answer_refused(id, xid, &Waiting::Refused(op, error), received, state, now);
+        self.answer_refused(cx, &Waiting::Refused(op, error));
         false
     }
 
     /// Puts the whole reply into the output if it is no more than one part. Returns whether it has.
     fn reply_at_once(&mut self, id: ConnId, xid: Xid, outline: &Outline, body: &[u8], state: &State) -> bool {
         let (bytes, settings) = (self.part_bytes(), &self.settings);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         let who = Requester { auth: &connection.auth, skips_acl: state.settings().skip_acl };
         let source = Source::new(state.view(), state, settings, who, outline, body);
         let out = connection.output.bytes();
@@ -223,8 +211,7 @@ impl Frontend {
         if outline.watching.is_empty() {
             return;
         }
-        let who =
-            Requester { auth: &self.connections[id.0 as usize].auth, skips_acl: state.settings().skip_acl };
+        let who = Requester { auth: &self.connections[id].auth, skips_acl: state.settings().skip_acl };
         let watches =
             Source::new(state.view(), state, &self.settings, who, outline, body).watches(&outline.watching);
         for (read, modes) in watches {
@@ -232,12 +219,9 @@ impl Frontend {
         }
     }
 
-    fn enqueue(&mut self, reading: Reading, xid: Xid, received: Millis) {
+    fn enqueue(&mut self, cx: RequestContext<'_>, reading: Reading) {
         let held = if reading.reservation.is_some() { 0 } else { reading.body.len() };
-        let deferred = Deferred { xid, received, what: Waiting::Reading(held) };
-        self.outstanding += 1;
-        self.held_bytes += deferred.bytes();
-        self.connections[reading.connection.id.0 as usize].deferred.push_front(deferred);
+        self.defer_at_front(cx, Waiting::Reading(held));
         self.readings.queued.push_back(reading);
     }
 
@@ -250,37 +234,33 @@ impl Frontend {
         let Readings { queued, begun, is_unsettled, .. } = &self.readings;
         !queued.is_empty()
             && !is_unsettled
-            && !self.has_much_unsent()
+            && !self.flow.is_over_output_limit(&self.settings)
             && begun.iter().filter(|begun| self.is_active(begun)).count() < MOST_ACTIVE
     }
 
     /// Whether a reply needs a turn. Much unsent output does not stop it, because that may be held back behind it.
     fn is_active(&self, begun: &Begun) -> bool {
         let token = begun.reading.connection;
-        !self.is_open(token)
+        !self.connections.is_open(token)
             || !matches!(begun.stage, Stage::Sending { .. })
-            || self.connections[token.id.0 as usize].output.unsent().is_empty()
-    }
-
-    fn is_open(&self, token: ConnToken) -> bool {
-        self.is_current(token) && self.connections[token.id.0 as usize].end.is_none()
+            || self.connections[token.id].output.unsent().is_empty()
     }
 
     /// Closes connections that have taken nothing of a long reply for a session timeout. A client that only sends pings
     /// would otherwise keep its pin and its reservation forever.
     pub(super) fn close_stalled_readers(&mut self, now: Millis) {
-        if now < self.next_report {
+        if !self.heartbeats.is_report_due(now) {
             return;
         }
         // A socket is reported writable only when much of its buffer is free. A write shows that a slow client has made progress.
         let tokens = self.readings.begun.iter().map(|begun| begun.reading.connection);
         let is_blocked = |token: &ConnToken| {
-            self.is_open(*token) && self.connections[token.id.0 as usize].output.blocked_since.is_some()
+            self.connections.is_open(*token) && self.connections[token.id].output.blocked_since.is_some()
         };
         tokens.filter(is_blocked).collect::<Vec<_>>().into_iter().for_each(|token| self.flush(token.id));
         let is_stalled = |token: &ConnToken| {
-            self.is_open(*token) && {
-                let Connection { output, timeout_ms, .. } = &self.connections[token.id.0 as usize];
+            self.connections.is_open(*token) && {
+                let Connection { output, timeout_ms, .. } = &self.connections[token.id];
                 output
                     .blocked_since
                     .is_some_and(|since| now.saturating_sub(since) > Millis::from(*timeout_ms))
@@ -302,7 +282,7 @@ impl Frontend {
         }
         let next = self.readings.begun.iter().position(|begun| self.is_active(begun));
         if let Some(begun) = next.and_then(|next| self.readings.begun.remove(next))
-            && self.is_open(begun.reading.connection)
+            && self.connections.is_open(begun.reading.connection)
         {
             self.take_turn(begun, &state, now);
         }
@@ -322,13 +302,13 @@ impl Frontend {
             self.readings.is_unsettled = true;
             return;
         };
-        if !self.is_open(reading.connection) {
+        if !self.connections.is_open(reading.connection) {
             return;
         }
         let id = reading.connection.id;
         self.set_read_watches(id, &reading.outline, &reading.body, state);
         let pin = state.pin(self.pinned_limit());
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.output.hold_back();
         self.readings.begun.push_back(Begun {
             reading,
@@ -346,12 +326,12 @@ impl Frontend {
         if !self.lease_holds(id, now) {
             return self.close(id, ConnectionEnd::LeaseOver);
         }
-        let Some(&Deferred { xid, received, .. }) = self.connections[id.0 as usize].deferred.front() else {
+        let Some(&Deferred { xid, received, .. }) = self.connections[id].flow.deferred().front() else {
             return;
         };
         let progress = self.make_part(&mut begun, xid, state);
         let is_sending = matches!(begun.stage, Stage::Sending { .. });
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         let bytes = match progress {
             Ok(Progress::More) => {
                 self.readings.begun.push_back(begun);
@@ -371,8 +351,8 @@ impl Frontend {
             }
         };
         connection.output.release();
-        self.held_bytes -= connection.deferred.pop_front().map_or(0, |deferred| deferred.bytes());
-        self.outstanding -= 1;
+        let request = self.flow.pop_deferred(connection);
+        debug_assert!(matches!(request, Some(Deferred { what: Waiting::Reading(_), .. })));
         self.answered_with(id, (begun.reading.op, bytes), xid, begun.zxid, received, now);
         self.make_runnable(id);
     }
@@ -388,12 +368,12 @@ impl Frontend {
             stage,
         } = begun;
         let (part_bytes, settings) = (self.part_bytes(), &self.settings);
-        let has_room = self.unsent <= settings.unsent_limit / 2;
+        let has_room = self.flow.unsent() <= settings.unsent_limit / 2;
         let buffer_bytes = if has_room { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
         let view = state.view_at(pin).ok_or(Failure::Limit(super::NO_ROOM))?;
         let source =
             Source::new(view, state, settings, Requester { auth, skips_acl: *skips_acl }, outline, body);
-        let output = &mut self.connections[connection.id.0 as usize].output;
+        let output = &mut self.connections[connection.id].output;
         let (form, visits) = (outline.form, settings.children_at_once);
         let mut send = |mut buffer: Vec<u8>, bytes: usize| {
             buffer[..REPLY_HEAD_BYTES].copy_from_slice(&reply_head(xid, *zxid, bytes));
@@ -449,11 +429,6 @@ impl Frontend {
     fn part_bytes(&self) -> usize {
         (self.settings.unsent_limit / PARTS_IN_UNSENT).clamp(PART_BYTES.0, PART_BYTES.1)
     }
-}
-
-/// Whether further requests must stay in the socket until a long reply is sent. They would use up the limit that all connections share.
-pub(super) fn is_backed_up(connection: &Connection) -> bool {
-    connection.deferred.len() > MOST_BEHIND && matches!(connection.deferred[0].what, Waiting::Reading(_))
 }
 
 /// Whether the client gets an error for a read beyond a limit. ClickHouse loses its session with its connection, and Ostler's

@@ -9,9 +9,10 @@ use ostler_wire::{OpCode, ReplyWriter, Request, WriteEnd, WritesInDoubt, in_doub
 
 use super::Frontend;
 use super::connection::Connection;
+use super::request::RequestContext;
 use super::snapshots::SnapshotRead;
+use crate::ConnId;
 use crate::recorder::{Part, parse_session};
-use crate::{ConnId, Millis};
 
 /// Where the subtree begins.
 const ROOT: &str = "/zookeeper/ostler";
@@ -127,7 +128,7 @@ impl Frontend {
     /// Whether a connection may read the records. Neither skipACL nor the ACL of a real znode counts: any client may
     /// create znodes below /zookeeper.
     pub(super) fn may_read_records(&self, id: ConnId) -> bool {
-        self.settings.auth.is_admin(&self.connections[id.0 as usize].auth)
+        self.settings.auth.is_admin(&self.connections[id].auth)
     }
 
     /// The part of the snapshots that a request reads, if this client is the super user: snapshots hold everything,
@@ -140,7 +141,7 @@ impl Frontend {
     ) -> Option<SnapshotRead> {
         match (request, what) {
             (Request::GetData { .. }, (Place::Snapshot(read), false)) => {
-                self.connections[id.0 as usize].is_super().then_some(read)
+                self.connections[id].is_super().then_some(read)
             }
             _ => None,
         }
@@ -149,13 +150,11 @@ impl Frontend {
     /// Answers a read of the subtree. Puts the whole reply into the output, or nothing.
     pub(super) fn read_records(
         &mut self,
-        id: ConnId,
-        xid: Xid,
+        cx: RequestContext<'_>,
         request: &Request<'_>,
         (place, wants_more): (Place, bool),
-        state: &State,
-        now: Millis,
     ) -> Result<(), ErrorCode> {
+        let RequestContext { id, xid, state, now, .. } = cx;
         if place == Place::Writes && matches!(request, Request::GetData { watch: false, .. }) {
             return self.read_in_doubt(id, xid, state);
         }
@@ -173,7 +172,7 @@ impl Frontend {
             Place::Sessions if wants_data => recorder.list(Part::First, state, now),
             Place::SessionsFrom(part) if wants_data => recorder.list(part, state, now),
             Place::Sessions | Place::SessionsFrom(_) | Place::Snapshots => Vec::new(),
-            Place::Snapshot(_) if !self.connections[id.0 as usize].is_super() => {
+            Place::Snapshot(_) if !self.connections[id].is_super() => {
                 return Err(ErrorCode::NoAuth);
             }
             Place::Snapshot(_) => return Err(ErrorCode::Unimplemented),
@@ -193,7 +192,7 @@ impl Frontend {
         // A client with ADMIN may see the hashes in a znode's ACL, because it could change them too. It cannot change
         // these.
         let admins = self.settings.auth.admins.masked();
-        let output = self.connections[id.0 as usize].output.bytes();
+        let output = self.connections[id].output.bytes();
         let mut reply = ReplyWriter::begin(output, xid, state.last_zxid(), None);
         match request {
             Request::GetData { .. } => reply.data_and_stat(Some(&data), &stat),
@@ -210,7 +209,7 @@ impl Frontend {
     ///
     /// Writes of older connections cannot be applied any more, because this connection's attach has been applied.
     fn read_in_doubt(&mut self, id: ConnId, xid: Xid, state: &State) -> Result<(), ErrorCode> {
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         let row = state.session(connection.session).filter(|_| connection.has_row());
         let row = row.filter(|row| row.generation == connection.generation).ok_or(ErrorCode::NoNode)?;
         connection.is_remembered = true;
@@ -240,7 +239,7 @@ impl Frontend {
         if !touches(request) {
             return None;
         }
-        let connection = &self.connections[id.0 as usize];
+        let connection = &self.connections[id];
         if !connection.is_super() {
             return Some(Err(ErrorCode::NoAuth));
         }
@@ -271,7 +270,7 @@ impl Frontend {
             last_heard_ms: state.time_ms(),
             owner: state.session(victim).map_or(Slot::NONE, |row| row.server),
         });
-        let write = self.connections[id.0 as usize].numbered_write(xid, OpCode::Delete);
+        let write = self.connections[id].numbered_write(xid, OpCode::Delete);
         self.commands.push_write(&write, OpCode::Multi, &EMPTY_MULTI);
     }
 }

@@ -9,12 +9,13 @@ use ostler_wire::keeper::KeeperOp;
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{DecodeError, OpCode, ReplyWriter, Request, RequestHeader, frame};
 
-use super::connection::{Barrier, ConnectionEnd, Deferred, InFlight, Pause, Phase, Waiting};
+use super::connection::{ConnectionEnd, InFlight, Phase, Waiting};
+use super::flow_control::LARGE_REQUEST;
 use super::growth::{Cost, Judged};
 use super::read_only::is_read_only_id;
 use super::records::RecordsWrite;
 use super::unsettled::is_settled;
-use super::{Frontend, OUTPUT_HIGH_WATER, acl_entries};
+use super::{Frontend, acl_entries};
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;
 use crate::replica::put_back;
@@ -26,6 +27,25 @@ const OWN_SCHEME: &str = "ostler";
 const FRAME_HEAD: usize = 12;
 /// The zxid in answers to unknown operations.
 const NO_ZXID: Zxid = Zxid(-1);
+
+/// The request that is being served, and the state that it is served from.
+#[derive(Clone, Copy)]
+pub(super) struct RequestContext<'s> {
+    pub(super) id: ConnId,
+    pub(super) xid: Xid,
+    /// Time at which the request was read. Latency is measured from here.
+    pub(super) received: Millis,
+    /// The replicated state. The read lock is held and the inbox is drained.
+    pub(super) state: &'s State,
+    pub(super) now: Millis,
+}
+
+impl<'s> RequestContext<'s> {
+    /// The context of a request that has just arrived.
+    pub(super) fn new(id: ConnId, xid: Xid, state: &'s State, now: Millis) -> Self {
+        RequestContext { id, xid, received: now, state, now }
+    }
+}
 
 /// How an operation is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,16 +62,6 @@ enum Kind {
     Auth,
     /// Not for clients, or unknown.
     Refused,
-}
-
-/// Whether it is a read that waits for a barrier on a linearizable connection. `sync` needs one of its own.
-fn is_read_to_wait(what: &Waiting) -> bool {
-    match what {
-        Waiting::Request(op, _) => kind(*op) == Kind::Read && *op != OpCode::Sync,
-        Waiting::Keeper(op, _) => !op.is_write(),
-        Waiting::LongRead(_) => true,
-        Waiting::Refused(..) | Waiting::Unknown | Waiting::Snapshot(_) | Waiting::Reading(_) => false,
-    }
 }
 
 fn kind(op: OpCode) -> Kind {
@@ -94,6 +104,11 @@ pub(super) fn is_write(op: OpCode) -> bool {
     kind(op) == Kind::Write
 }
 
+/// Whether an operation is served from this server's tree.
+pub(super) fn is_read(op: OpCode) -> bool {
+    kind(op) == Kind::Read
+}
+
 /// Whether a write only deletes, so that it makes room on the disk.
 fn only_deletes(request: &Request<'_>) -> bool {
     match request {
@@ -129,22 +144,24 @@ impl Frontend {
     /// Handles one whole frame.
     pub(super) fn handle_request(&mut self, id: ConnId, payload: &[u8], state: &State, now: Millis) {
         self.stats.received.add(1);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
+        debug_assert!(connection.end.is_none(), "a closing connection takes no requests");
         connection.stats.received += 1;
         let Ok((header, body)) = RequestHeader::decode(payload) else {
             return self.close(id, ConnectionEnd::BadFrame);
         };
         let xid = header.xid;
+        let cx = RequestContext::new(id, xid, state, now);
         if let Some(op) = self.keeper_op(id, header.op) {
-            return self.handle_keeper_request(id, xid, op, body, state, now);
+            return self.handle_keeper_request(cx, op, body);
         }
         let Some(op) = OpCode::from_code(header.op) else {
-            return self.refuse_received(id, xid, state, now);
+            return self.refuse_received(cx, Waiting::Unknown);
         };
         self.samples.arrived(id, xid, op, body, now);
         match kind(op) {
             Kind::Ping => {
-                let connection = &mut self.connections[id.0 as usize];
+                let connection = &mut self.connections[id];
                 // The inbox is empty, so this connection has been told of everything up to the state's zxid. The
                 // exception are events that its watches have missed while they wait to be set again.
                 let zxid = if connection.awaits_watches() { Zxid::ZERO } else { state.last_zxid() };
@@ -152,20 +169,20 @@ impl Frontend {
                 self.answered(id, op, Xid::PING, zxid, now, now);
             }
             Kind::Auth => self.authenticate(id, xid, op, body, now),
-            Kind::Refused => self.refuse_received(id, xid, state, now),
+            Kind::Refused => self.refuse_received(cx, Waiting::Unknown),
             Kind::Write | Kind::Close | Kind::Read => {
-                let session = self.connections[id.0 as usize].session;
+                let session = self.connections[id].session;
                 let needs_others = match kind(op) {
                     Kind::Close => !is_read_only_id(session),
                     kind => kind == Kind::Write || op == OpCode::Sync,
                 };
-                if self.refuse_read_only(id, xid, op, needs_others, state, now) {
+                if self.refuse_read_only(cx, op, needs_others) {
                     return;
                 }
-                if self.must_wait(id, kind(op) == Kind::Read) {
+                if self.connections[id].must_defer(is_read(op)) {
                     self.defer(id, xid, Waiting::Request(op, body.into()), now);
                 } else {
-                    self.serve(id, xid, op, body, now, state, now);
+                    self.serve(cx, op, body);
                 }
             }
         }
@@ -193,7 +210,7 @@ impl Frontend {
         }
         self.stats.received.add(1);
         self.stats.oversized.add(1);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.stats.received += 1;
         connection.oversized += 1;
         connection.start_discarding(len - RequestHeader::BYTES);
@@ -208,245 +225,55 @@ impl Frontend {
         Some(frame::LENGTH_BYTES + RequestHeader::BYTES)
     }
 
-    /// Whether a request has to wait. Reads wait for the session's writes. Every request waits behind waiting ones, and
-    /// for a reconfig, whose answer comes later than those of writes applied after it (invariant 15).
-    pub(super) fn must_wait(&self, id: ConnId, is_read: bool) -> bool {
-        let connection = &self.connections[id.0 as usize];
-        !connection.deferred.is_empty()
-            || (is_read && !connection.in_flight.is_empty())
-            || connection.awaits_reconfig()
-    }
-
-    /// Makes `sync`, and reads of a linearizable connection, wait for a barrier. Returns whether the request has to
-    /// wait.
-    pub(super) fn wait_for_barrier(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        is_sync: bool,
-        received: Millis,
-        what: impl FnOnce() -> Waiting,
-    ) -> bool {
-        let connection = &mut self.connections[id.0 as usize];
-        if connection.barrier == Barrier::Passed {
-            connection.barrier = Barrier::None;
-            return false;
-        }
-        if !is_sync && connection.covered > 0 {
-            connection.covered -= 1;
-            return false;
-        }
-        let is_wanted = is_sync || connection.is_linearizable;
-        if !is_wanted || self.settings.lease.is_alone() {
-            return false;
-        }
-        connection.barrier = Barrier::Waiting;
-        let deferred = Deferred { xid, received, what: what() };
-        self.outstanding += 1;
-        self.held_bytes += deferred.bytes();
-        connection.deferred.push_front(deferred);
-        self.await_barrier(id);
-        true
-    }
-
-    /// The newest barrier, if the core does not know it yet. It counts for all reads that have come by now.
-    pub(super) fn take_barrier(&mut self) -> Option<u64> {
-        let new = std::mem::take(&mut self.new_barriers);
-        for &(_, token) in self.barriers.iter().rev().take(new) {
-            if let Some(connection) = self.connections.get_mut(token.id.0 as usize)
-                && connection.serial == token.serial
-            {
-                // The first one has asked for the barrier.
-                let others = connection.deferred.iter().skip(1);
-                connection.covered = others.filter(|other| is_read_to_wait(&other.what)).count();
-            }
-        }
-        (new > 0).then_some(self.last_barrier)
-    }
-
-    pub(super) fn defer(&mut self, id: ConnId, xid: Xid, what: Waiting, now: Millis) {
-        let deferred = Deferred { xid, received: now, what };
-        self.outstanding += 1;
-        self.held_bytes += deferred.bytes();
-        self.connections[id.0 as usize].deferred.push_back(deferred);
-    }
-
     fn make_runnable_if_idle(&mut self, id: ConnId) {
-        if self.connections[id.0 as usize].in_flight.is_empty() {
+        if self.connections[id].flow.in_flight().is_empty() {
             self.make_runnable(id);
         }
     }
 
-    /// Refuses an unknown operation, or one that is not for clients, in its turn.
-    fn refuse_received(&mut self, id: ConnId, xid: Xid, state: &State, now: Millis) {
-        if self.connections[id.0 as usize].deferred.is_empty() {
-            self.refuse(id, xid, Waiting::Unknown, now, state, now);
-        } else {
-            self.defer(id, xid, Waiting::Unknown, now);
-        }
-    }
-
-    /// Refuses a request whose turn has come, after the writes in flight before it are answered.
-    pub(super) fn refuse(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        what: Waiting,
-        received: Millis,
-        state: &State,
-        now: Millis,
-    ) {
-        let connection = &mut self.connections[id.0 as usize];
-        if connection.in_flight.is_empty() {
-            self.answer_refused(id, xid, &what, received, state, now);
-        } else {
-            let deferred = Deferred { xid, received, what };
-            self.outstanding += 1;
-            self.held_bytes += deferred.bytes();
-            connection.deferred.push_front(deferred);
-        }
-    }
-
-    pub(super) fn answer_refused(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        what: &Waiting,
-        received: Millis,
-        state: &State,
-        now: Millis,
-    ) {
+    pub(super) fn answer_refused(&mut self, cx: RequestContext<'_>, what: &Waiting) {
+        let RequestContext { id, xid, received, state, now } = cx;
+        debug_assert!(self.connections[id].flow.in_flight().is_empty(), "replies are sent in request order");
         let (op, zxid, error) = match what {
             Waiting::Refused(op, error) => (*op, state.last_zxid(), *error),
             _ => (OpCode::Check, NO_ZXID, ErrorCode::Unimplemented),
         };
-        self.connections[id.0 as usize].reply_error(xid, zxid, error);
+        self.connections[id].reply_error(xid, zxid, error);
         self.answered(id, op, xid, zxid, received, now);
     }
 
-    /// Runs deferred requests, up to the next that has to wait.
-    pub(super) fn run_deferred(&mut self, id: ConnId, state: &State, now: Millis) {
-        let Some(connection) = self.connections.get_mut(id.0 as usize) else { return };
-        connection.is_runnable = false;
-        if !self.lease_holds(id, now) {
-            return self.close(id, ConnectionEnd::LeaseOver);
-        }
-        while let Some(connection) = self.connections.get_mut(id.0 as usize) {
-            if connection.end.is_some() {
-                return;
-            }
-            // A deferred read takes little memory and its answer may take much. So answers are made only as the client
-            // takes them.
-            if connection.output.len() > OUTPUT_HIGH_WATER {
-                connection.waits_for_output = true;
-                return;
-            }
-            let Some(front) = connection.deferred.front() else { break };
-            if self.unsent > self.settings.unsent_limit {
-                return self.wait_for_shared_output(id);
-            }
-            let waits = match &front.what {
-                Waiting::Request(op, _) => kind(*op) == Kind::Read,
-                Waiting::Keeper(op, _) => !op.is_write(),
-                Waiting::Refused(..)
-                | Waiting::Unknown
-                | Waiting::Snapshot(_)
-                | Waiting::LongRead(_)
-                | Waiting::Reading(_) => true,
-            };
-            if (waits && !connection.in_flight.is_empty())
-                || matches!(front.what, Waiting::Snapshot(None) | Waiting::Reading(_))
-                || connection.awaits_reconfig()
-                || matches!(connection.barrier, Barrier::Waiting | Barrier::Unsettled)
-            {
-                // Others have waited longer for the room there may be; it can be read from for all that.
-                if matches!(connection.paused, Some(Pause::Output | Pause::SharedOutput)) {
-                    self.go_on(id, state, now);
-                }
-                return;
-            }
-            let deferred = connection.deferred.pop_front().expect("just looked at");
-            self.outstanding -= 1;
-            self.held_bytes -= deferred.bytes();
-            let Deferred { xid, received, what } = deferred;
-            match what {
-                Waiting::Request(op, body) => self.serve(id, xid, op, &body, received, state, now),
-                Waiting::Keeper(op, body) => self.serve_keeper(id, xid, op, &body, received, state, now),
-                Waiting::LongRead(request) => self.serve_long_request(id, request, received, state, now),
-                Waiting::Refused(..) | Waiting::Unknown => {
-                    self.answer_refused(id, xid, &what, received, state, now);
-                }
-                Waiting::Snapshot(answer) => {
-                    let answer = answer.as_ref().expect("it waits until it has one");
-                    self.tell_snapshot(id, xid, answer, state, now);
-                }
-                Waiting::Reading(_) => {
-                    unreachable!("it leaves the front when it is answered")
-                }
-            }
-        }
-        self.close_if_stopped(id);
-        // Others have waited longer for the room there may be, unless this one has nothing else under way.
-        let Some(connection) = self.connections.get(id.0 as usize) else { return };
-        if connection.paused != Some(Pause::Room) || connection.outstanding() == 0 {
-            self.go_on(id, state, now);
-        }
-    }
-
     /// Serves a request whose turn has come.
-    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
-    pub(super) fn serve(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        op: OpCode,
-        body: &[u8],
-        received: Millis,
-        state: &State,
-        now: Millis,
-    ) {
+    pub(super) fn serve(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
+        let RequestContext { id, state, .. } = cx;
         let waiting = || Waiting::Request(op, body.into());
         match kind(op) {
-            Kind::Close if self.connections[id.0 as usize].is_read_only => {
-                self.end_read_only(id, xid, received, state, now);
-            }
-            Kind::Close => self.number_close(id, xid, received, state),
-            Kind::Write => self.number_write(id, xid, op, body, received, state, now),
-            Kind::Read if self.wait_for_barrier(id, xid, op == OpCode::Sync, received, waiting) => {}
+            Kind::Close if self.connections[id].is_read_only => self.end_read_only(cx),
+            Kind::Close => self.number_close(cx),
+            Kind::Write => self.number_write(cx, op, body),
+            Kind::Read if self.wait_for_barrier(cx, op == OpCode::Sync, waiting) => {}
             _ if op == OpCode::MultiRead => {
-                self.serve_reads(id, xid, (op, op.code(), false), body, waiting, received, state, now);
+                self.serve_reads(cx, (op, op.code(), false), body, waiting);
             }
             _ => match Request::decode(op, body, self.settings.limits) {
-                Ok(request) if !is_settled(&request, state) => {
-                    self.await_settled(id, Deferred { xid, received, what: waiting() });
-                }
+                Ok(request) if !is_settled(&request, state) => self.await_settled(cx, waiting()),
                 Ok(request) if self.is_long_list(&request, state) && !self.refuses_watch(id, &request) => {
-                    self.serve_reads(id, xid, (op, op.code(), false), body, waiting, received, state, now);
+                    self.serve_reads(cx, (op, op.code(), false), body, waiting);
                 }
-                Ok(request) => self.serve_read(id, xid, &request, received, state, now),
+                Ok(request) => self.serve_read(cx, &request),
                 Err(_) => {
                     let refused = Waiting::Refused(op, ErrorCode::MarshallingError);
-                    self.answer_refused(id, xid, &refused, received, state, now);
+                    self.answer_refused(cx, &refused);
                 }
             },
         }
     }
 
-    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
-    fn number_write(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        op: OpCode,
-        body: &[u8],
-        received: Millis,
-        state: &State,
-        now: Millis,
-    ) {
+    fn number_write(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
+        let RequestContext { id, xid, received, state, .. } = cx;
         // Requests that cannot be decoded never enter the log, nor does any write for which there is no room.
         let decoded = Request::decode(op, body, self.settings.limits);
         if op == OpCode::Multi && matches!(decoded, Err(DecodeError::OperationNotAllowed(_))) {
-            return self.number_keeper_write(id, xid, KeeperOp::Multi, body, received, state, now);
+            return self.number_keeper_write(cx, KeeperOp::Multi, body);
         }
         let to_records =
             decoded.as_ref().ok().and_then(|request| self.judge_records_write(id, request, state));
@@ -472,12 +299,12 @@ impl Frontend {
         };
         if let Some(error) = refusal {
             self.audit_refused(id, op, decoded.as_ref().ok(), error);
-            return self.refuse(id, xid, Waiting::Refused(op, error), received, state, now);
+            return self.refuse(cx, Waiting::Refused(op, error));
         }
         let before = self.begin_numbered(id);
         match decoded {
             Ok(_) if to_records == Some(Ok(RecordsWrite::PutBack)) => {
-                let write = self.connections[id.0 as usize].numbered_write(xid, op);
+                let write = self.connections[id].numbered_write(xid, op);
                 self.commands.push_put_back(&write, body);
             }
             Ok(request) if let Some(Ok(RecordsWrite::Kill(victim))) = to_records => {
@@ -488,7 +315,7 @@ impl Frontend {
             Err(error) => {
                 let error = null_path_error(op, &error).expect("any other error was refused above");
                 self.audit_refused(id, op, None, error);
-                let write = self.connections[id.0 as usize].newest_write();
+                let write = self.connections[id].newest_write();
                 self.commands.push_command(&Command::Refused { id: write, error });
             }
         }
@@ -496,7 +323,7 @@ impl Frontend {
     }
 
     pub(super) fn cost_of(&self, id: ConnId, write: Judged<'_>, state: Option<&State>) -> Cost {
-        write.cost(&self.connections[id.0 as usize].auth, state)
+        write.cost(&self.connections[id].auth, state)
     }
 
     fn can_apply(&self, Cost { kept, transient }: Cost) -> bool {
@@ -527,12 +354,12 @@ impl Frontend {
     ) -> Option<ErrorCode> {
         let admission = &self.settings.admission;
         let has_log = admission.writes_allowed() || only_deletes && admission.deletes_allowed();
-        let grows = || write.is_some_and(|write| write.grows(&self.connections[id.0 as usize].auth, state));
+        let grows = || write.is_some_and(|write| write.grows(&self.connections[id].auth, state));
         if has_log && self.can_apply(cost) && (cost.kept == 0 || admission.growth_allowed() || !grows()) {
             return None;
         }
         self.stats.refused_full.add(1);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.throttled = connection.throttled.saturating_add(1);
         let count = connection.throttled;
         self.record_refused(id, count);
@@ -541,7 +368,7 @@ impl Frontend {
 
     /// Takes the session's next number for a write. Returns where its command will begin in the buffer.
     pub(super) fn begin_numbered(&mut self, id: ConnId) -> usize {
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.sequence = connection.sequence.next();
         self.commands.len()
     }
@@ -549,7 +376,7 @@ impl Frontend {
     /// Adds the command of the write that has the newest number. `request` is the decoded `body`.
     fn push_write(&mut self, id: ConnId, xid: Xid, op: OpCode, body: &[u8], mut request: Request<'_>) {
         let any_id = self.settings.lease.is_any_id_known() && names_any_id(&request);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         let introduction = connection.introduction(&request);
         let write = NumberedWrite { any_id, introduction, ..connection.numbered_write(xid, op) };
         if acl_entries::spoil(&mut request, &self.settings.auth) {
@@ -574,12 +401,10 @@ impl Frontend {
         // The size of the command in the log: the request's body and the connection's identities.
         let logged = self.commands.len() - before;
         // Writes in flight are not in the measured memory yet, so one that expands to much more counts with that.
-        let bytes =
-            if cost.kept > super::LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
-        let connection = &mut self.connections[id.0 as usize];
-        connection.in_flight.push_back(InFlight { xid, op, sequence: connection.sequence, received, bytes });
-        self.outstanding += 1;
-        self.held_bytes += bytes;
+        let bytes = if cost.kept > LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
+        let connection = &mut self.connections[id];
+        let write = InFlight { xid, op, sequence: connection.sequence, received, bytes };
+        self.flow.push_in_flight(connection, write);
     }
 
     /// Numbers the writes at the front of `bytes` that need nothing of the replicated state, which are most. This takes
@@ -590,7 +415,7 @@ impl Frontend {
         if at > 0 {
             self.stats.bytes_received.add(at as u64);
             self.note_heard(id, now);
-            self.stats.outstanding.set(self.outstanding as u64);
+            self.stats.outstanding.set(self.flow.outstanding() as u64);
         }
         at
     }
@@ -598,7 +423,7 @@ impl Frontend {
     /// Does the same for a write that arrived in several pieces, if `bytes` complete it: decoding a long multi takes a
     /// while. Returns whether `bytes` were taken over, be the write numbered or not.
     pub(super) fn take_long_write(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> bool {
-        let Some(connection) = self.connections.get_mut(id.0 as usize) else { return false };
+        let Some(connection) = self.connections.get_mut(id) else { return false };
         let Some((length, rest)) = connection.input.split_first_chunk() else { return false };
         let is_write = RequestHeader::decode(rest)
             .is_ok_and(|(header, _)| OpCode::from_code(header.op).is_some_and(|op| kind(op) == Kind::Write));
@@ -615,7 +440,7 @@ impl Frontend {
         if at > 0 {
             input = input[at..].to_vec();
         }
-        self.connections[id.0 as usize].input = input;
+        self.connections[id].input = input;
         true
     }
 
@@ -626,7 +451,7 @@ impl Frontend {
             let (payload, end) = (&bytes[at..][range.clone()], range.end);
             let Ok((header, body)) = RequestHeader::decode(payload) else { break };
             let Some(op) = OpCode::from_code(header.op).filter(|&op| kind(op) == Kind::Write) else { break };
-            let has_room = payload.len() <= super::LARGE_REQUEST || !self.holds_much();
+            let has_room = !self.flow.is_too_large_now(payload.len(), &self.settings);
             let admission = &self.settings.admission;
             // What a write makes larger can be told only with the state.
             if !has_room || !admission.writes_allowed() || !admission.growth_allowed() {
@@ -641,7 +466,7 @@ impl Frontend {
                 break;
             }
             self.stats.received.add(1);
-            self.connections[id.0 as usize].stats.received += 1;
+            self.connections[id].stats.received += 1;
             self.samples.arrived(id, header.xid, op, body, now);
             let before = self.begin_numbered(id);
             self.push_write(id, header.xid, op, body, request);
@@ -653,17 +478,16 @@ impl Frontend {
 
     /// Whether the next write of a connection can be numbered at once.
     fn takes_plain_writes(&self, id: ConnId) -> bool {
-        self.connections.get(id.0 as usize).is_some_and(|connection| {
+        self.connections.get(id).is_some_and(|connection| {
             matches!(connection.phase, Phase::Established)
                 && connection.end.is_none()
-                && connection.paused.is_none()
+                && connection.flow.paused().is_none()
                 && connection.input.is_empty()
                 && !connection.discarding()
                 && connection.arriving_watches.is_none()
                 && connection.arriving_read.is_none()
                 && !connection.is_read_only
-                && connection.deferred.is_empty()
-                && !connection.awaits_reconfig()
+                && !connection.must_defer(false)
         }) && self.is_known(id)
             && self.obstacle(id).is_none()
     }
@@ -672,12 +496,13 @@ impl Frontend {
     /// rest when the connection ends.
     fn record_refused(&self, id: ConnId, count: u32) {
         if count.is_power_of_two() {
-            self.connections[id.0 as usize].record_refused(&self.settings.recorder);
+            self.connections[id].record_refused(&self.settings.recorder);
         }
     }
 
-    fn number_close(&mut self, id: ConnId, xid: Xid, received: Millis, state: &State) {
-        let connection = &mut self.connections[id.0 as usize];
+    fn number_close(&mut self, cx: RequestContext<'_>) {
+        let RequestContext { id, xid, received, state, .. } = cx;
+        let connection = &mut self.connections[id];
         connection.sequence = connection.sequence.next();
         let sequence = connection.sequence;
         let owner = state.session(connection.session).map_or(Slot::NONE, |row| row.server);
@@ -689,14 +514,10 @@ impl Frontend {
             last_heard_ms: state.time_ms(),
             owner,
         });
-        connection.in_flight.push_back(InFlight {
-            xid,
-            op: OpCode::CloseSession,
-            sequence,
-            received,
-            bytes: 0,
-        });
-        self.outstanding += 1;
+        self.flow.push_in_flight(
+            connection,
+            InFlight { xid, op: OpCode::CloseSession, sequence, received, bytes: 0 },
+        );
     }
 
     /// `addauth ostler reads=linearizable` or `reads=local` sets how this connection's reads are served. It gives no
@@ -707,7 +528,7 @@ impl Frontend {
             b"reads=local" => false,
             _ => return false,
         };
-        self.connections[id.0 as usize].is_linearizable = is_linearizable;
+        self.connections[id].is_linearizable = is_linearizable;
         true
     }
 
@@ -716,7 +537,7 @@ impl Frontend {
             Ok(Request::Auth { scheme: Some(scheme), auth }) if &*scheme == OWN_SCHEME => {
                 let known = self.take_own_auth(id, auth.unwrap_or_default());
                 let error = (!known).then_some(ErrorCode::AuthFailed);
-                let output = self.connections[id.0 as usize].output.bytes();
+                let output = self.connections[id].output.bytes();
                 ReplyWriter::begin(output, xid, Zxid(0), error);
                 self.answered(id, op, xid, Zxid(0), now, now);
                 if error.is_some() {
@@ -729,11 +550,11 @@ impl Frontend {
                 let ids = self.settings.auth.authenticate(
                     scheme,
                     auth.unwrap_or_default(),
-                    self.connections[id.0 as usize].peer.ip(),
+                    self.connections[id].peer.ip(),
                 );
                 let added = ids.is_some_and(|ids| self.add_identities(id, ids));
                 let error = (!added).then_some(ErrorCode::AuthFailed);
-                let output = self.connections[id.0 as usize].output.bytes();
+                let output = self.connections[id].output.bytes();
                 ReplyWriter::begin(output, xid, Zxid(0), error);
                 self.answered(id, op, xid, Zxid(0), now, now);
                 if error.is_some() {
@@ -749,7 +570,7 @@ impl Frontend {
 
     /// Adds what a client has proved to be; returns whether there was room for it.
     pub(super) fn add_identities(&mut self, id: ConnId, ids: Vec<AuthId>) -> bool {
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         let added = connection.add_identities(ids);
         if added && connection.has_row() {
             let (session, generation) = (connection.session, connection.generation);

@@ -15,6 +15,7 @@ use ostler_wire::{OpCode, RequestHeader, SetWatches, SetWatchesReader, WatchList
 
 use super::Frontend;
 use super::connection::{ConnectionEnd, Pause};
+use super::request::RequestContext;
 use crate::watches::Modes;
 use crate::{ConnId, Millis};
 
@@ -56,18 +57,18 @@ impl Frontend {
         state: &State,
         now: Millis,
     ) -> Option<usize> {
-        if self.connections[id.0 as usize].outstanding() > 0 {
+        if self.connections[id].flow.outstanding() > 0 {
             self.pause(id, Pause::Turn);
             return None;
         }
         let RequestHeader { xid, op } = header;
         let op = OpCode::from_code(op)?;
         self.stats.received.add(1);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.stats.received += 1;
         if connection.is_read_only && connection.is_linearizable {
             connection.start_discarding(body_len);
-            self.refuse_read_only(id, xid, op, false, state, now);
+            self.refuse_read_only(RequestContext::new(id, xid, state, now), op, false);
         } else {
             let reader = SetWatchesReader::new(op, body_len, self.settings.limits);
             connection.arriving_watches = Some(Box::new(ArrivingWatches { xid, op, received: now, reader }));
@@ -84,11 +85,11 @@ impl Frontend {
         now: Millis,
     ) -> Option<usize> {
         if !state.is_settled() {
-            self.unsettled.push(self.token(id));
+            self.barriers.block(self.connections[id].token);
             self.pause(id, Pause::Turn);
             return None;
         }
-        let mut arriving = self.connections[id.0 as usize].arriving_watches.take()?;
+        let mut arriving = self.connections[id].arriving_watches.take()?;
         let mut available = rest;
         loop {
             match arriving.reader.next(&mut available) {
@@ -107,14 +108,14 @@ impl Frontend {
         let taken = rest.len() - available.len();
         if arriving.reader.is_done() {
             let ArrivingWatches { xid, op, received, reader } = *arriving;
-            self.connections[id.0 as usize].start_discarding(reader.left());
+            self.connections[id].start_discarding(reader.left());
             // The rest is served like a request without watches. It may have to wait for a barrier.
-            self.serve(id, xid, op, &NO_WATCHES, received, state, now);
+            self.serve(RequestContext { id, xid, received, state, now }, op, &NO_WATCHES);
             return Some(taken);
         }
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.arriving_watches = Some(arriving);
-        if connection.output.len() > connection.unsent {
+        if connection.output.len() > connection.flow.counted_output() {
             self.flush(id);
         }
         (taken > 0).then_some(taken)
@@ -160,7 +161,7 @@ impl Frontend {
     }
 
     fn catch_up(&mut self, id: ConnId, kind: EventType, path: &str) {
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         event::encode(connection.output.bytes(), CATCH_UP_ZXID, kind, path);
         connection.stats.sent += 1;
         self.stats.sent.add(1);

@@ -3,13 +3,13 @@
 
 use std::fmt;
 
-use ostler_tree::State;
-use ostler_types::{ErrorCode, LogIndex, Stat, Xid};
+use ostler_types::{ErrorCode, LogIndex, Stat};
 use ostler_wire::{OpCode, ReplyWriter};
 
-use super::connection::{Deferred, Waiting};
+use super::connection::Waiting;
+use super::request::RequestContext;
 use super::{Effect, Frontend};
-use crate::{ConnId, ConnToken, Millis};
+use crate::{ConnToken, Millis};
 
 /// A snapshot file of a server. A second snapshot at the same index is another file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,15 +60,12 @@ impl SnapshotRead {
 
 impl Frontend {
     /// Asks the server for a part of a snapshot. The connection's later requests wait behind this one.
-    pub(super) fn fetch_snapshot(&mut self, id: ConnId, xid: Xid, read: SnapshotRead, received: Millis) {
+    pub(super) fn fetch_snapshot(&mut self, cx: RequestContext<'_>, read: SnapshotRead) {
         if read == SnapshotRead::New {
-            self.audit_snapshot(id);
+            self.audit_snapshot(cx.id);
         }
-        let connection = &mut self.connections[id.0 as usize];
-        let token = ConnToken { id, serial: connection.serial };
-        connection.deferred.push_front(Deferred { xid, received, what: Waiting::Snapshot(None) });
-        self.outstanding += 1;
-        self.effects.push(Effect::Snapshot(token, read));
+        self.defer_at_front(cx, Waiting::Snapshot(None));
+        self.effects.push(Effect::Snapshot(self.connections[cx.id].token, read));
     }
 
     /// The answer to [`Effect::Snapshot`].
@@ -79,27 +76,16 @@ impl Frontend {
         now: Millis,
     ) {
         // The client may have gone meanwhile.
-        if !self.is_current(connection) {
-            return;
-        }
-        let deferred = &mut self.connections[connection.id.0 as usize].deferred;
-        if let Some(Deferred { what: Waiting::Snapshot(waiting @ None), .. }) = deferred.front_mut() {
-            self.held_bytes += answer.as_ref().map_or(0, Vec::len);
-            *waiting = Some(answer);
-            self.make_runnable(connection.id);
+        let Some(connection) = self.connections.by_token_mut(connection) else { return };
+        if self.flow.complete_snapshot_read(connection, answer) {
+            self.flow.make_runnable(connection);
             self.resume(now);
         }
     }
 
-    pub(super) fn tell_snapshot(
-        &mut self,
-        id: ConnId,
-        xid: Xid,
-        answer: &Result<Vec<u8>, ErrorCode>,
-        state: &State,
-        now: Millis,
-    ) {
-        let output = self.connections[id.0 as usize].output.bytes();
+    pub(super) fn tell_snapshot(&mut self, cx: RequestContext<'_>, answer: &Result<Vec<u8>, ErrorCode>) {
+        let RequestContext { id, xid, state, now, .. } = cx;
+        let output = self.connections[id].output.bytes();
         match answer {
             Ok(bytes) => {
                 let stat = Stat { data_length: bytes.len() as i32, ..Stat::default() };

@@ -267,7 +267,7 @@ impl super::Connection {
             peer: self.peer,
             session: self.session,
             timeout_ms: self.timeout_ms,
-            outstanding: self.outstanding(),
+            outstanding: self.flow.outstanding(),
             received: stats.received,
             sent: stats.sent,
             age_ms: now.saturating_sub(stats.established),
@@ -279,9 +279,9 @@ impl super::Connection {
             min_latency_ms: stats.min_latency_ms.unwrap_or(0),
             total_latency_ms: stats.total_latency_ms,
             answered: stats.answered,
-            last_heard: self.last_heard,
+            last_heard: self.activity.last_heard(),
             max_latency_ms: stats.max_latency_ms,
-            reading: self.paused.is_none() && !matches!(self.phase, super::Phase::Text),
+            reading: self.flow.paused().is_none() && !matches!(self.phase, super::Phase::Text),
             writing: self.output.len() > 0,
         }
     }

@@ -5,8 +5,8 @@ use ostler_tree::State;
 use ostler_wire::Request;
 
 use super::Frontend;
-use super::connection::{Barrier, Deferred};
-use crate::{ConnId, ConnToken};
+use super::connection::Waiting;
+use super::request::RequestContext;
 
 /// Whether a read shows only complete commands, and misses no event if it sets a watch.
 pub(super) fn is_settled(request: &Request<'_>, state: &State) -> bool {
@@ -29,35 +29,19 @@ pub(super) fn is_settled(request: &Request<'_>, state: &State) -> bool {
 }
 
 impl Frontend {
-    pub(super) fn token(&self, id: ConnId) -> ConnToken {
-        ConnToken { id, serial: self.connections[id.0 as usize].serial }
-    }
-
     /// Makes a read wait until the command is complete.
-    pub(super) fn await_settled(&mut self, id: ConnId, read: Deferred) {
-        self.outstanding += 1;
-        self.held_bytes += read.bytes();
-        self.unsettled.push(self.token(id));
-        let connection = &mut self.connections[id.0 as usize];
-        connection.barrier = Barrier::Unsettled;
-        connection.deferred.push_front(read);
+    pub(super) fn await_settled(&mut self, cx: RequestContext<'_>, read: Waiting) {
+        self.barriers.block_read(&mut self.connections[cx.id]);
+        self.defer_at_front(cx, read);
     }
 
     /// The command is complete.
     pub(super) fn settled(&mut self) {
         self.readings.is_unsettled = false;
-        for token in std::mem::take(&mut self.unsettled) {
-            if !self.is_current(token) {
-                continue;
-            }
-            let has_passed = !self.settings.lease.is_alone();
-            let connection = &mut self.connections[token.id.0 as usize];
-            if connection.barrier == Barrier::Unsettled {
-                // If the read needed a barrier, this had passed already.
-                let has_passed = has_passed && connection.is_linearizable;
-                connection.barrier = if has_passed { Barrier::Passed } else { Barrier::None };
-            }
-            self.make_runnable(token.id);
+        for token in self.barriers.take_blocked() {
+            let Some(connection) = self.connections.by_token_mut(token) else { continue };
+            connection.barrier.unblock(connection.is_linearizable && !self.settings.lease.is_alone());
+            self.flow.make_runnable(connection);
         }
     }
 }

@@ -51,7 +51,7 @@ impl Frontend {
     ) {
         let mut transport = Transport::new(dialect);
         transport.push(rest);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.is_keeper = true;
         connection.transport = Some(Box::new(transport));
         self.handle_connect(id, request, state, now);
@@ -59,7 +59,7 @@ impl Frontend {
 
     /// Takes bytes of a client that has asked for another form. Returns whether it has.
     pub(in crate::frontend) fn receive_translated(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> bool {
-        let connection = self.connections.get_mut(id.0 as usize);
+        let connection = self.connections.get_mut(id);
         let Some(transport) = connection.and_then(|connection| connection.transport.as_mut()) else {
             return false;
         };
@@ -71,7 +71,7 @@ impl Frontend {
         self.drain_inbox(&state, now);
         if !self.lease_holds(id, now) {
             self.close(id, ConnectionEnd::LeaseOver);
-        } else if is_much && !matches!(self.connections[id.0 as usize].phase, Phase::Established) {
+        } else if is_much && !matches!(self.connections[id].phase, Phase::Established) {
             self.pause(id, Pause::Session);
         }
         self.feed_translated(id, &state, now);
@@ -81,9 +81,9 @@ impl Frontend {
 
     /// Translates and handles what such a client has sent, until the connection has to wait.
     pub(in crate::frontend) fn feed_translated(&mut self, id: ConnId, state: &State, now: Millis) {
-        while let Some(connection) = self.connections.get_mut(id.0 as usize)
+        while let Some(connection) = self.connections.get_mut(id)
             && connection.end.is_none()
-            && connection.paused.is_none()
+            && connection.flow.paused().is_none()
             && matches!(connection.phase, Phase::Established)
             && let Some(transport) = &mut connection.transport
         {
@@ -93,6 +93,8 @@ impl Frontend {
                 Err(_) => return self.close(id, ConnectionEnd::BadFrame),
             }
         }
-        self.count_input(id, now);
+        if let Some(connection) = self.connections.get_mut(id) {
+            self.flow.count_input(connection, &self.settings, now);
+        }
     }
 }

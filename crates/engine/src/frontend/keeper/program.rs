@@ -72,7 +72,7 @@ impl Frontend {
         generation: Generation,
         state: &State,
     ) {
-        if !self.sessions.contains_key(&session) {
+        if self.connections.of_session(session).is_none() {
             self.commands.push_command(&end_of_replaced(session, generation, state));
         }
     }

@@ -1,31 +1,28 @@
 //! Writes that ClickHouse Keeper has beside ZooKeeper's.
 
 use ostler_tree::State;
-use ostler_types::{ErrorCode, Xid};
+use ostler_types::ErrorCode;
 use ostler_wire::OpCode;
 use ostler_wire::keeper::{KeeperOp, Writes};
 
 use super::znodes::has_writes;
+use crate::ConnId;
 use crate::frontend::Frontend;
 use crate::frontend::acl_entries::spoil_keeper;
 use crate::frontend::connection::Waiting;
 use crate::frontend::growth::{Cost, Judged};
 use crate::frontend::records::is_record;
-use crate::{ConnId, Millis};
+use crate::frontend::request::RequestContext;
 
 impl Frontend {
     /// Gives a write its number, or refuses it.
-    #[expect(clippy::too_many_arguments, reason = "one request's facts")]
     pub(in crate::frontend) fn number_keeper_write(
         &mut self,
-        id: ConnId,
-        xid: Xid,
+        cx: RequestContext<'_>,
         op: KeeperOp,
         body: &[u8],
-        received: Millis,
-        state: &State,
-        now: Millis,
     ) {
+        let RequestContext { id, xid, received, state, .. } = cx;
         let (mut writes, cost) = match self.judge_keeper_write(id, op, body, state) {
             Ok(judged) => judged,
             Err(error) => {
@@ -33,12 +30,12 @@ impl Frontend {
                     self.audit_refused(id, op.nearest(), None, error);
                 }
                 let refused = Waiting::Refused(op.nearest(), error);
-                return self.refuse(id, xid, refused, received, state, now);
+                return self.refuse(cx, refused);
             }
         };
-        self.connections[id.0 as usize].is_keeper = true;
+        self.connections[id].is_keeper = true;
         let before = self.begin_numbered(id);
-        let write = self.connections[id.0 as usize].numbered_write(xid, op.nearest());
+        let write = self.connections[id].numbered_write(xid, op.nearest());
         if spoil_keeper(&mut writes, &self.settings.auth) {
             let mut spoilt = Vec::new();
             writes.encode_body(&mut spoilt);
@@ -62,7 +59,7 @@ impl Frontend {
             return Err(ErrorCode::Unimplemented);
         }
         if writes.paths().any(is_record) {
-            let is_super = self.connections[id.0 as usize].is_super();
+            let is_super = self.connections[id].is_super();
             return Err(if is_super { ErrorCode::Unimplemented } else { ErrorCode::NoAuth });
         }
         let write = Judged::Keeper(&writes);

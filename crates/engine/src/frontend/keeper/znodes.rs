@@ -120,7 +120,7 @@ impl Frontend {
         if !path.starts_with(ROOT) {
             return;
         }
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         if path == FEATURE_FLAGS || path == API_VERSION {
             connection.is_keeper = true;
             connection.introduction = has_writes(state).then_some(Introduction::Running);

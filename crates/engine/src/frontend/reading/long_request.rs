@@ -12,7 +12,8 @@ use ostler_wire::{OpCode, RequestHeader, frame};
 use super::outline::Outline;
 use super::{Reading, recovers_from_errors};
 use crate::frontend::connection::{ConnectionEnd, Pause, Waiting};
-use crate::frontend::input::STALLED_MS;
+use crate::frontend::flow_control::STALLED_MS;
+use crate::frontend::request::RequestContext;
 use crate::frontend::{Frontend, FrontendSettings};
 use crate::{ConnId, Millis};
 
@@ -96,7 +97,7 @@ impl Frontend {
     ) -> ControlFlow<Option<usize>> {
         const HEAD: usize = frame::LENGTH_BYTES + RequestHeader::BYTES;
         if len > self.settings.max_read_frame() {
-            if recovers_from_errors(&self.connections[id.0 as usize]) {
+            if recovers_from_errors(&self.connections[id]) {
                 return ControlFlow::Continue(());
             }
             self.close(id, ConnectionEnd::ReadTooLarge);
@@ -104,7 +105,7 @@ impl Frontend {
         }
         let bytes = len - RequestHeader::BYTES;
         let Some(reservation) = self.settings.read_memory.reserve(bytes) else {
-            let waiting = (self.token(id), bytes);
+            let waiting = (self.connections[id].token, bytes);
             if !self.readings.arriving.contains(&waiting) {
                 self.readings.arriving.push(waiting);
             }
@@ -112,7 +113,7 @@ impl Frontend {
             return ControlFlow::Break(None);
         };
         self.stats.received.add(1);
-        let connection = &mut self.connections[id.0 as usize];
+        let connection = &mut self.connections[id];
         connection.stats.received += 1;
         let outline = Outline::new(OpCode::MultiRead.code(), connection.is_keeper);
         // The reservation bounds this allocation. A vector that grows step by step would exceed it.
@@ -130,10 +131,10 @@ impl Frontend {
         state: &State,
         now: Millis,
     ) -> Option<usize> {
-        let mut request = self.connections[id.0 as usize].arriving_read.take()?;
+        let mut request = self.connections[id].arriving_read.take()?;
         let LongRequest { xid, began, outline, body, reservation } = &mut *request;
         // Other connections may wait for the reservation.
-        if now.saturating_sub(*began) > Millis::from(self.connections[id.0 as usize].timeout_ms) {
+        if now.saturating_sub(*began) > Millis::from(self.connections[id].timeout_ms) {
             self.close(id, ConnectionEnd::ReadTooLarge);
             return Some(rest.len());
         }
@@ -142,11 +143,11 @@ impl Frontend {
         // This spreads the work over the turns. An error that remains is reported when the request is served.
         let _ = outline.extend(body, self.settings.limits, self.settings.max_frame);
         if body.len() < reservation.bytes {
-            self.connections[id.0 as usize].arriving_read = Some(request);
+            self.connections[id].arriving_read = Some(request);
             return (taken > 0).then_some(taken);
         }
         let xid = *xid;
-        if !self.refuse_read_only(id, xid, OpCode::MultiRead, false, state, now) {
+        if !self.refuse_read_only(RequestContext::new(id, xid, state, now), OpCode::MultiRead, false) {
             self.defer(id, xid, Waiting::LongRead(request), now);
             self.make_runnable(id);
         }
@@ -156,28 +157,25 @@ impl Frontend {
     /// Serves a request whose turn has come.
     pub(in crate::frontend) fn serve_long_request(
         &mut self,
-        id: ConnId,
+        cx: RequestContext<'_>,
         request: Box<LongRequest>,
-        received: Millis,
-        state: &State,
-        now: Millis,
     ) {
-        let (xid, op, mut request) = (request.xid, OpCode::MultiRead, Some(request));
+        let (op, mut request) = (OpCode::MultiRead, Some(request));
         let waiting = || Waiting::LongRead(request.take().expect("it is taken once"));
-        self.wait_for_barrier(id, xid, false, received, waiting);
+        self.wait_for_barrier(cx, false, waiting);
         let Some(LongRequest { mut outline, body, reservation, .. }) = request.map(|request| *request) else {
             return;
         };
-        if self.check_outline(id, xid, op, (&mut outline, &body), received, state, now) {
-            let (connection, reservation) = (self.token(id), Some(reservation));
-            self.enqueue(Reading { connection, op, outline, body, reservation }, xid, received);
+        if self.check_outline(cx, op, &mut outline, &body) {
+            let (connection, reservation) = (self.connections[cx.id].token, Some(reservation));
+            self.enqueue(cx, Reading { connection, op, outline, body, reservation });
         }
     }
 
     /// Resumes the connections whose long requests fit by now. This is polled, because other frontends free the memory too.
     pub(in crate::frontend) fn resume_long_requests(&mut self, now: Millis) {
         for (token, bytes) in std::mem::take(&mut self.readings.arriving) {
-            if !self.is_open(token) {
+            if !self.connections.is_open(token) {
                 continue;
             }
             if self.settings.read_memory.has_room(bytes) {
@@ -195,13 +193,15 @@ impl Frontend {
 
     /// Closes connections that have fallen silent inside a long request, while another request waits for that memory.
     pub(in crate::frontend) fn evict_stalled_long_requests(&mut self, now: Millis) {
-        if now < self.next_report || now >= self.settings.read_memory.wanted_until.load(Ordering::Relaxed) {
+        if !self.heartbeats.is_report_due(now)
+            || now >= self.settings.read_memory.wanted_until.load(Ordering::Relaxed)
+        {
             return;
         }
         for id in self.connection_ids() {
-            let connection = &self.connections[id.0 as usize];
-            let is_silent = now.saturating_sub(connection.last_heard) >= STALLED_MS;
-            if connection.arriving_read.is_some() && connection.paused.is_none() && is_silent {
+            let connection = &self.connections[id];
+            let is_silent = now.saturating_sub(connection.activity.last_heard()) >= STALLED_MS;
+            if connection.arriving_read.is_some() && connection.flow.paused().is_none() && is_silent {
                 self.close(id, ConnectionEnd::Throttled);
             }
         }

@@ -72,7 +72,7 @@ fn what_waits_is_named_among_the_leftovers_until_it_is_answered() {
     frontend.receive(id, &request[..6], START);
     assert_eq!(frontend.leftovers(START), [("connections with unread requests", 1)]);
     frontend.receive(id, &request[6..], START);
-    assert_eq!(frontend.connections[id.0 as usize].input.capacity(), 0);
+    assert_eq!(frontend.connections[id].input.capacity(), 0);
     // The barrier counts once more until the core is told of it.
     assert_eq!(frontend.leftovers(START), [("requests", 1), ("bytes of requests", 5), ("barriers", 2)]);
     let ticket = frontend.take_requests(START, START).unwrap().barrier.unwrap();

@@ -11,7 +11,8 @@ use super::{
     LEASE_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync, take_output,
     with_session,
 };
-use crate::frontend::{ConnectionEnd, Effect, OUTPUT_HIGH_WATER, OUTPUT_LIMIT};
+use crate::frontend::flow_control::OUTPUT_HIGH_WATER;
+use crate::frontend::{ConnectionEnd, Effect, OUTPUT_LIMIT};
 use crate::inbox::{Publication, Published};
 
 fn reply(generation: u64, sequence: u64) -> Published {
@@ -64,7 +65,7 @@ fn a_connection_that_has_lost_its_session_is_not_answered_and_does_not_keep_it_a
 fn a_returning_client_is_told_that_its_session_has_ended_meanwhile() {
     let (mut frontend, inbox) = frontend();
     let id = ask_session(&mut frontend, S, Zxid::ZERO);
-    let refused = Published::AttachRefused { connection: frontend.token(id), exists: false };
+    let refused = Published::AttachRefused { connection: frontend.connections[id].token, exists: false };
     publish(&mut frontend, &inbox, 5, refused, START);
     assert!(take_output(&mut frontend, id) > 0);
     assert_eq!(frontend.end_of(id), Some(ConnectionEnd::SessionRefused));

@@ -57,7 +57,7 @@ fn a_connection_has_one_place_in_the_queue_for_room_each_time_it_waits() {
         send(&mut frontend, other, &sync(), START);
     }
     frontend.receive(id, &encoded(&set(b"x")).repeat(5), START);
-    let write = frontend.connections[id.0 as usize].newest_write();
+    let write = frontend.connections[id].newest_write();
     publish(&mut frontend, &inbox, 6, turns::applied(write), START);
     assert_eq!(left(&frontend, "connections that wait for room"), Some(1));
     for (other, expected) in others.into_iter().zip([2, 3]) {

@@ -8,7 +8,8 @@ use ostler_wire::{Request, SetWatches};
 use super::{
     LEASE_MS, START, answers, connect, encoded, end, publish, send, sync, take_output, with_session,
 };
-use crate::frontend::{ConnectionEnd, Effect, Frontend, OUTPUT_HIGH_WATER};
+use crate::frontend::flow_control::OUTPUT_HIGH_WATER;
+use crate::frontend::{ConnectionEnd, Effect, Frontend};
 use crate::inbox::{Inbox, Publication, Published};
 use crate::{ConnId, Millis};
 
@@ -27,18 +28,18 @@ pub(super) fn applied(id: WriteId) -> Published {
 
 /// The log answers the one write that a connection has in flight.
 fn answer_write(frontend: &mut Frontend, inbox: &Inbox, id: ConnId) {
-    let write = frontend.connections[id.0 as usize].newest_write();
+    let write = frontend.connections[id].newest_write();
     publish(frontend, inbox, 6, applied(write), START);
 }
 
 /// The client has left so many more bytes unread.
 pub(super) fn pile_up(frontend: &mut Frontend, id: ConnId, bytes: usize) {
-    frontend.connections[id.0 as usize].output.append_front(vec![0; bytes]);
-    frontend.count_unsent(id);
+    frontend.connections[id].output.append_front(vec![0; bytes]);
+    frontend.flow.count_unsent(&mut frontend.connections[id]);
 }
 
 pub(super) fn unanswered(frontend: &Frontend, id: ConnId) -> usize {
-    frontend.connections[id.0 as usize].outstanding()
+    frontend.connections[id].flow.outstanding()
 }
 
 fn wish(frontend: &mut Frontend, id: ConnId, text: &[u8]) {
@@ -83,7 +84,7 @@ fn a_barrier_counts_for_no_later_read_whatever_has_waited_for_it() {
         assert_eq!(unanswered(&frontend, id), 1, "{between:?}");
         let ticket = barrier(&mut frontend, START).unwrap();
         publish(&mut frontend, &inbox, 6, Published::BarrierPassed(ticket), START);
-        assert_eq!((frontend.outstanding, frontend.held_bytes), (0, 0));
+        assert_eq!((frontend.flow.outstanding(), frontend.flow.held_bytes()), (0, 0));
     }
 }
 
@@ -160,7 +161,7 @@ fn many_watches_wait_for_a_write_that_had_to_wait_itself() {
 fn a_client_with_keepers_handshake_is_heard_and_served_after_the_news_until_the_lease_is_over() {
     let (mut frontend, inbox, id) = with_session();
     let dialect = Dialect { version: 10, has_long_xids: false, is_compressed: false, has_traces: false };
-    frontend.connections[id.0 as usize].transport = Some(Box::new(Transport::new(dialect)));
+    frontend.connections[id].transport = Some(Box::new(Transport::new(dialect)));
     send(&mut frontend, id, &sync(), START);
     let items = vec![Published::BarrierPassed(barrier(&mut frontend, START).unwrap())];
     inbox.push(Publication { zxid: Zxid(5), items });

@@ -4,7 +4,8 @@ use ostler_wire::Request;
 
 use super::turns::{read, unanswered, write};
 use super::{Results, S, START, encoded, send, with_session};
-use crate::frontend::{ConnectionEnd, HELD_TIMES_LARGE, LARGE_REQUEST, Phase};
+use crate::frontend::flow_control::LARGE_REQUEST;
+use crate::frontend::{ConnectionEnd, Phase};
 
 #[test]
 fn a_write_in_pieces_is_numbered_without_the_state_when_it_is_whole() {
@@ -18,7 +19,7 @@ fn a_write_in_pieces_is_numbered_without_the_state_when_it_is_whole() {
     }
     let (mut frontend, _inbox, id) = with_session();
     frontend.receive(id, &write[..14], START);
-    frontend.connections[id.0 as usize].phase = Phase::Fresh;
+    frontend.connections[id].phase = Phase::Fresh;
     assert!(!frontend.take_long_write(id, &write[14..], START), "it has no session");
 }
 
@@ -52,7 +53,9 @@ fn only_large_writes_wait_while_the_frontend_holds_much() {
         [(&large, false, true), (&large, true, false), (&write(), true, true)]
     {
         let (mut frontend, _inbox, id) = with_session();
-        frontend.held_bytes = if holds_much { HELD_TIMES_LARGE * frontend.settings.held_limit } else { 0 };
+        if holds_much {
+            frontend.settings.held_limit = 0;
+        }
         let taken = frontend.take_plain_writes(id, &encoded(request), START);
         assert_eq!((taken > 0, unanswered(&frontend, id)), (is_taken, usize::from(is_taken)));
     }
@@ -62,7 +65,7 @@ fn only_large_writes_wait_while_the_frontend_holds_much() {
 fn writes_in_flight_count_with_their_size_in_the_log() {
     let (mut frontend, _inbox, id) = with_session();
     frontend.receive(id, &encoded(&write()).repeat(3), START);
-    assert_eq!((frontend.commands.count(), frontend.held_bytes), (3, frontend.commands.len()));
+    assert_eq!((frontend.commands.count(), frontend.flow.held_bytes()), (3, frontend.commands.len()));
 }
 
 /// Older releases cannot read the mark.

@@ -1,0 +1,483 @@
+//! Flow control: accounts for the requests and bytes that a frontend holds, pauses connections at the limits, and decides
+//! in which order they resume.
+//!
+//! The request queues and flags of a connection ([`ConnectionFlow`]) are private to this module. They change only through
+//! [`FlowControl`], which updates the totals in the same step.
+
+mod input;
+
+use std::collections::VecDeque;
+
+use ostler_types::ErrorCode;
+
+use super::FrontendSettings;
+use super::connection::{Connection, Deferred, InFlight, Pause, Waiting};
+use super::connections::Connections;
+use crate::{ConnId, ConnToken, Millis};
+
+pub(super) use input::STALLED_MS;
+use input::{InputBudget, InputShare};
+
+/// A connection with more unsent output than this is paused until its client reads some of it.
+pub(super) const OUTPUT_HIGH_WATER: usize = 1 << 20;
+/// At this multiple of [`FrontendSettings::held_limit`], requests larger than [`LARGE_REQUEST`] wait even on connections
+/// without outstanding requests. Smaller requests cannot add up to much memory.
+const HELD_TIMES_LARGE: usize = 4;
+/// Size above which a request counts as large, in bytes. See [`HELD_TIMES_LARGE`].
+pub(super) const LARGE_REQUEST: usize = 4 << 10;
+/// Requests may hold the [headroom](super::Admission::headroom) divided by this number. Each request is copied several
+/// times for the disk and the other servers, and there are several frontends.
+const HELD_SHARE: u64 = 64;
+/// Bytes that requests may hold even without headroom.
+const LEAST_HELD: usize = 64 << 10;
+/// Entries that a queue may hold for removed connections, beyond one for each existing connection.
+const QUEUE_SLACK: usize = 1024;
+/// Maximum number of requests that are read from a connection behind its long reply.
+const MOST_BEHIND: usize = 8;
+
+/// The flow control state of one connection.
+#[derive(Debug, Default)]
+pub(super) struct ConnectionFlow {
+    in_flight: VecDeque<InFlight>,
+    deferred: VecDeque<Deferred>,
+    paused: Option<Pause>,
+    /// Index in [`FlowControl::paused`], while paused.
+    paused_at: usize,
+    /// Set by a pause, cleared by [`take_was_paused`](Self::take_was_paused).
+    was_paused: bool,
+    is_runnable: bool,
+    is_in_room_queue: bool,
+    is_in_output_queue: bool,
+    /// Set while deferred requests wait only because the client does not read its output.
+    waits_for_output: bool,
+    /// Bytes of output that [`FlowControl::unsent`] counts for this connection.
+    unsent: usize,
+    input: InputShare,
+}
+
+impl ConnectionFlow {
+    /// Writes that await their result from the log, oldest first.
+    pub(super) fn in_flight(&self) -> &VecDeque<InFlight> {
+        &self.in_flight
+    }
+
+    /// Requests that have not been served yet, oldest first. All arrived after those [in flight](Self::in_flight).
+    pub(super) fn deferred(&self) -> &VecDeque<Deferred> {
+        &self.deferred
+    }
+
+    /// Number of unanswered requests.
+    pub(super) fn outstanding(&self) -> usize {
+        self.in_flight.len() + self.deferred.len()
+    }
+
+    pub(super) fn paused(&self) -> Option<Pause> {
+        self.paused
+    }
+
+    /// Returns whether the connection has been paused since the previous call.
+    pub(super) fn take_was_paused(&mut self) -> bool {
+        std::mem::take(&mut self.was_paused)
+    }
+
+    /// Length of the output at the last [`FlowControl::count_unsent`].
+    pub(super) fn counted_output(&self) -> usize {
+        self.unsent
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.in_flight.iter().map(|write| write.bytes).chain(self.deferred.iter().map(Deferred::bytes)).sum()
+    }
+
+    /// Whether further requests must stay in the socket until a long reply is sent. They would use up the limit that all
+    /// connections share.
+    fn is_backed_up(&self) -> bool {
+        self.deferred.len() > MOST_BEHIND && matches!(self.deferred[0].what, Waiting::Reading(_))
+    }
+}
+
+/// The totals and wait queues of a frontend.
+///
+/// # Invariants
+///
+/// * `outstanding`, `held_bytes`, `unsent` and the totals of `input` equal the sums over all connections.
+/// * `paused` contains exactly the paused connections, each at its `paused_at`.
+/// * An existing connection is in a wait queue, once, exactly if its flag for that queue is set. Entries of removed
+///   connections are dropped lazily.
+/// * An open connection that is paused for [`Pause::Room`] or [`Pause::Input`] is in the matching queue.
+/// * A connection with `is_runnable` is in `runnable`.
+/// * The writes in flight on a connection have consecutive sequence numbers.
+#[derive(Debug, Default)]
+pub(super) struct FlowControl {
+    /// Number of requests that are in flight or deferred.
+    outstanding: usize,
+    /// Bytes that those requests hold.
+    held_bytes: usize,
+    /// Bytes of unsent output.
+    unsent: usize,
+    /// Connections that are not read from, unordered.
+    paused: Vec<ConnId>,
+    /// Connections that wait for the frontend to hold fewer requests, oldest first. A connection that closes or resumes for
+    /// another reason stays here until it reaches the front.
+    room_queue: VecDeque<ConnToken>,
+    /// Connections that wait for the total of unsent output to fall, oldest first.
+    output_queue: VecDeque<ConnToken>,
+    /// Connections whose deferred requests or buffered input may be ready to be served.
+    runnable: Vec<ConnId>,
+    input: InputBudget,
+}
+
+/// Accounting.
+impl FlowControl {
+    pub(super) fn outstanding(&self) -> usize {
+        self.outstanding
+    }
+
+    #[cfg(test)]
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held_bytes
+    }
+
+    pub(super) fn unsent(&self) -> usize {
+        self.unsent
+    }
+
+    pub(super) fn push_in_flight(&mut self, connection: &mut Connection, write: InFlight) {
+        let in_flight = &mut connection.flow.in_flight;
+        debug_assert!(
+            in_flight.back().is_none_or(|last| last.sequence.next() == write.sequence),
+            "sequence numbers are consecutive"
+        );
+        self.charge(write.bytes);
+        in_flight.push_back(write);
+    }
+
+    pub(super) fn pop_in_flight(&mut self, connection: &mut Connection) -> Option<InFlight> {
+        connection.flow.in_flight.pop_front().inspect(|write| self.release(1, write.bytes))
+    }
+
+    /// Queues a request that has just arrived.
+    pub(super) fn push_deferred(&mut self, connection: &mut Connection, request: Deferred) {
+        self.charge(request.bytes());
+        connection.flow.deferred.push_back(request);
+    }
+
+    /// Queues a request that was next to be served and has to wait after all.
+    pub(super) fn push_deferred_front(&mut self, connection: &mut Connection, request: Deferred) {
+        self.charge(request.bytes());
+        connection.flow.deferred.push_front(request);
+    }
+
+    pub(super) fn pop_deferred(&mut self, connection: &mut Connection) -> Option<Deferred> {
+        connection.flow.deferred.pop_front().inspect(|request| self.release(1, request.bytes()))
+    }
+
+    /// Stores the result of the snapshot read at the front of the queue. Returns `false` if no such read is pending.
+    pub(super) fn complete_snapshot_read(
+        &mut self,
+        connection: &mut Connection,
+        result: Result<Vec<u8>, ErrorCode>,
+    ) -> bool {
+        let front = connection.flow.deferred.front_mut();
+        let Some(Deferred { what: Waiting::Snapshot(slot @ None), .. }) = front else { return false };
+        self.held_bytes += result.as_ref().map_or(0, Vec::len);
+        *slot = Some(result);
+        true
+    }
+
+    /// Updates the total of unsent output. Call this whenever a connection's output has changed.
+    pub(super) fn count_unsent(&mut self, connection: &mut Connection) {
+        let unsent = connection.output.len();
+        debug_assert!(connection.flow.unsent <= self.unsent);
+        self.unsent = self.unsent - connection.flow.unsent + unsent;
+        connection.flow.unsent = unsent;
+    }
+
+    /// Removes a connection from the table and releases everything that is counted for it.
+    pub(super) fn remove(&mut self, connections: &mut Connections, id: ConnId) -> Connection {
+        self.unpause(connections, id);
+        self.release_input(&mut connections[id]);
+        let connection = connections.remove(id);
+        self.release(connection.flow.outstanding(), connection.flow.held_bytes());
+        self.unsent -= connection.flow.unsent;
+        for queue in [&mut self.room_queue, &mut self.output_queue, &mut self.input.queue] {
+            if queue.len() > 2 * connections.len() + QUEUE_SLACK {
+                queue.retain(|&token| connections.is_current(token));
+            }
+        }
+        connection
+    }
+
+    fn charge(&mut self, bytes: usize) {
+        self.outstanding += 1;
+        self.held_bytes += bytes;
+    }
+
+    fn release(&mut self, requests: usize, bytes: usize) {
+        debug_assert!(
+            requests <= self.outstanding && bytes <= self.held_bytes,
+            "released more than was charged"
+        );
+        self.outstanding -= requests;
+        self.held_bytes -= bytes;
+    }
+}
+
+/// Limits. `long_replies` is the number of long replies in progress. These wait only for each other, so they do not count
+/// against [`FrontendSettings::outstanding_limit`].
+impl FlowControl {
+    /// Returns the reason why a connection cannot take another request now.
+    pub(super) fn pause_reason(
+        &self,
+        connection: &Connection,
+        settings: &FrontendSettings,
+        long_replies: usize,
+    ) -> Option<Pause> {
+        if connection.is_early() {
+            Some(Pause::Session)
+        } else if connection.output.len() > OUTPUT_HIGH_WATER || connection.flow.is_backed_up() {
+            Some(Pause::Output)
+        } else if self.is_over_output_limit(settings) {
+            Some(Pause::SharedOutput)
+        } else if connection.flow.outstanding() > 0 && !self.has_capacity(settings, long_replies) {
+            Some(Pause::Room)
+        } else {
+            None
+        }
+    }
+
+    /// Whether a request of `len` bytes must wait for memory. This applies even to a connection without outstanding
+    /// requests, because there may be thousands of such connections.
+    pub(super) fn is_too_large_now(&self, len: usize, settings: &FrontendSettings) -> bool {
+        len > LARGE_REQUEST && self.held_bytes >= held_limit(settings).saturating_mul(HELD_TIMES_LARGE)
+    }
+
+    pub(super) fn is_over_output_limit(&self, settings: &FrontendSettings) -> bool {
+        self.unsent > settings.unsent_limit
+    }
+
+    /// Whether the first connection of some wait queue can resume.
+    pub(super) fn can_resume(
+        &self,
+        connections: &Connections,
+        settings: &FrontendSettings,
+        long_replies: usize,
+    ) -> bool {
+        !self.is_over_output_limit(settings)
+            && (!self.output_queue.is_empty()
+                || (!self.room_queue.is_empty() && self.has_capacity(settings, long_replies))
+                || self.can_grant_input(connections, settings))
+    }
+
+    fn has_capacity(&self, settings: &FrontendSettings, long_replies: usize) -> bool {
+        let outstanding = self.outstanding.saturating_sub(long_replies);
+        outstanding < settings.outstanding_limit && self.held_bytes < held_limit(settings)
+    }
+}
+
+/// Returns [`FrontendSettings::held_limit`], or less while memory is scarce.
+fn held_limit(settings: &FrontendSettings) -> usize {
+    let share = usize::try_from(settings.admission.headroom() / HELD_SHARE).unwrap_or(usize::MAX);
+    settings.held_limit.min(share.max(LEAST_HELD))
+}
+
+/// The next piece of work, from [`FlowControl::next_ready`].
+pub(super) enum Ready {
+    /// Serve the connection's deferred requests.
+    Deferred(ConnId),
+    /// Resume the connection's input.
+    Input(ConnId),
+}
+
+/// Pausing and scheduling.
+impl FlowControl {
+    pub(super) fn paused(&self) -> &[ConnId] {
+        &self.paused
+    }
+
+    /// Stops reading from a connection, or replaces the reason of its pause.
+    pub(super) fn pause(&mut self, connection: &mut Connection, why: Pause) {
+        let Connection { flow, token, .. } = connection;
+        flow.was_paused = true;
+        if flow.paused.replace(why).is_none() {
+            flow.paused_at = self.paused.len();
+            self.paused.push(token.id);
+        }
+        match why {
+            Pause::Room => enqueue_once(&mut self.room_queue, &mut flow.is_in_room_queue, *token),
+            Pause::Input => enqueue_once(&mut self.input.queue, &mut flow.input.is_queued, *token),
+            Pause::SharedOutput => self.wait_for_shared_output(connection),
+            Pause::Output | Pause::Session | Pause::Turn | Pause::Stopping => {}
+        }
+    }
+
+    /// Ends a pause. The timeout of the connection's input reservation restarts.
+    pub(super) fn resume(&mut self, connections: &mut Connections, id: ConnId, now: Millis) {
+        self.unpause(connections, id);
+        connections[id].flow.input.restart_timeout(now);
+    }
+
+    fn unpause(&mut self, connections: &mut Connections, id: ConnId) {
+        let flow = &mut connections[id].flow;
+        if flow.paused.take().is_some() {
+            let at = flow.paused_at;
+            debug_assert_eq!(self.paused[at], id);
+            self.paused.swap_remove(at);
+            if let Some(&moved) = self.paused.get(at) {
+                connections[moved].flow.paused_at = at;
+            }
+        }
+    }
+
+    /// Empties the queue of connections that wait for capacity, at shutdown.
+    pub(super) fn clear_room_queue(&mut self, connections: &mut Connections) {
+        for token in self.room_queue.drain(..) {
+            if let Some(connection) = connections.by_token_mut(token) {
+                connection.flow.is_in_room_queue = false;
+            }
+        }
+    }
+
+    /// Makes a connection runnable once the total of unsent output is within its limit.
+    pub(super) fn wait_for_shared_output(&mut self, connection: &mut Connection) {
+        enqueue_once(&mut self.output_queue, &mut connection.flow.is_in_output_queue, connection.token);
+    }
+
+    /// Makes a connection runnable once its own output is within [`OUTPUT_HIGH_WATER`].
+    pub(super) fn wait_for_own_output(&mut self, connection: &mut Connection) {
+        connection.flow.waits_for_output = true;
+    }
+
+    /// Accounts for output that was written to the socket, and wakes the connection if it waited for that.
+    pub(super) fn output_written(&mut self, connection: &mut Connection) {
+        if connection.output.len() <= OUTPUT_HIGH_WATER {
+            let waits = std::mem::take(&mut connection.flow.waits_for_output);
+            if waits || connection.flow.paused == Some(Pause::Output) {
+                self.make_runnable(connection);
+            }
+        }
+        self.count_unsent(connection);
+    }
+
+    pub(super) fn make_runnable(&mut self, connection: &mut Connection) {
+        if !connection.flow.is_runnable {
+            connection.flow.is_runnable = true;
+            self.runnable.push(connection.token.id);
+        }
+    }
+
+    pub(super) fn has_runnable(&self) -> bool {
+        !self.runnable.is_empty()
+    }
+
+    /// Dequeues the next connection that can make progress. Runnable connections are first, then those that wait for the
+    /// output limit, for an input reservation, and for request capacity.
+    pub(super) fn next_ready(
+        &mut self,
+        connections: &mut Connections,
+        settings: &FrontendSettings,
+        long_replies: usize,
+        now: Millis,
+    ) -> Option<Ready> {
+        loop {
+            if let Some(id) = self.runnable.pop() {
+                let Some(connection) = connections.get_mut(id) else { continue };
+                connection.flow.is_runnable = false;
+                return Some(Ready::Deferred(id));
+            }
+            if !self.is_over_output_limit(settings)
+                && let Some(token) = self.output_queue.pop_front()
+            {
+                if let Some(connection) = connections.by_token_mut(token) {
+                    connection.flow.is_in_output_queue = false;
+                    self.make_runnable(connection);
+                }
+                continue;
+            }
+            if self.can_grant_input(connections, settings) {
+                let Some(id) = self.grant_input(connections, settings, now) else { continue };
+                return Some(Ready::Input(id));
+            }
+            let token = *self.room_queue.front()?;
+            let waits = connections.by_token(token).is_some_and(|first| waits_for(first, Pause::Room));
+            if waits && !self.has_capacity(settings, long_replies) {
+                return None;
+            }
+            self.room_queue.pop_front();
+            if let Some(connection) = connections.by_token_mut(token) {
+                connection.flow.is_in_room_queue = false;
+            }
+            if waits {
+                return Some(Ready::Input(token.id));
+            }
+        }
+    }
+}
+
+/// Whether a connection is open and paused for this reason.
+fn waits_for(connection: &Connection, why: Pause) -> bool {
+    connection.end.is_none() && connection.flow.paused == Some(why)
+}
+
+fn enqueue_once(queue: &mut VecDeque<ConnToken>, is_queued: &mut bool, token: ConnToken) {
+    if !std::mem::replace(is_queued, true) {
+        queue.push_back(token);
+    }
+}
+
+/// Checks.
+impl FlowControl {
+    /// Asserts the invariants. Takes time linear in the number of connections, requests and queue entries.
+    pub(super) fn check_invariants(&self, connections: &Connections) {
+        let sum =
+            |of: &dyn Fn(&ConnectionFlow) -> usize| connections.iter().map(|c| of(&c.flow)).sum::<usize>();
+        debug_assert_eq!(self.outstanding, sum(&ConnectionFlow::outstanding));
+        debug_assert_eq!(self.held_bytes, sum(&ConnectionFlow::held_bytes));
+        debug_assert_eq!(self.unsent, sum(&|flow| flow.unsent));
+        debug_assert_eq!(self.input.reserved, sum(&|flow| flow.input.reserved()));
+        debug_assert_eq!(self.input.unreserved, sum(&|flow| flow.input.unreserved));
+        debug_assert_eq!(self.paused.len(), sum(&|flow| usize::from(flow.paused.is_some())));
+        debug_assert!(self.runnable.len() >= sum(&|flow| usize::from(flow.is_runnable)));
+        let check_queue = |queue: &VecDeque<ConnToken>, is_queued: fn(&ConnectionFlow) -> bool| {
+            let members = || queue.iter().filter_map(|&token| connections.by_token(token));
+            debug_assert!(members().all(|member| is_queued(&member.flow)));
+            debug_assert_eq!(members().count(), sum(&|flow| usize::from(is_queued(flow))));
+        };
+        check_queue(&self.room_queue, |flow| flow.is_in_room_queue);
+        check_queue(&self.output_queue, |flow| flow.is_in_output_queue);
+        check_queue(&self.input.queue, |flow| flow.input.is_queued);
+        for connection in connections.iter() {
+            let flow = &connection.flow;
+            debug_assert!(flow.paused.is_none() || self.paused[flow.paused_at] == connection.token.id);
+            debug_assert!(flow.is_in_room_queue || !waits_for(connection, Pause::Room));
+            debug_assert!(flow.input.is_queued || !waits_for(connection, Pause::Input));
+        }
+    }
+
+    #[cfg(any(test, feature = "simulation"))]
+    pub(super) fn leftovers(&self, connections: &Connections) -> [(&'static str, usize); 10] {
+        let FlowControl {
+            outstanding,
+            held_bytes,
+            unsent,
+            paused,
+            room_queue,
+            output_queue,
+            runnable,
+            input,
+        } = self;
+        let buffered = connections.iter().map(Connection::buffered).sum();
+        [
+            ("connections that are not read from", paused.len()),
+            ("connections that wait for room", room_queue.len()),
+            ("connections that wait for others to read", output_queue.len()),
+            ("bytes of output", *unsent),
+            ("requests", *outstanding),
+            ("bytes of requests", *held_bytes),
+            ("bytes reserved for unfinished requests", input.reserved),
+            ("bytes of input that is gone", input.unreserved.saturating_sub(buffered)),
+            ("connections that wait to finish a request", input.queue.len()),
+            ("connections that can go on", runnable.len()),
+        ]
+    }
+}

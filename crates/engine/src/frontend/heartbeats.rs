@@ -1,0 +1,146 @@
+//! Tracks client activity and reports it to the core, which keeps the sessions alive. Any received byte counts as a
+//! heartbeat.
+
+use ostler_types::SessionId;
+
+use super::connection::Connection;
+use super::connections::Connections;
+use crate::recorder::Recorder;
+use crate::{ConnId, Millis};
+
+/// Interval between two reports.
+const REPORT_MS: Millis = 100;
+
+/// The heartbeat state of one connection.
+#[derive(Debug)]
+pub(super) struct Activity {
+    last_heard: Millis,
+    /// Time of the last heartbeat that was passed to the flight recorder.
+    last_recorded: Millis,
+    /// Set from a heartbeat until the next report.
+    is_unreported: bool,
+}
+
+impl Activity {
+    pub(super) fn new(now: Millis) -> Self {
+        Activity { last_heard: now, last_recorded: now, is_unreported: false }
+    }
+
+    /// Time of the client's last heartbeat.
+    pub(super) fn last_heard(&self) -> Millis {
+        self.last_heard
+    }
+
+    /// Restarts the idle time when the session is established.
+    pub(super) fn restart(&mut self, now: Millis) {
+        self.last_heard = now;
+    }
+}
+
+/// The heartbeats of a frontend since its last report.
+///
+/// # Invariants
+///
+/// * A connection with `is_unreported` is in `active`. The list may also hold the ids of removed connections.
+/// * No heartbeat of a replicated session is lost: if its connection is removed before the report, it moves to `departed`.
+/// * `reported_through` changes only with a report. Otherwise a session could count as idle while its heartbeat is still
+///   unreported.
+#[derive(Debug)]
+pub(super) struct Heartbeats {
+    /// Connections with a heartbeat since the last report.
+    active: Vec<ConnId>,
+    /// Unreported heartbeats of removed connections.
+    departed: Vec<(SessionId, Millis)>,
+    next_report: Millis,
+    /// The `heard_through` of the last report.
+    reported_through: Millis,
+}
+
+impl Heartbeats {
+    pub(super) fn new(now: Millis) -> Self {
+        Heartbeats { active: Vec::new(), departed: Vec::new(), next_report: now, reported_through: now }
+    }
+
+    pub(super) fn next_report(&self) -> Millis {
+        self.next_report
+    }
+
+    pub(super) fn is_report_due(&self, now: Millis) -> bool {
+        now >= self.next_report
+    }
+
+    pub(super) fn reported_through(&self) -> Millis {
+        self.reported_through
+    }
+
+    /// Records a heartbeat. The flight recorder gets only a few in each session timeout, however much the client sends.
+    pub(super) fn record(&mut self, connection: &mut Connection, recorder: &Recorder, now: Millis) {
+        if now.saturating_sub(connection.activity.last_recorded) > Millis::from(connection.timeout_ms) / 4 {
+            // A gap that includes a pause is not the client's: its socket was not read.
+            let was_paused = connection.flow.take_was_paused();
+            connection.activity.last_recorded = now;
+            if connection.has_row() {
+                let gap = if was_paused { 0 } else { now.saturating_sub(connection.activity.last_heard) };
+                recorder.heard(connection.session, connection.generation, gap, now);
+            }
+        }
+        connection.activity.last_heard = now;
+        if !connection.activity.is_unreported {
+            connection.activity.is_unreported = true;
+            self.active.push(connection.token.id);
+        }
+    }
+
+    /// Keeps the unreported heartbeat of a removed connection for the next report.
+    pub(super) fn connection_removed(&mut self, connection: &Connection) {
+        if connection.activity.is_unreported && connection.has_row() {
+            self.departed.push((connection.session, connection.activity.last_heard));
+        }
+    }
+
+    /// Returns the active sessions with the times of their last heartbeats. All input that arrived before `heard_through` has
+    /// been read, except on the `paused` connections.
+    pub(super) fn take_report(
+        &mut self,
+        connections: &mut Connections,
+        paused: &[ConnId],
+        heard_through: Millis,
+        now: Millis,
+    ) -> Vec<(SessionId, Millis)> {
+        self.next_report = now + REPORT_MS;
+        self.reported_through = heard_through;
+        let mut touches = std::mem::take(&mut self.departed);
+        for id in std::mem::take(&mut self.active) {
+            if let Some(connection) = connections.get_mut(id) {
+                connection.activity.is_unreported = false;
+                if connection.has_row() {
+                    touches.push((connection.session, connection.activity.last_heard));
+                }
+            }
+        }
+        // The heartbeats of a paused connection are not read. That must not expire its session, unless the client has
+        // stopped reading its output.
+        for &id in paused {
+            let connection = &connections[id];
+            let is_recent = |since| now.saturating_sub(since) < Millis::from(connection.timeout_ms);
+            if connection.has_row() && connection.output.blocked_since.is_none_or(is_recent) {
+                touches.push((connection.session, heard_through));
+            }
+        }
+        touches
+    }
+
+    /// Asserts the invariants. Takes time linear in the number of connections.
+    pub(super) fn check_invariants(&self, connections: &Connections) {
+        debug_assert!(connections.iter().filter(|c| c.activity.is_unreported).count() <= self.active.len());
+    }
+
+    #[cfg(any(test, feature = "simulation"))]
+    pub(super) fn leftovers(&self, connections: &Connections) -> [(&'static str, usize); 2] {
+        let Heartbeats { active, departed, next_report: _, reported_through: _ } = self;
+        [
+            ("reports of connections that are gone", active.len().saturating_sub(connections.len())),
+            ("reports of sessions that have left", departed.len()),
+        ]
+    }
+}

@@ -1,5 +1,5 @@
-//! A request's whole way through a server that is alone, without its system calls: bytes of the request into a session
-//! frontend, the log entry, the round the disk would write, apply, bytes of the reply out.
+//! Benchmarks the full path of a request through a standalone server, without system calls: request bytes into a
+//! frontend, the log entry, the disk round, apply, and reply bytes out.
 //!
 //! `cargo bench -p ostler-engine`, or `benches/instructions`.
 
@@ -34,7 +34,7 @@ const CASES: &[Case] = &[
     },
     Case { name: "100 setData at once", prepare: || asked(set_data(), 100, REPLY_HEADER + STAT) },
     Case { name: "ping", prepare: || asked(Request::Ping, 1, REPLY_HEADER) },
-    // More than "ping" by what the flight recorder takes: it hears of a session four times in each timeout.
+    // Exceeds "ping" by the cost of the flight recorder, which is updated four times per session timeout.
     Case { name: "ping that is recorded", prepare: recorded_ping },
 ];
 
@@ -57,7 +57,7 @@ fn set_data() -> Request<'static> {
     Request::SetData { path: PATH.into(), data: Some(&VALUE), version: -1 }
 }
 
-/// The request, pipelined so many times, each answered with so many bytes.
+/// A request with its pipeline depth and the size of each reply.
 fn asked(request: Request<'static>, times: usize, reply_bytes: usize) -> Box<dyn FnMut()> {
     let mut server = Server::new();
     let mut bytes = Vec::new();
@@ -78,7 +78,7 @@ fn recorded_ping() -> Box<dyn FnMut()> {
     })
 }
 
-/// Everything is allowed.
+/// Admits everything.
 struct Open;
 
 impl Admission for Open {
@@ -91,7 +91,7 @@ impl Admission for Open {
     }
 }
 
-/// A server with one frontend and one connection, whose disk is at once.
+/// A server with one frontend, one connection and a disk without latency.
 struct Server {
     core: Core,
     frontend: Frontend,
@@ -100,7 +100,7 @@ struct Server {
 }
 
 impl Server {
-    /// With a session, and a znode.
+    /// Creates a server with a session and a znode.
     fn new() -> Server {
         let state: SharedState = Arc::new(parking_lot::RwLock::new(State::with_index_seed(7)));
         let (inbox, lease) = (Arc::new(Inbox::default()), Arc::new(Lease::new(800)));
@@ -127,7 +127,7 @@ impl Server {
         };
         let stats = Arc::new(FrontendStats::default());
         let mut frontend = Frontend::new(FrontendId(0), settings, state.clone(), inbox.clone(), stats, NOW);
-        // Nothing here takes snapshots.
+        // The benchmark takes no snapshots.
         let settings = ReplicaSettings {
             server: 1.into(),
             nonce: 7,
@@ -176,7 +176,7 @@ impl Server {
         bytes.clear();
         Request::Create(create).encode(Xid(1), &mut bytes);
         assert_eq!(server.serve(&bytes), REPLY_HEADER + 4 + PATH.len(), "a znode");
-        // A server whose costs matter is busy, and then few requests are followed to tell which paths are; at first all are.
+        // Warm up: a busy server samples few requests for its path statistics, but a new one samples all.
         bytes.clear();
         get_data().encode(Xid(1), &mut bytes);
         for _ in 0..50_000 {
@@ -185,7 +185,7 @@ impl Server {
         server
     }
 
-    /// Bytes come in, and everything is done until they are answered; returns how many bytes went out.
+    /// Feeds in bytes and runs until they are answered. Returns the number of output bytes.
     fn serve(&mut self, bytes: &[u8]) -> usize {
         self.frontend.receive(self.connection, bytes, self.now);
         let mut sent = self.send();
@@ -198,7 +198,7 @@ impl Server {
         sent
     }
 
-    /// One turn of the core, and of the disk; returns whether there was anything.
+    /// Runs one iteration of the core and the disk. Returns whether there was work.
     fn decide(&mut self) -> bool {
         self.core.advance(self.now, 1_700_000_000_000).expect("the log is whole");
         let effects = self.core.take_effects();

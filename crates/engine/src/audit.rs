@@ -1,4 +1,5 @@
-//! What the audit log is told: who changed what, and with which result. The words are ZooKeeper's, which tools know.
+//! Audit log entries: the user, the change and its result. Operation names are ZooKeeper's, because existing tools
+//! parse them.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -21,56 +22,56 @@ const RECONFIG: &str = "reconfig";
 /// The znode that a reconfig changes.
 const CONFIG_ZNODE: &str = "/zookeeper/config";
 
-/// Takes entries for the audit log.
+/// A sink for audit log entries.
 pub trait Audit: fmt::Debug + Send + Sync {
-    /// Takes an entry. This neither waits nor fails, because the callers serve clients meanwhile.
+    /// Records an entry. Must not block or fail, because the callers are serving clients.
     fn record(&self, entry: AuditEntry);
 
-    /// Takes entries that may not fit into memory together. The iterator itself holds `_bytes`.
+    /// Records entries that may not all fit in memory at once. The iterator itself holds `_bytes`.
     fn record_many(&self, entries: Box<dyn Iterator<Item = AuditEntry> + Send>, _bytes: usize) {
         entries.for_each(|entry| self.record(entry));
     }
 }
 
-/// What one request, or one event in the server, adds to the audit log: a line for each act.
+/// The audit record of one request or server event. Each act becomes one line of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditEntry {
     /// The session, if there is one.
     pub session: Option<SessionId>,
-    /// Of the client. Without any, the server did it by itself.
+    /// The client's identities. Empty if the server acted on its own.
     pub identities: Arc<[AuthId]>,
-    /// In order.
+    /// The operations, in order.
     pub acts: Vec<AuditedAct>,
-    /// Of all of them.
+    /// The result, which applies to all operations.
     pub result: AuditResult,
 }
 
-/// A change, or an attempt.
+/// One change or attempted change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditedAct {
-    /// ZooKeeper's word for it, such as `setData`.
+    /// ZooKeeper's name for the operation, such as `setData`.
     pub operation: &'static str,
-    /// The path. Of a znode that was created, with its number.
+    /// The path. For a created sequential znode it includes the sequence number.
     pub znode: Option<Arc<str>>,
-    /// The kind of a znode that was to be created, such as `ephemeral_sequential`.
+    /// The create mode, such as `ephemeral_sequential`.
     pub znode_type: Option<&'static str>,
-    /// The new list of a setACL, without the hashes of passwords.
+    /// The new ACL of a setACL, with password hashes masked.
     pub acl: Option<Box<str>>,
 }
 
-/// How it ended.
+/// The result of an audited operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuditResult {
-    /// It happened.
+    /// The operation succeeded.
     Success,
-    /// It has been begun, and its end will not be told.
+    /// The operation has started; its outcome is not audited.
     Invoked,
-    /// Nothing changed, for this reason.
+    /// The operation failed for this reason and changed nothing.
     Failure(Box<str>),
 }
 
 impl AuditEntry {
-    /// Something that the server did by itself.
+    /// An operation that the server performed on its own.
     pub fn of_server(operation: &'static str, result: AuditResult) -> AuditEntry {
         let acts = vec![AuditedAct::new(operation)];
         AuditEntry { session: None, identities: Arc::default(), acts, result }
@@ -86,7 +87,7 @@ impl AuditEntry {
         }
     }
 
-    /// A failed login of somebody who has no session yet.
+    /// A failed login of a client that has no session yet.
     pub fn of_stranger(peer: IpAddr, reason: impl fmt::Display) -> AuditEntry {
         AuditEntry::login(None, [peer_id(peer)].into(), reason)
     }
@@ -101,12 +102,12 @@ impl AuditEntry {
         AuditEntry { session, identities, acts: vec![AuditedAct::new(LOGIN)], result }
     }
 
-    /// Whether it is a failed login, which anybody can cause.
+    /// Whether the entry is a failed login, which any client can cause.
     pub fn is_login(&self) -> bool {
         self.acts.first().is_some_and(|act| act.operation == LOGIN)
     }
 
-    /// A write that was applied. `None` if it could change nothing.
+    /// An applied write. Returns `None` if the write has no modifying operations.
     pub(crate) fn write(
         session: SessionId,
         identities: Arc<[AuthId]>,
@@ -136,7 +137,7 @@ impl AuditedAct {
         AuditedAct { znode_type, ..AuditedAct::at("create", &create.path) }
     }
 
-    /// What a request would change, part by part.
+    /// Returns the changes that a request would make.
     pub(crate) fn all_of(request: &Request<'_>) -> Vec<AuditedAct> {
         match request {
             Request::Create(create) => vec![AuditedAct::create(create)],
@@ -152,7 +153,7 @@ impl AuditedAct {
         }
     }
 
-    /// The same for a request in the form of ClickHouse Keeper.
+    /// Returns the changes that a ClickHouse Keeper request would make.
     pub(crate) fn all_of_keeper(writes: &Writes<'_>) -> Vec<AuditedAct> {
         match writes {
             Writes::One(Write::CheckNotExists { .. } | Write::CheckStat { .. }) => Vec::new(),
@@ -167,7 +168,7 @@ impl AuditedAct {
         }
     }
 
-    /// The same for the steps that bring back a subtree.
+    /// Returns the changes that the steps of a subtree restore would make.
     pub(crate) fn all_of_steps(steps: &[u8]) -> Vec<AuditedAct> {
         let act = |put_back::Step { path, act }: &put_back::Step<'_>| {
             let operation = match act {
@@ -204,7 +205,7 @@ impl AuditedAct {
         }
     }
 
-    /// A write that was refused as a whole. `request` is missing if it cannot be decoded.
+    /// A write that was rejected as a whole. `request` is `None` if the request cannot be decoded.
     pub(crate) fn refused(op: OpCode, request: Option<&Request<'_>>) -> AuditedAct {
         match (op, request) {
             (OpCode::Multi, _) => AuditedAct::new(MULTI),
@@ -218,7 +219,7 @@ impl AuditedAct {
     }
 }
 
-/// The acts as they have happened, or what was attempted.
+/// Returns the operations as they were applied, or as they were attempted, with their result.
 fn conclude(
     mut acts: Vec<AuditedAct>,
     result: &Result<OpResult, ErrorCode>,
@@ -227,7 +228,7 @@ fn conclude(
         Err(error) => return (acts, failure(*error)),
         Ok(OpResult::Multi(results)) => {
             let failed = |result: &MultiResult| match result {
-                // The others were not tried because of the one that failed.
+                // This code marks operations that were skipped after the failed one.
                 MultiResult::Failed(ErrorCode::RuntimeInconsistency) => None,
                 MultiResult::Failed(error) => Some(*error),
                 MultiResult::Done(_) | MultiResult::RolledBack => None,
@@ -257,7 +258,7 @@ fn conclude(
     (acts, AuditResult::Success)
 }
 
-/// The name that ZooKeeper's clients have for an error, such as `NoAuth`.
+/// Returns a failure with the error's name in ZooKeeper clients, such as `NoAuth`.
 pub(crate) fn failure(error: ErrorCode) -> AuditResult {
     AuditResult::Failure(format!("{error:?}").into())
 }
@@ -274,12 +275,12 @@ fn znode_type(mode: CreateMode) -> &'static str {
     }
 }
 
-/// `scheme:id:permissions`. In ZooKeeper nothing separates one entry from the next.
+/// Formats an entry as `scheme:id:permissions`. ZooKeeper writes no separator between entries.
 fn entry_text(entry: &AclEntry<'_>) -> String {
     let scheme = entry.scheme.as_deref().unwrap_or_default();
     let id = entry.id.as_deref().unwrap_or_default();
     let id = match id.split_once(':') {
-        // The id of `auth` counts for nothing, and people write their passwords there.
+        // The id of an `auth` entry is ignored, but users often put their password there.
         Some((user, _)) if ["digest", "auth"].contains(&scheme) => format!("{user}:x"),
         _ => id.to_owned(),
     };

@@ -1,4 +1,4 @@
-//! The identities of a connection (semantics, "ACLs"), and how clients prove them.
+//! The identities of a connection (semantics, "ACLs") and client authentication.
 
 use std::net::IpAddr;
 
@@ -24,33 +24,34 @@ pub enum DigestAlgorithm {
     Sha512,
 }
 
-/// How connections may authenticate. It has no `Debug`, because the super user's hash must not be printed.
+/// Authentication settings. Does not implement `Debug`, because the super user's hash must not be printed.
 #[derive(Clone)]
 pub struct AuthSettings {
     /// Whether the `digest` scheme is accepted.
     pub digest_enabled: bool,
-    /// Whether the schemes `x509` and `sasl` are accepted: clients can prove here who they are, by a certificate or a login.
+    /// Whether the schemes `x509` and `sasl` are accepted, because clients can authenticate by certificate or SASL.
     pub names_enabled: bool,
-    /// The hash of `digest`.
+    /// The hash algorithm of the `digest` scheme.
     pub digest_algorithm: DigestAlgorithm,
     /// `user:hash` of the super user, if there is one
     /// (`zookeeper.DigestAuthenticationProvider.superDigest`).
     pub super_digest: Option<String>,
-    /// Logins by SASL, if there are any.
+    /// SASL settings, if SASL is enabled.
     pub sasl: Option<SaslSettings>,
-    /// A client must have an identity of one of these schemes before it may ask for anything (`enforce.auth.schemes`).
-    /// Without any it need not.
+    /// A client needs an identity of one of these schemes before it may send requests (`enforce.auth.schemes`). If
+    /// empty, none is required.
     pub required: Vec<String>,
-    /// The users who may read the records of sessions besides the super user (`ostler.admins`): the ACL of /zookeeper/ostler.
+    /// Users besides the super user who may read session records (`ostler.admins`). This is the ACL of
+    /// /zookeeper/ostler.
     pub admins: AclList,
 }
 
-/// How clients log in by SASL.
+/// Settings for SASL authentication.
 #[derive(Clone, Debug)]
 pub struct SaslSettings {
-    /// The users and how they prove who they are.
+    /// The SASL mechanism with its users and credentials.
     pub mechanism: Mechanism,
-    /// SASL users who are the super user (`superUser`).
+    /// SASL users with super user rights (`superUser`).
     pub super_users: Vec<String>,
     /// Whether a connection whose login fails is served without a user (`allowSaslFailedClients`).
     pub keeps_failed: bool,
@@ -71,15 +72,16 @@ impl Default for AuthSettings {
 }
 
 impl AuthSettings {
-    /// The identities an authentication packet adds, or nothing if it fails.
+    /// Returns the identities that an authentication packet adds, or `None` if it is rejected.
     pub fn authenticate(&self, scheme: &str, auth: &[u8], peer: IpAddr) -> Option<Vec<AuthId>> {
         match scheme {
             "digest" if self.digest_enabled => {
-                // ZooKeeper hashes the text that Java makes of the packet, and so the hashes in its ACLs are of that.
+                // ZooKeeper decodes the packet to a Java string before hashing, so the hashes in its ACLs are of that
+                // text.
                 let text = java::text(auth);
                 let mut ids = vec![self.digest_id(text.as_bytes())];
                 if text.as_bytes() != auth {
-                    // The first release hashed the bytes themselves, and ACLs that were made with it have these hashes.
+                    // The first Ostler release hashed the raw bytes, and ACLs created with it contain those hashes.
                     ids.push(self.digest_id(auth));
                 }
                 if ids.iter().any(|id| self.super_digest.as_deref() == Some(&*id.id)) {
@@ -87,13 +89,13 @@ impl AuthSettings {
                 }
                 Some(ids)
             }
-            // The argument is ignored: a connection is where it comes from.
+            // The argument is ignored: the identity is the peer address.
             "ip" => Some(vec![peer_id(peer)]),
             _ => None,
         }
     }
 
-    /// Whether somebody with these identities may read the records of sessions.
+    /// Whether a client with these identities may read session records.
     pub fn is_admin(&self, auth: &[AuthId]) -> bool {
         let is_super = auth.iter().any(|id| id.scheme == "super");
         // An empty list would allow everything.

@@ -70,22 +70,23 @@ pub use snapshots::{SnapshotName, SnapshotRead};
 pub use stats::{ConnectionFacts, FrontendStats, Gauge, WatchFacts};
 pub use tally::{Spread, Tally};
 
-/// How often the connections are looked at while the lease does not hold for all of them.
+/// Interval of the lease check while the lease does not hold for all connections.
 const LEASE_LOOK_MS: Millis = 10;
-/// A client is closed when this much output has piled up. Only watch events can add so much, because a client with more
-/// than [`flow_control::OUTPUT_HIGH_WATER`] is not read from.
+/// A connection is closed when its unsent output exceeds this many bytes. Only watch events can add that much, because
+/// a connection is paused at [`flow_control::OUTPUT_HIGH_WATER`].
 const OUTPUT_LIMIT: usize = 64 << 20;
-/// A client may send this many bytes ahead of its session; the rest stays in its socket until it has one.
+/// Bytes that a client may send before its session is established. Further input stays in the socket until then.
 const EARLY_BYTES: usize = 64 << 10;
-/// Watched paths that are looked at in one step. Others wait for a fraction of a millisecond.
+/// Number of watched paths that are scanned in one step. This delays other clients by a fraction of a millisecond.
 const WATCHED_AT_ONCE: u32 = 5_000;
-/// The answer to a write for which there is no room on the disk or in memory: it was not executed and may be tried again.
+/// The error for a write that is rejected for lack of disk space or memory. The write was not executed and may be
+/// retried.
 const NO_ROOM: ErrorCode = ErrorCode::ThrottledOp;
 
 /// Debug builds check the invariants of about this many connections and requests per iteration, on average.
 const CHECKED_PER_ITERATION: usize = 8;
 
-/// How a frontend behaves.
+/// Configuration of a frontend.
 pub struct FrontendSettings {
     pub server: ServerId,
     /// Largest frame accepted, bytes (`jute.maxbuffer`).
@@ -94,44 +95,43 @@ pub struct FrontendSettings {
     pub limits: Limits,
     /// Bounds of a negotiated session timeout, milliseconds.
     pub session_timeout_ms: std::ops::RangeInclusive<u32>,
-    /// Requests in flight in this frontend past which connections wait their turn
-    /// (`globalOutstandingLimit`, shared out).
+    /// Number of outstanding requests at which connections are paused: this frontend's share of
+    /// `globalOutstandingLimit`.
     pub outstanding_limit: usize,
-    /// Requests in flight or waiting their turn may hold this many bytes; past it connections wait.
+    /// Bytes held by outstanding requests at which connections are paused.
     pub held_limit: usize,
-    /// Limit for the unsent output of all connections together, bytes. Past it no requests are served, and clients that
-    /// do not read are closed, those with the most unsent output first.
+    /// Limit for the total unsent output of all connections, in bytes. Above it no requests are served, and clients
+    /// that do not read are disconnected, largest backlog first.
     pub unsent_limit: usize,
-    /// How long a connection may be without a session, milliseconds (`nio.sessionlessCnxnTimeout`).
+    /// Timeout for a connection without a session, in milliseconds (`nio.sessionlessCnxnTimeout`).
     pub sessionless_timeout_ms: Millis,
-    /// Authentication.
+    /// Authentication settings.
     pub auth: AuthSettings,
-    /// Says whether writes and new connections are taken now.
+    /// Decides whether writes and new connections are accepted.
     pub admission: Arc<dyn Admission>,
-    /// Says how long sessions may be served without contact to a majority.
+    /// Limits how long sessions are served without contact with a quorum.
     pub lease: Arc<Lease>,
-    /// Where this server is, for clients of ClickHouse Keeper that prefer near ones.
+    /// The availability zone of this server, for ClickHouse Keeper clients that prefer nearby servers.
     pub availability_zone: Option<Box<str>>,
-    /// Whether clients that allow it are given read-only sessions while there is no majority
-    /// (`readonlymode.enabled`).
+    /// Whether clients that allow it get read-only sessions while there is no quorum (`readonlymode.enabled`).
     pub read_only_mode: bool,
-    /// Records how connections begin and end, for `/zookeeper/ostler/sessions`.
+    /// The flight recorder, which keeps the connection history for `/zookeeper/ostler/sessions`.
     pub recorder: Arc<Recorder>,
     /// The audit log, if there is one.
     pub audit: Option<Arc<dyn Audit>>,
-    /// Most znodes that a list or a multiRead visits in one step. Longer replies are made in parts.
+    /// Maximum number of znodes that a list or a multiRead visits in one step. Longer replies are built in parts.
     pub children_at_once: usize,
     /// The memory for long reads, shared by all frontends.
     pub read_memory: Arc<ReadMemory>,
-    /// Draws a session's secret, or the nonce of a login.
+    /// Generates a random session secret or login nonce.
     pub draw_secret: Box<dyn FnMut() -> [u8; 16] + Send>,
 }
 
-/// Reasons of the server to turn requests away, shared by all frontends.
+/// The server's admission control, shared by all frontends.
 pub trait Admission: Send + Sync {
-    /// Whether there is room in the log for ordinary writes.
+    /// Whether the log has disk space for ordinary writes.
     fn writes_allowed(&self) -> bool;
-    /// Whether there is room for writes that only delete. With them clients make room again.
+    /// Whether the log has disk space for writes that only delete. These let clients free space.
     fn deletes_allowed(&self) -> bool {
         self.writes_allowed()
     }
@@ -143,15 +143,17 @@ pub trait Admission: Send + Sync {
     fn memory_left(&self) -> u64 {
         u64::MAX
     }
-    /// Bytes that watches, sessions and buffers may take in addition. Cheap to call, and possibly some milliseconds old.
+    /// Additional bytes that watches, sessions and buffers may use. Cheap to call; the value may be a few milliseconds
+    /// old.
     fn headroom(&self) -> u64 {
         u64::MAX
     }
-    /// Whether there is memory to apply a write that leaves up to `_kept` bytes in the tree, and needs `_transient` more meanwhile.
+    /// Whether there is memory to apply a write that adds up to `_kept` bytes to the tree and temporarily needs
+    /// `_transient` more.
     fn can_apply(&self, _kept: u64, _transient: u64) -> bool {
         true
     }
-    /// Whether one more client may connect now. `renew` says that it has a session already.
+    /// Whether another client may connect now. `renew` is set if the client already has a session.
     fn connect_allowed(&self, renew: bool, now: Millis) -> bool;
     /// Whether the four-letter word `stmk` is answered. If so, the frontend waits for its argument.
     fn takes_trace_mask(&self) -> bool {
@@ -159,24 +161,24 @@ pub trait Admission: Send + Sync {
     }
 }
 
-/// Something the server must do with a connection.
+/// An action that the server must perform for a connection.
 #[derive(Debug)]
 pub enum Effect {
     /// There is output to write, or the connection is to be closed once it is written.
     Flush(ConnId),
     /// The connection may be read from again.
     Resume(ConnId),
-    /// A four-letter word and what followed it; answer with [`Frontend::answer_text`].
+    /// A four-letter word and the bytes that followed it. Reply with [`Frontend::answer_text`].
     Text(ConnToken, Vec<u8>),
-    /// A client asks for a snapshot of this server; answer with [`Frontend::answer_snapshot`].
+    /// A client requests a snapshot of this server. Reply with [`Frontend::answer_snapshot`].
     Snapshot(ConnToken, SnapshotRead),
-    /// A step of a login by SASL that may wait for files or for the network; answer with [`Frontend::answer_login`].
+    /// A SASL step that may block on files or the network. Reply with [`Frontend::answer_login`].
     Login(LoginStep),
-    /// The client at this address could not log in by SASL. It is not told why.
+    /// The SASL login of the client at this address failed. The reason is not sent to the client.
     LoginFailed(SocketAddr, ostler_sasl::Failure),
 }
 
-/// See the module's documentation.
+/// The client-facing state machine of one I/O thread. See the module documentation.
 pub struct Frontend {
     id: FrontendId,
     settings: FrontendSettings,
@@ -188,7 +190,7 @@ pub struct Frontend {
     barriers: Barriers,
     heartbeats: Heartbeats,
     read_only: read_only::ReadOnly,
-    /// Start of this frontend.
+    /// Time at which this frontend was created.
     began: Millis,
     watches: WatchTable,
     commands: CommandBuffer,
@@ -198,9 +200,9 @@ pub struct Frontend {
     effects: Vec<Effect>,
     notified: Vec<ConnId>,
 
-    /// How many snapshots of the leader have replaced the state. Each closed all connections.
+    /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
-    /// Next check of the connections' leases, while some have run out.
+    /// Time of the next lease check, while some leases have expired.
     next_lease_look: Millis,
 
     readings: reading::Readings,
@@ -212,7 +214,7 @@ pub struct Frontend {
 }
 
 impl Frontend {
-    /// A frontend without connections.
+    /// Creates a frontend without connections.
     pub fn new(
         id: FrontendId,
         settings: FrontendSettings,
@@ -249,28 +251,28 @@ impl Frontend {
         }
     }
 
-    /// A client has connected.
+    /// Registers a newly accepted connection.
     pub fn open(&mut self, peer: SocketAddr, now: Millis) -> ConnId {
         let id = self.connections.insert(peer, self.settings.sessionless_timeout_ms, now);
         self.stats.connections.set(self.connections.len() as u64);
         id
     }
 
-    /// A client has connected to the port for linearizable reads: they show everything that was committed before they
-    /// arrived.
+    /// Registers a connection to the port for linearizable reads. Its reads reflect every write that was committed
+    /// before they arrived.
     pub fn open_linearizable(&mut self, peer: SocketAddr, now: Millis) -> ConnId {
         let id = self.open(peer, now);
         self.connections[id].is_linearizable = true;
         id
     }
 
-    /// The client has proved who it is before it said anything, by its certificate. Returns whether there was room for these
+    /// Adds the identities from a client's TLS certificate. Returns `false` if they exceed the size limit for
     /// identities.
     pub fn identify(&mut self, id: ConnId, identities: Vec<AuthId>) -> bool {
         identities.is_empty() || self.connections[id].add_identities(identities)
     }
 
-    /// Takes all the bytes that a connection's socket held.
+    /// Processes bytes that were read from a connection's socket.
     pub fn receive(&mut self, id: ConnId, bytes: &[u8], now: Millis) {
         if self.receive_translated(id, bytes, now) {
             return;
@@ -295,14 +297,14 @@ impl Frontend {
         self.settle(&state, now);
     }
 
-    /// Handles what is in the inbox.
+    /// Processes pending publications from the replica.
     pub fn process_inbox(&mut self, now: Millis) {
         if self.inbox.is_waiting() {
             self.resume(now);
         }
     }
 
-    /// Time has passed.
+    /// Enforces timeouts and advances incremental work, such as long replies.
     pub fn tick(&mut self, now: Millis) {
         self.judge_lease(now);
         self.judge_read_only(now);
@@ -323,8 +325,8 @@ impl Frontend {
         }
     }
 
-    /// Takes what this frontend has for the core. `heard_through` is a time before which everything that had arrived on
-    /// the sockets has been read.
+    /// Takes the pending commands, handshakes, heartbeats and barrier for the core. All input that arrived before
+    /// `heard_through` must have been read.
     pub fn take_requests(&mut self, heard_through: Millis, now: Millis) -> Option<FrontendRequests> {
         if cfg!(debug_assertions) {
             self.check_invariants();
@@ -367,7 +369,7 @@ impl Frontend {
         self.heartbeats.check_invariants(&self.connections);
     }
 
-    /// When [`tick`](Self::tick) or [`take_requests`](Self::take_requests) has something to do next.
+    /// Returns the time at which [`tick`](Self::tick) or [`take_requests`](Self::take_requests) next has work.
     pub fn next_deadline(&self) -> Millis {
         if !self.watches.is_swept() || self.has_reading() {
             return 0;
@@ -376,17 +378,17 @@ impl Frontend {
         self.connections.next_handshake_deadline().map_or(report, |deadline| deadline.min(report))
     }
 
-    /// Whether there is something the server must do.
+    /// Whether effects are pending.
     pub fn has_effects(&self) -> bool {
         !self.effects.is_empty()
     }
 
-    /// What the server must do, in order.
+    /// Takes the pending effects, which the server must perform in order.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// Gives back the vector of [`take_effects`](Self::take_effects), emptied, to be filled again.
+    /// Hands back the vector from [`take_effects`](Self::take_effects) so that its allocation is reused.
     pub fn recycle(&mut self, mut effects: Vec<Effect>) {
         effects.clear();
         if self.effects.is_empty() {
@@ -394,7 +396,7 @@ impl Frontend {
         }
     }
 
-    /// A connection's unsent output.
+    /// Returns a connection's unsent output.
     pub fn output(&mut self, id: ConnId) -> Option<&mut Output> {
         let Connection { output, transport, phase, .. } = self.connections.get_mut(id)?;
         if let (Some(transport), Phase::Established) = (transport, phase) {
@@ -403,7 +405,7 @@ impl Frontend {
         Some(output)
     }
 
-    /// The server has written some of a connection's output, or found that the socket takes no more.
+    /// Call this after writing to a connection's socket, or after finding that the write would block.
     pub fn output_progress(&mut self, id: ConnId, now: Millis) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         connection.is_in_flush = false;
@@ -437,19 +439,19 @@ impl Frontend {
         self.end_of(id).is_some()
     }
 
-    /// Why the connection is to be closed, if it is.
+    /// Returns the reason for closing the connection, if it is closing.
     pub fn end_of(&self, id: ConnId) -> Option<ConnectionEnd> {
         self.connections.get(id)?.end
     }
 
-    /// Whether the connection is to be closed now, as its last output is written. To be asked after
+    /// Whether the connection is closing and all its output is written. Call this after
     /// [`output_progress`](Self::output_progress), which may add output.
     pub fn is_finished(&self, id: ConnId) -> bool {
         self.connections.get(id).is_some_and(|c| c.end.is_some() && c.output.unsent().is_empty())
     }
 
-    /// Removes a connection whose socket is closed or about to be. `end` is the reason, unless the frontend has given
-    /// one before.
+    /// Removes a connection whose socket is closed or about to be. `end` is the reason, unless the frontend has already
+    /// set one.
     pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: Millis) -> Option<ClosedConnection> {
         self.connections.get(id)?;
         self.samples.gone(id);
@@ -479,7 +481,7 @@ impl Frontend {
         })
     }
 
-    /// Answers a four-letter word. The connection closes after that.
+    /// Sends the response to a four-letter word and closes the connection.
     pub fn answer_text(&mut self, connection: ConnToken, text: &[u8]) {
         if self.connections.is_current(connection) {
             self.connections[connection.id].output.bytes().extend_from_slice(text);
@@ -487,19 +489,19 @@ impl Frontend {
         }
     }
 
-    /// The facts about every connection, for the words `cons` and `stat`.
+    /// Returns the statistics of every connection, for `cons` and `stat`.
     pub fn connection_facts(&self, now: Millis) -> Vec<ConnectionFacts> {
         self.connections.iter().map(|c| c.facts(now)).collect()
     }
 
-    /// Sets the counters of every connection to zero (`crst`).
+    /// Resets the counters of every connection (`crst`).
     pub fn reset_connection_stats(&mut self) {
         for connection in self.connections.iter_mut() {
             connection.stats.reset();
         }
     }
 
-    /// All watches, with their sessions.
+    /// Returns all watches with their sessions.
     pub fn watch_facts(&self) -> Vec<WatchFacts> {
         self.watches
             .watches()
@@ -509,7 +511,7 @@ impl Frontend {
             .collect()
     }
 
-    /// The sessions that hear of changes of the znode at `path`.
+    /// Returns the watches that fire when the znode at `path` changes.
     pub fn watchers_of(&self, path: &str) -> Vec<WatchFacts> {
         let watchers = self.watches.watchers_of(path).into_iter();
         let facts = |(id, path, modes): (ConnId, &str, Modes)| {
@@ -519,22 +521,23 @@ impl Frontend {
         watchers.filter_map(facts).collect()
     }
 
-    /// Some of the paths with at least `least` watchers, and where to go on, if there may be more. Begins at 0.
+    /// Returns one page of the paths with at least `least` watchers, and the cursor of the next page, if any. The first
+    /// cursor is 0.
     pub fn watched_most(&self, cursor: u32, least: usize) -> (Vec<(String, usize)>, Option<u32>) {
         self.watches.crowds(cursor, WATCHED_AT_ONCE, least)
     }
 
-    /// Statistics about recent requests by path, from a sample.
+    /// Returns sampled statistics of recent requests, by path.
     pub fn path_facts(&mut self, now: Millis) -> Vec<PathFacts> {
         self.samples.facts(now)
     }
 
-    /// Every connection, for shutting down.
+    /// Returns the ids of all connections.
     pub fn connection_ids(&self) -> Vec<ConnId> {
         self.connections.iter().map(|connection| connection.token.id).collect()
     }
 
-    /// Takes no further requests. Each connection closes when the requests it has sent are answered. Incomplete
+    /// Stops accepting requests. Each connection closes once its outstanding requests are answered. Partially received
     /// requests are dropped.
     pub fn begin_shutdown(&mut self) {
         self.flow.clear_room_queue(&mut self.connections);
@@ -546,7 +549,7 @@ impl Frontend {
         }
     }
 
-    /// Closes a connection of a server that is stopping when all its requests are answered.
+    /// During shutdown, closes a connection that has no outstanding requests.
     fn close_if_stopped(&mut self, id: ConnId) {
         let connection = &self.connections[id];
         if connection.flow.paused() == Some(Pause::Stopping) && connection.flow.outstanding() == 0 {
@@ -558,7 +561,7 @@ impl Frontend {
         self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now);
     }
 
-    /// Marks a connection for closing once its output is written. The first reason stays.
+    /// Marks a connection to be closed once its output is written. The first reason is kept.
     fn close(&mut self, id: ConnId, end: ConnectionEnd) {
         let connection = &mut self.connections[id];
         if connection.end.is_none() {
@@ -582,9 +585,9 @@ impl Frontend {
         }
     }
 
-    /// Closes clients that are not reading, those with the most unsent output first, until an eighth of the limit is
-    /// free: finding them takes a pass over all connections. A client counts as not reading only after its socket has
-    /// refused output.
+    /// Disconnects clients that do not read, largest backlog first. Frees an eighth of the limit at once, because
+    /// finding them takes a pass over all connections. A client counts as not reading only after a write to its socket
+    /// has blocked.
     fn drop_unsent(&mut self) {
         let mut blocked: Vec<_> = self
             .connections
@@ -610,7 +613,7 @@ impl Frontend {
         self.stats.watches.set(self.watches.count() as u64);
     }
 
-    /// Splits the received bytes into frames and handles them until the connection has to wait.
+    /// Splits received bytes into frames and handles them until the connection is paused.
     fn feed(&mut self, id: ConnId, bytes: &[u8], state: &State, now: Millis) {
         if !self.connections.contains(id) {
             return;
@@ -621,7 +624,7 @@ impl Frontend {
         }
         let Some(connection) = self.connections.get_mut(id) else { return };
         connection.output.make_room(bytes.len(), &mut self.spares);
-        // Whole frames are handled in place; only the rest is copied.
+        // Complete frames are handled in place; only the remainder is copied.
         let mut kept = std::mem::take(&mut connection.input);
         let available = if kept.is_empty() {
             bytes
@@ -670,13 +673,13 @@ impl Frontend {
         self.flow.count_input(connection, &self.settings, now);
     }
 
-    /// Handles the frame at the front of `rest`. Returns its length, or nothing if it is incomplete.
+    /// Handles the frame at the front of `rest`. Returns its length, or `None` if it is incomplete.
     fn take_frame(&mut self, id: ConnId, rest: &[u8], state: &State, now: Millis) -> Option<usize> {
         match &self.connections[id].phase {
             Phase::Fresh => self.take_first_frame(id, rest, state, now),
-            // Requests behind the ConnectRequest wait for its answer.
+            // Requests that follow the ConnectRequest wait for its response.
             Phase::Connecting(_) | Phase::Checking(_) => None,
-            // Input behind a four-letter word is dropped.
+            // Input that follows a four-letter word is discarded.
             Phase::Text => (!rest.is_empty()).then_some(rest.len()),
             Phase::Established => self.take_request(id, rest, state, now),
         }
@@ -714,7 +717,7 @@ impl Frontend {
         }
     }
 
-    /// The reason why a connection cannot take one more request now.
+    /// Returns the reason why a connection cannot take another request now.
     fn obstacle(&self, id: ConnId) -> Option<Pause> {
         self.flow.pause_reason(&self.connections[id], &self.settings, self.readings.len())
     }
@@ -741,7 +744,7 @@ impl Frontend {
         }
     }
 
-    /// Handles the inbox, and then requests that can go on because of it.
+    /// Drains the inbox and serves the requests that this unblocks.
     fn resume(&mut self, now: Millis) {
         let state = self.state.clone();
         let state = state.read();
@@ -756,7 +759,7 @@ impl Frontend {
         }
         let Some(connection) = self.connections.get(id) else { return true };
         if connection.is_read_only {
-            // Read-only sessions are served only while there is no contact.
+            // Read-only sessions exist only while there is no contact with a quorum.
             return true;
         }
         let timeout_ms = match &connection.phase {
@@ -768,8 +771,8 @@ impl Frontend {
         self.settings.lease.holds(timeout_ms, now)
     }
 
-    /// Closes connections whose lease is over (invariant 8b). To be called after everything that has arrived has been
-    /// read: it counts as heard.
+    /// Closes connections whose lease has expired (invariant 8b). Call this after reading all available input, so that
+    /// it counts as heartbeats.
     fn judge_lease(&mut self, now: Millis) {
         if self.settings.lease.holds_for_all(now) || now < self.next_lease_look {
             return;
@@ -782,7 +785,7 @@ impl Frontend {
         }
     }
 
-    /// Runs all requests that can go on: first deferred ones, then those of connections that waited for room.
+    /// Serves all requests that can make progress, in the order of [`FlowControl::next_ready`].
     fn settle(&mut self, state: &State, now: Millis) {
         while let Some(ready) =
             self.flow.next_ready(&mut self.connections, &self.settings, self.readings.len(), now)
@@ -795,7 +798,7 @@ impl Frontend {
         self.stats.outstanding.set(self.flow.outstanding() as u64);
     }
 
-    /// Goes on with a connection's received bytes, and reads from it again, if no obstacle is left.
+    /// Processes a connection's buffered input and resumes reading, unless the connection must stay paused.
     fn go_on(&mut self, id: ConnId, state: &State, now: Millis) {
         let connection = &self.connections[id];
         if connection.end.is_some() || connection.flow.paused() == Some(Pause::Stopping) {

@@ -1,4 +1,4 @@
-//! What the replica tells a frontend, in the order of the log.
+//! The queue of events from the replica to a frontend, in log order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,66 +11,65 @@ use parking_lot::Mutex;
 use crate::ConnToken;
 use crate::packed::PackedChanges;
 
-/// One event. The changes that a command makes come before the reply to it.
+/// One event. The changes of a command precede its reply.
 #[derive(Debug)]
 pub enum Published {
-    /// A znode has changed. The frontend knows which of its connections watch it.
+    /// A znode has changed. The frontend determines which of its connections watch it.
     Changed(Arc<Change>),
     /// One command has changed many znodes.
     ChangedMany(Arc<PackedChanges>),
-    /// Apply has judged a write of one of the frontend's sessions.
+    /// A write of one of the frontend's sessions has been applied or rejected.
     Replied {
         id: WriteId,
-        /// The judgement, with the answer.
+        /// The outcome, with the result for the client.
         verdict: Verdict,
     },
-    /// A connection has its session, a new one or its old one.
+    /// A connection's session has been created or attached.
     SessionReady {
-        /// The connection that asked.
+        /// The requesting connection.
         connection: ConnToken,
         session: SessionId,
-        /// The generation that now owns it.
+        /// The generation that now owns the session.
         generation: Generation,
-        /// Its negotiated timeout.
+        /// The negotiated session timeout.
         timeout_ms: u32,
     },
-    /// A session could not be attached: it has ended, or another connection was first.
+    /// A session could not be attached: it has ended, or another connection attached it first.
     AttachRefused {
-        /// The connection that asked.
+        /// The requesting connection.
         connection: ConnToken,
-        /// Whether the session still exists, so that the client may try again.
+        /// Whether the session still exists, so that the client may retry.
         exists: bool,
     },
-    /// Another connection has the session now. Older ones are to be closed.
+    /// Another connection owns the session now. Older connections must be closed.
     SessionMoved {
         session: SessionId,
-        /// Its owner now.
+        /// The generation that now owns the session.
         generation: Generation,
     },
-    /// Everything that was committed anywhere when this barrier was asked for is applied here. The same holds for
-    /// earlier ones.
+    /// This barrier and all earlier ones have passed: every entry that was committed when they were requested is
+    /// applied here.
     BarrierPassed(u64),
-    /// A command that was applied in steps is complete. The znodes that it changed can be read again.
+    /// An incrementally applied command is complete. The znodes that it changed can be read again.
     Settled,
-    /// A snapshot is about to replace the state. All clients with a session, or waiting for one, are to be
-    /// disconnected.
+    /// A snapshot is about to replace the state. All clients that have or await a session must be disconnected.
     SnapshotInstalled,
-    /// The snapshot has replaced the state. Read-only sessions that were opened since
-    /// [`SnapshotInstalled`](Self::SnapshotInstalled) are to be closed: they saw the old state, and missed the events
-    /// in between.
+    /// The snapshot has replaced the state. Read-only sessions opened since
+    /// [`SnapshotInstalled`](Self::SnapshotInstalled) must be closed: they saw the old state and missed the events in
+    /// between.
     StateReplaced,
-    /// The program that a session belongs to has started again. The session is to end, unless it has a connection.
+    /// The client process that owned a session has restarted. The session must be closed unless it has a connection.
     ProgramStarted {
         /// The session.
         session: SessionId,
-        /// Its generation.
+        /// The session's generation.
         generation: Generation,
     },
-    /// The session is over.
+    /// A session has ended.
     SessionEnded {
         session: SessionId,
         cause: EndCause,
-        /// zxid of its end.
+        /// The zxid of the transaction that ended the session.
         zxid: Zxid,
         /// The client's own request to close the session, if that ended it.
         closed_by: Option<WriteId>,
@@ -82,12 +81,12 @@ pub enum Published {
 pub struct Publication {
     /// zxid of the state after the slice.
     pub zxid: Zxid,
-    /// What happened, in order.
+    /// The events, in order.
     pub items: Vec<Published>,
 }
 
-/// The queue from the replica to one frontend. It has no limit of its own. But each event needs a write, and the
-/// frontends limit their requests in flight.
+/// The queue from the replica to one frontend. It is unbounded, but every event stems from a write, and the frontends
+/// limit their requests in flight.
 #[derive(Debug, Default)]
 pub struct Inbox {
     waiting: AtomicBool,
@@ -96,14 +95,14 @@ pub struct Inbox {
 }
 
 impl Inbox {
-    /// Adds a publication, while the state's write lock is held. Returns whether the frontend must be woken.
+    /// Adds a publication. The caller holds the state's write lock. Returns whether the frontend must be woken.
     pub fn push(&self, publication: Publication) -> bool {
         let mut queue = self.queue.lock();
         queue.push_back(publication);
         !self.waiting.swap(true, Ordering::Release)
     }
 
-    /// Takes everything, while the state's read lock is held.
+    /// Takes all publications. The caller holds the state's read lock.
     pub(crate) fn take(&self) -> VecDeque<Publication> {
         if !self.waiting.load(Ordering::Acquire) {
             return VecDeque::new();
@@ -123,7 +122,7 @@ impl Inbox {
         self.watching.store(watching, Ordering::Relaxed);
     }
 
-    /// Whether something is waiting.
+    /// Whether publications are pending.
     pub fn is_waiting(&self) -> bool {
         self.waiting.load(Ordering::Acquire)
     }

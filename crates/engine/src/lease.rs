@@ -1,26 +1,27 @@
-//! How long this server may serve clients without contact to the ensemble (invariant 8b).
+//! Limits how long this server may serve clients without contact with the ensemble (invariant 8b).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::Millis;
 
-/// Frontends look at the clock at most this often, so a lease ends this much early rather than late.
+/// Safety margin for the frontends' polling interval, so that a lease expires early rather than late.
 const MARGIN_MS: Millis = 20;
 
-/// The serving lease, shared by the core, which renews it, and the frontends, which ask it.
+/// The serving lease. The core renews it, and the frontends check it.
 ///
-/// *Contact* is the last moment at which this server is known to have been in touch with a majority: the sending of
-/// the newest report that the leader acknowledged and whose commit index is applied here; on the leader, the start
-/// of its last confirmed round. A session of timeout T is served until contact + H. H is a third of T, but at most three
-/// elections, as long as they take here, and at least one with the configured timing. So whatever is read is at most H
-/// old. No ended session is served: those of a server that does not report last for T and at least H.
+/// *Contact* is the last time at which this server is known to have been connected to a quorum. On a follower that is
+/// the send time of the newest report that the leader acknowledged and whose commit index is applied here; on the
+/// leader, the start of its last confirmed round. A session with timeout T is served until contact + H. H is a third of
+/// T, but at most three election timeouts as currently scaled, and at least one configured election timeout. So a read
+/// is at most H stale. No ended session is served: the sessions of a server that stops reporting survive for T, and for
+/// at least H.
 ///
-/// It also tells the frontends what the core has heard of the other servers' software.
+/// The lease also carries the core's knowledge of the other servers' capabilities to the frontends.
 #[derive(Debug)]
 pub struct Lease {
     contact: AtomicU64,
     election_ms: Millis,
-    /// Elections take so many times as long here, as disks or other servers are slow to answer.
+    /// Multiplier of the election timeout while disks or other servers respond slowly.
     slowness: AtomicU64,
     is_any_id_known: AtomicBool,
     /// Whether the applied entries count this server among the voters or learners.
@@ -28,16 +29,16 @@ pub struct Lease {
     is_draining: AtomicBool,
 }
 
-/// Contact of a server that is alone.
+/// The contact value of a standalone server.
 const ALONE: Millis = Millis::MAX;
-/// Contact of a removed server: a time before any that a clock shows.
+/// The contact value of a removed server: earlier than any clock reading.
 const ENDED: Millis = 1;
-/// A server that is out of touch for less than this waits for the next leader before it serves clients read-only, as
+/// Minimum time without contact before a server serves clients read-only. Until then it waits for the next leader, as
 /// ZooKeeper does with its usual tickTime.
 const CUT_OFF_MS: Millis = 2_000;
 
 impl Lease {
-    /// A lease without contact yet. `election_ms` is the longest time until an election begins.
+    /// Creates a lease without contact. `election_ms` is the maximum election timeout.
     pub fn new(election_ms: Millis) -> Lease {
         let (contact, slowness) = (AtomicU64::new(0), AtomicU64::new(1));
         let (is_any_id_known, is_node) = (AtomicBool::new(true), AtomicBool::new(true));
@@ -51,7 +52,7 @@ impl Lease {
         }
     }
 
-    /// The lease of a server that is an ensemble of one: it never ends.
+    /// Creates the lease of a standalone server, which never expires.
     pub fn alone() -> Lease {
         Lease { contact: AtomicU64::new(ALONE), ..Lease::new(0) }
     }
@@ -61,17 +62,17 @@ impl Lease {
         self.contact() == ALONE
     }
 
-    /// H: how long a session of this timeout is served after the last contact, milliseconds.
+    /// Returns H: the time for which a session with this timeout is served after the last contact, in milliseconds.
     pub fn length(&self, timeout_ms: u32) -> Millis {
         (Millis::from(timeout_ms) / 3).min(3 * self.longest_election()).max(self.election_ms)
     }
 
-    /// The longest a single election can take to begin, milliseconds.
+    /// Returns the current maximum election timeout, in milliseconds.
     pub(crate) fn longest_election(&self) -> Millis {
         self.election_ms * self.slowness.load(Ordering::Relaxed)
     }
 
-    /// A tick of an election takes so many ticks.
+    /// Sets the multiplier of the election timeout: the number of clock ticks per election tick.
     pub(crate) fn set_election_tick(&self, ticks: u64) {
         self.slowness.store(ticks, Ordering::Relaxed);
     }
@@ -88,12 +89,12 @@ impl Lease {
         !self.is_draining() && self.is_in_touch(now)
     }
 
-    /// Whether the lease is suspended so that clients move to servers that can take their writes.
+    /// Whether the lease is suspended so that clients move to servers that can accept their writes.
     pub fn is_draining(&self) -> bool {
         self.is_draining.load(Ordering::Relaxed)
     }
 
-    /// Returns whether this is a change.
+    /// Returns whether the value changed.
     pub(crate) fn set_draining(&self, is_draining: bool) -> bool {
         self.is_draining.swap(is_draining, Ordering::Relaxed) != is_draining
     }
@@ -104,20 +105,19 @@ impl Lease {
         contact == ALONE || (contact > ENDED && now + MARGIN_MS < contact.saturating_add(self.election_ms))
     }
 
-    /// Whether this server has been out of touch with a majority for so long that no session is served any more,
-    /// counted from `began` if it never was in touch. A removed server is not cut off but gone.
+    /// Whether this server has had no contact with a quorum for so long that every session's lease has expired. Without
+    /// any contact, the time counts from `began`. Always `false` for a removed server.
     pub fn is_cut_off(&self, began: Millis, now: Millis) -> bool {
         let contact = self.contact();
         contact != ALONE
             && contact != ENDED
-            // A start forgets the end of the lease.
+            // A restart loses the `ENDED` marker, so check the membership too.
             && self.is_node.load(Ordering::Relaxed)
-            // This begins no later than `holds` ends, because a client that is disconnected then may come again at
-            // once.
+            // This starts no later than `holds` ends, because a client that is disconnected then may reconnect at once.
             && now + MARGIN_MS >= contact.max(began).saturating_add(self.length(u32::MAX).max(CUT_OFF_MS))
     }
 
-    /// Whether every server that takes part understands server ids other than 1 to 254, as far as is known here.
+    /// Whether every participating server is believed to support server ids outside 1 to 254.
     pub(crate) fn is_any_id_known(&self) -> bool {
         self.is_any_id_known.load(Ordering::Relaxed)
     }
@@ -130,17 +130,18 @@ impl Lease {
         self.is_node.store(is_node, Ordering::Relaxed);
     }
 
-    /// The last contact; 0 is never.
+    /// Returns the time of the last contact, or 0 if there has been none.
     pub fn contact(&self) -> Millis {
         self.contact.load(Ordering::Acquire)
     }
 
-    /// This server has been removed from the ensemble. It serves no sessions until there is new contact.
+    /// Ends the lease because this server was removed from the ensemble. No sessions are served until there is new
+    /// contact.
     pub(crate) fn end(&self) {
         self.contact.store(ENDED, Ordering::Release);
     }
 
-    /// There was contact at `at`.
+    /// Records contact with a quorum at time `at`.
     pub(crate) fn renew(&self, at: Millis) {
         let known = self.contact();
         if known == ALONE || at > known {
@@ -148,7 +149,7 @@ impl Lease {
         }
     }
 
-    /// This server is alone from now on, or no longer. In the second case the last contact was at `now`.
+    /// Sets whether this server is standalone. When it stops being standalone, the last contact is `now`.
     pub(crate) fn set_alone(&self, alone: bool, now: Millis) {
         if alone != self.is_alone() {
             self.contact.store(if alone { ALONE } else { now }, Ordering::Release);

@@ -6,8 +6,8 @@ use ostler_wire::multi::WriteOp;
 use ostler_wire::put_back::{Act, Step};
 use ostler_wire::{Create, CreateForm, Request};
 
-/// The operation of a write; `None` for any other request. With `any_id` a reconfig may have server ids outside 1 to
-/// 254.
+/// Returns the operation of a write, or `None` for any other request. With `any_id`, a reconfig may use server ids
+/// outside 1 to 254.
 pub(crate) fn to_operation<'r>(request: &'r Request<'_>, any_id: bool) -> Option<Operation<'r>> {
     Some(match request {
         Request::Create(create) => to_create(create),
@@ -32,7 +32,7 @@ pub(crate) fn to_operation<'r>(request: &'r Request<'_>, any_id: bool) -> Option
     })
 }
 
-/// The operation of a request in Keeper's form.
+/// Returns the operation of a Keeper request.
 pub(crate) fn to_keeper_operation<'r>(writes: &'r Writes<'_>) -> Operation<'r> {
     match writes {
         Writes::One(write) => Operation::Keeper(to_keeper_write(write)),
@@ -89,7 +89,7 @@ fn to_list<'r>(acl: &'r [ostler_wire::AclEntry<'_>]) -> Vec<ostler_tree::AclEntr
     to_acl(Some(acl)).unwrap_or_default()
 }
 
-/// The operation of a step that brings back a subtree.
+/// Returns the operation for one step of a subtree restore.
 pub(crate) fn to_put_back<'r>(Step { path, act }: &'r Step<'_>) -> Operation<'r> {
     Operation::PutBack(match act {
         Act::Create { data, acl, kind, version, aversion, ctime, mtime } => PutBack::Create {

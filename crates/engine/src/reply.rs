@@ -5,7 +5,7 @@ use ostler_types::{ErrorCode, Stat, Xid, Zxid};
 use ostler_wire::keeper::KeeperOp;
 use ostler_wire::{ReplyHeader, ReplyWriter, frame};
 
-/// Appends a reply. Its errors have the codes that `code` gives them.
+/// Appends the reply for a write. `code` maps errors to their wire codes.
 pub(crate) fn encode_result(
     out: &mut Vec<u8>,
     xid: Xid,
@@ -57,7 +57,8 @@ pub(crate) fn encode_result(
     }
 }
 
-/// What the client is told that has brought back a subtree with a setData: its error, or a Stat that has only the transaction.
+/// Converts the result of a subtree restore into the result of the setData that requested it: the error, or a Stat that
+/// contains only the zxid.
 pub(crate) fn of_put_back(result: Result<OpResult, ErrorCode>, zxid: Zxid) -> Result<OpResult, ErrorCode> {
     let results = match result? {
         OpResult::Multi(results) => results,
@@ -70,7 +71,7 @@ pub(crate) fn of_put_back(result: Result<OpResult, ErrorCode>, zxid: Zxid) -> Re
     failed.map_or(Ok(OpResult::DataSet(Stat { mzxid: zxid, ..Stat::default() })), Err)
 }
 
-/// The operation of a result, and the path in it.
+/// Returns the opcode and the path for a Keeper result.
 fn of_keeper(result: &KeeperResult) -> (KeeperOp, Option<&str>) {
     match result {
         KeeperResult::CheckedNotExists => (KeeperOp::CheckNotExists, None),
@@ -81,11 +82,11 @@ fn of_keeper(result: &KeeperResult) -> (KeeperOp, Option<&str>) {
     }
 }
 
-/// Longest reply to a failed write that is kept, bytes. Of a longer one only the error is kept.
+/// Maximum size of a retained reply to a failed write, in bytes. For a longer reply only the error code is retained.
 const KEPT_OF_FAILED: usize = 1 << 10;
 
-/// The outcome of a write, as it is kept for its client (5d). It is replicated state, so every server must make the
-/// same bytes.
+/// Builds the outcome of a write that is retained for its client (5d). This is replicated state, so every server must
+/// produce the same bytes.
 pub(crate) fn outcome(xid: Xid, zxid: Zxid, result: &Result<OpResult, ErrorCode>) -> WriteOutcome {
     let error = match result {
         Ok(OpResult::Multi(results)) => results.iter().find_map(|result| match result {
@@ -112,7 +113,7 @@ mod tests {
         let body = |result| outcome(Xid(1), Zxid(2), &Ok(result)).reply.unwrap();
         let stat = Some(Stat { czxid: Zxid(2), ..Stat::default() });
         let created = OpResult::Created { path: "/a".into(), stat };
-        // Each has the operation, whether it is the end, and the error.
+        // Each header has the opcode, the `done` flag and the error code.
         let (header, end) = ([0, 0, 0, 15, 0, 0, 0, 0, 0], [255, 255, 255, 255, 1, 255, 255, 255, 255]);
         let expected = [&header[..], &body(created.clone())[..], &end[..]].concat();
         assert_eq!(body(OpResult::Multi(vec![MultiResult::Done(created)]))[..], expected[..]);

@@ -1,8 +1,8 @@
 //! The watches of connections (protocol, "Watches").
 //!
-//! ZooKeeper has two tables, data and child, of (connection, path, mode). Here one entry per (connection, path) has a
-//! set of [`Modes`]. This holds the same in a fraction of the memory. Each path is stored once, with the connections
-//! that watch it, and each connection has the list of its paths.
+//! ZooKeeper has two tables of (connection, path, mode), one for data and one for children. Here each (connection,
+//! path) has one entry with a set of [`Modes`], which takes a fraction of the memory. Each path is stored once, with
+//! the connections that watch it, and each connection has a list of its paths.
 
 mod paths;
 
@@ -18,10 +18,10 @@ use smallvec::SmallVec;
 use crate::ConnId;
 use paths::{PathId, Paths};
 
-/// Watches of closed connections that are removed in one step. This takes a fraction of a millisecond, even if a client
-/// has watched millions of znodes.
+/// Number of watches of closed connections that are removed in one step. A step takes a fraction of a millisecond, even
+/// if a client watched millions of znodes.
 const SWEEP: usize = 2_048;
-/// Memory of a watch beside its path: its places in the connection's list and among the path's holders.
+/// Memory of a watch excluding its path: its entries in the connection's list and among the path's holders.
 const WATCH_BYTES: usize = 24;
 
 /// A set of watch modes one connection holds on one path.
@@ -37,9 +37,9 @@ impl Modes {
     pub const PERSISTENT: Modes = Modes(4);
     /// Until removed: data and existence of the path and everything below.
     pub const RECURSIVE: Modes = Modes(8);
-    /// What events of the data table match on the path itself.
+    /// The modes that match events of the data table on the path itself.
     const DATA_TABLE: Modes = Modes(1 | 4 | 8);
-    /// What events of the child table match.
+    /// The modes that match events of the child table.
     const CHILD_TABLE: Modes = Modes(2 | 4);
     const ALL: Modes = Modes(15);
 
@@ -55,13 +55,13 @@ impl Modes {
         self.0 == 0
     }
 
-    /// Whether ZooKeeper has it among its data watches.
+    /// Whether ZooKeeper counts any of these modes as a data watch.
     pub fn is_data(self) -> bool {
         self.intersects(Modes::DATA_TABLE)
     }
 }
 
-/// `data,children`, in words separated by commas.
+/// Formats the modes as a comma-separated list, such as `data,children`.
 impl fmt::Display for Modes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let all = [
@@ -91,7 +91,7 @@ impl From<AddWatchMode> for Modes {
     }
 }
 
-/// Which modes a check or removal speaks of.
+/// Returns the modes that a checkWatches or removeWatches of this kind refers to.
 fn modes_of(kind: WatcherKind) -> Modes {
     match kind {
         WatcherKind::Children => Modes::CHILD,
@@ -102,19 +102,19 @@ fn modes_of(kind: WatcherKind) -> Modes {
     }
 }
 
-/// The connections that watch a path. Usually it is one, which needs no table.
+/// The connections that watch a path. The common case of a single connection needs no hash table.
 #[derive(Debug, Default)]
 enum Holders {
     #[default]
     Nobody,
     One(WatcherId, Hold),
-    /// Where in [`WatchTable::shared`].
+    /// Index in [`WatchTable::shared`].
     Many(u32),
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Hold {
-    /// Where the path is in the watcher's list; in bytes, because a number would be padded.
+    /// Index of the path in the watcher's list, stored as bytes to avoid padding.
     at: [u8; 4],
     modes: Modes,
 }
@@ -131,11 +131,11 @@ impl Hold {
 
 type WatcherId = u32;
 
-/// A connection that watches, or did.
+/// A connection with watches.
 #[derive(Debug)]
 struct Watcher {
     connection: ConnId,
-    /// Whether it has closed, so that its watches do not count any more.
+    /// Set once the connection has closed. Its watches no longer fire.
     is_gone: bool,
     paths: Vec<PathId>,
 }
@@ -149,15 +149,15 @@ pub struct WatchTable {
     by_connection: HashMap<ConnId, WatcherId, FixedState>,
     /// Closed connections whose watches are not all removed yet.
     gone: Vec<WatcherId>,
-    /// (connection, path) pairs that hold a recursive mode; 0 spares the walk up the path.
+    /// Number of (connection, path) pairs with a recursive mode. If 0, the ancestors of a path need not be checked.
     recursive: usize,
-    /// (connection, path) pairs of ZooKeeper's two tables; a persistent watch is in both.
+    /// Number of (connection, path) pairs in each of ZooKeeper's two tables. A persistent watch is in both.
     data_entries: usize,
     child_entries: usize,
 }
 
 impl WatchTable {
-    /// Registers `modes` for `connection` on `path`, beside those it has there.
+    /// Adds `modes` to the watches of `connection` on `path`.
     pub fn add(&mut self, connection: ConnId, path: &str, modes: Modes) {
         let watcher = *self.by_connection.entry(connection).or_insert_with(|| {
             self.watchers.insert(Watcher { connection, is_gone: false, paths: Vec::new() }) as WatcherId
@@ -198,8 +198,8 @@ impl WatchTable {
         self.hold(path, watcher)?.modes.intersects(modes_of(kind)).then_some((path, watcher))
     }
 
-    /// Forgets a connection. If it has very many watches, [`sweep`](Self::sweep) removes the rest. The next connection
-    /// with its number has none of them.
+    /// Removes a connection. If it has very many watches, [`sweep`](Self::sweep) removes the rest later. A new
+    /// connection with the same id inherits none of them.
     pub fn remove_connection(&mut self, connection: ConnId) {
         if let Some(watcher) = self.by_connection.remove(&connection) {
             self.watchers[watcher as usize].is_gone = true;
@@ -232,7 +232,7 @@ impl WatchTable {
     pub fn trigger(&mut self, event: EventType, path: &str, notified: &mut Vec<ConnId>) {
         let (table, one_shot) = match event {
             EventType::NodeCreated | EventType::NodeDataChanged => (Modes::DATA_TABLE, Modes::DATA),
-            // Child watchers hear of the deletion too, unless they have as data watchers.
+            // Child watchers are notified of the deletion too. A connection with both kinds gets one event.
             EventType::NodeDeleted => (Modes::DATA_TABLE | Modes::CHILD_TABLE, Modes::DATA | Modes::CHILD),
             EventType::NodeChildrenChanged => (Modes::CHILD_TABLE, Modes::CHILD),
         };
@@ -312,7 +312,7 @@ impl WatchTable {
         self.by_connection.get(&connection).map_or(0, |&watcher| self.watchers[watcher as usize].paths.len())
     }
 
-    /// What every connection watches, and how.
+    /// Returns every watch as connection, path and modes.
     pub fn watches(&self) -> impl Iterator<Item = (ConnId, String, Modes)> {
         self.watchers.iter().filter(|(_, watcher)| !watcher.is_gone).flat_map(move |(id, watcher)| {
             watcher.paths.iter().filter_map(move |&path| {
@@ -322,7 +322,8 @@ impl WatchTable {
         })
     }
 
-    /// The connections that hear of changes of `path`, with the path that each of them watches, which may be above it.
+    /// Returns the connections that are notified of changes to `path`, each with its watched path, which may be an
+    /// ancestor.
     pub fn watchers_of<'p>(&self, path: &'p str) -> Vec<(ConnId, &'p str, Modes)> {
         let mut all = Vec::new();
         let above = std::iter::successors(Some(path), |path| match path.rfind('/')? {
@@ -348,7 +349,8 @@ impl WatchTable {
         all
     }
 
-    /// The paths with at least `least` watchers in the next `most` places from `cursor` on, and where to go on.
+    /// Scans up to `most` path ids from `cursor`. Returns the paths with at least `least` watchers, and the next
+    /// cursor.
     pub fn crowds(&self, cursor: u32, most: u32, least: usize) -> (Vec<(String, usize)>, Option<u32>) {
         let next = cursor.saturating_add(most);
         let crowd = |id: PathId| match self.paths.get(id) {
@@ -392,7 +394,7 @@ impl WatchTable {
         }
     }
 
-    /// Takes `modes` away from what a watcher holds on a path, and forgets the path if nothing is left.
+    /// Removes `modes` from a watcher's watches on a path, and drops the path if no watch remains.
     fn take(&mut self, path: PathId, watcher: WatcherId, modes: Modes) {
         let Some(hold) = self.hold_mut(path, watcher) else { return };
         let (at, before) = (hold.at(), hold.modes);
@@ -522,7 +524,7 @@ mod tests {
         assert!(!table.holds(A, "/x/0", WatcherKind::Any) && table.holds(B, "/x/0", WatcherKind::Any));
         assert_eq!(fired(&mut table, NodeDataChanged, "/x/0"), [2]);
         assert_eq!(fired(&mut table, NodeDataChanged, "/x/0"), [0; 0]);
-        // The number has a new user.
+        // The connection id is reused.
         table.add(A, "/x/1", Modes::CHILD);
         assert_eq!(fired(&mut table, NodeChildrenChanged, "/x/1"), [1]);
         assert_eq!(table.watches().filter(|(_, _, modes)| modes.is_data()).count(), count - 1);
@@ -567,7 +569,7 @@ mod tests {
         assert!(table.is_empty());
     }
 
-    /// Quadratic, this would be minutes: 300,000 one-shot watches of one path, a few of which stay.
+    /// Fires 300,000 watches on one path, a few of them persistent. A quadratic algorithm would take minutes.
     #[test]
     fn a_path_with_very_many_watchers_fires_once_for_each_and_keeps_those_that_stay() {
         let mut table = WatchTable::default();
@@ -648,7 +650,7 @@ mod tests {
             told
         }
 
-        /// ZooKeeper has a table for data and one for children, each with who watches which path.
+        /// ZooKeeper has one table of (connection, path) pairs for data watches and one for child watches.
         fn count(&self) -> usize {
             let table = |of: &[Modes]| {
                 let entries = self.0.iter().filter(|(.., mode)| of.contains(mode));

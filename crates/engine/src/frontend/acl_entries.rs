@@ -1,7 +1,8 @@
-//! ACL entries that ZooKeeper refuses although apply would accept them.
+//! ACL entries that ZooKeeper rejects but the state machine would accept.
 //!
-//! Apply follows the same rules on every server, whatever its configuration and release. So the frontend removes the
-//! scheme from such an entry. Apply then refuses the list, at its place among the request's other errors.
+//! The state machine follows the same rules on every server, regardless of configuration and release. So the frontend
+//! removes the scheme from such an entry. The state machine then rejects the ACL, with the right precedence among the
+//! request's other errors.
 
 use ostler_wire::keeper::Writes;
 use ostler_wire::multi::WriteOp;
@@ -9,7 +10,7 @@ use ostler_wire::{AclEntry, Create, Request};
 
 use crate::auth::AuthSettings;
 
-/// Removes the scheme from entries that must be refused. Returns whether there were any.
+/// Removes the scheme from entries that must be rejected. Returns whether there were any.
 pub(super) fn spoil(request: &mut Request<'_>, auth: &AuthSettings) -> bool {
     match request {
         Request::Create(Create { acl, .. }) | Request::SetAcl { acl, .. } => {
@@ -26,7 +27,7 @@ pub(super) fn spoil(request: &mut Request<'_>, auth: &AuthSettings) -> bool {
     }
 }
 
-/// As `spoil`, for a request in Keeper's form.
+/// Like `spoil`, for a Keeper request.
 pub(super) fn spoil_keeper(writes: &mut Writes<'_>, auth: &AuthSettings) -> bool {
     spoil_entries(writes.acls_mut().flatten(), auth)
 }
@@ -46,10 +47,10 @@ fn spoil_entries<'e, 'a: 'e>(
 fn is_refused(entry: &AclEntry<'_>, auth: &AuthSettings) -> bool {
     let id = entry.id.as_deref().unwrap_or_default();
     match entry.scheme.as_deref() {
-        // Without its provider ZooKeeper does not know the scheme.
+        // ZooKeeper rejects a scheme whose provider is not enabled.
         Some("digest") => !auth.digest_enabled,
         Some("x509" | "sasl") => !auth.names_enabled,
-        // ZooKeeper accepts no IPv6 address with a part in the form of IPv4.
+        // ZooKeeper rejects IPv6 addresses with an embedded IPv4 part.
         Some("ip") => id.contains(':') && id.contains('.'),
         _ => false,
     }

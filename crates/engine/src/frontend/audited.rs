@@ -1,4 +1,4 @@
-//! What the audit log is told of requests that do not get into the log, and of failed logins.
+//! Audit entries for failed logins and for requests that do not enter the log as writes.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::ConnId;
 use crate::audit::{AuditEntry, AuditResult, AuditedAct, failure};
 
 impl Frontend {
-    /// A write is refused. `request` is missing if it cannot be decoded.
+    /// Audits a rejected write. `request` is `None` if the request cannot be decoded.
     pub(super) fn audit_refused(
         &self,
         id: ConnId,
@@ -26,7 +26,7 @@ impl Frontend {
         }
     }
 
-    /// The super user ends a session by deleting its record.
+    /// Audits the super user killing a session by deleting its record.
     pub(super) fn audit_kill(&self, id: ConnId, request: &Request<'_>) {
         if let Some(log) = &self.settings.audit {
             let (session, identities) = self.audited(id);
@@ -35,7 +35,7 @@ impl Frontend {
         }
     }
 
-    /// The super user asks for a snapshot to download.
+    /// Audits the super user requesting a snapshot download.
     pub(super) fn audit_snapshot(&self, id: ConnId) {
         if let Some(log) = &self.settings.audit {
             let (session, identities) = self.audited(id);
@@ -43,7 +43,7 @@ impl Frontend {
         }
     }
 
-    /// A client cannot prove who it is.
+    /// Audits a failed authentication.
     pub(super) fn audit_login(&self, id: ConnId, reason: impl Display) {
         if let Some(log) = &self.settings.audit {
             let (session, identities) = self.audited(id);

@@ -1,4 +1,4 @@
-//! Memory for watches and sessions. Clients can ask for any number of both, and neither makes the tree larger.
+//! Memory budgets for watches and sessions. Clients can create any number of both without making the tree larger.
 
 use ostler_tree::State;
 use ostler_types::WatcherKind;
@@ -9,9 +9,10 @@ use crate::ConnId;
 
 /// Memory of a session on one server, bytes: its row, its deadline, its record and the copies made to save them.
 const SESSION_BYTES: u64 = 1 << 10;
-/// Least margin for sessions. Operators and restarted applications must be able to connect while memory is short.
+/// Minimum margin for sessions. Operators and restarted applications must be able to connect while memory is short.
 const SESSION_MARGIN: u64 = 1_000 * SESSION_BYTES;
-/// A connection may always watch so many paths of at most so many bytes, whatever other connections have taken.
+/// Number of watched paths, and their maximum length in bytes, that every connection is granted regardless of other
+/// connections.
 const GUARANTEED_WATCHES: (usize, usize) = (16, 256);
 /// Memory for the watches that one client may be about to restore, bytes: about a million of them.
 const RESTORED_WATCHES: u64 = 64 << 20;
@@ -31,7 +32,7 @@ impl Budget {
             self.ceiling = None;
             return true;
         }
-        // The ceiling follows the use down, because the tree may take the memory that was freed.
+        // The ceiling falls with the usage, because the tree may take the memory that was freed.
         let ceiling = self.ceiling.unwrap_or(u64::MAX).min(used + least_margin.max(used / 16));
         self.ceiling = Some(ceiling);
         used + more <= ceiling
@@ -55,12 +56,12 @@ impl Frontend {
             || self.watches.holds(id, path, WatcherKind::Any)
     }
 
-    /// Whether memory is scarce enough that a client's further watches may be refused.
+    /// Whether memory is so scarce that a client's next watches may be rejected.
     pub(super) fn may_refuse_watches(&self) -> bool {
         self.settings.admission.headroom() < self.watches.bytes() as u64 / 2 + RESTORED_WATCHES
     }
 
-    /// Whether this is a request for one watch, for which there is no memory. Such a request can be answered with an error. Other
+    /// Whether this request sets a single watch for which there is no memory. Such a request gets an error; other
     /// requests close the connection in [`watch`](Self::watch).
     pub(super) fn refuses_watch(&mut self, id: ConnId, request: &Request<'_>) -> bool {
         match request {

@@ -22,13 +22,13 @@ use crate::command::{EncodedAuth, Introduction, NumberedWrite};
 use crate::recorder::Recorder;
 use crate::{ConnToken, Millis};
 
-/// Output buffers up to this size are kept between replies, bytes.
+/// Output buffers up to this many bytes stay with their connection between replies.
 const KEEP_OUTPUT: usize = 512;
-/// Most memory in spare output buffers of one frontend, bytes.
+/// Maximum total capacity of a frontend's spare output buffers, in bytes.
 const MOST_SPARE: usize = 1 << 20;
 
-/// Most bytes of identities on one connection, as they are in a log entry. This is room for hundreds. ZooKeeper has no
-/// limit, but does not log them.
+/// Maximum encoded size of one connection's identities, in bytes: enough for hundreds. ZooKeeper has no limit, but it
+/// does not write identities to its log.
 const MAX_IDENTITY_BYTES: usize = 16 << 10;
 
 /// The phase of a connection.
@@ -40,14 +40,15 @@ const MAX_IDENTITY_BYTES: usize = 16 << 10;
 /// '--four-letter word--> Text
 /// ```
 ///
-/// A connection can end in each of them. `Connection::end` notes that, because output may still be unsent.
+/// A connection can close in any phase. That is recorded separately in `Connection::end`, because output may still be
+/// unsent.
 #[derive(Debug)]
 pub(super) enum Phase {
-    /// No whole frame has come.
+    /// No complete frame has arrived yet.
     Fresh,
-    /// The client asks for a session that is not known here. It is judged when everything that is committed is applied.
+    /// The client requests a session that is unknown here. The request is validated after a barrier.
     Checking(Box<Checking>),
-    /// The command for the session is on its way through the log.
+    /// The command that creates or attaches the session is being replicated.
     Connecting(Box<Connecting>),
     /// A four-letter word is being answered.
     Text,
@@ -61,7 +62,7 @@ impl Phase {
     }
 }
 
-/// A ConnectRequest for a session that is not known here yet.
+/// A ConnectRequest for a session that this server has not seen yet.
 #[derive(Debug)]
 pub(super) struct Checking {
     pub(super) session: SessionId,
@@ -69,51 +70,51 @@ pub(super) struct Checking {
     pub(super) connecting: Connecting,
 }
 
-/// A ConnectRequest whose answer is still to come.
+/// A ConnectRequest that awaits its response.
 pub(super) struct Connecting {
-    /// When the ConnectRequest was read: latency counts from there.
+    /// Time at which the ConnectRequest was read. Latency is measured from here.
     pub(super) received: Millis,
-    /// The secret of the new session, or the one that a returning client has shown.
+    /// The secret of the new session, or the secret that a reconnecting client presented.
     pub(super) secret: [u8; 16],
-    /// The new secret that a returning client is offered.
+    /// The new secret that is offered to a reconnecting client.
     pub(super) offered: Option<[u8; 16]>,
-    /// Negotiated.
+    /// The negotiated session timeout.
     pub(super) timeout_ms: u32,
     pub(super) last_zxid_seen: Zxid,
-    /// Whether the request has the read-only flag. The answer then has it too.
+    /// Whether the request includes the read-only flag. If so, the response includes it too.
     pub(super) has_read_only: bool,
     pub(super) attach: bool,
 }
 
 impl fmt::Debug for Connecting {
-    /// Without the secrets.
+    /// Omits the secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connecting").field("attach", &self.attach).finish_non_exhaustive()
     }
 }
 
-/// Why a connection is not read from.
+/// The reason why a connection is not being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
-    /// The frontend holds as many requests as it may. The connection goes on in the order of `FlowControl::room_queue`, or
-    /// when all of its own requests are answered.
+    /// The frontend is at its limit of requests. The connection resumes in the order of `FlowControl::room_queue`, or
+    /// when all its own requests are answered.
     Room,
-    /// It has begun a large request, and waits until memory is reserved for the rest.
+    /// A large request has started to arrive and waits for a memory reservation.
     Input,
-    /// It has much unsent output. It goes on when its client takes some.
+    /// The connection has too much unsent output. It resumes when the client reads some.
     Output,
-    /// All clients together have much unsent output. It goes on in the order of `FlowControl::output_queue`.
+    /// The total unsent output is over its limit. The connection resumes in the order of `FlowControl::output_queue`.
     SharedOutput,
-    /// It has sent much before it has a session. It goes on when it has one.
+    /// The client has sent too much before its session is established. It resumes once that happens.
     Session,
-    /// It has begun a long setWatches, which waits for the connection's earlier requests. It goes on when they are
-    /// answered. Or it has begun a long multiRead, and goes on when there is memory for it.
+    /// A long setWatches waits for the connection's earlier requests or for a partially applied command, or a long
+    /// multiRead waits for memory.
     Turn,
-    /// The server is stopping. It does not go on.
+    /// The server is shutting down. The connection never resumes.
     Stopping,
 }
 
-/// A numbered request that waits for its answer from the log.
+/// A write with a sequence number that awaits its result from the log.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) xid: Xid,
@@ -123,8 +124,7 @@ pub(super) struct InFlight {
     pub(super) bytes: usize,
 }
 
-/// A request that must wait for the ones in flight. Reads show what their session wrote before. A write behind such a
-/// read must not be applied before the read is served.
+/// A request that cannot be served yet. See [`ordering`](super::ordering) for the rules.
 #[derive(Debug)]
 pub(super) struct Deferred {
     pub(super) xid: Xid,
@@ -147,30 +147,31 @@ impl Deferred {
 #[derive(Debug)]
 pub(super) enum Waiting {
     Request(OpCode, Box<[u8]>),
-    /// Already refused; the answer keeps its place in the order.
+    /// Already rejected. The reply keeps its position in the order.
     Refused(OpCode, ErrorCode),
     /// An unknown operation, answered with zxid -1.
     Unknown,
-    /// A read of a snapshot, with its answer when the server has it.
+    /// A snapshot read, with its result once the server has provided it.
     Snapshot(Option<Result<Vec<u8>, ErrorCode>>),
     /// A multiRead beyond `jute.maxbuffer`. Its memory is accounted for in [`ReadMemory`](crate::ReadMemory).
     LongRead(Box<LongRequest>),
-    /// A request in Keeper's form.
+    /// A ClickHouse Keeper request.
     Keeper(KeeperOp, Box<[u8]>),
-    /// A request with a long reply, which is in `Frontend::readings`, and its share of `FlowControl::held_bytes`.
+    /// A request whose long reply is in `Frontend::readings`, with the bytes that it adds to `FlowControl::held_bytes`.
     Reading(usize),
 }
 
-/// Bytes on their way to a client.
+/// The output buffer of a connection.
 #[derive(Debug, Default)]
 pub struct Output {
     bytes: Vec<u8>,
-    /// How many of them are in the form that the client has asked for, if it has.
+    /// Length of the prefix of `bytes` that is already encoded for the connection's transport, if it has one.
     translated: usize,
     sent: usize,
-    /// Frames behind a reply that is made in parts. They are lost if the connection closes before its end.
+    /// Frames queued behind a reply that is built in parts. They are lost if the connection closes before that reply is
+    /// complete.
     held_back: Option<Vec<u8>>,
-    /// Since when the socket has refused output.
+    /// Time since which writes to the socket have blocked.
     pub(super) blocked_since: Option<Millis>,
 }
 
@@ -180,7 +181,7 @@ impl Output {
         &self.bytes[self.sent..]
     }
 
-    /// The first `count` unsent bytes are sent.
+    /// Marks the first `count` unsent bytes as sent.
     pub fn advance(&mut self, count: usize) {
         self.sent += count;
         if count > 0 {
@@ -190,7 +191,7 @@ impl Output {
             self.bytes.clear();
             (self.sent, self.translated) = (0, 0);
         } else if self.sent > (1 << 20) && self.sent >= self.bytes.len() / 2 {
-            // Moves no byte more than once, however long the rest.
+            // With this threshold no byte is moved more than once, however long the remainder.
             self.bytes.drain(..self.sent);
             self.translated = self.translated.saturating_sub(self.sent);
             self.sent = 0;
@@ -207,32 +208,33 @@ impl Output {
         *self = Output::default();
     }
 
-    /// The buffer to which whole frames are added.
+    /// Returns the buffer to which complete frames are appended.
     pub(super) fn bytes(&mut self) -> &mut Vec<u8> {
         self.held_back.as_mut().unwrap_or(&mut self.bytes)
     }
 
-    /// Reserves the next place for a reply that is made in parts. Other frames wait until [`release`](Self::release).
+    /// Reserves the next position for a reply that is built in parts. Other frames are held back until
+    /// [`release`](Self::release).
     pub(super) fn hold_back(&mut self) {
         self.held_back = Some(Vec::new());
     }
 
-    /// The buffer to which the parts of that reply are added.
+    /// Returns the buffer to which the parts of such a reply are appended.
     pub(super) fn front(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
 
-    /// That reply is complete.
+    /// Appends the held-back frames after a reply that is now complete.
     pub(super) fn release(&mut self) {
         self.bytes.extend(self.held_back.take().unwrap_or_default());
     }
 
-    /// The client takes everything so far as it is.
+    /// Exempts the output so far from transport encoding.
     pub(super) fn keep_form(&mut self) {
         self.translated = self.bytes.len();
     }
 
-    /// Brings frames into the form that the client has asked for.
+    /// Encodes new frames for the transport that the client negotiated.
     pub(super) fn translate(&mut self, transport: &mut Transport) {
         if self.translated < self.bytes.len() {
             let frames = self.bytes.split_off(self.translated);
@@ -250,7 +252,7 @@ impl Output {
         }
     }
 
-    /// Makes room for the answers to requests that have come, so that the buffer does not grow step by step.
+    /// Takes a spare buffer for the replies to `request_bytes` of input, to avoid repeated reallocation.
     pub(super) fn make_room(&mut self, request_bytes: usize, spares: &mut Spares) {
         if request_bytes > KEEP_OUTPUT
             && self.bytes.is_empty()
@@ -262,7 +264,7 @@ impl Output {
         }
     }
 
-    /// Gives a large buffer back when everything is sent.
+    /// Returns a large buffer to the pool. All output must have been sent.
     pub(super) fn shrink(&mut self, spares: &mut Spares) {
         let capacity = self.bytes.capacity();
         if capacity > KEEP_OUTPUT {
@@ -275,11 +277,11 @@ impl Output {
     }
 }
 
-/// Empty output buffers that no connection needs now.
+/// A pool of empty output buffers.
 #[derive(Debug, Default)]
 pub(super) struct Spares {
     buffers: Vec<Vec<u8>>,
-    /// All their capacities, at most [`MOST_SPARE`].
+    /// Total capacity of the buffers, at most [`MOST_SPARE`].
     bytes: usize,
 }
 
@@ -307,22 +309,22 @@ pub(super) struct Connection {
     /// The zxid of the latest reply to a write.
     #[cfg(debug_assertions)]
     pub(super) last_write_zxid: Zxid,
-    /// Whether every read shows everything that was committed before it arrived.
+    /// Whether every read reflects all writes that were committed before it arrived.
     pub(super) is_linearizable: bool,
-    /// Whether the outcomes of its writes are kept, because its client has asked for it (5d).
+    /// Whether the client has requested that the outcomes of its writes be retained (5d).
     pub(super) is_remembered: bool,
-    /// Whether it is served read-only. Its session then belongs to this connection alone, or is a replicated one that
-    /// only a majority can keep alive.
+    /// Whether the connection is read-only. Its session is then either local to this connection, or a replicated
+    /// session that only a quorum can keep alive.
     pub(super) is_read_only: bool,
-    /// Whether its client is known to be one of ClickHouse Keeper's.
+    /// Whether the client is known to be a ClickHouse Keeper client.
     pub(super) is_keeper: bool,
-    /// Whether its client had seen nothing of the ensemble before its session began.
+    /// Whether the client had seen no zxid of this ensemble before its session was created.
     pub(super) is_newcomer: bool,
-    /// What is known of its client, if that is a ClickHouse server and the log may have its name.
+    /// Set if the client is a ClickHouse server whose name may be written to the log.
     pub(super) introduction: Option<Introduction>,
-    /// How many of its writes have told its client's name.
+    /// Number of writes so far that carried the client's name.
     pub(super) names_told: u8,
-    /// The form of its bytes, if it has asked for one in Keeper's handshake.
+    /// The wire encoding that the client negotiated in Keeper's handshake, if any.
     pub(super) transport: Option<Box<Transport>>,
     pub(super) input: Vec<u8>,
     discard: Option<Discard>,
@@ -332,7 +334,7 @@ pub(super) struct Connection {
     /// Set from an [`Effect::Flush`](super::Effect::Flush) until the server has tried to write.
     pub(super) is_in_flush: bool,
     pub(super) oversized: u32,
-    /// Writes refused for lack of room.
+    /// Number of writes rejected for lack of disk space or memory.
     pub(super) throttled: u32,
     pub(super) end: Option<ConnectionEnd>,
     pub(super) stats: ConnectionStats,
@@ -378,7 +380,7 @@ impl Connection {
         }
     }
 
-    /// Whether its session is one of the replicated ones.
+    /// Whether the connection has a replicated session.
     pub(super) fn has_row(&self) -> bool {
         self.session != SessionId::NONE && !self.is_read_only
     }
@@ -388,14 +390,14 @@ impl Connection {
         matches!(self.phase, Phase::Connecting(_) | Phase::Checking(_)) && self.input.len() >= EARLY_BYTES
     }
 
-    /// Records how many requests were refused so far.
+    /// Passes the counts of rejected requests to the flight recorder.
     pub(super) fn record_refused(&self, recorder: &Recorder) {
         if self.has_row() && self.oversized.saturating_add(self.throttled) > 0 {
             recorder.refused(self.session, self.generation, self.oversized, self.throttled);
         }
     }
 
-    /// Whether a setWatches waits for its turn.
+    /// Whether a setWatches is among the deferred requests.
     pub(super) fn awaits_watches(&self) -> bool {
         let is_it = |op: OpCode| matches!(op, OpCode::SetWatches | OpCode::SetWatches2);
         self.flow
@@ -409,7 +411,7 @@ impl Connection {
         WriteId { session: self.session, generation: self.generation, sequence: self.sequence }
     }
 
-    /// The newest write as the log will have it.
+    /// Returns the log representation of the newest write.
     pub(super) fn numbered_write(&self, xid: Xid, op: OpCode) -> NumberedWrite<'_> {
         NumberedWrite {
             id: self.newest_write(),
@@ -420,17 +422,18 @@ impl Connection {
         }
     }
 
-    /// Whether its client knows only the error codes of Keeper. One that asks for the outcomes of its writes knows all.
+    /// Whether the client understands only Keeper's error codes. A client that requests write outcomes understands all
+    /// codes.
     pub(super) fn has_keepers_codes(&self) -> bool {
         self.is_keeper && !self.is_remembered
     }
 
-    /// The code that tells this client of an error.
+    /// Returns the wire code of an error for this client.
     pub(super) fn error_code(&self, error: ErrorCode) -> i32 {
         if self.has_keepers_codes() { keeper::error_code(error) } else { error.code() }
     }
 
-    /// Adds a reply that has only an error.
+    /// Appends an error reply.
     pub(super) fn reply_error(&mut self, xid: Xid, zxid: Zxid, error: ErrorCode) {
         let err = self.error_code(error);
         ReplyWriter::begin_with_code(self.output.bytes(), xid, zxid, err);
@@ -455,7 +458,7 @@ impl Connection {
         self.discard.is_some()
     }
 
-    /// Adds identities. Returns whether there was room for them: every write carries all of them into the log.
+    /// Adds identities. Returns `false` if they exceed the size limit: every write carries all of them into the log.
     pub(super) fn add_identities(&mut self, ids: Vec<AuthId>) -> bool {
         let mut all = self.auth.to_vec();
         for id in ids {
@@ -473,41 +476,42 @@ impl Connection {
     }
 }
 
-/// Why a connection ended. Distinct from why a session ended.
+/// The reason why a connection was closed. A session's end has a separate reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionEnd {
-    /// The client closed it, or the network did.
+    /// The client or the network closed the connection.
     PeerClosed,
     /// The socket reported an error.
     SocketError,
-    /// No ConnectRequest within the time allowed.
+    /// No ConnectRequest arrived within the timeout.
     NoSession,
-    /// The first bytes are no ConnectRequest.
+    /// The first bytes are not a valid ConnectRequest.
     BadHandshake,
     /// A frame has a negative length or no header.
     BadFrame,
-    /// Too many sessions are being opened right now, or there is no memory for its session, watches or unfinished request.
+    /// The connection rate limit is exceeded, or there is no memory for the client's session, watches or partially
+    /// received request.
     Throttled,
     /// The client has seen a later state than this server.
     ClientAhead,
-    /// The session is over or the secret was wrong; the client was told "expired".
+    /// The session has ended or the secret was wrong. The client received "expired".
     SessionRefused,
-    /// Another connection was first to attach the session. The client may try again.
+    /// Another connection attached the session first. The client may retry.
     AttachLost,
     /// The session is served on a newer connection.
     Moved,
     SessionEnded(EndCause),
-    /// An authentication packet was refused.
+    /// Authentication failed.
     AuthFailed,
-    /// The client does not read its answers.
+    /// The client does not read its replies.
     NotReading,
     /// A read exceeds a limit: its request or reply is too long, or too many znodes changed while the reply was sent.
     ReadTooLarge,
     /// A four-letter word was answered.
     TextAnswered,
-    /// This server has been out of touch with a majority for too long, or is draining. The client may find another one.
+    /// This server has had no contact with a quorum for too long, or is draining. The client can try another server.
     LeaseOver,
-    /// It was read-only, and there is a majority again. The client can get a normal session.
+    /// The connection was read-only and the quorum is back. The client can get a normal session.
     ReadOnlyOver,
     /// A snapshot replaces this server's state, so the client's pending requests cannot be answered here.
     SnapshotInstalled,
@@ -520,13 +524,13 @@ pub enum ConnectionEnd {
 pub struct ClosedConnection {
     /// The client's address.
     pub peer: SocketAddr,
-    /// Its session, if it had one.
+    /// The session, if the connection had one.
     pub session: Option<SessionId>,
-    /// Why it ended.
+    /// The reason for the close.
     pub end: ConnectionEnd,
-    /// How long its client had been silent, milliseconds.
+    /// Time since the client's last heartbeat, in milliseconds.
     pub silent_ms: Millis,
-    /// Oversized requests it had sent.
+    /// Number of oversized requests from the client.
     pub oversized: u32,
 }
 
@@ -545,7 +549,7 @@ mod tests {
             assert_eq!(output.bytes().capacity(), 0);
         }
         assert!(spares.bytes <= MOST_SPARE && spares.bytes > MOST_SPARE / 2, "{}", spares.bytes);
-        // A ping's answer is small.
+        // The reply to a ping is small.
         busy[0].make_room(12, &mut spares);
         assert_eq!(busy[0].bytes().capacity(), 0);
         for output in &mut busy {

@@ -1,4 +1,5 @@
-//! The memory that a write needs, judged before it enters the log: once committed, every server must apply it, again at each start.
+//! Estimates the memory that a write needs before it enters the log. Once it is committed, every server must apply it,
+//! and again at each restart.
 //!
 //! [`Judged::for_each`] reduces every request to [`Step`]s. Its matches have no wildcard, so a new operation does not compile until
 //! it is classified. Freed memory is credited only where the request fails as a whole unless it frees that memory.
@@ -15,11 +16,11 @@ use crate::operation::to_acl;
 
 /// Quotas may be set while memory is short, because they stop an application from growing further.
 const QUOTAS: &str = "/zookeeper/quota/";
-/// Most bytes of data in such a znode.
+/// Maximum data size of a quota znode for this exemption, in bytes.
 const QUOTA_BYTES: i64 = 256;
 /// Bytes that an operation takes while it is applied: its decoded forms, undo records, result and events.
 const OPERATION_BYTES: u64 = 800;
-/// The same for each znode of a recursive delete that may have to be undone.
+/// Bytes needed temporarily for each znode of a recursive delete that may have to be rolled back.
 const REMOVAL_BYTES: u64 = 500;
 /// Copies of the data that a leader holds at once: the entry, the log's buffer, and a message for each of two followers.
 const COPIES: u64 = 4;
@@ -31,12 +32,12 @@ pub(super) enum Judged<'r> {
     Keeper(&'r Writes<'r>),
 }
 
-/// Upper bounds for the memory of a write, bytes.
+/// Upper bounds for the memory of a write, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cost {
-    /// Stays in the tree.
+    /// Memory that stays in the tree.
     pub(super) kept: u64,
-    /// Is needed in addition while the write is applied.
+    /// Additional memory that is needed while the write is applied.
     pub(super) transient: u64,
 }
 
@@ -59,7 +60,7 @@ enum Step<'r> {
     TryDelete {
         path: &'r str,
     },
-    /// Likewise, for a subtree of at most `limit` znodes.
+    /// Deletes a subtree of at most `limit` znodes. May succeed without deleting anything.
     DeleteSubtree {
         path: &'r str,
         limit: u32,
@@ -101,9 +102,10 @@ impl<'r> Judged<'r> {
                 Request::SetData { path, data, .. } => visit(Step::SetData { path, data: *data }),
                 Request::SetAcl { path, acl, .. } => visit(Step::SetAcl { path, acl: acl.as_deref() }),
                 Request::Multi(writes) => writes.iter().map(Step::of).for_each(visit),
-                // It replaces one list of at most 254 members, and is needed to replace a server that is too small.
+                // A reconfig replaces one list of at most 254 members, and is needed to replace a server with too
+                // little memory.
                 Request::Reconfig { .. } => {}
-                // It only deletes.
+                // Closing a session only deletes.
                 Request::CloseSession => {}
                 // These never enter the log as writes.
                 Request::Exists { .. }
@@ -131,7 +133,8 @@ impl<'r> Judged<'r> {
         }
     }
 
-    /// The cost for a client with the identities `auth`. Without the state, a recursive delete counts with its limit.
+    /// Returns the cost for a client with the identities `auth`. Without the state, a recursive delete is charged its
+    /// limit.
     pub(super) fn cost(self, auth: &[AuthId], state: Option<&State>) -> Cost {
         let mut cost = Cost::default();
         let (mut removable, mut last_removal) = (MOST_REMOVED, None);
@@ -162,7 +165,7 @@ impl<'r> Judged<'r> {
         cost
     }
 
-    /// Whether the tree may be larger after the write than it is now. This expands ACLs, so the [cost](Self::cost) is to be checked first.
+    /// Whether the write may make the tree larger. This expands ACLs, so check the [cost](Self::cost) first.
     pub(super) fn grows(self, auth: &[AuthId], state: &State) -> bool {
         let mut growth = Growth {
             state,
@@ -189,12 +192,12 @@ fn of_acl(entries: &[AclEntry<'_>], auth: &[AuthId]) -> u64 {
     entries.iter().map(of_entry).sum()
 }
 
-/// A znode after the earlier operations of a request.
+/// The existence of a znode after the earlier operations of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Presence {
     Absent,
     Unknown,
-    /// With the memory of its data.
+    /// The znode exists, and its data takes this many bytes of memory.
     Present(i64),
 }
 
@@ -203,7 +206,7 @@ struct Growth<'r, 's> {
     state: &'s State,
     auth: &'s [AuthId],
     changed: BTreeMap<&'r str, Presence>,
-    /// Tops of recursive deletes.
+    /// Roots of recursive deletes.
     cleared: BTreeSet<&'r str>,
     /// Whether the request has created a znode whose name is not known yet.
     has_sequential: bool,
@@ -274,8 +277,8 @@ fn of_znode(path: &str, presence: Presence) -> i64 {
     }
 }
 
-/// The memory that data takes. An allocator gives pieces of certain sizes, four for each doubling: a value that is
-/// a little longer takes no more.
+/// Returns the memory that data occupies. The allocator has four size classes per doubling, so a slightly longer value
+/// often takes no more.
 fn taken(data: Option<&[u8]>) -> i64 {
     let bytes = data.map_or(0, <[u8]>::len).max(1);
     let step = (bytes.next_power_of_two() / 8).max(16);

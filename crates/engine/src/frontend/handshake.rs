@@ -1,4 +1,4 @@
-//! The way from the first bytes of a connection to its session (protocol, "Handshake"; invariant 5).
+//! The handshake: from the first bytes of a connection to an established session (protocol, "Handshake"; invariant 5).
 
 use ostler_tree::{NextSecret, SecretChange, Session, State};
 use ostler_types::{Generation, Sequence, SessionId, Xid, Zxid};
@@ -76,8 +76,8 @@ impl Frontend {
         self.effects.push(Effect::Text(token, bytes));
     }
 
-    /// The client has closed its side of the connection. Returns whether it still gets an answer. After a four-letter
-    /// word it does: `nc` closes its side at the end of its input, and then reads.
+    /// Handles a half-close by the client. Returns whether the client still gets a response. That is the case after a
+    /// four-letter word: `nc` closes its side at the end of its input, and then reads.
     pub fn input_ended(&mut self, id: ConnId) -> bool {
         let Some(connection) = self.connections.get_mut(id) else { return false };
         if matches!(connection.phase, Phase::Fresh) && is_word(&connection.input) {
@@ -107,7 +107,7 @@ impl Frontend {
         }
         let bounds = &self.settings.session_timeout_ms;
         let timeout_ms = u32::try_from(request.timeout_ms).unwrap_or(0).clamp(*bounds.start(), *bounds.end());
-        // Without a majority this server cannot open a session. The client may find another server that can.
+        // Without a quorum this server cannot open a session. The client can try another server.
         if !self.settings.lease.holds(timeout_ms, now) {
             if self.open_read_only(id, &request, timeout_ms, state, now) {
                 return;
@@ -124,7 +124,7 @@ impl Frontend {
             attach,
         };
         if !attach {
-            // A client is judged before its session is created, so that a refusal leaves nothing behind.
+            // Validate the client before creating its session, so that a rejection leaves nothing behind.
             if request.last_zxid_seen > state.last_zxid() {
                 return self.close(id, ConnectionEnd::ClientAhead);
             }
@@ -147,7 +147,7 @@ impl Frontend {
         let checking = Checking { session: request.session, timeout_ms, connecting: connecting(secret) };
         let is_ahead = request.last_zxid_seen > state.last_zxid();
         if (is_ahead || state.session(request.session).is_none()) && !self.settings.lease.is_alone() {
-            // The session may have been opened, or its client seen a later state, on another server just now.
+            // Another server may have just created the session, or shown the client a later state.
             self.connections[id].phase = Phase::Checking(Box::new(checking));
             self.barriers.add(token);
             return self.stats.barriers.set(self.barriers.len() as u64);
@@ -155,15 +155,14 @@ impl Frontend {
         self.judge_checked(id, checking, state);
     }
 
-    /// Judges a returning client. Its secret is checked before anything happens to its session or to another
-    /// connection.
+    /// Validates a reconnecting client. Its secret is checked before its session or any other connection is affected.
     pub(super) fn judge_checked(&mut self, id: ConnId, checking: Checking, state: &State) {
         let Checking { session, timeout_ms, mut connecting } = checking;
         let hash = hash_secret(&connecting.secret);
         let row = state.session(session);
         match row.zip(row.and_then(|row| self.judge_secret(row, &hash))) {
-            // This is judged before the session is touched. Otherwise the attempts of a client that cannot be served
-            // would keep its session alive.
+            // Check this before touching the session. Otherwise the retries of a client that cannot be served would
+            // keep its session alive.
             Some((row, _)) if connecting.last_zxid_seen > state.last_zxid() => {
                 let peer = self.connections[id].peer;
                 let Connecting { received, .. } = connecting;
@@ -207,7 +206,7 @@ impl Frontend {
         state.session(session).and_then(|row| self.judge_secret(row, &hash_secret(secret))).is_some()
     }
 
-    /// Which of the session's secrets has this hash; `None` if none has.
+    /// Returns which of the session's secrets has this hash, if any.
     fn judge_secret(&self, row: &Session, hash: &[u8; 32]) -> Option<Shown> {
         let is = |secret: &[u8; 32]| bool::from(secret.ct_eq(hash));
         let is_old = is(&row.secret_hash);
@@ -218,7 +217,7 @@ impl Frontend {
         }
     }
 
-    /// Tells the client that its session has expired.
+    /// Sends the "session expired" response and closes the connection.
     pub(super) fn refuse_session(&mut self, id: ConnId, has_read_only: bool) {
         let connection = &mut self.connections[id];
         let protocol_version = connection.protocol_version();
@@ -228,7 +227,7 @@ impl Frontend {
         self.close(id, ConnectionEnd::SessionRefused);
     }
 
-    /// The session of a connection is created or attached: the client gets its answer.
+    /// Sends the ConnectResponse once the connection's session is created or attached.
     #[expect(clippy::too_many_arguments, reason = "one session's facts")]
     pub(super) fn session_ready(
         &mut self,
@@ -241,7 +240,7 @@ impl Frontend {
         now: Millis,
     ) {
         let id = token.id;
-        // The client may have gone meanwhile; its session then waits for it to come back.
+        // The client may have disconnected in the meantime. Its session then waits for a reconnect.
         if !self.connections.is_open(token) {
             return;
         }
@@ -258,8 +257,8 @@ impl Frontend {
         connection.timeout_ms = timeout_ms;
         connection.activity.restart(now);
         connection.is_newcomer = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;
-        // Another attach of the same client may have been applied, with the secret that it offered. The old secret
-        // counts in any case.
+        // Another attach by the same client may have been applied, with a different offered secret. The old secret
+        // stays valid in any case.
         let next = state.session(session).map(|row| row.next_secret);
         let offered =
             connecting.offered.filter(|offered| {
@@ -280,7 +279,7 @@ impl Frontend {
         let opened =
             if connecting.attach { &self.stats.sessions_attached } else { &self.stats.sessions_created };
         opened.add(1);
-        // Requests that the client sent behind its ConnectRequest can go on now.
+        // Requests that the client pipelined after its ConnectRequest can be served now.
         if !self.connections[id].input.is_empty()
             || self.connections[id].flow.paused().is_some()
             || self.connections[id].transport.is_some()
@@ -290,17 +289,17 @@ impl Frontend {
     }
 }
 
-/// Which of its secrets a client has shown.
+/// The secret that a client has presented.
 enum Shown {
-    /// The present one, which stays.
+    /// The current secret, which stays valid.
     Good,
-    /// The old one, which is to be replaced.
+    /// The old secret, which is due to be replaced.
     Old,
-    /// A new one, which it was offered.
+    /// A new secret that the client was offered.
     New,
 }
 
-/// The hash of a session's secret, which the log and snapshots have.
+/// Returns the hash of a session secret, as stored in the log and in snapshots.
 pub fn hash_secret(secret: &[u8; 16]) -> [u8; 32] {
     sha2::Sha256::digest(secret).into()
 }

@@ -1,9 +1,9 @@
-//! Clients of ClickHouse Keeper (protocol, "ClickHouse Keeper's requests").
+//! Support for ClickHouse Keeper clients (protocol, "ClickHouse Keeper's requests").
 //!
-//! They see a few znodes that nobody else asks for (`znodes`). From these they learn which further requests they may
-//! send; `frontend::reading` answers the reads among them, and `writing` numbers the writes. A connection that has read the
-//! flags, or has sent such a request, is known to be theirs. From then on it gets answers in the form that only they
-//! understand. `greeting` has their handshake, and `program` tells which of them have started again.
+//! These clients read a few virtual znodes (`znodes`) to discover which additional requests they may send. `reading`
+//! serves the reads among these, and `writing` submits the writes. A connection that has read the feature flags or has
+//! sent such a request is treated as a Keeper client, and from then on gets replies in Keeper's format. `greeting`
+//! implements Keeper's handshake, and `program` detects ClickHouse servers that have restarted.
 
 mod greeting;
 mod program;
@@ -18,14 +18,14 @@ use super::request::RequestContext;
 use crate::ConnId;
 
 impl Frontend {
-    /// The operation of a request in Keeper's form. A multiRead is in this form if its client is known to be Keeper's.
+    /// Returns the Keeper operation for an opcode. A multiRead is a Keeper request if it is from a known Keeper client.
     #[inline]
     pub(super) fn keeper_op(&self, id: ConnId, code: i32) -> Option<KeeperOp> {
         let is_multi_read = code == KeeperOp::MultiRead.code() && self.connections[id].is_keeper;
         if is_multi_read { Some(KeeperOp::MultiRead) } else { KeeperOp::from_code(code) }
     }
 
-    /// Handles a request in Keeper's form.
+    /// Handles a Keeper request that has just arrived.
     pub(super) fn handle_keeper_request(&mut self, cx: RequestContext<'_>, op: KeeperOp, body: &[u8]) {
         let RequestContext { id, xid, now, .. } = cx;
         self.connections[id].is_keeper = true;
@@ -40,7 +40,7 @@ impl Frontend {
         }
     }
 
-    /// Serves a request whose turn has come.
+    /// Serves a Keeper request that is next in order.
     pub(super) fn serve_keeper(&mut self, cx: RequestContext<'_>, op: KeeperOp, body: &[u8]) {
         if op.is_write() {
             return self.number_keeper_write(cx, op, body);

@@ -1,13 +1,13 @@
-//! What a frontend holds, for tests that look for leaks.
+//! Leak check for tests: lists the resources that a frontend holds.
 
 use super::{Frontend, Phase};
 use crate::Millis;
 
 impl Frontend {
-    /// What it holds beside open connections with their sessions and watches, by name. When no client asks for anything, that is
-    /// nothing, after a moment.
+    /// Returns the named counts of everything held besides open connections with their sessions and watches. The list
+    /// becomes empty shortly after clients stop sending requests.
     ///
-    /// Every field has its place here, so that a new queue is not forgotten.
+    /// The pattern lists every field, so that a new queue cannot be forgotten.
     pub fn leftovers(&self, now: Millis) -> Vec<(&'static str, usize)> {
         let Frontend {
             id: _,

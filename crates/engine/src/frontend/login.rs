@@ -1,5 +1,5 @@
-//! Logins by SASL: a few tokens each way, after which the connection has a user. Clients without a login are turned
-//! away here if the settings demand one.
+//! SASL authentication: an exchange of tokens that gives the connection a user. This module also rejects
+//! unauthenticated clients if the settings require authentication.
 
 use std::fmt;
 
@@ -11,18 +11,18 @@ use ostler_wire::{OpCode, ReplyWriter, Request, RequestHeader, frame};
 use super::{ConnectionEnd, Effect, Frontend};
 use crate::{ConnId, ConnToken, Millis};
 
-/// The login of a connection by SASL.
+/// The SASL state of a connection.
 #[derive(Debug)]
 pub(super) enum Login {
-    /// No token has come.
+    /// No token has arrived.
     NotBegun,
-    /// It waits for the client's next token, or is over.
+    /// The exchange waits for the client's next token, or is complete.
     Here(Box<ServerSession>),
-    /// It waits for the answer to the request with this number, which takes a step elsewhere.
+    /// The step for the request with this xid is running outside the frontend.
     Away(Xid),
 }
 
-/// A step of a login that takes its time.
+/// A SASL step that may block.
 pub struct LoginStep {
     connection: ConnToken,
     login: Box<ServerSession>,
@@ -38,14 +38,14 @@ pub struct LoginAnswer {
 }
 
 impl fmt::Debug for LoginStep {
-    /// Without the token, which may be a ticket.
+    /// Omits the token, which may be a Kerberos ticket.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LoginStep").field("connection", &self.connection).finish_non_exhaustive()
     }
 }
 
 impl LoginStep {
-    /// Takes the step.
+    /// Runs the step.
     pub fn take(mut self) -> LoginAnswer {
         let step = self.login.step(&self.token);
         LoginAnswer { connection: self.connection, login: self.login, step }
@@ -53,10 +53,10 @@ impl LoginStep {
 }
 
 impl Frontend {
-    /// Answers the next token of a client's login. A connection has one login: later tokens fail.
+    /// Handles the next SASL token of a client. A connection can log in once; later tokens fail.
     pub(super) fn take_login(&mut self, id: ConnId, xid: Xid, token: &[u8], now: Millis) {
         let Some(sasl) = &self.settings.auth.sasl else {
-            // ZooKeeper's answer when no logins are set up. The client has no user then.
+            // This is ZooKeeper's reply when SASL is not configured. The client gets no user.
             return self.answer_login_token(id, xid, None, None, now);
         };
         let (connection, draw) = (&mut self.connections[id], &mut self.settings.draw_secret);
@@ -78,7 +78,7 @@ impl Frontend {
         self.go_on_with_login(id, xid, step, now);
     }
 
-    /// The answer to [`Effect::Login`].
+    /// Delivers the result of an [`Effect::Login`].
     pub fn answer_login(&mut self, answer: LoginAnswer, now: Millis) {
         let LoginAnswer { connection: token, login, step } = answer;
         if !self.connections.is_open(token) {
@@ -109,15 +109,15 @@ impl Frontend {
         }
     }
 
-    /// Whether the client has an identity of the kind that it needs.
+    /// Whether the client has an identity of a required scheme, or none is required.
     pub(super) fn is_known(&self, id: ConnId) -> bool {
         let required = &self.settings.auth.required;
         let is_required = |identity: &AuthId| required.iter().any(|scheme| *scheme == *identity.scheme);
         required.is_empty() || self.connections[id].auth.iter().any(is_required)
     }
 
-    /// Refuses the request that begins with `rest` and closes the connection, unless it comes from a [known](Self::is_known)
-    /// client or is part of a login. Returns whether it did.
+    /// Rejects the request at the start of `rest` and closes the connection, unless the client is
+    /// [authenticated](Self::is_known) or the request is part of a login. Returns whether the request was rejected.
     pub(super) fn refuse_stranger(&mut self, id: ConnId, rest: &[u8], now: Millis) -> bool {
         if self.is_known(id) {
             return false;
@@ -130,7 +130,7 @@ impl Frontend {
         }
         let required = self.settings.auth.required.join(" or ");
         self.audit_login(id, format_args!("it has no identity by {required}, which this server requires"));
-        // This is the first request of Keeper's clients.
+        // Keeper clients send this request first.
         let connection = &mut self.connections[id];
         connection.is_keeper |= op == Some(OpCode::GetData)
             && Request::path_of(OpCode::GetData, body).is_some_and(|path| path == FEATURE_FLAGS);
@@ -165,7 +165,7 @@ impl Frontend {
         self.settings.auth.required.iter().any(|scheme| scheme == "sasl")
     }
 
-    /// The token is there with an error too: Java's client looks at nothing else.
+    /// Sends a SASL reply. The token is included even with an error, because the Java client reads nothing else.
     fn answer_login_token(
         &mut self,
         id: ConnId,
@@ -199,7 +199,7 @@ mod tests {
         Mechanism::of_server(file.section("Server").unwrap(), &ServerSettings::default()).unwrap()
     }
 
-    /// A frontend with a session, at which bob and the super user root may log in.
+    /// Returns a frontend with a session, where bob and the super user root can log in.
     fn requiring(schemes: &[&str], keeps_failed: bool) -> (Frontend, ConnId) {
         let (mut frontend, _, id) = with_session();
         let auth = &mut frontend.settings.auth;
@@ -217,7 +217,7 @@ mod tests {
         (ErrorCode::from_code(err), body)
     }
 
-    /// Returns the error of the last answer.
+    /// Returns the error of the last reply.
     fn log_in(frontend: &mut Frontend, id: ConnId, user: &str, password: &str) -> Option<ErrorCode> {
         let mut client = ClientSession::new(&Credentials::password(user, password), "here", [2; 16]);
         let mut token = Vec::new();
@@ -273,7 +273,7 @@ mod tests {
     fn a_login_fails_if_the_connection_has_no_room_for_another_identity() {
         let (mut frontend, id) = requiring(&[], true);
         let log = Results::of(&mut frontend);
-        // Each is taken if it fits, so that in the end not even the shortest does.
+        // Add each identity that fits, so that finally not even the shortest one does.
         for bits in (0..14).rev() {
             frontend.identify(id, vec![AuthId::new("x509", "n".repeat(1 << bits))]);
         }
@@ -289,7 +289,7 @@ mod tests {
             (get("/", false), REQUIRED),
             (Request::Delete { path: "/a".into(), version: -1 }, REQUIRED),
             (Request::Exists { path: FEATURE_FLAGS.into(), watch: false }, REQUIRED),
-            // So Keeper's clients begin.
+            // The first request of a Keeper client.
             (get(FEATURE_FLAGS, false), FAILED),
         ] {
             let (mut frontend, id) = requiring(&["sasl"], false);
@@ -305,7 +305,8 @@ mod tests {
         assert_eq!(call(&mut frontend, id, &get("/", false)).0, None, "one of them is enough");
     }
 
-    /// The first step of a login, under way as with Kerberos, which needs a server of its own.
+    /// Starts a login whose first step runs outside the frontend, as with Kerberos, which would need a server of its
+    /// own.
     fn with_step_away() -> (Frontend, ConnId, LoginStep) {
         let (mut frontend, id) = requiring(&[], false);
         frontend.connections[id].login = Login::Away(Xid(5));

@@ -1,4 +1,4 @@
-//! Turns what the replica has published into frames for the connections, in their one order (invariants 7 and 7a).
+//! Turns the replica's publications into replies and watch events, preserving their order (invariants 7 and 7a).
 
 use ostler_tree::{Change, EndCause, OpResult, State, Verdict};
 use ostler_types::{ErrorCode, Perms, SessionId, WriteId, Xid, Zxid};
@@ -83,7 +83,7 @@ impl Frontend {
         }
     }
 
-    /// A connection's barrier has passed.
+    /// Continues the handshake or read that waited for a barrier.
     fn barrier_passed(&mut self, token: ConnToken, state: &State) {
         if !self.connections.is_open(token) {
             return;
@@ -128,8 +128,9 @@ impl Frontend {
         self.notified = notified;
     }
 
-    /// Events cannot wait, as responses can. So when all output together has outgrown the memory, a connection with more than its
-    /// share is closed. Its client sets its watches again when it reconnects.
+    /// Whether a connection must be closed because of its backlog of events. Unlike replies, events cannot be delayed.
+    /// So when the total output outgrows the memory, a connection with more than its share is closed. The client
+    /// restores its watches when it reconnects.
     fn has_too_many_events(&self, id: ConnId) -> bool {
         let (own, limit) = (self.connections[id].output.len(), self.settings.unsent_limit);
         own > OUTPUT_LIMIT
@@ -141,7 +142,7 @@ impl Frontend {
         let WriteId { session, generation, sequence } = write;
         let Some(id) = self.connections.of_session(session) else { return };
         let connection = &mut self.connections[id];
-        // The answer is for an older connection of the session, or this connection does not wait for it any more.
+        // The result is for an older connection of the session, or this connection no longer waits for it.
         if connection.generation != generation
             || connection.end.is_some()
             || connection.flow.in_flight().front().is_none_or(|front| front.sequence != sequence)
@@ -150,9 +151,10 @@ impl Frontend {
         }
         let (zxid, result) = match verdict {
             Verdict::Applied { zxid, result, .. } => (zxid, result),
-            // The answer comes when the reconfig ends. Until then the request stays at the front.
+            // The result arrives when the reconfig completes. Until then the request stays at the front.
             Verdict::Pending => return,
-            // The numbers of a current connection are always right, so another connection must have the session now.
+            // The sequence numbers of a current connection are always valid, so another connection must own the session
+            // now.
             Verdict::Void(_) => return self.close(id, ConnectionEnd::Moved),
         };
         let InFlight { xid, op, received, .. } = self.flow.pop_in_flight(connection).expect("checked above");
@@ -203,7 +205,8 @@ impl Frontend {
             ReplyWriter::begin(connection.output.bytes(), xid, zxid, None);
             self.answered(id, op, xid, zxid, received, now);
         }
-        // The client's heartbeats may have waited behind requests that were not read, because it took no output.
+        // The client's heartbeats may have been stuck in the socket, which was paused because the client read no
+        // output.
         let is_full = self.connections[id].flow.paused() == Some(Pause::Output);
         self.close(
             id,
@@ -214,7 +217,7 @@ impl Frontend {
         );
     }
 
-    /// Counts a reply that has just been put into the output, and has it sent.
+    /// Updates the statistics for a reply that was just appended to the output, and schedules a flush.
     pub(super) fn answered(
         &mut self,
         id: ConnId,
@@ -234,7 +237,7 @@ impl Frontend {
         self.answered(cx.id, op, cx.xid, cx.state.last_zxid(), cx.received, cx.now);
     }
 
-    /// The same for a reply of known length, which may be sent in part already.
+    /// Like [`answered`](Self::answered), for a reply of known length that may be partly sent already.
     pub(super) fn answered_with(
         &mut self,
         id: ConnId,
@@ -254,7 +257,7 @@ impl Frontend {
             "a closing connection gets no replies"
         );
         connection.stats.answered(op, xid, zxid, latency, now);
-        // ZooKeeper does not count the answer to a handshake.
+        // ZooKeeper does not count the handshake response.
         if op != OpCode::CreateSession {
             self.stats.framed(bytes, now);
         }

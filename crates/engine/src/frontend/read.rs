@@ -1,5 +1,5 @@
-//! Answers reads from this server's tree. The caller holds the state's read lock. So the read, its watch and the place
-//! of the answer in the output belong together.
+//! Serves reads from this server's tree. The caller holds the state's read lock, so the read, its watch and the
+//! position of its reply in the output are consistent.
 
 use ostler_tree::{State, ZnodeRef};
 use ostler_types::{ErrorCode, Perms, Stat, Xid};
@@ -20,7 +20,7 @@ impl Frontend {
             return self.answered_locally(cx, request.op());
         }
         let read = match self.try_read(id, xid, request, state) {
-            // Records are looked up only after znodes, so that reads of znodes do not pay for it.
+            // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
             Err(ErrorCode::NoNode) if let Some(what) = record_read(request) => {
                 if let Some(read) = self.snapshot_read(id, request, what) {
                     return self.fetch_snapshot(cx, read);
@@ -37,7 +37,7 @@ impl Frontend {
         self.answered_locally(cx, request.op());
     }
 
-    /// Puts the whole reply into the output, or nothing.
+    /// Appends the complete reply to the output, or nothing on error.
     fn try_read(
         &mut self,
         id: ConnId,
@@ -101,7 +101,7 @@ impl Frontend {
         Ok(())
     }
 
-    /// Serves a request about the connection's watches alone.
+    /// Serves a request that only concerns the connection's watches.
     fn change_watches(
         &mut self,
         id: ConnId,
@@ -119,7 +119,7 @@ impl Frontend {
             Request::AddWatch { path, .. } if is_record(path) => return Err(ErrorCode::NoNode),
             Request::AddWatch { path, mode } => {
                 self.watch(id, path, (*mode).into());
-                // The body is an ErrorResponse that says "no error".
+                // The body is an ErrorResponse with code 0.
                 self.begin_reply(id, xid, state).int(0);
                 return Ok(());
             }
@@ -136,8 +136,8 @@ impl Frontend {
             }
             _ => unreachable!("only reads are served from the tree"),
         }
-        // Clients restore their watches in batches, and a later one may be refused. With a zxid from this reply, the next attempt
-        // would name a state that the client has not seen for those watches, and their events would be lost.
+        // Clients restore their watches in batches, and a later batch may be rejected. If this reply had a zxid, the
+        // retry would claim a state that the client has not seen for those watches, and their events would be lost.
         let is_batch = matches!(request, Request::SetWatches(_) | Request::SetWatches2 { .. });
         if is_batch && self.may_refuse_watches() {
             ReplyWriter::begin(self.connections[id].output.bytes(), xid, CATCH_UP_ZXID, None);
@@ -161,7 +161,7 @@ impl Frontend {
         if let Some(znode) = &znode {
             self.require_read(id, znode, state)?;
         }
-        // A missing znode is watched too: for its creation. A record never is.
+        // A missing znode is watched for its creation. Virtual znodes are never watched.
         self.watch_if(watch && !is_record(path), id, path, Modes::DATA);
         znode.map(|znode| znode.stat()).ok_or(ErrorCode::NoNode)
     }
@@ -183,7 +183,8 @@ impl Frontend {
         }
     }
 
-    /// Sets a watch. Without memory for it the connection is closed, so that its client does not wait for an event in vain.
+    /// Sets a watch. If there is no memory for it, closes the connection, so that the client does not wait for an event
+    /// that never fires.
     pub(super) fn watch(&mut self, id: ConnId, path: &str, modes: Modes) {
         if !self.admits_watch(id, path) {
             return self.close(id, ConnectionEnd::Throttled);

@@ -1,10 +1,10 @@
-//! Read-only sessions, for clients that allow them, while this server is cut off from a majority
+//! Read-only sessions, for clients that allow them, while this server is partitioned from the quorum
 //! (`readonlymode.enabled`; semantics, "Read-only sessions").
 //!
-//! They read the tree as this server last knew it, and can change nothing. A client with a replicated session keeps its
-//! id; only a majority decides whether that session lives on. Any other client gets a session that exists on this
-//! server alone, is in no log, and ends with its connection. When the server is in touch with a majority again, it
-//! closes these connections, so that the clients return to their sessions or open normal ones.
+//! These sessions read this server's possibly stale tree and cannot write. A client with a replicated session keeps its
+//! id; only a quorum decides whether that session survives. Any other client gets a local session, which is not logged
+//! and ends with its connection. When the server regains contact with a quorum, it closes these connections, so that
+//! the clients resume their sessions or open normal ones.
 
 use ostler_tree::{EndCause, State};
 use ostler_types::{ErrorCode, SessionId, Xid};
@@ -25,7 +25,7 @@ pub(super) struct ReadOnly {
     opened: u32,
 }
 
-/// Whether the id is that of a read-only session, here or elsewhere.
+/// Whether the id belongs to a read-only session of any server.
 pub(super) fn is_read_only_id(session: SessionId) -> bool {
     (session.0 >> 55) & 0x1ff == 1
 }
@@ -38,7 +38,7 @@ impl Frontend {
             && self.settings.lease.is_cut_off(self.began, now)
     }
 
-    /// Serves a client read-only if it allows that. Returns whether it does.
+    /// Opens a read-only session if the client allows that. Returns whether it was opened.
     pub(super) fn open_read_only(
         &mut self,
         id: ConnId,
@@ -59,7 +59,7 @@ impl Frontend {
         let (session, secret) = if request.session == SessionId::NONE {
             (self.new_read_only_id(), (self.settings.draw_secret)())
         } else {
-            // Another server may know a newer session or secret than this one.
+            // Another server may have a newer session or secret than this one.
             let Some(secret) = request.password.and_then(|p| <[u8; 16]>::try_from(p).ok()) else {
                 return false;
             };
@@ -97,7 +97,7 @@ impl Frontend {
         )
     }
 
-    /// Refuses requests of a read-only session that need other servers. Returns whether it has refused this one.
+    /// Rejects a request of a read-only session if it needs other servers. Returns whether the request was rejected.
     pub(super) fn refuse_read_only(
         &mut self,
         cx: RequestContext<'_>,
@@ -119,7 +119,7 @@ impl Frontend {
         true
     }
 
-    /// Ends a read-only session at its client's request.
+    /// Closes a read-only session at the client's request.
     pub(super) fn end_read_only(&mut self, cx: RequestContext<'_>) {
         let RequestContext { id, xid, state, .. } = cx;
         let zxid = state.last_zxid();
@@ -137,8 +137,7 @@ impl Frontend {
         }
     }
 
-    /// Closes read-only connections that have been silent for their timeout, and all of them when there is a majority
-    /// again.
+    /// Closes read-only connections that have been idle for their timeout, and all of them once the quorum is back.
     pub(super) fn judge_read_only(&mut self, now: Millis) {
         if self.read_only.connections.is_empty() {
             return;

@@ -1,12 +1,12 @@
 //! Reads whose reply can be long: multiRead, Keeper's lists, and getChildren of a znode with many children.
 //!
-//! A short reply is made at once. For a long one the state is [pinned](ostler_tree::Pin), the watches are set, and the
-//! reply takes its place in the connection's output: later events and pings are held back behind it. The reply is then
-//! made in parts, one in each turn of the I/O thread's loop, so that other clients do not wait. Writes go on meanwhile
-//! and do not disturb it.
+//! A short reply is built at once. For a long reply the state is [pinned](ostler_tree::Pin), the watches are set, and
+//! the reply reserves its position in the connection's output: later events and pings are held back behind it. The
+//! reply is then built in parts, one per iteration of the I/O thread's loop, so that other clients are not delayed.
+//! Concurrent writes do not affect it.
 //!
-//! A frame begins with its length. The beginning of a reply is buffered. If there is more, the rest is made twice:
-//! once to measure it, and once as the client takes it. So the memory for a reply does not depend on its length.
+//! A frame starts with its length. The start of a reply is buffered. If there is more, the rest is encoded twice: once
+//! to measure it, and once as the client reads it. So the memory for a reply does not depend on its length.
 
 mod encoder;
 mod long_request;
@@ -34,30 +34,30 @@ use long_request::Reservation;
 use outline::Outline;
 use source::{Requester, Source};
 
-/// What a server takes for [`FrontendSettings::children_at_once`](crate::FrontendSettings::children_at_once): at some 70 ns a name, which
-/// are cache misses, others wait less than half a millisecond.
+/// The server's value for [`FrontendSettings::children_at_once`](crate::FrontendSettings::children_at_once). At about
+/// 70 ns per name, dominated by cache misses, a step delays other clients by less than half a millisecond.
 pub const CHILDREN_AT_ONCE: usize = 5_000;
-/// Bounds for the bytes in one part. An I/O thread writes the upper one to a socket in one turn.
+/// Bounds for the size of one part, in bytes. An I/O thread writes up to the upper bound to a socket per iteration.
 const PART_BYTES: (usize, usize) = (1 << 10, 256 << 10);
 /// Within these bounds, a part is this fraction of the limit for unsent output.
 const PARTS_IN_UNSENT: usize = 32;
 /// The buffered beginning of a reply is at most this fraction of the limit for unsent output.
 const BUFFERS_IN_UNSENT: usize = 16;
-/// Most replies that share the turns. Those that wait for their clients do not count.
+/// Maximum number of replies that are built concurrently. Replies that wait for their clients to read do not count.
 const MOST_ACTIVE: usize = 4;
 /// Old versions of znodes may take this fraction of the spare memory, if that is more than their fixed limit.
 const PINNED_IN_HEADROOM: u64 = 4;
 
-/// The long replies of a frontend. The request of each is the first deferred one of its connection.
+/// The long replies of a frontend. The request of each is at the front of its connection's deferred queue.
 #[derive(Default)]
 pub(super) struct Readings {
-    /// Not begun, oldest first.
+    /// Replies that have not started, oldest first.
     queued: VecDeque<Reading>,
-    /// In the order of their next parts.
+    /// Replies in progress, in round-robin order.
     begun: VecDeque<Begun>,
-    /// Whether the first queued one waits for a command that is half applied.
+    /// Set while the first queued reply waits for a partially applied command.
     pub(super) is_unsettled: bool,
-    /// Connections that wait for the memory for a long request, and its length.
+    /// Connections that wait for memory for a long request, with the request's length.
     arriving: Vec<(ConnToken, usize)>,
 }
 
@@ -67,17 +67,17 @@ impl Readings {
     }
 }
 
-/// A valid request.
+/// A validated request.
 struct Reading {
     connection: ConnToken,
     op: OpCode,
     outline: Outline,
     body: Vec<u8>,
-    /// Of a body that exceeds `jute.maxbuffer`.
+    /// The memory reserved for a body that exceeds `jute.maxbuffer`.
     reservation: Option<Reservation>,
 }
 
-/// A reply that has its state, and its place in the output.
+/// A reply in progress, with its pinned state and its position in the output.
 struct Begun {
     reading: Reading,
     pin: Pin,
@@ -85,7 +85,7 @@ struct Begun {
     /// The identities and `skipACL` at the time of the pin.
     auth: Arc<[AuthId]>,
     skips_acl: bool,
-    /// Stands behind the bytes that are buffered or sent.
+    /// Positioned after the bytes that are buffered or sent.
     encoder: Encoder,
     stage: Stage,
 }
@@ -99,7 +99,7 @@ enum Stage {
     Sending { bytes: usize },
 }
 
-/// The result of a turn that has not failed.
+/// The result of a successful step.
 enum Progress {
     More,
     /// The whole reply is in the output.
@@ -109,9 +109,9 @@ enum Progress {
 }
 
 enum Failure {
-    /// The only read has failed.
+    /// The request's single read has failed.
     Read(ErrorCode),
-    /// The reply cannot be made. The code is for clients that recover from an error.
+    /// The reply exceeds a limit. The code is sent to clients that recover from errors.
     Limit(ErrorCode),
 }
 
@@ -127,7 +127,8 @@ impl Frontend {
         })
     }
 
-    /// Serves a request whose turn has come and whose barrier has passed. `waiting` makes the request wait again.
+    /// Serves a request that is next in order and whose barrier has passed. `waiting` builds its queue entry if it is
+    /// blocked.
     pub(super) fn serve_reads(
         &mut self,
         cx: RequestContext<'_>,
@@ -152,7 +153,7 @@ impl Frontend {
         self.enqueue(cx, Reading { connection, op, outline, body: body.to_vec(), reservation: None });
     }
 
-    /// Completes the outline of a request, or refuses the request. Returns whether it is valid.
+    /// Completes the outline of a request, or rejects the request. Returns whether it is valid.
     fn check_outline(
         &mut self,
         cx: RequestContext<'_>,
@@ -175,7 +176,7 @@ impl Frontend {
         false
     }
 
-    /// Puts the whole reply into the output if it is no more than one part. Returns whether it has.
+    /// Appends the whole reply to the output if it fits in one part. Returns whether it fit.
     fn reply_at_once(&mut self, id: ConnId, xid: Xid, outline: &Outline, body: &[u8], state: &State) -> bool {
         let (bytes, settings) = (self.part_bytes(), &self.settings);
         let connection = &mut self.connections[id];
@@ -206,7 +207,7 @@ impl Frontend {
         true
     }
 
-    /// Sets the watches of a request whose reply shows the present state.
+    /// Sets the watches of a request whose reply reflects the current state.
     fn set_read_watches(&mut self, id: ConnId, outline: &Outline, body: &[u8], state: &State) {
         if outline.watching.is_empty() {
             return;
@@ -225,7 +226,7 @@ impl Frontend {
         self.readings.queued.push_back(reading);
     }
 
-    /// Whether a long reply can begin or go on now.
+    /// Whether a long reply can start or continue now.
     pub(super) fn has_reading(&self) -> bool {
         self.can_begin_reading() || self.readings.begun.iter().any(|begun| self.is_active(begun))
     }
@@ -238,7 +239,8 @@ impl Frontend {
             && begun.iter().filter(|begun| self.is_active(begun)).count() < MOST_ACTIVE
     }
 
-    /// Whether a reply needs a turn. Much unsent output does not stop it, because that may be held back behind it.
+    /// Whether a reply needs a step. The output limit does not stop it, because the unsent output may be held back
+    /// behind it.
     fn is_active(&self, begun: &Begun) -> bool {
         let token = begun.reading.connection;
         !self.connections.is_open(token)
@@ -246,13 +248,14 @@ impl Frontend {
             || self.connections[token.id].output.unsent().is_empty()
     }
 
-    /// Closes connections that have taken nothing of a long reply for a session timeout. A client that only sends pings
+    /// Closes connections that have read nothing of a long reply for a session timeout. A client that only sends pings
     /// would otherwise keep its pin and its reservation forever.
     pub(super) fn close_stalled_readers(&mut self, now: Millis) {
         if !self.heartbeats.is_report_due(now) {
             return;
         }
-        // A socket is reported writable only when much of its buffer is free. A write shows that a slow client has made progress.
+        // A socket is reported writable only when much of its buffer is free. Attempt a write to detect the progress of
+        // a slow client.
         let tokens = self.readings.begun.iter().map(|begun| begun.reading.connection);
         let is_blocked = |token: &ConnToken| {
             self.connections.is_open(*token) && self.connections[token.id].output.blocked_since.is_some()
@@ -271,7 +274,7 @@ impl Frontend {
         stalled.into_iter().for_each(|token| self.close(token.id, ConnectionEnd::NotReading));
     }
 
-    /// Begins the oldest queued reply if that is possible, and makes one part of one reply.
+    /// Starts the oldest queued reply if possible, and builds one part of one reply.
     pub(super) fn go_on_reading(&mut self, now: Millis) {
         let state = self.state.clone();
         let state = state.read();
@@ -292,7 +295,7 @@ impl Frontend {
     fn begin_reading(&mut self, state: &State) {
         let limits = self.settings.limits;
         let is_settled = |reading: &mut Reading| match reading.reservation {
-            // It would take too long to look all its paths up in one step.
+            // Looking up all its paths in one step would take too long.
             Some(_) => state.is_settled(),
             None => {
                 outline::is_settled(Reads { code: reading.outline.code, body: &reading.body, limits }, state)
@@ -431,9 +434,9 @@ impl Frontend {
     }
 }
 
-/// Whether the client gets an error for a read beyond a limit. ClickHouse loses its session with its connection, and Ostler's
-/// client would repeat the read. ZooKeeper's clients lose their connection, as they do on ZooKeeper: only then does Pulsar
-/// repeat the reads of a batch one by one.
+/// Whether the client gets an error for a read that exceeds a limit. ClickHouse would lose its session with its
+/// connection, and Ostler's client would retry the read. ZooKeeper clients are disconnected, as by ZooKeeper: only then
+/// does Pulsar retry the reads of a batch one by one.
 fn recovers_from_errors(connection: &Connection) -> bool {
     connection.is_keeper || connection.is_remembered
 }

@@ -1,6 +1,6 @@
-//! The virtual subtree `/zookeeper/ostler`. Clients read the records of sessions there (protocol, "Records of
-//! sessions"). The super user also reads this server's snapshots, and asks for a subtree to be brought back. None of it
-//! is in the tree. So it is in no list of children, count, digest or snapshot, and has no watches.
+//! The virtual subtree `/zookeeper/ostler`. Clients read session records there (protocol, "Records of sessions"). The
+//! super user also reads this server's snapshots and requests subtree restores. None of it is stored in the tree, so it
+//! appears in no list of children, count, digest or snapshot, and it cannot be watched.
 
 use ostler_tree::{Command, EndCause, EndCondition, Settings, State};
 use ostler_types::{ErrorCode, Generation, SessionId, Slot, Stat, Xid};
@@ -14,7 +14,7 @@ use super::snapshots::SnapshotRead;
 use crate::ConnId;
 use crate::recorder::{Part, parse_session};
 
-/// Where the subtree begins.
+/// The root of the subtree.
 const ROOT: &str = "/zookeeper/ostler";
 /// The parent of the records of sessions.
 const SESSIONS: &str = "sessions";
@@ -23,25 +23,25 @@ const SNAPSHOTS: &str = "snapshots";
 /// The body of a multi without operations.
 const EMPTY_MULTI: [u8; 9] = [0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff];
 
-/// A place in the subtree.
+/// A virtual znode in the subtree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     Root,
     Sessions,
     Session(SessionId),
-    /// A further part of the list of sessions.
+    /// A later page of the session list.
     SessionsFrom(Part),
     /// The outcomes of the session's own writes.
     Writes,
     Snapshots,
     Snapshot(SnapshotRead),
-    /// Where the super user has a subtree brought back.
+    /// The znode that the super user writes to restore a subtree.
     PutBack,
-    /// A path of the subtree where nothing is.
+    /// A path in the subtree that does not exist.
     Nowhere,
 }
 
-/// The place at `path`, if that is in the subtree.
+/// Returns the virtual znode at `path`, or `None` if the path is outside the subtree.
 fn place(path: &str) -> Option<Place> {
     let rest = path.strip_prefix(ROOT)?;
     if rest.is_empty() {
@@ -66,14 +66,15 @@ fn place(path: &str) -> Option<Place> {
     Some(place.unwrap_or(Place::Nowhere))
 }
 
-/// Whether `path` is in the subtree. Every write is asked, and nearly every path differs in its length or in one byte.
+/// Whether `path` is in the subtree. This runs for every write; nearly all paths are ruled out by their length or by
+/// one byte.
 #[inline]
 pub(super) fn is_record(path: &str) -> bool {
     path.as_bytes().get(ROOT.len() - 1) == ROOT.as_bytes().last() && place(path).is_some()
 }
 
-/// The place that a request reads, if it is in the subtree, and whether the request asks for something that places do
-/// not have: a watch, or a count.
+/// Returns the virtual znode that a request reads, if any, and whether the request needs something unsupported: a watch
+/// or a count.
 pub(super) fn record_read(request: &Request<'_>) -> Option<(Place, bool)> {
     let (path, wants_more) = match request {
         Request::Exists { path, watch }
@@ -104,16 +105,16 @@ pub(super) fn touches(request: &Request<'_>) -> bool {
     }
 }
 
-/// What a write to the subtree asks for.
+/// The action that a write to the subtree requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecordsWrite {
-    /// The end of this session.
+    /// Kill this session.
     Kill(SessionId),
-    /// To bring back a subtree.
+    /// Restore a subtree.
     PutBack,
 }
 
-/// Whether every member can bring back a subtree.
+/// Whether every member supports subtree restores.
 fn can_put_back(state: &State) -> bool {
     state.settings().feature_level >= Settings::PUT_BACK
 }
@@ -125,14 +126,14 @@ impl Connection {
 }
 
 impl Frontend {
-    /// Whether a connection may read the records. Neither skipACL nor the ACL of a real znode counts: any client may
-    /// create znodes below /zookeeper.
+    /// Whether a connection may read the records. Neither skipACL nor the ACL of a real znode applies, because any
+    /// client may create znodes below /zookeeper.
     pub(super) fn may_read_records(&self, id: ConnId) -> bool {
         self.settings.auth.is_admin(&self.connections[id].auth)
     }
 
-    /// The part of the snapshots that a request reads, if this client is the super user: snapshots hold everything,
-    /// whatever an ACL says.
+    /// Returns the snapshot read that a request names, if the client is the super user. Snapshots contain all data,
+    /// regardless of ACLs.
     pub(super) fn snapshot_read(
         &self,
         id: ConnId,
@@ -147,7 +148,7 @@ impl Frontend {
         }
     }
 
-    /// Answers a read of the subtree. Puts the whole reply into the output, or nothing.
+    /// Serves a read of the subtree. Appends the complete reply to the output, or nothing on error.
     pub(super) fn read_records(
         &mut self,
         cx: RequestContext<'_>,
@@ -161,7 +162,7 @@ impl Frontend {
         if !self.may_read_records(id) {
             return Err(ErrorCode::NoAuth);
         }
-        // Places have no events, so a watch would never fire.
+        // Virtual znodes have no events, so a watch would never fire.
         if wants_more || place == Place::Writes {
             return Err(ErrorCode::Unimplemented);
         }
@@ -189,8 +190,8 @@ impl Frontend {
         };
         let stat =
             Stat { data_length: data.len() as i32, num_children: children.len() as i32, ..Stat::default() };
-        // A client with ADMIN may see the hashes in a znode's ACL, because it could change them too. It cannot change
-        // these.
+        // A client with ADMIN may see the hashes in a znode's ACL, because it could also change them. It cannot change
+        // this ACL, so the hashes are masked.
         let admins = self.settings.auth.admins.masked();
         let output = self.connections[id].output.bytes();
         let mut reply = ReplyWriter::begin(output, xid, state.last_zxid(), None);
@@ -204,8 +205,8 @@ impl Frontend {
         Ok(())
     }
 
-    /// Sends a client the outcomes of its session's newest writes, and has those of this connection kept from now on
-    /// (5d). Every client may ask for its own.
+    /// Sends a client the outcomes of its session's newest writes, and retains the outcomes of this connection's writes
+    /// from now on (5d). Every client may read its own.
     ///
     /// Writes of older connections cannot be applied any more, because this connection's attach has been applied.
     fn read_in_doubt(&mut self, id: ConnId, xid: Xid, state: &State) -> Result<(), ErrorCode> {
@@ -229,7 +230,8 @@ impl Frontend {
         Ok(())
     }
 
-    /// Judges a write to the subtree: what it asks for, or the error. `None` if the write is not to the subtree.
+    /// Validates a write to the subtree, and returns its action or error. Returns `None` for a write outside the
+    /// subtree.
     pub(super) fn judge_records_write(
         &self,
         id: ConnId,
@@ -259,14 +261,14 @@ impl Frontend {
         })
     }
 
-    /// Logs the end of `victim`, and behind it a write of the operator's own session that changes nothing. When that is
-    /// answered, the session has ended.
+    /// Submits the end of `victim`, followed by a no-op write of the operator's own session. When that write is
+    /// answered, the victim has ended.
     pub(super) fn push_kill(&mut self, id: ConnId, xid: Xid, victim: SessionId, state: &State) {
         self.commands.push_command(&Command::EndSession {
             session: victim,
             condition: EndCondition::Always,
             cause: EndCause::Killed,
-            // This evidence is not needed for a session that an operator has ended.
+            // A killed session needs no evidence of inactivity.
             last_heard_ms: state.time_ms(),
             owner: state.session(victim).map_or(Slot::NONE, |row| row.server),
         });

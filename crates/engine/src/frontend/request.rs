@@ -1,5 +1,5 @@
-//! One request of an established connection. A read is answered, a write gets its number, and either may have to wait
-//! its turn or be refused.
+//! Dispatches the requests of an established connection. Reads are served locally, and writes get a sequence number and
+//! are submitted to the log. Either may be deferred or rejected.
 
 use std::ops::ControlFlow;
 
@@ -21,11 +21,11 @@ use crate::operation::to_operation;
 use crate::replica::put_back;
 use crate::{ConnId, Millis};
 
-/// The scheme of `addauth` that sets how reads are served and proves no identity.
+/// The `addauth` scheme that selects the read consistency. It grants no identity.
 const OWN_SCHEME: &str = "ostler";
 /// Bytes of a request's frame before its body: length, xid, opcode.
 const FRAME_HEAD: usize = 12;
-/// The zxid in answers to unknown operations.
+/// The zxid in replies to unknown operations.
 const NO_ZXID: Zxid = Zxid(-1);
 
 /// The request that is being served, and the state that it is served from.
@@ -56,11 +56,11 @@ enum Kind {
     Close,
     /// From this server's tree.
     Read,
-    /// At once, ahead of waiting requests.
+    /// Immediately, ahead of deferred requests.
     Ping,
-    /// At once; it changes the connection alone.
+    /// Immediately; only the connection's state changes.
     Auth,
-    /// Not for clients, or unknown.
+    /// Rejected: internal to servers, or unknown.
     Refused,
 }
 
@@ -93,8 +93,8 @@ fn kind(op: OpCode) -> Kind {
         | OpCode::WhoAmI => Kind::Read,
         OpCode::Ping => Kind::Ping,
         OpCode::Auth | OpCode::Sasl => Kind::Auth,
-        // ZooKeeper takes the last two from clients, although only servers should send them. It then deletes without
-        // asking an ACL, or answers without a header (docs/reference/compatibility.md).
+        // ZooKeeper accepts the last two from clients, although only servers should send them. It then deletes without
+        // an ACL check, or replies without a header (docs/reference/compatibility.md).
         OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession => Kind::Refused,
     }
 }
@@ -109,7 +109,7 @@ pub(super) fn is_read(op: OpCode) -> bool {
     kind(op) == Kind::Read
 }
 
-/// Whether a write only deletes, so that it makes room on the disk.
+/// Whether a write only deletes, and so frees disk space.
 fn only_deletes(request: &Request<'_>) -> bool {
     match request {
         Request::Delete { .. } => true,
@@ -122,13 +122,14 @@ fn only_deletes(request: &Request<'_>) -> bool {
     }
 }
 
-/// Whether it is a reconfig with a server id outside 1 to 254.
+/// Whether the request is a reconfig with a server id outside 1 to 254.
 fn names_any_id(request: &Request<'_>) -> bool {
     matches!(request, Request::Reconfig { .. })
         && matches!(to_operation(request, true), Some(Operation::Reconfig(reconfig)) if reconfig.names_any_id())
 }
 
-/// The error of a write whose path is null. Java decodes such a request and fails later, so it takes a zxid.
+/// Returns the error for a write whose path is null. ZooKeeper decodes such a request and fails later, so it consumes a
+/// zxid.
 fn null_path_error(op: OpCode, error: &DecodeError) -> Option<ErrorCode> {
     match (op, error) {
         (OpCode::SetData | OpCode::SetAcl, DecodeError::NullString) => Some(ErrorCode::BadArguments),
@@ -141,7 +142,7 @@ fn null_path_error(op: OpCode, error: &DecodeError) -> Option<ErrorCode> {
 }
 
 impl Frontend {
-    /// Handles one whole frame.
+    /// Handles one complete frame.
     pub(super) fn handle_request(&mut self, id: ConnId, payload: &[u8], state: &State, now: Millis) {
         self.stats.received.add(1);
         let connection = &mut self.connections[id];
@@ -162,8 +163,8 @@ impl Frontend {
         match kind(op) {
             Kind::Ping => {
                 let connection = &mut self.connections[id];
-                // The inbox is empty, so this connection has been told of everything up to the state's zxid. The
-                // exception are events that its watches have missed while they wait to be set again.
+                // The inbox is drained, so this connection has all events up to the state's zxid. The exception is
+                // events that its watches have missed while a setWatches is deferred.
                 let zxid = if connection.awaits_watches() { Zxid::ZERO } else { state.last_zxid() };
                 ReplyWriter::begin(connection.output.bytes(), Xid::PING, zxid, None);
                 self.answered(id, op, Xid::PING, zxid, now, now);
@@ -188,7 +189,7 @@ impl Frontend {
         }
     }
 
-    /// Answers an oversized frame in its turn, and discards its body. A multiRead has a higher limit.
+    /// Rejects an oversized frame in request order and discards its body. A multiRead has a higher limit.
     pub(super) fn take_oversized(
         &mut self,
         id: ConnId,
@@ -242,7 +243,7 @@ impl Frontend {
         self.answered(id, op, xid, zxid, received, now);
     }
 
-    /// Serves a request whose turn has come.
+    /// Serves a request that is next in order.
     pub(super) fn serve(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
         let RequestContext { id, state, .. } = cx;
         let waiting = || Waiting::Request(op, body.into());
@@ -270,7 +271,7 @@ impl Frontend {
 
     fn number_write(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
         let RequestContext { id, xid, received, state, .. } = cx;
-        // Requests that cannot be decoded never enter the log, nor does any write for which there is no room.
+        // Requests that cannot be decoded never enter the log, nor do writes for which disk space or memory is lacking.
         let decoded = Request::decode(op, body, self.settings.limits);
         if op == OpCode::Multi && matches!(decoded, Err(DecodeError::OperationNotAllowed(_))) {
             return self.number_keeper_write(cx, KeeperOp::Multi, body);
@@ -330,9 +331,10 @@ impl Frontend {
         self.settings.admission.can_apply(kept, transient)
     }
 
-    /// The error of a change for which there is no memory. It may need much at once, on every server, and again at each start.
+    /// Returns an error if there is no memory for a subtree restore. A restore may need a lot at once, on every server,
+    /// and again at each restart.
     fn refuse_to_put_back(&self, begin: &[u8], state: &State) -> Option<ErrorCode> {
-        // If that is no path, the log answers it.
+        // An invalid path is rejected when the command is applied.
         let bytes = std::str::from_utf8(begin).map_or(0, |begin| put_back::memory_for(state, begin));
         let admission = &self.settings.admission;
         if admission.growth_allowed() && bytes <= admission.memory_left() {
@@ -342,8 +344,8 @@ impl Frontend {
         Some(super::NO_ROOM)
     }
 
-    /// The error of a write for which there is no room. The last room of the log is kept for writes that only delete, and
-    /// that of the memory for all that do not make the tree larger.
+    /// Returns an error if there is no disk space or memory for a write. The last disk space is reserved for writes
+    /// that only delete, and the last memory for writes that do not make the tree larger.
     pub(super) fn refuse_for_room(
         &mut self,
         id: ConnId,
@@ -366,14 +368,14 @@ impl Frontend {
         Some(super::NO_ROOM)
     }
 
-    /// Takes the session's next number for a write. Returns where its command will begin in the buffer.
+    /// Assigns the session's next sequence number to a write. Returns the offset of its command in the buffer.
     pub(super) fn begin_numbered(&mut self, id: ConnId) -> usize {
         let connection = &mut self.connections[id];
         connection.sequence = connection.sequence.next();
         self.commands.len()
     }
 
-    /// Adds the command of the write that has the newest number. `request` is the decoded `body`.
+    /// Appends the command for the write with the newest sequence number. `request` is the decoded `body`.
     fn push_write(&mut self, id: ConnId, xid: Xid, op: OpCode, body: &[u8], mut request: Request<'_>) {
         let any_id = self.settings.lease.is_any_id_known() && names_any_id(&request);
         let connection = &mut self.connections[id];
@@ -388,7 +390,7 @@ impl Frontend {
         }
     }
 
-    /// Notes that the client waits for the answer to the write with the newest number.
+    /// Registers the write with the newest sequence number as in flight.
     pub(super) fn end_numbered(
         &mut self,
         id: ConnId,
@@ -400,16 +402,17 @@ impl Frontend {
     ) {
         // The size of the command in the log: the request's body and the connection's identities.
         let logged = self.commands.len() - before;
-        // Writes in flight are not in the measured memory yet, so one that expands to much more counts with that.
+        // Measured memory does not include writes in flight, so a write that expands a lot is charged its expanded
+        // size.
         let bytes = if cost.kept > LARGE_REQUEST as u64 { logged.max(cost.kept as usize) } else { logged };
         let connection = &mut self.connections[id];
         let write = InFlight { xid, op, sequence: connection.sequence, received, bytes };
         self.flow.push_in_flight(connection, write);
     }
 
-    /// Numbers the writes at the front of `bytes` that need nothing of the replicated state, which are most. This takes
-    /// no lock, so these writes do not wait for the thread that changes the state. Returns how many bytes were taken;
-    /// [`feed`](Self::feed) handles the rest.
+    /// The fast path: submits the writes at the front of `bytes` that do not depend on the replicated state, as most do
+    /// not. It takes no lock, so these writes do not wait for the thread that applies entries. Returns the number of
+    /// bytes consumed; [`feed`](Self::feed) handles the rest.
     pub(super) fn take_plain_writes(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> usize {
         let at = self.number_plain_writes(id, bytes, now);
         if at > 0 {
@@ -420,8 +423,8 @@ impl Frontend {
         at
     }
 
-    /// Does the same for a write that arrived in several pieces, if `bytes` complete it: decoding a long multi takes a
-    /// while. Returns whether `bytes` were taken over, be the write numbered or not.
+    /// The fast path for a write that arrived in several pieces, if `bytes` complete it: decoding a long multi is slow.
+    /// Returns whether `bytes` were consumed, even if the write was only buffered.
     pub(super) fn take_long_write(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> bool {
         let Some(connection) = self.connections.get_mut(id) else { return false };
         let Some((length, rest)) = connection.input.split_first_chunk() else { return false };
@@ -453,7 +456,7 @@ impl Frontend {
             let Some(op) = OpCode::from_code(header.op).filter(|&op| kind(op) == Kind::Write) else { break };
             let has_room = !self.flow.is_too_large_now(payload.len(), &self.settings);
             let admission = &self.settings.admission;
-            // What a write makes larger can be told only with the state.
+            // Whether a write makes the tree larger depends on the state.
             if !has_room || !admission.writes_allowed() || !admission.growth_allowed() {
                 break;
             }
@@ -476,7 +479,7 @@ impl Frontend {
         at
     }
 
-    /// Whether the next write of a connection can be numbered at once.
+    /// Whether the next write of a connection can take the fast path.
     fn takes_plain_writes(&self, id: ConnId) -> bool {
         self.connections.get(id).is_some_and(|connection| {
             matches!(connection.phase, Phase::Established)
@@ -492,8 +495,8 @@ impl Frontend {
             && self.obstacle(id).is_none()
     }
 
-    /// Records refused requests. There may be thousands a second, so only every doubling is recorded at once, and the
-    /// rest when the connection ends.
+    /// Passes the count of rejected requests to the flight recorder. There may be thousands per second, so the count is
+    /// recorded only when it doubles, and when the connection closes.
     fn record_refused(&self, id: ConnId, count: u32) {
         if count.is_power_of_two() {
             self.connections[id].record_refused(&self.settings.recorder);
@@ -510,7 +513,7 @@ impl Frontend {
             session: connection.session,
             condition: EndCondition::InSequence(connection.generation, sequence),
             cause: EndCause::Closed,
-            // Now, by the log's clock.
+            // The current time on the log's clock.
             last_heard_ms: state.time_ms(),
             owner,
         });
@@ -520,8 +523,8 @@ impl Frontend {
         );
     }
 
-    /// `addauth ostler reads=linearizable` or `reads=local` sets how this connection's reads are served. It gives no
-    /// identity. Returns whether the text was understood.
+    /// Handles `addauth ostler reads=linearizable` and `reads=local`, which select this connection's read consistency
+    /// and grant no identity. Returns whether the text is valid.
     fn take_own_auth(&mut self, id: ConnId, text: &[u8]) -> bool {
         let is_linearizable = match text {
             b"reads=linearizable" => true,
@@ -568,7 +571,7 @@ impl Frontend {
         }
     }
 
-    /// Adds what a client has proved to be; returns whether there was room for it.
+    /// Adds authenticated identities. Returns `false` if they exceed the size limit.
     pub(super) fn add_identities(&mut self, id: ConnId, ids: Vec<AuthId>) -> bool {
         let connection = &mut self.connections[id];
         let added = connection.add_identities(ids);

@@ -1,8 +1,8 @@
-//! Statistics about the most requested znodes, and those with the longest latency. They come from a sample, because
-//! counting each request by its path would cost more than many requests do.
+//! Statistics about the most requested znodes and those with the highest latency. They are sampled, because counting
+//! every request by path would cost more than serving many of them.
 //!
-//! Up to [`ENOUGH`] requests in [`WINDOW_MS`] are followed from their arrival to their answer. Each stands for the ones
-//! that were not followed. A quiet server follows all.
+//! Up to [`ENOUGH`] requests per [`WINDOW_MS`] are tracked from arrival to reply. Each is weighted to represent the
+//! requests that were skipped. A lightly loaded server samples every request.
 
 use compact_str::CompactString;
 use foldhash::fast::FixedState;
@@ -15,47 +15,47 @@ use serde::{Deserialize, Serialize};
 use super::request::is_write;
 use crate::{ConnId, Millis};
 
-/// Length of a window. Figures cover the present window and the one before.
+/// Length of a window. Statistics cover the current and the previous window.
 const WINDOW_MS: Millis = 10_000;
-/// Requests followed in a window, or a few more.
+/// Target number of samples per window.
 const ENOUGH: u64 = 1_000;
-/// Requests that are followed at a time. Further ones are counted without their latency.
+/// Maximum number of sampled requests that await a reply. Further samples are counted without their latency.
 const MOST_FOLLOWED: usize = 64;
-/// Longer paths are not counted, in bytes.
+/// Maximum length of a counted path, in bytes.
 const LONGEST_PATH: usize = 1_024;
-/// Paths that are counted in a window. A path with many requests is among the first thousand.
+/// Maximum number of paths per window. A frequently requested path is among the first thousand.
 const MOST_PATHS: usize = 1_000;
-/// Paths of one multi that are counted.
+/// Maximum number of paths that are counted for one multi.
 const MOST_OF_MULTI: usize = 16;
 /// Longest multi that is counted, bytes: the whole multi is decoded for its first paths.
 const LONGEST_MULTI: usize = 64 << 10;
-/// The golden ratio's fraction of 2^32. Its multiples are spread evenly, so they select a fair sample whatever the
-/// rhythm of the requests.
+/// The fractional part of the golden ratio, scaled to 2^32. Its multiples are evenly distributed, so the sample is fair
+/// for any periodic request pattern.
 const GOLDEN: u32 = 0x9e37_79b9;
 
 /// Statistics about the requests for one path.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub struct PathFacts {
     pub path: String,
-    /// Requests per second that read it.
+    /// Reads per second.
     pub reads_per_s: f64,
-    /// Requests per second that write it.
+    /// Writes per second.
     pub writes_per_s: f64,
-    /// Mean time from arrival to answer, milliseconds.
+    /// Mean latency from arrival to reply, in milliseconds.
     pub latency_avg_ms: f64,
-    /// Longest of those in the sample, milliseconds.
+    /// Maximum latency in the sample, in milliseconds.
     pub latency_max_ms: Millis,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Samples {
-    /// In this window.
+    /// Number of requests in the current window.
     arrivals: u32,
     taken: u64,
-    /// How many of 2^32 requests are not followed.
+    /// Number of requests out of 2^32 that are not sampled.
     skipped: u32,
     followed: Vec<Followed>,
-    /// When the window that runs began.
+    /// Start of the current window.
     since: Millis,
     running: Figures,
     before: Figures,
@@ -72,7 +72,7 @@ struct PathFigures {
     latency_max_ms: Millis,
 }
 
-/// A request that has no answer yet.
+/// A sampled request that awaits its reply.
 #[derive(Debug)]
 struct Followed {
     connection: ConnId,
@@ -82,7 +82,7 @@ struct Followed {
 }
 
 impl Samples {
-    /// A request has come.
+    /// Counts a request, and samples it if it is selected.
     #[inline]
     pub(super) fn arrived(&mut self, connection: ConnId, xid: Xid, op: OpCode, body: &[u8], now: Millis) {
         if op == OpCode::Ping {
@@ -103,7 +103,7 @@ impl Samples {
         self.taken += 1;
         let stands_for = f64::from(u32::MAX) / f64::from(u32::MAX - self.skipped).max(1.0);
         if self.taken.is_multiple_of(ENOUGH) {
-            // The server has become busier: half as many requests are followed from now on.
+            // The load has risen: halve the sampling rate.
             self.skipped += (u32::MAX - self.skipped) / 2;
         }
         for path in &paths {
@@ -116,7 +116,7 @@ impl Samples {
         }
     }
 
-    /// A request has been answered.
+    /// Records the latency of a request if it was sampled.
     #[inline]
     pub(super) fn answered(&mut self, connection: ConnId, xid: Xid, now: Millis) {
         if !self.followed.is_empty() {
@@ -127,7 +127,7 @@ impl Samples {
     fn finish(&mut self, connection: ConnId, xid: Xid, now: Millis) {
         let is_it = |followed: &Followed| (followed.connection, followed.xid) == (connection, xid);
         let Some(at) = self.followed.iter().position(is_it) else { return };
-        // The order stays, because an xid may be used again while the first request with it waits.
+        // Preserve the order, because a client may reuse an xid while an earlier request with it is outstanding.
         let Followed { received, paths, .. } = self.followed.remove(at);
         let latency = now.saturating_sub(received);
         for path in &paths {
@@ -139,12 +139,12 @@ impl Samples {
         }
     }
 
-    /// Forgets the requests of a closed connection.
+    /// Drops the pending samples of a closed connection.
     pub(super) fn gone(&mut self, connection: ConnId) {
         self.followed.retain(|followed| followed.connection != connection);
     }
 
-    /// Begins another window if this one is over.
+    /// Starts a new window if the current one has ended.
     fn turn(&mut self, now: Millis) {
         let age = now.saturating_sub(self.since);
         if age < WINDOW_MS {
@@ -154,13 +154,13 @@ impl Samples {
         if age >= 2 * WINDOW_MS {
             self.before.clear();
         }
-        // The share that would have been enough for the last window.
+        // The sampling rate that would have met the target in the last window.
         let share = (ENOUGH as f64 / f64::from(self.arrivals)).min(1.0);
         self.skipped = ((1.0 - share) * f64::from(u32::MAX)) as u32;
         (self.since, self.arrivals, self.taken) = (now, 0, 0);
     }
 
-    /// What has been asked for in the last 10 to 20 seconds, in no order.
+    /// Returns the statistics of the last 10 to 20 seconds, unordered.
     pub(super) fn facts(&mut self, now: Millis) -> Vec<PathFacts> {
         self.turn(now);
         let before_ms = if self.before.is_empty() { 0 } else { WINDOW_MS };
@@ -185,7 +185,7 @@ impl Samples {
     }
 }
 
-/// The figures of a path, unless there are too many paths.
+/// Returns the counters of a path, or `None` if the path is new and the table is full.
 fn of_path<'f>(figures: &'f mut Figures, path: &CompactString) -> Option<&'f mut PathFigures> {
     if figures.len() >= MOST_PATHS {
         return figures.get_mut(path);
@@ -210,7 +210,7 @@ fn paths(op: OpCode, body: &[u8]) -> Vec<CompactString> {
         },
         _ => Request::path_of(op, body).into_iter().map(|path| path.as_ref().into()).collect(),
     };
-    // Nothing has been checked yet, and this is shown on terminals.
+    // The paths are not validated yet, and they are printed to terminals.
     paths.retain(|path| path.len() <= LONGEST_PATH && ZnodePath::parse(path).is_ok());
     paths.sort_unstable();
     paths.dedup();
@@ -244,7 +244,7 @@ mod tests {
         for number in 0..20 {
             samples.arrived(ConnId(1), Xid(number), OpCode::Exists, &body, 0);
         }
-        // This answer belongs to another connection.
+        // This reply belongs to another connection.
         samples.answered(ConnId(2), Xid(3), 500);
         samples.answered(ConnId(1), Xid(3), 30);
         samples.answered(ConnId(1), Xid(4), 10);
@@ -252,7 +252,7 @@ mod tests {
         let facts = of(&mut samples, "/a", 2_000).unwrap();
         assert_eq!((facts.reads_per_s, facts.writes_per_s), (10.0, 0.0));
         assert_eq!((facts.latency_avg_ms, facts.latency_max_ms), (20.0, 30));
-        // The window before counts, an older one does not.
+        // The previous window counts; older windows do not.
         assert_eq!(of(&mut samples, "/a", WINDOW_MS).unwrap().reads_per_s, 2.0);
         assert_eq!(of(&mut samples, "/a", 2 * WINDOW_MS), None);
     }
@@ -312,7 +312,7 @@ mod tests {
         }
     }
 
-    /// The result must not depend on the rhythm in which clients ask.
+    /// The result must not depend on the clients' request pattern.
     #[test]
     fn a_busy_server_counts_about_right() {
         let (busy, rare) = (read("/busy"), read("/rare"));

@@ -1,12 +1,13 @@
-//! Watches that a client sets again when it reconnects. It is told at once of changes that they have missed (protocol,
+//! Restores the watches of a reconnecting client, and immediately sends the events that they have missed (protocol,
 //! "setWatches").
 //!
-//! The C client names all its watches in one request, however many they are, and ignores the answer: if the request was
-//! refused, the client would get no events any more. So a long request is processed as it arrives and never held as a
-//! whole. `jute.maxbuffer` does not limit it, and other clients are served in between.
+//! The C client lists all its watches in one request, however many there are, and ignores the reply. If the request
+//! were rejected, the client would get no more events. So a long request is processed as it arrives and is never
+//! buffered whole. `jute.maxbuffer` does not limit it, and other clients are served in between.
 //!
-//! Some clients take the newest zxid of any frame as the state that they have seen, and send it when they reconnect
-//! again. So no frame has a zxid while watches that may have missed something are still to come (invariant 7a).
+//! Some clients treat the newest zxid of any frame as the state that they have seen, and send it on their next
+//! reconnect. So no frame carries a zxid while watches that may have missed events remain to be restored (invariant
+//! 7a).
 
 use ostler_tree::State;
 use ostler_types::threshold::scaled;
@@ -21,12 +22,12 @@ use crate::{ConnId, Millis};
 
 /// zxid of events found while serving setWatches: no single transaction caused them.
 pub(super) const CATCH_UP_ZXID: Zxid = Zxid(-1);
-/// Longest request that is taken as a whole, bytes. An I/O thread reads this much from a socket in one turn.
+/// Longest request that is handled in one piece, in bytes. An I/O thread reads this much from a socket per iteration.
 const AT_ONCE: usize = 64 << 10;
 /// The body of a request without watches, of either operation.
 const NO_WATCHES: [u8; 28] = [0; 28];
 
-/// A long setWatches that has arrived in part.
+/// A partially received long setWatches.
 #[derive(Debug)]
 pub(super) struct ArrivingWatches {
     xid: Xid,
@@ -36,7 +37,7 @@ pub(super) struct ArrivingWatches {
 }
 
 impl Frontend {
-    /// The header of a setWatches that is too long to be served at once, and the length of its body.
+    /// Returns the header and body length of a setWatches that is too long to be served at once.
     pub(super) fn long_set_watches(&self, rest: &[u8]) -> Option<(RequestHeader, usize)> {
         let (length, rest) = rest.split_first_chunk()?;
         let len = usize::try_from(i32::from_be_bytes(*length)).ok()?;
@@ -48,7 +49,7 @@ impl Frontend {
         is_it.then_some((header, len.checked_sub(RequestHeader::BYTES)?))
     }
 
-    /// Begins to take such a request if no earlier one waits. Returns the length of the header.
+    /// Starts to process such a request, unless earlier requests are outstanding. Returns the length of the header.
     pub(super) fn begin_set_watches(
         &mut self,
         id: ConnId,
@@ -76,7 +77,7 @@ impl Frontend {
         Some(frame::LENGTH_BYTES + RequestHeader::BYTES)
     }
 
-    /// Sets the watches that have arrived. Returns their length in bytes.
+    /// Sets the watches that have arrived. Returns the number of bytes consumed.
     pub(super) fn take_watches(
         &mut self,
         id: ConnId,
@@ -97,8 +98,8 @@ impl Frontend {
                     self.set_again(id, list, &path, arriving.reader.relative_zxid(), state);
                 }
                 Ok(None) => break,
-                // Some watches are set already, and clients ignore an error here. They do notice when the connection
-                // closes.
+                // Some watches are already set, and clients ignore an error reply here. They do notice a closed
+                // connection.
                 Err(_) => {
                     self.close(id, ConnectionEnd::BadFrame);
                     return Some(rest.len());
@@ -121,7 +122,7 @@ impl Frontend {
         (taken > 0).then_some(taken)
     }
 
-    /// Sets the one-shot watches of a request that has arrived as a whole.
+    /// Sets the one-shot watches of a completely received request.
     pub(super) fn set_watches(&mut self, id: ConnId, watches: &SetWatches<'_>, state: &State) {
         let SetWatches { relative_zxid, data, exist, child } = watches;
         for (list, paths) in [(WatchList::Data, data), (WatchList::Exist, exist), (WatchList::Child, child)] {

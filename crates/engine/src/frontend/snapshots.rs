@@ -1,5 +1,5 @@
-//! Snapshots that clients read (protocol, "Snapshots"). The frontend checks who may, and keeps the answer's place in
-//! the order of its connection. The server reads the files.
+//! Snapshot downloads by clients (protocol, "Snapshots"). The frontend checks permissions and keeps the reply in
+//! request order; the server reads the files.
 
 use std::fmt;
 
@@ -11,12 +11,12 @@ use super::request::RequestContext;
 use super::{Effect, Frontend};
 use crate::{ConnToken, Millis};
 
-/// A snapshot file of a server. A second snapshot at the same index is another file.
+/// Identifies a snapshot file of a server. Two snapshots at the same index are different files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotName {
-    /// The last log entry in it.
+    /// Index of the last log entry in the snapshot.
     pub index: LogIndex,
-    /// When it was begun, in milliseconds since 1970.
+    /// Start time of the snapshot, in milliseconds since the Unix epoch.
     pub created_ms: u64,
 }
 
@@ -26,22 +26,22 @@ impl fmt::Display for SnapshotName {
     }
 }
 
-/// What the super user reads of this server's snapshots.
+/// A super user's request for this server's snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotRead {
-    /// A snapshot of the state as it is now is to be written, and described.
+    /// Write a snapshot of the current state and describe it.
     New,
-    /// A part of a file.
+    /// Read a part of a file.
     Part {
         /// The file.
         name: SnapshotName,
-        /// Which part, from 0.
+        /// The part number, from 0.
         part: u64,
     },
 }
 
 impl SnapshotRead {
-    /// Reads a name below `/zookeeper/ostler/snapshots`.
+    /// Parses a name below `/zookeeper/ostler/snapshots`.
     pub(super) fn parse(name: &str) -> Option<SnapshotRead> {
         if name == "new" {
             return Some(SnapshotRead::New);
@@ -49,7 +49,7 @@ impl SnapshotRead {
         let (file, part) = name.split_once('/')?;
         let (index, created_ms) = file.split_once('-')?;
         let number = |digits: &str, radix| {
-            // The standard library's would take a sign.
+            // `from_str_radix` would accept a sign.
             let is_number = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
             u64::from_str_radix(digits, radix).ok().filter(|_| is_number)
         };
@@ -59,7 +59,7 @@ impl SnapshotRead {
 }
 
 impl Frontend {
-    /// Asks the server for a part of a snapshot. The connection's later requests wait behind this one.
+    /// Requests a snapshot read from the server. The connection's later requests wait behind it.
     pub(super) fn fetch_snapshot(&mut self, cx: RequestContext<'_>, read: SnapshotRead) {
         if read == SnapshotRead::New {
             self.audit_snapshot(cx.id);
@@ -68,14 +68,14 @@ impl Frontend {
         self.effects.push(Effect::Snapshot(self.connections[cx.id].token, read));
     }
 
-    /// The answer to [`Effect::Snapshot`].
+    /// Delivers the result of an [`Effect::Snapshot`].
     pub fn answer_snapshot(
         &mut self,
         connection: ConnToken,
         answer: Result<Vec<u8>, ErrorCode>,
         now: Millis,
     ) {
-        // The client may have gone meanwhile.
+        // The client may have disconnected in the meantime.
         let Some(connection) = self.connections.by_token_mut(connection) else { return };
         if self.flow.complete_snapshot_read(connection, answer) {
             self.flow.make_runnable(connection);
@@ -95,7 +95,7 @@ impl Frontend {
                 ReplyWriter::begin(output, xid, state.last_zxid(), Some(*error));
             }
         }
-        // The time for reading the disk does not count as latency.
+        // Disk time does not count as latency.
         self.answered(id, OpCode::GetData, xid, state.last_zxid(), now, now);
     }
 }

@@ -13,7 +13,7 @@ use crate::Millis;
 use crate::recorder::{ENDS, SERVER_ENDED, place_of};
 use crate::watches::Modes;
 
-/// A number one thread writes and others read.
+/// A number that one thread writes and other threads read.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicU64);
 
@@ -40,7 +40,7 @@ impl Gauge {
     }
 }
 
-/// What a frontend counts, read by the administrative commands of the whole server.
+/// The counters of one frontend, read by the server's admin commands.
 #[derive(Debug, Default)]
 pub struct FrontendStats {
     /// Requests received, handshakes and pings included.
@@ -49,46 +49,46 @@ pub struct FrontendStats {
     pub sent: Gauge,
     /// Bytes received.
     pub bytes_received: Gauge,
-    /// Connections now.
+    /// Current number of connections.
     pub connections: Gauge,
-    /// Requests received and not yet answered now.
+    /// Current number of unanswered requests.
     pub outstanding: Gauge,
-    /// Watches now, as ZooKeeper counts them.
+    /// Current number of watches, counted as in ZooKeeper.
     pub watches: Gauge,
-    /// Latencies of requests that the server answers itself, heartbeats included, milliseconds.
+    /// Latencies of locally served requests, including pings, in milliseconds.
     pub read_ms: Tally,
-    /// Latencies of requests that go through the log: writes, and the begin and end of sessions.
+    /// Latencies of requests that go through the log, in milliseconds: writes, and opening and closing sessions.
     pub write_ms: Tally,
-    /// Connections that were told of a change, by its [`EventType`]: the first is for `NodeCreated`.
+    /// Number of connections notified per change, by [`EventType`], starting with `NodeCreated`.
     pub told: [Tally; 4],
-    /// Reads that wait until everything is applied that was committed before them, now.
+    /// Current number of reads that wait for a barrier.
     pub barriers: Gauge,
     /// ConnectRequests received.
     pub connect_requests: Gauge,
-    /// Bytes of the last reply or event that was sent, and when that was. 0 is none yet.
+    /// Size in bytes and time of the last reply or event. 0 if none has been sent.
     pub last_frame: (Gauge, Gauge),
-    /// Bytes of the smallest. 0 is none yet.
+    /// Size of the smallest reply or event, in bytes. 0 if none has been sent.
     pub min_frame: Gauge,
-    /// Bytes of the largest.
+    /// Size of the largest reply or event, in bytes.
     pub max_frame: Gauge,
-    /// Connections that are closed, by the place of their end in [`ENDS`].
+    /// Closed connections by reason, indexed like [`ENDS`].
     closed: [Gauge; ENDS.len()],
-    /// Connections closed because they asked for no session.
+    /// Connections closed because they sent no ConnectRequest in time.
     pub sessionless_closed: Gauge,
-    /// Frames larger than the limit, answered and discarded.
+    /// Frames over the size limit, which were rejected and discarded.
     pub oversized: Gauge,
-    /// Requests refused for lack of room in the log.
+    /// Writes rejected for lack of disk space or memory.
     pub refused_full: Gauge,
     /// Sessions opened.
     pub sessions_created: Gauge,
     /// Sessions attached to a new connection.
     pub sessions_attached: Gauge,
-    /// Authentication packets refused.
+    /// Failed authentications.
     pub auth_failed: Gauge,
 }
 
 impl FrontendStats {
-    /// Sets the counters that `srst` resets back.
+    /// Resets the counters (`srst`).
     pub fn reset(&self) {
         for gauge in [
             &self.received,
@@ -112,15 +112,15 @@ impl FrontendStats {
         [&self.read_ms, &self.write_ms].into_iter().chain(&self.told).for_each(Tally::reset);
     }
 
-    /// Connections that are closed, by the reason as the records of sessions name it.
+    /// Returns the number of closed connections for each reason, named as in session records.
     pub fn closed_by_reason(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let ends = ENDS.iter().zip(&self.closed).enumerate();
-        // A server that ends so counts nothing any more.
+        // A server that has exited cannot count connections for this reason.
         let ends = ends.filter(|&(place, _)| place + 1 != usize::from(SERVER_ENDED));
         ends.map(|(_, (&name, count))| (name, count.get()))
     }
 
-    /// Connections that their clients closed without saying so.
+    /// Returns the number of connections that clients dropped without closing their session.
     pub fn dropped(&self) -> u64 {
         self.closed[place_of(ConnectionEnd::PeerClosed)].get()
     }
@@ -135,7 +135,7 @@ impl FrontendStats {
         if is_logged { &self.write_ms } else { &self.read_ms }.note(latency, now);
     }
 
-    /// A reply or an event is in a connection's output, with its length before it.
+    /// Records the size of a reply or event. `bytes` includes the length prefix.
     pub(super) fn framed(&self, bytes: usize, now: Millis) {
         let bytes = bytes.saturating_sub(4) as u64;
         self.last_frame.0.set(bytes);
@@ -151,7 +151,7 @@ impl FrontendStats {
     }
 }
 
-/// What a connection counts. 32-bit latencies keep an idle connection small.
+/// The counters of one connection. 32-bit latencies keep an idle connection small.
 #[derive(Debug)]
 pub(super) struct ConnectionStats {
     pub(super) established: Millis,
@@ -209,7 +209,7 @@ impl ConnectionStats {
     }
 }
 
-/// What a session watches a path for.
+/// The watches of one session on one path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchFacts {
     pub path: String,
@@ -222,7 +222,7 @@ pub struct WatchFacts {
 pub struct ConnectionFacts {
     /// The client's address.
     pub peer: SocketAddr,
-    /// Its session; [`SessionId::NONE`] before one is established.
+    /// The session, or [`SessionId::NONE`] before one is established.
     pub session: SessionId,
     /// Negotiated session timeout, milliseconds.
     pub timeout_ms: u32,
@@ -232,7 +232,7 @@ pub struct ConnectionFacts {
     pub received: u64,
     /// Frames sent.
     pub sent: u64,
-    /// Milliseconds since it was accepted.
+    /// Milliseconds since the connection was accepted.
     pub age_ms: Millis,
     /// The last operation answered.
     pub last_op: Option<OpCode>,
@@ -248,15 +248,15 @@ pub struct ConnectionFacts {
     pub min_latency_ms: u32,
     /// Sum of all latencies.
     pub total_latency_ms: u64,
-    /// Requests in the latency figures.
+    /// Number of requests in the latency statistics.
     pub answered: u64,
-    /// When it was last heard from.
+    /// Time of the client's last heartbeat.
     pub last_heard: Millis,
     /// Largest latency.
     pub max_latency_ms: u32,
-    /// Whether it is read from now.
+    /// Whether the server currently reads from the connection.
     pub reading: bool,
-    /// Whether it has unsent output.
+    /// Whether the connection has unsent output.
     pub writing: bool,
 }
 

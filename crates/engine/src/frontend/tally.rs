@@ -1,26 +1,26 @@
-//! How often which number came: latencies, for instance. Counting one takes no lock and no more than a few stores, because it
-//! is done for every request.
+//! Histograms, for example of latencies. Recording a value takes no lock and only a few stores, because it happens for
+//! every request.
 
 use super::stats::Gauge;
 use crate::Millis;
 
-/// Quantiles cover the present one of these times and the one before it.
+/// Length of a window. Quantiles cover the current and the previous window.
 const AGE_MS: Millis = 300_000;
-/// Numbers below 16 have a bucket each, and larger ones eight for each doubling. The last bucket also has all numbers from
-/// 4,000,000 on; that is an hour in milliseconds.
+/// Values below 16 have a bucket each; above that there are eight buckets per doubling. The last bucket also holds all
+/// values from 4,000,000, which is about an hour in milliseconds.
 const BUCKETS: usize = 160;
 
-/// Numbers that one thread notes and others read.
+/// A histogram that one thread writes and other threads read.
 #[derive(Debug)]
 pub struct Tally {
     count: Gauge,
     sum: Gauge,
     max: Gauge,
-    /// 0 is none yet.
+    /// The minimum plus one, or 0 if there are no values.
     min_plus_one: Gauge,
-    /// The age of the last number, counted from 0.
+    /// Number of the window of the last value, from 0.
     age: Gauge,
-    /// The buckets of even ages, and of odd ones.
+    /// The buckets of the even and the odd windows.
     recent: [[Gauge; BUCKETS]; 2],
 }
 
@@ -33,7 +33,7 @@ impl Default for Tally {
 }
 
 impl Tally {
-    /// One more. Only one thread may do this.
+    /// Records a value. Only one thread may call this.
     pub fn note(&self, number: u64, now: Millis) {
         self.count.add(1);
         self.sum.add(number);
@@ -57,7 +57,7 @@ impl Tally {
         self.age.set(age);
     }
 
-    /// Forgets everything.
+    /// Removes all values.
     pub(super) fn reset(&self) {
         let Tally { count, sum, max, min_plus_one, age: _, recent } = self;
         let all = [count, sum, max, min_plus_one].into_iter().chain(recent.iter().flatten());
@@ -65,22 +65,22 @@ impl Tally {
     }
 }
 
-/// What one or several tallies have counted.
+/// A merged snapshot of one or more histograms.
 #[derive(Clone, Debug)]
 pub struct Spread {
-    /// How many numbers.
+    /// Number of values.
     pub count: u64,
-    /// Their sum.
+    /// Sum of the values.
     pub sum: u64,
-    /// The least; none if there was no number.
+    /// The minimum, or `None` if there are no values.
     pub min: Option<u64>,
-    /// The greatest; 0 if there was none.
+    /// The maximum, or 0 if there are no values.
     pub max: u64,
     recent: [u64; BUCKETS],
 }
 
 impl Spread {
-    /// Of all these together.
+    /// Merges the histograms.
     pub fn of<'a>(tallies: impl IntoIterator<Item = &'a Tally>, now: Millis) -> Spread {
         let mut all = Spread { count: 0, sum: 0, min: None, max: 0, recent: [0; BUCKETS] };
         for tally in tallies {
@@ -101,8 +101,8 @@ impl Spread {
         all
     }
 
-    /// The number that this share of the numbers of the last five to ten minutes does not exceed, or up to an eighth more.
-    /// None if there were none.
+    /// Returns the quantile `share` of the values of the last five to ten minutes, overestimated by at most an eighth.
+    /// Returns `None` if there are no such values.
     pub fn quantile(&self, share: f64) -> Option<u64> {
         let count: u64 = self.recent.iter().sum();
         let wanted = ((count as f64 * share).ceil() as u64).max(1);
@@ -159,13 +159,13 @@ mod tests {
         let quantiles = [0.0, 0.1, 0.5, 0.99, 1.0].map(|share| spread.quantile(share).unwrap());
         assert_eq!(quantiles, [1, 10, 51, 100, 100]);
 
-        // An age later both ages count, two ages later the new one alone.
+        // One window later both windows count; two windows later only the new one.
         tallies[0].note(1_000_000, begin + AGE_MS);
         assert_eq!(Spread::of(&tallies, begin + AGE_MS).quantile(0.5), Some(51));
         let late = Spread::of(&tallies, begin + 2 * AGE_MS);
         assert_eq!((late.quantile(0.1), late.count), (Some(1_000_000), 101));
         assert_eq!(Spread::of(&tallies, begin + 3 * AGE_MS).quantile(0.1), None);
-        // After a long rest nothing old comes back.
+        // After a long idle period no old value reappears.
         tallies[0].note(3, begin + 5 * AGE_MS);
         assert_eq!(Spread::of(&tallies, begin + 5 * AGE_MS).quantile(1.0), Some(3));
         tallies.iter().for_each(Tally::reset);

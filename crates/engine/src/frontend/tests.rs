@@ -1,4 +1,5 @@
-//! A frontend alone, for which the test plays the core and the sockets. Here are its serving lease and its barriers.
+//! Unit tests of a frontend, with the test acting as the core and the sockets. This file covers the serving lease and
+//! barriers.
 
 mod cut_off;
 mod facts;
@@ -60,7 +61,7 @@ impl Results {
     }
 }
 
-/// A frontend of a server that is in touch with the others at START, and knows the session S.
+/// Returns a frontend whose server has contact with a quorum at START and has the session S.
 fn frontend() -> (Frontend, Arc<Inbox>) {
     let mut state = State::with_index_seed(7);
     state.begin_entry(Term(1), LogIndex(1), 0);
@@ -128,7 +129,7 @@ fn ask_session(frontend: &mut Frontend, session: SessionId, last_zxid_seen: Zxid
     id
 }
 
-/// The log gives a session to the one client that has asked for it.
+/// Publishes a session for the one client that has requested it.
 fn grant(frontend: &mut Frontend, inbox: &Inbox, now: Millis) {
     let handshakes = frontend.take_requests(now, now).unwrap().handshakes;
     let [Handshake::Create { connection, .. } | Handshake::Attach { connection, .. }] = handshakes[..] else {
@@ -140,7 +141,7 @@ fn grant(frontend: &mut Frontend, inbox: &Inbox, now: Millis) {
     publish(frontend, inbox, 5, ready, now);
 }
 
-/// A client asks for a session, and the log gives it one at zxid 5. The first is S.
+/// Connects a client and gives it a session at zxid 5. The first session is S.
 fn connect(frontend: &mut Frontend, inbox: &Inbox) -> ConnId {
     let id = ask_session(frontend, SessionId::NONE, Zxid::ZERO);
     grant(frontend, inbox, START);
@@ -162,7 +163,7 @@ fn with_sessions<const N: usize>() -> (Frontend, Arc<Inbox>, [ConnId; N]) {
     (frontend, inbox, ids)
 }
 
-/// The client takes its output: the error and the body of each answer.
+/// Reads the connection's output. Returns the error and the body of each reply.
 pub(super) fn answers(frontend: &mut Frontend, id: ConnId) -> Vec<(i32, Vec<u8>)> {
     let (mut rest, mut answers) = (frontend.output(id).unwrap().unsent(), Vec::new());
     while let frame::Scan::Frame(range) = frame::scan(rest, usize::MAX) {
@@ -271,7 +272,7 @@ fn a_barrier_counts_for_the_reads_that_came_before_it() {
         send(&mut frontend, id, &read, START);
     }
     let first = frontend.take_requests(START, START).unwrap().barrier.unwrap();
-    // These come too late for it.
+    // These arrive too late for that barrier.
     send(&mut frontend, id, &read, START);
     send(&mut frontend, id, &Request::Sync { path: Some("/".into()) }, START);
     assert_eq!(take_output(&mut frontend, id), 0);
@@ -280,7 +281,7 @@ fn a_barrier_counts_for_the_reads_that_came_before_it() {
     let second = frontend.take_requests(START, START).unwrap().barrier.unwrap();
     publish(&mut frontend, &inbox, 5, Published::BarrierPassed(second), START);
     assert_eq!(three, 3 * take_output(&mut frontend, id));
-    // Each sync waits for one of its own.
+    // Each sync needs its own barrier.
     let third = frontend.take_requests(START, START).unwrap().barrier.unwrap();
     publish(&mut frontend, &inbox, 5, Published::BarrierPassed(third), START);
     assert!(take_output(&mut frontend, id) > 0);
@@ -302,7 +303,7 @@ fn a_barrier_does_not_count_for_another_connection_that_asked_later() {
 #[test]
 fn a_closing_connection_is_not_shown_a_state_whose_events_it_is_not_told() {
     let (mut frontend, inbox, id) = with_session();
-    // Its client takes no answers for now.
+    // The client does not read its replies yet.
     send(&mut frontend, id, &Request::GetData { path: "/".into(), watch: true }, START);
     send(&mut frontend, id, &Request::CloseSession, START);
     let now = START + LEASE_MS;
@@ -319,11 +320,11 @@ fn a_closing_connection_is_not_shown_a_state_whose_events_it_is_not_told() {
 #[test]
 fn what_was_asked_before_a_snapshot_does_not_go_to_the_log_after_it() {
     let (mut frontend, inbox, id) = with_session();
-    // Numbered in the turn in which the frontend hears of the snapshot.
+    // Submitted in the iteration in which the frontend receives the snapshot notification.
     send(&mut frontend, id, &Request::Delete { path: "/a".into(), version: -1 }, START);
     let other = ask_session(&mut frontend, SessionId::NONE, Zxid::ZERO);
     publish(&mut frontend, &inbox, 9, Published::SnapshotInstalled, START);
-    // There is a report by then in any case.
+    // A report is due by then in any case.
     let requests = frontend.take_requests(START, START + 1_000).unwrap();
     assert_eq!(requests.installs, 1);
     assert!(requests.commands.is_empty() && requests.handshakes.is_empty());

@@ -1,5 +1,5 @@
-//! Reads while a command is applied in steps ([`ostler_tree::long`]). Reads that show nothing of the command are
-//! served. The others wait until it is complete.
+//! Reads while a command is applied incrementally ([`ostler_tree::long`]). Reads that the command does not affect are
+//! served. The others are blocked until it is complete.
 
 use ostler_tree::State;
 use ostler_wire::Request;
@@ -8,7 +8,7 @@ use super::Frontend;
 use super::connection::Waiting;
 use super::request::RequestContext;
 
-/// Whether a read shows only complete commands, and misses no event if it sets a watch.
+/// Whether a read reflects only complete commands, and misses no event if it sets a watch.
 pub(super) fn is_settled(request: &Request<'_>, state: &State) -> bool {
     if state.is_settled() {
         return true;
@@ -29,13 +29,13 @@ pub(super) fn is_settled(request: &Request<'_>, state: &State) -> bool {
 }
 
 impl Frontend {
-    /// Makes a read wait until the command is complete.
+    /// Blocks a read until the partially applied command is complete.
     pub(super) fn await_settled(&mut self, cx: RequestContext<'_>, read: Waiting) {
         self.barriers.block_read(&mut self.connections[cx.id]);
         self.defer_at_front(cx, read);
     }
 
-    /// The command is complete.
+    /// Wakes the connections that waited for the command to complete.
     pub(super) fn settled(&mut self) {
         self.readings.is_unsettled = false;
         for token in self.barriers.take_blocked() {

@@ -1,7 +1,7 @@
-//! Paths as small numbers, each kept once.
+//! Interns paths as small integers.
 //!
-//! A million watched znodes usually lie in a few directories, so the text up to the last slash is kept once for all of
-//! them, and a short rest of the path without an allocation of its own.
+//! A million watched znodes usually share a few directories. So the text up to the last slash is stored once per
+//! directory, and a short name is stored inline, without an allocation.
 
 use std::hash::BuildHasher;
 
@@ -9,14 +9,14 @@ use compact_str::CompactString;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-/// A path that is in the table; given away again once it is removed.
+/// The id of an interned path. Ids are reused after removal.
 pub(super) type PathId = u32;
 type DirectoryId = u32;
 
-/// Memory of a path or a directory beside its text: its entry and its place in the index.
+/// Memory of a path or directory excluding its text: its entry and its slot in the index.
 const ENTRY_BYTES: usize = 56;
 
-/// Paths and what is known of each.
+/// A table of interned paths, each with a value.
 #[derive(Debug, Default)]
 pub(super) struct Paths<T> {
     directories: Directories,
@@ -54,7 +54,7 @@ impl<T: Default> Paths<T> {
         self.index.find(hash(directory, name), is_it).copied()
     }
 
-    /// The number of a path, which is put into the table if it is not there.
+    /// Returns the id of a path, inserting the path if necessary.
     pub(super) fn intern(&mut self, path: &str) -> PathId {
         let (directory, name) = split(path);
         let directory = self.directories.enter(directory);
@@ -86,12 +86,12 @@ impl<T: Default> Paths<T> {
         [self.directories.text(entry.directory), &entry.name].concat()
     }
 
-    /// All ids are below this.
+    /// Returns an exclusive upper bound for all ids.
     pub(super) fn places(&self) -> u32 {
         self.entries.len() as u32
     }
 
-    /// Forgets a path, and returns what was known of it.
+    /// Removes a path and returns its value.
     pub(super) fn remove(&mut self, id: PathId) -> T {
         let Entry { directory, name, value } = std::mem::replace(
             &mut self.entries[id as usize],
@@ -104,7 +104,7 @@ impl<T: Default> Paths<T> {
         self.bytes -= ENTRY_BYTES + name.len();
         self.free.push(id);
         if self.index.is_empty() {
-            // What a million watches took is given back.
+            // Release the capacity, which may have held a million watches.
             *self = Paths::default();
         }
         value
@@ -116,7 +116,7 @@ impl<T: Default> Paths<T> {
     }
 }
 
-/// The path up to and with its last slash, and the rest.
+/// Splits a path after its last slash.
 fn split(path: &str) -> (&str, &str) {
     path.split_at(path.rfind('/').map_or(0, |slash| slash + 1))
 }
@@ -125,7 +125,7 @@ fn hash(directory: DirectoryId, name: &str) -> u64 {
     FixedState::with_seed(0).hash_one((directory, name))
 }
 
-/// Puts an entry where one has become free, or at the end; returns where.
+/// Stores an entry in a free slot, or at the end. Returns its index.
 fn place<T>(entries: &mut Vec<T>, free: &mut Vec<u32>, entry: T) -> u32 {
     if let Some(id) = free.pop() {
         entries[id as usize] = entry;
@@ -146,7 +146,7 @@ struct Directories {
 #[derive(Debug)]
 struct Directory {
     text: Box<str>,
-    /// Paths in it.
+    /// Number of paths in the directory.
     uses: u32,
 }
 
@@ -155,7 +155,7 @@ impl Directories {
         self.index.find(hash(0, text), |&id| &*self.entries[id as usize].text == text).copied()
     }
 
-    /// The number of a directory that has one more path from now on.
+    /// Interns a directory and increments its reference count.
     fn enter(&mut self, text: &str) -> DirectoryId {
         if let Some(id) = self.find(text) {
             self.entries[id as usize].uses += 1;
@@ -169,7 +169,7 @@ impl Directories {
         id
     }
 
-    /// It has one path less.
+    /// Decrements a directory's reference count, and removes the directory at zero.
     fn leave(&mut self, id: DirectoryId) {
         let directory = &mut self.entries[id as usize];
         directory.uses -= 1;

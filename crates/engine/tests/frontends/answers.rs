@@ -1,4 +1,4 @@
-//! What single requests are answered: rights to read, identities, watches, and writes that only look right.
+//! Replies to single requests: read permissions, identities, watches and malformed writes.
 
 use ostler_types::{Acl, ErrorCode, Perms, WatcherKind, Xid};
 use ostler_wire::multi::{OpResult, WriteOp};

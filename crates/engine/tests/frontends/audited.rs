@@ -1,4 +1,4 @@
-//! What the audit log is told.
+//! The entries of the audit log.
 
 use ostler_types::{ErrorCode, Perms};
 use ostler_wire::multi::WriteOp;
@@ -94,7 +94,7 @@ fn end(world: &mut World, session: &Session) {
 #[test]
 fn all_ephemerals_of_an_ended_session_are_told() {
     let mut world = World::new();
-    // More than are deleted in one step, and few; nobody watches them.
+    // First more ephemerals than are deleted in one step, then only a few. None is watched.
     for count in [200, 2] {
         let s = world.connect(0, 10_000);
         let paths: Vec<String> = (100..100 + count).map(|number| format!("/e{number}")).collect();
@@ -120,7 +120,7 @@ fn a_reconfig_is_told_when_it_is_complete() {
     world.ask(s.peer, 1, &request);
     world.settle();
     assert_eq!(world.audited.take(), [""; 0]);
-    // The observer does not come, and those who decide are there.
+    // The observer never connects, but all voters are present.
     world.advance(6_000);
     assert_eq!(world.audited.take(), ["[ip] reconfig /zookeeper/config: success"]);
 }

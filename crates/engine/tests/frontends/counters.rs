@@ -1,4 +1,4 @@
-//! What operators are told of connections and requests: `cons`, `srvr` and `mntr`.
+//! Connection and request statistics for operators: `cons`, `srvr` and `mntr`.
 
 use ostler_engine::{ConnectionEnd, ConnectionFacts, Spread};
 use ostler_types::{ErrorCode, Xid, Zxid};
@@ -85,7 +85,7 @@ fn a_connection_tells_of_its_last_answer_and_its_latencies_until_they_are_reset(
     }
     assert_eq!(facts(&world).min_latency_ms, 20);
     let zxid = Zxid(world.frames(peer)[1].zxid);
-    // The answer to an unknown operation has no zxid, and this xid is not one of the client's own.
+    // The reply to an unknown operation has no zxid, and this xid is a reserved one.
     world.ask_raw(peer, Xid::PING.0, 999, b"");
     world.settle();
     world.stall(7);

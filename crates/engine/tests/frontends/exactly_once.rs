@@ -1,4 +1,5 @@
-//! The Rust client's core against a server, with connections cut at every byte: each write is carried out once and answered.
+//! The Rust client's machine against a server, with connections cut at every byte. Each write must be executed once and
+//! answered.
 
 use std::time::Duration;
 
@@ -12,20 +13,20 @@ use crate::world::{Peer, World, create, create_with, delete, get, set};
 
 /// Flags of a persistent sequential znode.
 const SEQUENTIAL: i32 = 2;
-/// Worlds become slow with the number of sockets there have been.
+/// A world slows down with the number of sockets that it has had.
 const RUNS_PER_WORLD: usize = 50;
 
-/// Which request.
+/// The index of a request.
 struct Number(usize);
 
 impl Caller for Number {}
 
-/// What ends a connection.
+/// The point at which a connection is cut.
 #[derive(Clone, Copy, Debug)]
 enum Cut {
     /// This many bytes arrive at the server; the client's socket has taken the rest as well.
     Up(usize),
-    /// The same, but these bytes enter the log only after the client has come back.
+    /// Like `Up`, but these bytes enter the log only after the client has reconnected.
     UpLate(usize),
     /// This many bytes arrive at the client.
     Down(usize),
@@ -114,7 +115,7 @@ impl Client<'_> {
     fn turn(&mut self) {
         self.perform();
         let Some(peer) = self.connection else {
-            // Only who closes its session pauses between attempts.
+            // Only a client that is closing its session pauses between attempts.
             let next = self.core.deadline().unwrap_or_default();
             self.world.now = self.world.now.max(next.as_millis() as u64 + 1);
             return self.core.tick(self.now());
@@ -134,7 +135,7 @@ impl Client<'_> {
         if is_up_cut {
             return self.lose(peer);
         }
-        // The attach of this connection is in the queue now, behind the writes of the connection before.
+        // This connection's attach is now queued behind the previous connection's writes.
         self.world.hold_disk = false;
         self.world.settle();
         let mut bytes = self.world.received(peer);
@@ -162,8 +163,8 @@ impl Client<'_> {
     }
 }
 
-/// Writes that do not forgive being carried out twice, or in another order. Returns how many bytes have gone up and down on
-/// the first connection that was not cut.
+/// Runs writes whose results change if they are repeated or reordered. Returns the bytes sent and received on the first
+/// connection that was not cut.
 fn run(world: &mut World, root: &str, cuts: Vec<Cut>) -> (usize, usize) {
     let before = world.state.read().node_count();
     let mut client = Client::new(world, cuts.clone());
@@ -197,7 +198,7 @@ fn run(world: &mut World, root: &str, cuts: Vec<Cut>) -> (usize, usize) {
         Ok(reply) => reply.response.clone(),
         Err(error) => panic!("{number}: {error} {cuts:?}"),
     };
-    // The parent counts its children: v, gone and what there is in between have taken numbers too.
+    // The sequence number counts all earlier children of the parent, including `v` and `gone`.
     for (number, sequence) in [(1, 0), (4, 2)] {
         let path = format!("{queue}{sequence:010}");
         assert_eq!(response(number), Response::Path { path }, "{cuts:?}");
@@ -224,7 +225,7 @@ fn every_write_is_carried_out_once_wherever_connections_are_cut() {
         if number % RUNS_PER_WORLD == 0 {
             world = World::new();
         }
-        // Each point comes first once, and then again in other company.
+        // Each cut point is used first once, and again in combination with others.
         let other = |factor: usize| points[(number * factor + factor) % points.len()];
         run(&mut world, &format!("/a{number}"), vec![first]);
         run(&mut world, &format!("/b{number}"), vec![first, other(101), other(211)]);

@@ -1,4 +1,4 @@
-//! Clients ask for the outcome of writes whose replies they have lost.
+//! Clients query the outcomes of writes whose replies they have lost.
 
 use ostler_types::{ErrorCode, Generation, Xid};
 use ostler_wire::multi::WriteOp;
@@ -9,7 +9,7 @@ use crate::world::{Peer, World, create, data_of, delete, get, set};
 /// Flags of a persistent sequential znode.
 const SEQUENTIAL: i32 = 2;
 
-/// Its number, its error and the body of its reply.
+/// The xid, the error and the reply body of a write.
 type End = (Xid, i32, Option<Vec<u8>>);
 
 /// The generation of a client's connection, the generation of its writes, and their outcomes.
@@ -41,7 +41,7 @@ fn a_client_that_lost_its_replies_learns_them_on_its_next_connection() {
     let replies = world.frames(session.peer);
     assert_eq!(replies.len(), 4);
     world.cut(session.peer);
-    // Nobody knows whether the first answer arrives, so it is given as often as it is asked for.
+    // The first reply may be lost, so the query can be repeated.
     let mut session = session;
     for generation in 2..4 {
         session = world.resume(1, &session).unwrap();
@@ -56,7 +56,7 @@ fn a_client_that_lost_its_replies_learns_them_on_its_next_connection() {
         let path = Response::decode(OpCode::Create, writes[0].2.as_ref().unwrap()).unwrap();
         assert_eq!(path, Response::Path { path: "/q-0000000000".to_owned() });
     }
-    // The first write of this connection says that its client knows.
+    // The first write on this connection acknowledges the outcomes.
     world.ask(session.peer, Xid::telling(9, 0).0, &create("/a", 0));
     world.settle();
     let last = world.resume(0, &session).unwrap();
@@ -87,7 +87,7 @@ fn only_who_asks_is_remembered() {
     let session = world.connect(0, 40_000);
     world.must(session.peer, &create("/a", 0));
     assert_eq!(world.state.read().session(session.id).unwrap().in_doubt, None);
-    // It exists for its session alone, and only to be read.
+    // The znode is private to its session, and read-only.
     let exists = Request::Exists { path: in_doubt::PATH.into(), watch: false };
     for request in [exists, get(in_doubt::PATH, true), set(in_doubt::PATH, b"")] {
         let error = ErrorCode::from_code(world.call(session.peer, 5, &request)[0].err);
@@ -98,7 +98,7 @@ fn only_who_asks_is_remembered() {
     ask(&mut world, session.peer);
     world.must(session.peer, &create("/c", 0));
     assert!(world.state.read().session(session.id).unwrap().in_doubt.is_some());
-    // The next connection has to ask again.
+    // The next connection has to opt in again.
     let session = world.resume(0, &session).unwrap();
     world.must(session.peer, &create("/d", 0));
     let state = world.state.read();

@@ -1,4 +1,4 @@
-//! Clients of ClickHouse Keeper, beside ZooKeeper's.
+//! ClickHouse Keeper clients, alongside ZooKeeper clients.
 
 use ostler_types::{ErrorCode, EventType};
 use ostler_wire::multi::{OpResult, ReadOp};
@@ -31,7 +31,7 @@ pub fn items(items: &[(i32, Vec<u8>)]) -> Vec<u8> {
     [&all[..], &END].concat()
 }
 
-/// The fields of an answer, from the front.
+/// A cursor over the fields of a reply.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {
@@ -133,7 +133,7 @@ fn a_multi_read_has_the_form_that_its_client_reads() {
     assert_eq!(fields.text(), "1");
     fields.take(68);
     assert_eq!((fields.result(), fields.0.len()), (None, 0));
-    // A client that nobody has recognised asks for something that ZooKeeper does not allow there.
+    // An unrecognized client sends an operation that ZooKeeper does not allow there.
     let stranger = world.connect(1, 40_000);
     let answer = world.call_raw(stranger.peer, MULTI_READ, &items(&[(3, body("/missing", &[0]))]));
     assert_eq!(Fields(&answer.body).result(), Some((3, -101)));
@@ -209,9 +209,9 @@ fn what_may_not_be_read_is_not_told() {
     let hide = Request::SetAcl { path: "/p/stays".into(), acl: Some(vec![nobody]), version: -1 };
     world.must(client.peer, &create("/p/stays/below", 0));
     world.must(client.peer, &hide);
-    // Only names: that needs no right on the children.
+    // Listing only names needs no permission on the children.
     assert_eq!(world.call_raw(client.peer, 500, &body("/p", &[0, 0])).err, 0);
-    // The hidden child is not ephemeral and left out, and counts all the same.
+    // The unreadable child is filtered out as not ephemeral, but its ACL is still checked.
     assert_eq!(world.call_raw(client.peer, 500, &body("/p", &[0, 2])).err, code(ErrorCode::NoAuth));
     assert_eq!(world.call_raw(client.peer, 506, &body("/p", &[0, 0, 0, 1])).err, code(ErrorCode::NoAuth));
     let answer = world.call_raw(client.peer, 507, &body("/p", &[0, 0, 0, 9]));
@@ -285,7 +285,7 @@ fn a_full_disk_has_a_code_that_each_client_knows() {
     world.set_room(false);
     assert_eq!(world.call(clickhouse.peer, 1, &create("/a", 0))[0].err, -10);
     assert_eq!(world.call(java.peer, 1, &create("/a", 0))[0].err, code(ErrorCode::ThrottledOp));
-    // A client that asks for the outcomes of its writes is not Keeper's own, although it uses the same requests.
+    // A client that queries write outcomes is not ClickHouse, although it uses the same requests.
     world.must(clickhouse.peer, &get(ostler_wire::in_doubt::PATH, false));
     assert_eq!(world.call(clickhouse.peer, 1, &create("/a", 0))[0].err, code(ErrorCode::ThrottledOp));
 }
@@ -297,7 +297,7 @@ pub fn create_body(path: &str, data: &[u8], flags: i32) -> Vec<u8> {
     frame.split_off(12)
 }
 
-/// A world whose log may have Keeper's writes.
+/// Returns a world whose feature level allows Keeper's writes.
 pub fn world_with_writes() -> World {
     World::with(&Options { feature_level: 2, ..Options::default() })
 }

@@ -1,4 +1,4 @@
-//! Requests of Keeper's clients among the others of their connection, and the znodes that tell of the server.
+//! The order of Keeper requests within a connection, and the znodes that describe the server.
 
 use ostler_types::{Acl, ErrorCode, Perms, Stat};
 use ostler_wire::{OpCode, Request, Response};

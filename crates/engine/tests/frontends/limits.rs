@@ -1,4 +1,4 @@
-//! Back-pressure and oversized requests: bounded memory, and no legal client hung up on.
+//! Back-pressure and oversized requests: memory stays bounded, and no well-behaved client is disconnected.
 
 use ostler_engine::ConnectionEnd;
 use ostler_tree::EndCause;
@@ -130,7 +130,7 @@ fn past_the_outstanding_limit_sockets_are_not_read_and_nobody_starves() {
     world.ask(modest.peer, 1, &set("/a", b"y"));
     world.settle();
     assert_eq!(world.unread(modest.peer), 0);
-    // Nobody expires while we do not listen.
+    // No session expires while its socket is not read.
     for _ in 0..100 {
         world.ask(modest.peer, -2, &Request::Ping);
         world.advance(100);
@@ -160,7 +160,7 @@ fn past_the_outstanding_limit_connections_take_turns_and_each_has_one_in_flight(
     let facts = world.frontends[0].connection_facts(world.now);
     assert!(facts.iter().all(|f| !f.reading && f.outstanding >= 1), "{facts:?}");
     assert_eq!(facts.iter().map(|f| f.outstanding).sum::<usize>(), 4 + 19);
-    // One that goes away makes room for nobody but costs nobody their turn.
+    // A connection that closes frees no capacity, and the others keep their positions in the queue.
     world.cut(sessions[3].peer);
     world.hold_disk = false;
     world.settle();
@@ -176,7 +176,7 @@ fn stopping_with_many_connections_looks_at_each_once() {
     let mut world = World::with(&Options { frontends: 1, outstanding_limit: 1, ..Options::default() });
     let now = world.now;
     let frontend = &mut world.frontends[0];
-    // Were the others looked at again whenever one is closed, this would take minutes.
+    // If every close rescanned the other connections, this would take minutes.
     let ids: Vec<_> = (0..200_000).map(|_| frontend.open("127.0.0.1:4000".parse().unwrap(), now)).collect();
     frontend.begin_shutdown();
     for id in ids {
@@ -266,7 +266,7 @@ fn a_client_that_reads_slowly_is_not_read_from_and_goes_on_when_it_catches_up() 
     world.settle();
     let held = world.frontends[0].connection_facts(world.now)[0].clone();
     assert!(!held.reading && held.writing);
-    // It takes a little all the time: for longer than its timeout, and it does not expire.
+    // The client reads slowly for longer than its timeout, and its session does not expire.
     world.takes(s.peer, 50_000);
     for _ in 0..100 {
         world.advance(100);
@@ -320,7 +320,7 @@ fn clients_that_take_nothing_are_closed_before_all_their_output_fills_the_memory
     let bad: Vec<_> = (0..50).map(|_| world.connect(0, 40_000)).collect();
     for (i, s) in bad.iter().enumerate() {
         world.takes(s.peer, 0);
-        // The first wants little and is not to blame.
+        // The first client requests little and must not be closed.
         world.ask(s.peer, 1, &get(if i == 0 { "/" } else { "/a" }, false));
         world.ask(s.peer, 2, &get(if i == 0 { "/" } else { "/a" }, false));
         world.settle();

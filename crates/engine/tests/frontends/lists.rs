@@ -1,11 +1,11 @@
-//! Lists of children that are too long to be made while everybody waits.
+//! Lists of children that are too long to be built in one step.
 
 use ostler_types::EventType;
 use ostler_wire::{OpCode, Request, Response};
 
 use crate::world::{EPHEMERAL, Frame, Options, Session, World, create, delete, get};
 
-/// As many as five parts of a list.
+/// Enough children for five parts of a list.
 const CHILDREN: usize = 22_000;
 
 /// A world with a znode of many children, and two sessions at the same worker.

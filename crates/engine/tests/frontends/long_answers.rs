@@ -1,4 +1,4 @@
-//! Answers that are made in parts, at a frontend whose parts are as short as can be.
+//! Replies that are built in parts, on a frontend with the smallest possible part size.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ pub fn delete(path: &str) -> Operation<'_> {
     Operation::Delete { path, version: -1 }
 }
 
-/// A frontend, and a session elsewhere that writes.
+/// A frontend, and a writing session on another server.
 pub struct Server {
     pub frontend: Frontend,
     pub state: SharedState,
@@ -71,7 +71,7 @@ impl Server {
         server
     }
 
-    /// With so many children of `/p`, which are named by numbers.
+    /// Creates `/p` with this many numbered children.
     pub fn crowded(children: usize) -> Server {
         let mut server = Server::with(&["/p"]);
         (0..children).for_each(|child| server.write(create(&format!("/p/{child}"))));
@@ -104,13 +104,13 @@ impl Server {
         self.frontend.receive(id, &[&head[..], body].concat(), NOW);
     }
 
-    /// The error and the body of the answer, if it has come.
+    /// Returns the error and the body of the reply, if it has arrived.
     pub fn answer(&mut self, id: ConnId) -> Option<(i32, Vec<u8>)> {
         let bytes = answer(&mut self.frontend, id);
         ReplyHeader::decode(&bytes).ok().map(|(header, body)| (header.err, body.to_vec()))
     }
 
-    /// Turns until the answer has come, with `between` before each. Also returns their number.
+    /// Runs iterations until the reply arrives, calling `between` before each. Also returns the number of iterations.
     fn wait(&mut self, id: ConnId, mut between: impl FnMut(&mut Server, usize)) -> (i32, Vec<u8>, usize) {
         for turn in 0..1_000 {
             if let Some((err, body)) = self.answer(id) {

@@ -1,4 +1,4 @@
-//! Memory is short: what makes the tree larger is refused, and everything else goes on.
+//! Memory shortage: writes that make the tree larger are rejected, and everything else is served.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -44,13 +44,13 @@ fn without_memory_the_tree_may_change_and_not_grow() {
     }
     assert!(!world.exists("/c") && !world.exists("/d"));
 
-    // What is there already, and what is not, is told as ever.
+    // Existing and missing znodes give their usual errors.
     assert_eq!(world.call(client.peer, 1, &create("/a", 0))[0].err, code(ErrorCode::NodeExists));
     assert_eq!(world.call(client.peer, 1, &set("/c", b"x"))[0].err, code(ErrorCode::NoNode));
     let stay = [
         set("/a", &[b'y'; 1_020]),
         set("/b", b"short"),
-        // As programs look whether a znode is missing.
+        // Applications test for a missing znode this way.
         multi([create("/c", 0), delete("/c")]),
         multi([delete("/b"), create("/e", 0)]),
         get("/a", true),
@@ -103,7 +103,7 @@ fn names_count_as_data_do_and_quotas_may_still_be_set() {
     let refused = code(ErrorCode::ThrottledOp);
     for (request, err) in [
         (multi([delete("/long-name"), create("/longer-name", 0)]), refused),
-        // Eight bytes less of a name, and sixteen more for data.
+        // The name is eight bytes shorter, and the data takes sixteen more.
         (multi([delete("/long-name"), create_with("/a", &[b'x'; 20], 0)]), refused),
         (create_with("/zookeeper/quota/a", &[b'x'; 257], 0), refused),
         (create_with("/zookeeper/quota/a", &[b'x'; 256], 0), 0),

@@ -204,7 +204,7 @@ impl Scene {
         world.must(admin, &create_with(PARENT, b"secret", 0));
         let sibling =
             |number| Create { path: format!("/p/{number}").into(), ..creation(CreateForm::Create, 0) };
-        // The child is in the middle, so that a long list reaches it in a later step whatever its order is.
+        // The child is in the middle, so that a long list reaches it in a later step in either order.
         for (range, is_first) in [(0..siblings / 2, true), (siblings / 2..siblings, false)] {
             world.must(admin, &Request::Multi(range.map(sibling).map(WriteOp::Create).collect()));
             if is_first {

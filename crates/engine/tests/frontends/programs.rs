@@ -1,4 +1,4 @@
-//! ClickHouse servers that start again, and clients that only look like them.
+//! Restarted ClickHouse servers, and other clients that resemble them.
 
 use ostler_engine::ConnectionEnd;
 use ostler_tree::EndCause;
@@ -11,11 +11,11 @@ const NAME: &str = "/clickhouse/sessions/zookeeper/0d4e8ab2-19a3-4c0d-8f6b-01234
 const OTHER: &str = "/clickhouse/sessions/zookeeper/0d4e8ab2-19a3-4c0d-8f6b-0123456789ac";
 const NO_UUID: &str = "/clickhouse/sessions/zookeeper/00000000-0000-0000-0000-000000000000";
 
-/// How a client begins its session.
+/// The way in which a client starts its session.
 #[derive(Clone, Copy)]
 struct Client {
     name: &'static str,
-    /// The newest transaction that it has seen on its last connection.
+    /// The last zxid that the client saw on its previous connection.
     seen: Zxid,
     asks_size: bool,
 }
@@ -32,7 +32,7 @@ fn world() -> World {
     world
 }
 
-/// Does what ClickHouse does when it has connected.
+/// Sends the requests that ClickHouse sends after connecting.
 fn begin(world: &mut World, frontend: usize, client: Client) -> Session {
     let (peer, mut bytes) = (world.open(frontend), vec![]);
     ConnectRequest {
@@ -70,7 +70,7 @@ fn holder(world: &mut World, client: Client, dies: bool) -> Session {
 
 #[test]
 fn a_clickhouse_server_that_starts_again_finds_its_locks_free() {
-    // The former self may have had another release.
+    // The previous process may have run another release.
     for former in [STARTED, Client { asks_size: false, ..STARTED }, Client { seen: Zxid(5), ..STARTED }] {
         let mut world = world();
         let former = holder(&mut world, former, true);
@@ -112,7 +112,7 @@ fn a_running_server_keeps_its_session_beside_a_copy_of_itself() {
         world.advance(200);
     }
     assert_eq!(world.ended.len(), 1, "of the copies the first had ended");
-    // Its connection ends after the copy has started. That says nothing about a new start.
+    // Its connection closes after the copy has started. That does not indicate a restart.
     world.cut(running.peer);
     world.advance(1_000);
     assert!(world.exists("/lock"));

@@ -1,4 +1,4 @@
-//! The super user has a subtree brought back, by steps that are laid down in pieces.
+//! The super user restores a subtree from steps that are stored in several znodes.
 
 use ostler_types::{ErrorCode, EventType, NodeKind, Perms};
 use ostler_wire::put_back::{self, Act, Step};
@@ -24,7 +24,7 @@ fn step(path: String, act: Act<'static>) -> Step<'static> {
     Step { path: path.into(), act }
 }
 
-/// A znode with 200 children, of which there had been 300.
+/// A znode with 200 of its original 300 children.
 fn steps() -> Vec<Step<'static>> {
     let create = |path| {
         let acl =
@@ -67,7 +67,7 @@ fn a_subtree_comes_back_in_one_change() {
     assert_eq!(audited.len(), 201, "{:?}", audited.first());
     assert!(audited[200].contains("create /t/199: success"), "{}", audited[200]);
 
-    // What has been looked at is no longer so.
+    // The tree has changed since the steps were computed.
     assert_eq!(
         world.call(peer, 2, &set(put_back::PATH, PIECES.as_bytes()))[0].err,
         code(ErrorCode::NodeExists)

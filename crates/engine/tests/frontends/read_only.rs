@@ -1,4 +1,4 @@
-//! Read-only sessions of a server that is cut off: their permissions, and their end.
+//! Read-only sessions of a partitioned server: their permissions and their end.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl Admission for Open {
     }
 }
 
-/// A frontend of a server that has never been in touch with anybody since it started.
+/// Returns a frontend whose server has had no contact with a quorum since it started.
 fn frontend(read_only_mode: bool) -> Frontend {
     frontend_with(read_only_mode, Arc::default())
 }
@@ -87,7 +87,7 @@ pub fn connect(frontend: &mut Frontend, session: SessionId, read_only: bool, now
     id
 }
 
-/// A state with a session, whose secret is what [`connect`] shows, and an ephemeral znode of it.
+/// Returns a state with a session, whose secret [`connect`] presents, and one ephemeral znode of that session.
 pub fn with_session() -> (State, SessionId) {
     let mut state = State::with_index_seed(7);
     state.begin_entry(Term(1), LogIndex(1), 0);
@@ -105,7 +105,7 @@ pub fn with_session() -> (State, SessionId) {
     (state, session)
 }
 
-/// Everything the frontend has for a connection, without the length in front of the first frame.
+/// Returns a connection's output without the length prefix of the first frame.
 pub fn answer(frontend: &mut Frontend, id: ConnId) -> Vec<u8> {
     let output = frontend.output(id).unwrap();
     let bytes = output.unsent().to_vec();
@@ -198,7 +198,7 @@ fn a_client_with_a_session_is_served_under_its_id() {
     ephemerals.encode(Xid(5), &mut bytes);
     frontend.receive(id, &bytes, now);
     assert!(answer(&mut frontend, id).ends_with(b"\0\0\0\x01\0\0\0\x05/mine"));
-    // Its end would be a change, too.
+    // Closing the session would be a write too.
     let delete = Request::Delete { path: "/mine".into(), version: -1 };
     for request in [&delete, &Request::CloseSession] {
         assert_eq!(ask(&mut frontend, id, request, now), -119, "{request:?}");
@@ -262,7 +262,7 @@ fn it_ends_when_a_snapshot_replaces_what_it_reads() {
         inbox.push(Publication { zxid: Zxid::ZERO, items: vec![item] });
         frontend.process_inbox(now);
     };
-    // Until the snapshot is taken in, the old state is there to be read.
+    // Until the snapshot is installed, the old state can still be read.
     publish(&mut frontend, Published::SnapshotInstalled);
     let id = connect(&mut frontend, SessionId::NONE, true, now);
     assert!(!answer(&mut frontend, id).is_empty() && !frontend.is_closing(id));

@@ -1,11 +1,11 @@
-//! A reconfig is answered when the leader has brought it about; its session waits for it, others do not.
+//! A reconfig is answered when the leader has completed it. Its session waits for that; other sessions do not.
 
 use ostler_types::{ErrorCode, EventType, Xid};
 use ostler_wire::Request;
 
 use crate::world::{Frame, Options, Session, World, code, create, data_of, get};
 
-/// How long the leader waits for every server that a reconfig names, and how long for a majority of them.
+/// The leader's timeouts for all servers that a reconfig names, and for a majority of them.
 const AWAIT_ALL_MS: u64 = 5_000;
 const AWAIT_MAJORITY_MS: u64 = 30_000;
 
@@ -48,12 +48,12 @@ fn requests_behind_a_reconfig_wait_for_its_answer() {
     world.settle();
     assert_eq!(xids(&world.frames(s.peer)), [1]);
     assert!(!world.exists("/behind"));
-    // Nobody else waits, but there can be no second reconfig.
+    // Other sessions do not wait, but a second reconfig is rejected.
     world.must(other.peer, &create("/other", 0));
     let refused = world.call(other.peer, 9, &reconfig("server.3=10.0.0.3:2888:3888;2181"));
     assert_eq!(refused[0].err, code(ErrorCode::ReconfigInProgress));
 
-    // The observer does not come. The voters are there, so the change is complete without it.
+    // The observer never connects. The voters are present, so the change completes without it.
     keep_alive(&mut world, &[&s, &other], AWAIT_ALL_MS + 1_000);
     let frames = without_pings(world.frames(s.peer));
     assert_eq!(xids(&frames), [2, 3, 4]);
@@ -76,7 +76,7 @@ fn an_abandoned_reconfig_is_answered_with_its_error() {
     world.ask(s.peer, 2, &get("/", false));
     world.settle();
     assert_eq!(world.frames(s.peer), []);
-    // Two are to decide, and one of them does not come.
+    // The new configuration has two voters, and one of them never connects.
     keep_alive(&mut world, &[&s], AWAIT_MAJORITY_MS + 1_000);
     let frames = without_pings(world.frames(s.peer));
     assert_eq!(xids(&frames), [1, 2]);

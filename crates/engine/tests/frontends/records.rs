@@ -16,7 +16,7 @@ fn path(session: &Session) -> String {
     format!("{SESSIONS}/{}", session.id)
 }
 
-/// A client that has shown that it is `who`.
+/// Connects a client that is authenticated as `who`.
 pub fn connect_as(world: &mut World, who: &[u8]) -> Peer {
     let peer = world.connect(0, 40_000).peer;
     let auth = Request::Auth { scheme: Some("digest".into()), auth: Some(who) };
@@ -88,7 +88,7 @@ fn only_super_and_admins_may_read() {
     }
     for peer in [admin, super_user] {
         assert_eq!(read(&mut world, peer, ROOT)["server"], 1);
-        // The names of users who may read are no secret. The hashes of their passwords are, also among these users.
+        // The names of the admins are not secret. Their password hashes are, even from other admins.
         let acl = world.must(peer, &Request::GetAcl { path: ROOT.into() });
         let Response::AclAndStat { acl, .. } = acl.response(OpCode::GetAcl) else { panic!() };
         assert_eq!(acl[0].id.id, "ops:x");
@@ -125,7 +125,7 @@ fn nothing_of_it_is_in_the_tree_and_nobody_can_put_it_there() {
         assert_eq!(error(&mut world, peer, &Request::Multi(vec![WriteOp::Create(inside)])), Some(expected));
     }
     assert!(!world.exists(ROOT));
-    // A name that only begins like it is anybody's.
+    // A name that merely has the same prefix is an ordinary znode.
     world.must(somebody, &create("/zookeeper/ostlers", 0));
 }
 
@@ -174,7 +174,7 @@ fn a_snapshot_is_told_in_its_turn_and_to_the_super_user_alone() {
     assert_eq!(read, SnapshotRead::New);
     let now = world.now;
     world.frontends[frontend].answer_snapshot(token, Ok(b"told".to_vec()), now);
-    // One answer too many is nobody's.
+    // A surplus result is ignored.
     world.frontends[frontend].answer_snapshot(token, Ok(b"again".to_vec()), now);
     world.settle();
     let frames = world.frames(super_user);

@@ -38,7 +38,7 @@ fn ten_thousand_expiries_let_a_writer_through() {
     }
     world.settle();
     assert_eq!(world.state.read().ephemeral_count(), 10_000);
-    // All of them fall silent at once; the writer goes on, with one write after the other.
+    // All sessions go silent at once, while the writer keeps sending one write after another.
     world.must(writer.peer, &set("/w", b"x"));
     world.advance(1_500);
     let (mut xid, mut written) = (1, vec![]);
@@ -58,7 +58,8 @@ fn ten_thousand_expiries_let_a_writer_through() {
     assert_eq!(world.ended.len(), 10_000);
     let ended: Vec<i64> = world.ended.iter().map(|end| end.zxid.0).collect();
     assert!(ended.is_sorted());
-    // How many had ended before each write. A write waits for the rounds of 128 that are under way, no more.
+    // The number of sessions that had ended before each write. A write waits only for the rounds of 128 that are in
+    // progress.
     let mut before: Vec<usize> = written.iter().map(|zxid| ended.partition_point(|end| end < zxid)).collect();
     before.push(ended.len());
     assert!(before.is_sorted_by(|a, b| a <= b && b - a <= 4 * 128), "{before:?}");

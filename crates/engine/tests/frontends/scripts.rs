@@ -1,4 +1,4 @@
-//! Random clients, judged by rules that know nothing of how the server works.
+//! Random clients, checked against rules that are independent of the implementation.
 //!
 //! An observer with a recursive watch on everything writes down the history: which path changed at which zxid. It
 //! and the frames of each connection, in the order in which they arrived, must fit together:
@@ -59,7 +59,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The request behind an xid.
+/// The request that an xid belongs to.
 #[derive(Clone, Debug, PartialEq)]
 enum Asked {
     Write { path: usize, value: Option<Vec<u8>>, op: OpCode },
@@ -280,7 +280,7 @@ impl Judge {
         }
     }
 
-    /// A watch that frame `at` has set fires in time.
+    /// Checks that a watch set by frame `at` fires in time.
     fn watch(&self, line: &Line, at: usize) {
         let set = &line.frames[at];
         let missing = set.err != 0;

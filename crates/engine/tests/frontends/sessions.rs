@@ -36,7 +36,7 @@ fn the_timeout_is_clamped_and_renegotiated_when_the_session_is_attached_again() 
 fn a_silent_session_expires_after_its_timeout_and_not_before() {
     let mut world = World::new();
     let (silent, alive) = (world.connect(0, 4_000), world.connect(1, 4_000));
-    // Past the moment the server began to serve, which gives everybody a timeout and a third.
+    // Move past the initial grace period, which gives every session a timeout and a third.
     world.advance(100);
     world.must(silent.peer, &create("/e", EPHEMERAL));
     let heard = world.now;
@@ -61,7 +61,7 @@ fn the_last_word_before_a_connection_breaks_counts() {
     world.advance(100);
     let s = world.connect(0, 4_000);
     world.advance(3_000);
-    // Heard and lost between two reports of the frontend.
+    // The client sends and disconnects between two reports of the frontend.
     world.ask(s.peer, -2, &Request::Ping);
     world.settle();
     assert_eq!(world.frames(s.peer).len(), 1);
@@ -96,7 +96,7 @@ fn the_servers_own_stalls_cost_no_session() {
     let s = world.connect(0, 2_000);
     for _ in 0..10 {
         world.advance(100);
-        // Stopped for longer than the timeout; then the client, which had given up, comes back.
+        // The server stalls for longer than the timeout. Then the client, which had given up, reconnects.
         world.stall(30_000);
         world.settle();
         assert!(world.has_session(&s));
@@ -113,7 +113,7 @@ fn a_disk_that_hangs_costs_no_session_whose_client_is_there_or_tries_to_come_bac
     let mut world = World::new();
     let (steady, broken) = (world.connect(0, 4_000), world.connect(1, 4_000));
     world.must(broken.peer, &create("/e", EPHEMERAL));
-    // Both rounds that may be at the disk are there, and stay there for a minute.
+    // The disk has the maximum of two rounds in flight, and hangs for a minute.
     world.hold_disk = true;
     for xid in 0..2 {
         world.ask(steady.peer, xid, &create(&format!("/{xid}"), 0));
@@ -224,7 +224,7 @@ fn a_client_of_keeper_is_told_expired_in_its_own_version() {
 fn a_secret_that_others_can_compute_counts_until_the_client_shows_its_successor() {
     let mut world = World::new();
     let session = world.connect(0, 10_000);
-    // The answer with the first successor never arrives.
+    // The response with the first new secret is lost.
     let secret = SecretChange::Offer([7; 32]);
     let attach = Command::Attach {
         session: session.id,
@@ -238,7 +238,7 @@ fn a_secret_that_others_can_compute_counts_until_the_client_shows_its_successor(
     let third = world.resume(0, &session).unwrap();
     assert!(session.password != third.password && second.password != third.password);
 
-    // A request with the old one was under way all the time. Nobody takes the answer.
+    // A delayed request with the old secret arrives. Its response is never read.
     world.resume(1, &session).unwrap();
     let fourth = world.resume(1, &third).unwrap();
     assert_eq!(fourth.password, third.password);
@@ -254,7 +254,7 @@ fn a_handshake_that_waited_too_long_is_not_carried_out() {
     let s = world.connect(0, 9_000);
     let (stale, fresh) = (world.open(0), world.open(1));
     world.ask_session(stale, 9_000, Some(&s));
-    // The frontend reads it, and the core has no time for 3.5 s.
+    // The frontend reads the request, and the core stalls for 3.5 s.
     let now = world.now;
     let requests = {
         let frontend = &mut world.frontends[0];
@@ -308,7 +308,7 @@ fn a_client_that_has_seen_a_later_state_is_turned_away_and_leaves_nothing() {
     };
     assert_eq!(attempt(&mut world, None), Some(ConnectionEnd::ClientAhead));
     assert_eq!(world.state.read().sessions().len(), sessions);
-    // Nor does a session live on because its client, which can never have it, asks for it all the time.
+    // The constant retries of a client that can never attach do not keep the session alive either.
     for _ in 0..12 {
         world.advance(1_000);
         if !world.has_session(&session) {
@@ -359,7 +359,8 @@ fn failed_authentication_is_answered_and_closes_only_that_connection() {
 
 #[test]
 fn what_was_heard_since_the_last_report_counts_before_silence_does() {
-    // Every frontend has a writer, so every turn sends the core something; touches go with every report only.
+    // Every frontend has a writer, so every iteration sends commands to the core. Heartbeats are sent only with
+    // reports.
     for silence in (850..1_000).step_by(10) {
         let mut world = World::new();
         let writers = [world.connect(0, 30_000), world.connect(1, 30_000)];
@@ -405,7 +406,7 @@ fn the_latency_of_a_handshake_counts_from_its_request() {
     assert!(world.handshake_answer(peer).is_some());
     let facts = &world.frontends[0].connection_facts(world.now)[0];
     assert_eq!(facts.age_ms, 3_200);
-    // Read at the first turn after it was sent.
+    // Read in the first iteration after it was sent.
     assert!((150..=200).contains(&facts.last_latency_ms), "{}", facts.last_latency_ms);
     let all = Spread::of([&world.stats[0].write_ms], world.now);
     assert_eq!((all.count, all.max), (1, u64::from(facts.last_latency_ms)));
@@ -428,7 +429,7 @@ fn when_the_server_stops_what_it_has_taken_is_answered_and_nothing_else_is_taken
     world.hold_disk = true;
     world.ask(busy.peer, 1, &create("/a", 0));
     world.ask(busy.peer, 2, &create("/b", 0));
-    // These wait for their turn: the answers of the reads for the client too.
+    // These requests are deferred, and the replies to the reads also wait for the client.
     world.ask(busy.peer, 3, &set("/b", &vec![b'x'; 900_000]));
     for xid in 4..14 {
         world.ask(busy.peer, xid, &get("/b", false));
@@ -454,7 +455,7 @@ fn when_the_server_stops_what_it_has_taken_is_answered_and_nothing_else_is_taken
     assert!(world.has_session(&busy) && world.exists("/a"));
 }
 
-/// Found by compat/differential: what counts as no prefix is what Java's `String.trim` leaves nothing of.
+/// A prefix counts as empty if Java's `String.trim` leaves nothing of it (see compat/differential).
 #[test]
 fn ephemerals_are_listed_by_prefix_and_all_without_one() {
     let mut world = World::new();

@@ -1,4 +1,4 @@
-//! Reads while a command is applied in steps.
+//! Reads while a command is applied incrementally.
 
 mod keeper;
 
@@ -14,7 +14,7 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::read_only::{START, answer, connect, frontend_on, with_session};
 
-/// Lets `turn` have the state in every pause.
+/// Calls `turn` with the state in every pause between steps.
 struct Between<'l, F> {
     lock: &'l RwLock<State>,
     held: Option<RwLockWriteGuard<'l, State>>,
@@ -92,7 +92,7 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
             ask(&mut frontend, several, &reads(["/mine", "/"]));
             ask(&mut frontend, changed, &Request::GetChildren { path: "/".into(), watch: false });
             ask(&mut frontend, all, &Request::GetAllChildrenNumber { path: "/".into() });
-            // The turn of this read comes when the list before it is finished.
+            // This read is served when the preceding list is complete.
             ask(&mut frontend, behind, &Request::GetChildren { path: "/zookeeper".into(), watch: false });
             ask(&mut frontend, behind, &reads(["/mine", "/"]));
             (0..10).for_each(|_| frontend.tick(START + 5_000));
@@ -120,6 +120,6 @@ fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
     for waiting in [several, all, behind] {
         assert!(!answer(&mut frontend, waiting).is_empty());
     }
-    // Events that tell of a thousand new znodes, and the reply.
+    // Events for a thousand new znodes, and the reply.
     assert!(answer(&mut frontend, watching).len() > 1_000 * 30);
 }

@@ -1,4 +1,4 @@
-//! Watch events come before any reply that shows the change, and in the order of the changes.
+//! Watch events precede any reply that reflects the change, and arrive in the order of the changes.
 
 use ostler_engine::ConnectionEnd;
 use ostler_types::{AddWatchMode, EventType, Perms, Xid, Zxid};
@@ -86,7 +86,7 @@ fn a_read_shows_no_state_whose_event_has_not_been_queued() {
     let (writer, watcher) = (world.connect(0, 10_000), world.connect(1, 10_000));
     world.must(writer.peer, &create("/a", 0));
     world.must(watcher.peer, &get("/a", true));
-    // The watcher's worker sleeps while the write is applied, and its client asks meanwhile.
+    // The watcher's worker sleeps while the write is applied, and its client sends a read in the meantime.
     world.asleep[1] = true;
     world.ask(writer.peer, 1, &set("/a", b"new"));
     world.settle();
@@ -137,7 +137,7 @@ fn set_watches_tells_what_was_missed_and_arms_the_rest() {
     world.must(writer.peer, &set("/same", b"x"));
     world.must(writer.peer, &create("/still-missing", 0));
     world.must(writer.peer, &create("/quiet/child", 0));
-    // Used up by the event that was told.
+    // The watch was consumed by the delivered event.
     world.must(writer.peer, &set("/changed", b"y"));
     world.settle();
     assert_eq!(
@@ -146,7 +146,8 @@ fn set_watches_tells_what_was_missed_and_arms_the_rest() {
     );
 }
 
-/// A stock client in C sends all it has in one request, looks at no answer, and would wait for events for ever.
+/// The C client sends all its watches in one request and ignores the reply, so after an error it would wait for events
+/// forever.
 #[test]
 fn more_watches_than_a_request_may_hold_are_set_as_they_arrive() {
     let mut world = World::with(&Options { max_frame: 1_000, ..Options::default() });
@@ -343,7 +344,7 @@ fn events_of_a_znode_are_for_those_who_may_read_it() {
     }
     world.must(writer.peer, &create_own("/own"));
     world.must(writer.peer, &set("/own", b"x"));
-    // This one anybody may read; that its parent has a new child, nobody but the friend may know.
+    // This child is world-readable, but only the friend may be notified that its parent has a new child.
     world.must(writer.peer, &create("/own/open", 0));
     world.must(writer.peer, &create_own("/own/hidden"));
     world.must(writer.peer, &delete("/own/hidden"));

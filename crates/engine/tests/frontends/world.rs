@@ -1,5 +1,5 @@
-//! One server's decisions on one thread and in virtual time: a replica, its consensus, n frontends, and clients
-//! that are byte strings.
+//! One server on one thread and in virtual time: a replica, its consensus, several frontends, and clients that exchange
+//! raw bytes.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,12 +20,12 @@ use ostler_wire::{
     Response, WatchEvent, frame,
 };
 
-/// Virtual time between two turns of every loop.
+/// Virtual time between two iterations of every loop.
 const TURN_MS: Millis = 50;
-/// Bytes taken from one socket in a turn, as a worker does.
+/// Bytes read from one socket per iteration, as by a worker.
 const READ_BYTES: usize = 64 << 10;
 
-/// What the audit log was told since it was last asked.
+/// The audit entries since the last `take`.
 #[derive(Debug, Default)]
 pub struct Audited(Mutex<Vec<AuditEntry>>);
 
@@ -36,7 +36,7 @@ impl Audit for Audited {
 }
 
 impl Audited {
-    /// A line for each act: who, what, where, of which kind, and the result.
+    /// Returns a line for each act: identities, operation, path, znode type and result.
     pub fn take(&self) -> Vec<String> {
         let entries = std::mem::take(&mut *self.0.lock().unwrap());
         let lines = entries.iter().flat_map(|entry| {
@@ -63,9 +63,9 @@ pub struct Options {
     pub outstanding_limit: usize,
     pub unsent_limit: usize,
     pub read_memory: Arc<ostler_engine::ReadMemory>,
-    /// Whether it is an ensemble that has one server so far, and anybody may change that.
+    /// Whether the server is an ensemble of one that any client may reconfigure.
     pub is_ensemble: bool,
-    /// The rules of apply that every server knows.
+    /// The feature level that every server supports.
     pub feature_level: u32,
 }
 
@@ -83,7 +83,7 @@ impl Default for Options {
     }
 }
 
-/// Whether the log has room, as the disk tells it, and the memory.
+/// Simulated admission control for disk space and memory.
 pub struct Room {
     writes: AtomicBool,
     deletes: AtomicBool,
@@ -136,16 +136,16 @@ struct Socket {
     id: ConnId,
     to_server: VecDeque<u8>,
     from_server: Vec<u8>,
-    /// How many bytes the client takes in each slice of virtual time, and how many are left of them now.
+    /// Bytes that the client reads in each slice of virtual time, and the remainder for the current slice.
     takes: usize,
     budget: usize,
     closed: Option<ConnectionEnd>,
-    /// It is looked at in the next turn: something has arrived, or the frontend has asked for it. As with a worker,
-    /// a socket that could not be read then is forgotten until one of these happens again.
+    /// Set if the socket is polled in the next iteration, because input has arrived or the frontend has resumed it. As
+    /// in a worker, a socket that cannot be read then is ignored until one of these happens again.
     ready: bool,
 }
 
-/// A session as its client knows it.
+/// The client's view of a session.
 #[derive(Clone, Copy, Debug)]
 pub struct Session {
     pub peer: Peer,
@@ -341,7 +341,7 @@ impl World {
         Peer(self.sockets.len() - 1)
     }
 
-    /// The client's socket breaks: nothing it had not sent arrives, nothing is received any more.
+    /// Breaks the client's socket: unsent bytes are lost, and nothing more is received.
     pub fn cut(&mut self, peer: Peer) {
         let socket = &mut self.sockets[peer.0];
         if socket.closed.is_none() {
@@ -354,7 +354,7 @@ impl World {
         self.sockets[peer.0].closed
     }
 
-    /// How many bytes a client takes from its socket in every 50 ms.
+    /// Sets the number of bytes that a client reads every 50 ms.
     pub fn takes(&mut self, peer: Peer, bytes: usize) {
         (self.sockets[peer.0].takes, self.sockets[peer.0].budget) = (bytes, bytes);
     }
@@ -370,7 +370,7 @@ impl World {
         self.frontends[frontend].output(id).map_or(0, |output| output.unsent().len())
     }
 
-    /// What its frontend calls it.
+    /// Returns the frontend's id for the connection.
     pub fn conn_id(&self, peer: Peer) -> ConnId {
         self.sockets[peer.0].id
     }
@@ -392,7 +392,7 @@ impl World {
         self.send(peer, &[&length.to_be_bytes()[..], &xid.to_be_bytes(), &op.to_be_bytes(), body].concat());
     }
 
-    /// Everything that has arrived at the client since the last call.
+    /// Returns the frames that the client has received since the last call.
     pub fn frames(&mut self, peer: Peer) -> Vec<Frame> {
         let bytes = std::mem::take(&mut self.sockets[peer.0].from_server);
         let (mut at, mut frames) = (0, vec![]);
@@ -469,7 +469,7 @@ impl World {
         }
     }
 
-    /// Lets virtual time pass, every loop turning as it does.
+    /// Advances virtual time while running every loop.
     pub fn advance(&mut self, ms: Millis) {
         let until = self.now + ms;
         while self.now < until {
@@ -482,12 +482,12 @@ impl World {
         }
     }
 
-    /// Time passes and nothing of the server runs.
+    /// Advances time while the server is stalled.
     pub fn stall(&mut self, ms: Millis) {
         self.now += ms;
     }
 
-    /// Time passes and every loop turns once.
+    /// Advances time and runs every loop once.
     pub fn turn_after(&mut self, ms: Millis) {
         self.now += ms;
         self.core.tick(self.now);
@@ -503,7 +503,7 @@ impl World {
         self.turn_core();
     }
 
-    /// One turn of a worker's loop.
+    /// Runs one iteration of a worker's loop.
     fn turn_frontend(&mut self, index: usize) {
         let now = self.now;
         for socket in &mut self.sockets {
@@ -523,7 +523,7 @@ impl World {
         }
         self.frontends[index].process_inbox(now);
         self.frontends[index].tick(now);
-        // It has something to do that others shall not wait for.
+        // The frontend has incremental work pending.
         self.busy |= self.frontends[index].next_deadline() == 0;
         loop {
             let effects = self.frontends[index].take_effects();
@@ -541,7 +541,7 @@ impl World {
                             flush(&mut self.frontends[index], socket, now, &mut self.busy);
                         }
                     }
-                    // Reading goes on with the next turn.
+                    // Reading continues in the next iteration.
                     Effect::Resume(id) => {
                         let found = self
                             .sockets
@@ -570,7 +570,7 @@ impl World {
         }
     }
 
-    /// One turn of the core's loop.
+    /// Runs one iteration of the core's loop.
     fn turn_core(&mut self) {
         let now = self.now;
         let wall_ms = 1_700_000_000_000 + now as i64;
@@ -598,7 +598,7 @@ impl World {
         self.busy |= !self.at_disk.is_empty() && !self.hold_disk;
     }
 
-    // What tests say most often.
+    // Shorthands for tests.
 
     pub fn exists(&self, path: &str) -> bool {
         self.state.read().lookup(path).is_some()
@@ -648,7 +648,7 @@ fn own_member() -> (ServerId, Member) {
     (1.into(), Member { node: Some(NodeId(1)), spec: ServerSpec::parse("10.0.0.1:2888:3888;2181").unwrap() })
 }
 
-/// Writes as much output as the client takes, and closes connections that are to be closed.
+/// Writes as much output as the client reads, and closes finished connections.
 fn flush(frontend: &mut Frontend, socket: &mut Socket, now: Millis, busy: &mut bool) {
     let Some(output) = frontend.output(socket.id) else { return };
     let count = output.unsent().len().min(socket.budget);

@@ -1,4 +1,4 @@
-//! The handshake of Keeper's clients, in which they can ask for longer xids, compression and traces.
+//! The handshake of Keeper clients, which can negotiate 64-bit xids, compression and tracing.
 
 use ostler_tree::State;
 use ostler_types::SessionId;
@@ -11,12 +11,13 @@ use crate::frontend::{EARLY_BYTES, Frontend};
 use crate::{ConnId, Millis};
 
 impl Connection {
-    /// The protocol version of the answer to its handshake.
+    /// Returns the protocol version for the handshake response.
     pub(in crate::frontend) fn protocol_version(&self) -> i32 {
         self.transport.as_ref().map_or(0, |transport| transport.version())
     }
 
-    /// Tells a client that it gets no session here, if it understands that. It then tries another server at once.
+    /// Sends Keeper's rejection to a client that understands it and gets no session here. The client then tries another
+    /// server at once.
     pub(in crate::frontend) fn say_not_here(&mut self, end: ConnectionEnd) {
         let is_elsewhere = matches!(
             end,
@@ -39,7 +40,7 @@ impl Connection {
 }
 
 impl Frontend {
-    /// Handles the handshake, and keeps what the client has sent behind it.
+    /// Handles the handshake and buffers the bytes that follow it.
     pub(in crate::frontend) fn greet_keeper(
         &mut self,
         id: ConnId,
@@ -57,7 +58,7 @@ impl Frontend {
         self.handle_connect(id, request, state, now);
     }
 
-    /// Takes bytes of a client that has asked for another form. Returns whether it has.
+    /// Processes input of a connection with a negotiated transport. Returns `false` if the connection has none.
     pub(in crate::frontend) fn receive_translated(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> bool {
         let connection = self.connections.get_mut(id);
         let Some(transport) = connection.and_then(|connection| connection.transport.as_mut()) else {
@@ -79,7 +80,7 @@ impl Frontend {
         true
     }
 
-    /// Translates and handles what such a client has sent, until the connection has to wait.
+    /// Decodes and handles the transport's buffered input until the connection is paused.
     pub(in crate::frontend) fn feed_translated(&mut self, id: ConnId, state: &State, now: Millis) {
         while let Some(connection) = self.connections.get_mut(id)
             && connection.end.is_none()

@@ -1,7 +1,7 @@
-//! ClickHouse servers that start again (decision 13).
+//! Detection of restarted ClickHouse servers (decision 13).
 //!
-//! A ClickHouse server begins each session with a write to a znode of its own, whose path is its name. If it has just started,
-//! its former sessions end at once. No other client is known by a name.
+//! A ClickHouse server starts each session with a write to its own znode, whose path serves as its name. If the server
+//! has just restarted, its previous sessions are closed at once. No other client is identified by name.
 
 use ostler_tree::State;
 use ostler_types::{CreateMode, Generation, SessionId};
@@ -12,11 +12,11 @@ use crate::frontend::Frontend;
 use crate::frontend::connection::Connection;
 use crate::replica::end_of_replaced;
 
-/// Longest name that is remembered, bytes.
+/// Maximum length of a stored name, in bytes.
 const MOST_BYTES: usize = 1024;
 /// The parent of these znodes' parents, as ClickHouse's setting `sessions_path` has it.
 const SESSIONS: &str = "sessions";
-/// What programs use that have no UUID of their own, such as clickhouse-local. All of them have this one.
+/// The UUID of all programs that have none of their own, such as clickhouse-local.
 const NO_UUID: &str = "00000000-0000-0000-0000-000000000000";
 
 /// Whether this is the name of a ClickHouse server: `.../sessions/ENSEMBLE/UUID`.
@@ -36,7 +36,7 @@ fn is_uuid(text: &str) -> bool {
         })
 }
 
-/// Whether a ClickHouse server writes so when it begins a session.
+/// Whether this is the write with which a ClickHouse server starts a session.
 fn tells_name(request: &Request<'_>) -> bool {
     match request {
         Request::SetData { path, data: Some([]), version: -1 } => is_name(path),
@@ -48,10 +48,10 @@ fn tells_name(request: &Request<'_>) -> bool {
 }
 
 impl Connection {
-    /// Whether the client tells its name with this write, and what is known of it.
+    /// Returns the client's introduction if this write carries its name.
     ///
-    /// ClickHouse sets the data of its znode, and creates the znode if it is missing. Later writes count as any others, because all
-    /// servers look at all sessions when a program has started.
+    /// ClickHouse sets the data of its znode, and creates the znode if it is missing. Later writes are treated as
+    /// ordinary writes, because a restart makes every server scan all sessions.
     pub(in crate::frontend) fn introduction(&mut self, request: &Request<'_>) -> Option<Introduction> {
         let introduction = self.introduction?;
         let place = u8::from(!matches!(request, Request::SetData { .. }));
@@ -64,8 +64,8 @@ impl Connection {
 }
 
 impl Frontend {
-    /// The program that a session belongs to has started again. The session has no connection if it was the program's. If it has
-    /// one, another program uses the same name, and keeps its session.
+    /// Ends a session whose client process has restarted. If the session still has a connection, it belongs to another
+    /// process with the same name and is kept.
     pub(in crate::frontend) fn program_started(
         &mut self,
         session: SessionId,

@@ -1,4 +1,4 @@
-//! Writes that ClickHouse Keeper has beside ZooKeeper's.
+//! The writes that ClickHouse Keeper adds to ZooKeeper's protocol.
 
 use ostler_tree::State;
 use ostler_types::ErrorCode;
@@ -15,7 +15,7 @@ use crate::frontend::records::is_record;
 use crate::frontend::request::RequestContext;
 
 impl Frontend {
-    /// Gives a write its number, or refuses it.
+    /// Assigns a sequence number to a write and submits it, or rejects it.
     pub(in crate::frontend) fn number_keeper_write(
         &mut self,
         cx: RequestContext<'_>,

@@ -1,5 +1,5 @@
-//! The znodes from which Keeper's clients learn what this server can do. They are in no tree and in no list of children.
-//! A tree that has a `/keeper` of its own shows that instead.
+//! The virtual znodes from which Keeper clients discover this server's features. They are not stored in the tree and
+//! appear in no list of children. A real `/keeper` znode hides them.
 
 use ostler_tree::{Settings, State, View};
 use ostler_types::{Acl, ErrorCode, Perms, Stat, Xid};
@@ -15,15 +15,15 @@ use crate::watches::Modes;
 
 /// The parent, which does not exist.
 const ROOT: &str = "/keeper";
-/// What clients from before the flags may use: filtered lists and multiRead.
+/// The API version for clients that predate the feature flags. It allows filtered lists and multiRead.
 const VERSION: &str = "2";
 
-/// Whether the log may have Keeper's writes: every member can apply them.
+/// Whether every member can apply Keeper's writes, so that they may enter the log.
 pub(super) fn has_writes(state: &State) -> bool {
     state.settings().feature_level >= Settings::KEEPER
 }
 
-/// What this server does for Keeper's clients.
+/// Returns the Keeper features that this server supports.
 fn features(state: &State) -> impl Iterator<Item = Feature> {
     let always = [
         Feature::FilteredList,
@@ -47,7 +47,7 @@ fn features(state: &State) -> impl Iterator<Item = Feature> {
     always.into_iter().chain(writes.into_iter().filter(|_| has_writes(state))).chain(ttl)
 }
 
-/// The data of one of these znodes. To be asked for paths that the tree does not have.
+/// Returns the data of a virtual znode. Call this only for paths that are not in the tree.
 pub(in crate::frontend) fn data_at(
     path: &str,
     view: &View<'_>,
@@ -76,7 +76,7 @@ pub(in crate::frontend) fn stat_of(data: &[u8]) -> Stat {
 }
 
 impl Frontend {
-    /// Answers a read of one of these znodes. Puts the whole reply into the output, or nothing.
+    /// Serves a read of a virtual znode. Appends the complete reply to the output, or nothing on error.
     pub(in crate::frontend) fn read_keeper_znode(
         &mut self,
         id: ConnId,
@@ -96,7 +96,7 @@ impl Frontend {
         let stat = stat_of(&data);
         match request {
             Request::GetData { watch, .. } => {
-                // It fires if the tree gets such a znode.
+                // The watch fires if a real znode is created at this path.
                 self.watch_if(*watch, id, path, Modes::DATA);
                 self.begin_reply(id, xid, state).data_and_stat(Some(&data), &stat);
             }
@@ -113,7 +113,7 @@ impl Frontend {
         Ok(())
     }
 
-    /// Takes note of a successful read by which Keeper's clients are recognised.
+    /// Recognizes a Keeper client by a successful read of one of these znodes.
     #[inline]
     pub(in crate::frontend) fn recognise_keeper(&mut self, id: ConnId, request: &Request<'_>, state: &State) {
         let Request::GetData { path, .. } = request else { return };
@@ -125,8 +125,8 @@ impl Frontend {
             connection.is_keeper = true;
             connection.introduction = has_writes(state).then_some(Introduction::Running);
         } else if path == MAX_REQUEST_SIZE && connection.is_newcomer && connection.introduction.is_some() {
-            // Releases that ask this tell in each handshake what they have seen, and have seen nothing only when they start.
-            // Older ones never tell.
+            // Releases that read this znode send their last seen zxid in each handshake, and it is zero only after a
+            // restart. Older releases never send it.
             connection.introduction = Some(Introduction::Started);
         }
     }

@@ -1,4 +1,5 @@
-//! Encodes the body of a reply. It can stop after any znode, and within the data of one, and go on later.
+//! Encodes the body of a reply incrementally. Encoding can stop after any znode, or within a znode's data, and resume
+//! later.
 
 use std::collections::VecDeque;
 
@@ -12,11 +13,11 @@ use crate::frontend::keeper::znodes;
 /// Bytes of a path whose lookup takes about as long as the visit of a znode.
 const PATH_BYTES_PER_VISIT: usize = 128;
 
-/// The output of one turn, and the work that is left for it.
+/// The output of one step, with its remaining budget of bytes and znode visits.
 pub(super) struct Part<'o> {
     writer: ReadsWriter<'o>,
     start: usize,
-    /// The part is full at this position of the writer. A name or a Stat may go beyond it.
+    /// Writer position at which the part is full. A name or a Stat may extend beyond it.
     end: usize,
     /// Znodes that may still be visited.
     visits: usize,
@@ -25,13 +26,13 @@ pub(super) struct Part<'o> {
 }
 
 impl<'o> Part<'o> {
-    /// Appends about `bytes` bytes to `out` at most.
+    /// Creates a part that appends at most about `bytes` bytes to `out`.
     pub(super) fn new(out: &'o mut Vec<u8>, form: ReplyForm, bytes: usize, visits: usize) -> Self {
         let start = out.len();
         Part { writer: ReadsWriter::new(out, form), start, end: start + bytes, visits, omitted: None }
     }
 
-    /// Makes a part for measuring: the data of znodes are counted, but not copied.
+    /// Turns this into a part for measuring: znode data is counted but not copied.
     pub(super) fn without_data(self) -> Self {
         Part { omitted: Some(0), ..self }
     }
@@ -45,7 +46,7 @@ impl<'o> Part<'o> {
         self.end.saturating_sub(self.writer.position())
     }
 
-    /// Accounts for visits. Returns false if the part was full before.
+    /// Charges `visits` to the budget. Returns `false` if the part was already full.
     fn spend(&mut self, visits: usize) -> bool {
         let has_room = self.visits > 0 && self.room() > 0;
         self.visits = self.visits.saturating_sub(visits);
@@ -84,7 +85,7 @@ enum Step {
         znode: ZnodeKey,
         written: usize,
     },
-    /// A list is counted and its ACLs are checked. Nothing of it is written yet.
+    /// Counting a list and checking its ACLs. Nothing of the list is written yet.
     Count(Walk),
     /// In one of the vectors of a list. `partial` is a child whose data are written up to an offset.
     Vector {
@@ -108,7 +109,7 @@ impl Encoder {
     /// Fills a part. Returns whether the reply is complete.
     ///
     /// # Errors
-    /// The error of a single read. Nothing of its result is written then.
+    /// Returns the error of a single read. Nothing of its result is written in that case.
     pub(super) fn advance(
         &mut self,
         source: &Source<'_, '_>,
@@ -126,7 +127,7 @@ impl Encoder {
         Ok(true)
     }
 
-    /// Goes on with the result of one read. Returns whether it is complete.
+    /// Continues the result of one read. Returns whether it is complete.
     fn encode(
         &mut self,
         read: &Read<'_>,
@@ -259,15 +260,15 @@ fn end_vector(
     Step::Done
 }
 
-/// A pass over the children of a znode, or over all its descendants, the nearest first.
+/// A breadth-first traversal of the children, or of all descendants, of a znode.
 #[derive(Clone)]
 struct Walk {
     top: ZnodeKey,
     /// The parent of the znode that was visited last.
     parent: ZnodeKey,
-    /// Its path and a slash, if that was needed.
+    /// The path of `parent` with a trailing slash, computed on demand.
     parent_path: Option<String>,
-    /// The next of its children.
+    /// The next child of `parent`.
     next: Option<ZnodeKey>,
     /// Listed znodes whose children are still to be visited.
     parents: VecDeque<ZnodeKey>,
@@ -298,7 +299,7 @@ impl Walk {
         self.next = view.next_sibling(znode);
         let is_listed = match read {
             Read::List(list) if !list.tells_of_children() => true,
-            // Also children that the list leaves out must be readable.
+            // Children that the list filters out must be readable too.
             Read::List(_) if !source.may_read(znode) => return Err(ErrorCode::NoAuth),
             Read::List(list) => {
                 let is_ephemeral = matches!(view.owner(znode), Owner::Ephemeral(_));

@@ -23,13 +23,14 @@ pub struct ReadMemory {
     request_limit: usize,
     pinned_limit: usize,
     reserved: AtomicUsize,
-    /// Until this time a request counts as waiting for memory, on any frontend.
+    /// Until this time, a request on some frontend counts as waiting for memory.
     wanted_until: AtomicU64,
 }
 
 impl ReadMemory {
-    /// `request_limit` is for all multiReads beyond `jute.maxbuffer` together, and so also for the longest one. `pinned_limit`
-    /// is for the old versions of znodes that change while long replies are sent. Both are bytes.
+    /// `request_limit` bounds the total size of all multiReads that exceed `jute.maxbuffer`, and so also the longest
+    /// one. `pinned_limit` bounds the old versions of znodes that change while long replies are sent. Both are in
+    /// bytes.
     pub fn new(request_limit: usize, pinned_limit: usize) -> Arc<ReadMemory> {
         Arc::new(ReadMemory {
             request_limit,
@@ -67,14 +68,14 @@ impl Drop for Reservation {
     }
 }
 
-/// A long multiRead that is arriving, or waits for its turn.
+/// A long multiRead that is being received or is deferred.
 #[derive(Debug)]
 pub(in crate::frontend) struct LongRequest {
     xid: Xid,
     began: Millis,
     outline: Outline,
     body: Vec<u8>,
-    /// For the whole body.
+    /// Memory for the whole body.
     reservation: Reservation,
 }
 
@@ -86,8 +87,9 @@ impl FrontendSettings {
 }
 
 impl Frontend {
-    /// Handles the header of a multiRead of `len` bytes that exceeds `jute.maxbuffer`. Breaks with the number of bytes
-    /// taken, which is `None` if the connection has to wait. Continues if the request is to be refused like other oversized ones.
+    /// Handles the header of a multiRead of `len` bytes that exceeds `jute.maxbuffer`. Returns `Break` with the number
+    /// of bytes consumed, or with `None` if the connection has to wait. Returns `Continue` if the request must be
+    /// rejected like any oversized request.
     pub(in crate::frontend) fn begin_long_request(
         &mut self,
         id: ConnId,
@@ -123,7 +125,7 @@ impl Frontend {
         ControlFlow::Break(Some(HEAD))
     }
 
-    /// Takes bytes of the request that is arriving. Returns their number, unless there are none.
+    /// Consumes bytes of the request that is being received. Returns their number, or `None` if there are none.
     pub(in crate::frontend) fn take_long_request(
         &mut self,
         id: ConnId,
@@ -140,7 +142,7 @@ impl Frontend {
         }
         let taken = rest.len().min(reservation.bytes - body.len());
         body.extend_from_slice(&rest[..taken]);
-        // This spreads the work over the turns. An error that remains is reported when the request is served.
+        // Validate incrementally to spread the work. A persistent error is reported when the request is served.
         let _ = outline.extend(body, self.settings.limits, self.settings.max_frame);
         if body.len() < reservation.bytes {
             self.connections[id].arriving_read = Some(request);
@@ -154,7 +156,7 @@ impl Frontend {
         Some(taken)
     }
 
-    /// Serves a request whose turn has come.
+    /// Serves a long multiRead that is next in order.
     pub(in crate::frontend) fn serve_long_request(
         &mut self,
         cx: RequestContext<'_>,
@@ -172,7 +174,8 @@ impl Frontend {
         }
     }
 
-    /// Resumes the connections whose long requests fit by now. This is polled, because other frontends free the memory too.
+    /// Resumes the connections whose long requests now fit. This is polled, because other frontends also free the
+    /// memory.
     pub(in crate::frontend) fn resume_long_requests(&mut self, now: Millis) {
         for (token, bytes) in std::mem::take(&mut self.readings.arriving) {
             if !self.connections.is_open(token) {
@@ -191,7 +194,8 @@ impl Frontend {
         }
     }
 
-    /// Closes connections that have fallen silent inside a long request, while another request waits for that memory.
+    /// Closes connections that have stalled in the middle of a long request while another request waits for that
+    /// memory.
     pub(in crate::frontend) fn evict_stalled_long_requests(&mut self, now: Millis) {
         if !self.heartbeats.is_report_due(now)
             || now >= self.settings.read_memory.wanted_until.load(Ordering::Relaxed)

@@ -1,4 +1,4 @@
-//! The checks of a request for reads that come before its reply.
+//! Validates a read request before its reply is built.
 
 use ostler_tree::State;
 use ostler_wire::keeper::{List, ListForm, Read, Reads, ReplyForm};
@@ -12,9 +12,9 @@ pub(super) struct Outline {
     pub(super) form: ReplyForm,
     /// Offsets of the reads that ask for a watch.
     pub(super) watching: Vec<usize>,
-    /// Length of these reads together.
+    /// Total encoded length of the reads that set a watch.
     pub(super) watch_bytes: usize,
-    /// Offset of the first read that is not checked.
+    /// Offset of the first read that has not been validated.
     checked: usize,
 }
 
@@ -25,7 +25,7 @@ impl Outline {
         Outline { code, form, watching: Vec::new(), watch_bytes: 0, checked: 0 }
     }
 
-    /// Checks the reads that are new in `body`. After an error it can be called again with more of the body.
+    /// Validates the reads that are new in `body`. After an error, call it again with more of the body.
     pub(super) fn extend(
         &mut self,
         body: &[u8],
@@ -55,7 +55,7 @@ impl Outline {
     }
 }
 
-/// Whether valid reads show only complete commands, and miss no event if they set watches.
+/// Whether validated reads reflect only complete commands, and miss no event if they set watches.
 pub(super) fn is_settled(reads: Reads<'_>, state: &State) -> bool {
     state.is_settled()
         || reads.iter().map_while(Result::ok).all(|read| match read {

@@ -49,7 +49,7 @@ impl<'s, 'b> Source<'s, 'b> {
         Source { view, reads, form: outline.form, state, settings, who }
     }
 
-    /// Looks the znode up and checks READ on it.
+    /// Looks up the znode and checks the READ permission.
     pub(super) fn target(&self, read: &Read<'_>) -> Result<Target, ErrorCode> {
         let path = read.path();
         if matches!(read, Read::Exists { .. }) && path.contains('\0') {

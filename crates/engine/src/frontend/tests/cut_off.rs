@@ -1,4 +1,4 @@
-//! Read-only sessions, as far as tests need the inside of the frontend or of the lease.
+//! Tests of read-only sessions that need the internals of the frontend or the lease.
 
 use ostler_types::ErrorCode;
 

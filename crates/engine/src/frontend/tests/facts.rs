@@ -1,4 +1,4 @@
-//! What a frontend tells operators, the core and those who look for leaks.
+//! The data that a frontend reports to operators, the core and the leak check.
 
 use ostler_types::{AuthId, ErrorCode};
 use ostler_wire::{OpCode, Response, SetWatches};
@@ -6,7 +6,7 @@ use ostler_wire::{OpCode, Response, SetWatches};
 use super::*;
 use crate::{ConnToken, Effect, Modes, WatchFacts};
 
-/// What is recorded of the first connection of S.
+/// Returns the flight recorder's entry for the first connection of S.
 fn record(frontend: &Frontend) -> serde_json::Value {
     let record = frontend.settings.recorder.describe(S, &frontend.state.read(), START).unwrap();
     serde_json::from_slice::<serde_json::Value>(&record).unwrap()["connections"][0].take()
@@ -73,7 +73,7 @@ fn what_waits_is_named_among_the_leftovers_until_it_is_answered() {
     assert_eq!(frontend.leftovers(START), [("connections with unread requests", 1)]);
     frontend.receive(id, &request[6..], START);
     assert_eq!(frontend.connections[id].input.capacity(), 0);
-    // The barrier counts once more until the core is told of it.
+    // The barrier is counted twice until it is requested from the core.
     assert_eq!(frontend.leftovers(START), [("requests", 1), ("bytes of requests", 5), ("barriers", 2)]);
     let ticket = frontend.take_requests(START, START).unwrap().barrier.unwrap();
     publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
@@ -92,7 +92,7 @@ fn the_many_watches_of_a_closed_connection_are_removed_without_delay() {
     assert_eq!(frontend.stats.watches.get(), 0);
 }
 
-/// The super user has asked for a part of a snapshot.
+/// The super user has requested a part of a snapshot.
 fn with_snapshot_asked() -> (Frontend, ConnId, ConnToken) {
     let (mut frontend, _, id) = with_session();
     assert!(frontend.identify(id, vec![AuthId::new("super", "")]));

@@ -6,7 +6,7 @@ use ostler_types::{AuthId, ErrorCode};
 use super::*;
 use crate::{ConnToken, Effect};
 
-/// The four-letter word that the server is asked to answer.
+/// Returns the four-letter word that was passed to the server.
 fn word(frontend: &mut Frontend) -> Option<(ConnToken, Vec<u8>)> {
     frontend.take_effects().into_iter().find_map(|effect| match effect {
         Effect::Text(token, word) => Some((token, word)),
@@ -66,7 +66,7 @@ fn the_answer_to_a_word_does_not_go_to_the_next_connection_in_its_place() {
 fn a_client_is_refused_only_when_this_server_knows_all_that_was_committed() {
     let unknown = SessionId(S.0 + 1);
     let (ahead, refused) = (Some(ConnectionEnd::ClientAhead), Some(ConnectionEnd::SessionRefused));
-    // By how many transactions the client is ahead.
+    // The number of transactions by which the client is ahead.
     let cases =
         [(SessionId::NONE, 0, None), (S, -1, None), (S, 0, None), (S, 1, ahead), (unknown, 0, refused)];
     for is_alone in [false, true] {

@@ -1,4 +1,4 @@
-//! News from the log that finds its connection gone, replaced, or far behind with its output.
+//! Publications for a connection that is closed, replaced, or far behind with its output.
 
 use std::sync::Arc;
 

@@ -1,17 +1,17 @@
-//! Connections that wait for room or for others to read, and when they go on.
+//! Connections that are paused at the request or output limit, and when they resume.
 
 use ostler_types::ErrorCode;
 
 use super::*;
 use crate::Effect;
 
-/// The connections that the server is told to read from again.
+/// Returns the connections that the server must resume reading.
 fn resumed(frontend: &mut Frontend) -> Vec<ConnId> {
     let effects = frontend.take_effects().into_iter();
     effects.filter_map(|effect| if let Effect::Resume(id) = effect { Some(id) } else { None }).collect()
 }
 
-/// For each connection, how many requests are taken and not answered.
+/// Returns the number of outstanding requests of each connection.
 fn outstanding(frontend: &Frontend) -> Vec<usize> {
     frontend.connection_facts(START).iter().map(|facts| facts.outstanding).collect()
 }
@@ -35,7 +35,7 @@ fn room_goes_to_the_connection_that_has_waited_longest() {
     assert_eq!(outstanding(&frontend), [4, 1, 1, 1, 0]);
     send(&mut frontend, idle, &get("/", false), START);
     assert_eq!(answers(&mut frontend, idle).len(), 1, "it has nothing else under way");
-    // One that waits for its session takes no place in the queue.
+    // A connection that waits for its session is not queued.
     let early = ask_session(&mut frontend, SessionId::NONE, Zxid::ZERO);
     frontend.receive(early, &vec![0; 64 << 10], START);
     assert!(!frontend.wants_read(early));
@@ -84,7 +84,7 @@ fn far_past_the_limit_of_bytes_only_small_requests_are_taken() {
     assert_eq!(left(&frontend, "bytes of requests"), None);
 }
 
-/// The first client has more unsent output than all may have, so the ping of the second waits.
+/// The first client's unsent output exceeds the shared limit, so the second client's ping waits.
 fn with_too_much_unsent() -> (Frontend, ConnId, ConnId) {
     let (mut frontend, _, [slow, other]) = with_sessions();
     frontend.settings.unsent_limit = 50;
@@ -198,7 +198,7 @@ fn a_write_inside_an_oversized_frame_is_not_carried_out() {
     frontend.settings.max_frame = 100;
     let inner = encoded(&Request::Delete { path: "/a".into(), version: -1 });
     let outer = encoded(&set(&inner.repeat(10)));
-    // The last piece has the data, and the version behind them.
+    // The last piece contains the data and the version.
     let (head, data) = outer.split_at(outer.len() - 10 * inner.len() - 4);
     frontend.receive(id, head, START);
     frontend.receive(id, data, START);

@@ -1,4 +1,4 @@
-//! When a request that has waited has its turn.
+//! The order in which deferred requests are served.
 
 use ostler_tree::{OpResult, Verdict};
 use ostler_types::{WriteId, Zxid};
@@ -26,13 +26,13 @@ pub(super) fn applied(id: WriteId) -> Published {
     Published::Replied { id, verdict }
 }
 
-/// The log answers the one write that a connection has in flight.
+/// Publishes the result of a connection's only write in flight.
 fn answer_write(frontend: &mut Frontend, inbox: &Inbox, id: ConnId) {
     let write = frontend.connections[id].newest_write();
     publish(frontend, inbox, 6, applied(write), START);
 }
 
-/// The client has left so many more bytes unread.
+/// Adds `bytes` of unread output to a connection.
 pub(super) fn pile_up(frontend: &mut Frontend, id: ConnId, bytes: usize) {
     frontend.connections[id].output.append_front(vec![0; bytes]);
     frontend.flow.count_unsent(&mut frontend.connections[id]);
@@ -192,7 +192,7 @@ fn a_long_list_is_not_finished_when_the_lease_is_over() {
     let (mut frontend, _inbox, id) = with_session();
     frontend.settings.children_at_once = 1;
     send(&mut frontend, id, &Request::GetChildren { path: "/zookeeper".into(), watch: false }, START);
-    // Its two parts fall between two looks at the leases of all connections.
+    // Both parts arrive between two periodic lease checks.
     frontend.tick(START + LEASE_MS - 25);
     assert!(!frontend.is_closing(id));
     let now = START + LEASE_MS - 19;

@@ -1,4 +1,4 @@
-//! How writes are taken in, and what the log gets of them.
+//! The submission of writes, and their form in the log.
 
 use ostler_wire::Request;
 
@@ -68,7 +68,7 @@ fn writes_in_flight_count_with_their_size_in_the_log() {
     assert_eq!((frontend.commands.count(), frontend.flow.held_bytes()), (3, frontend.commands.len()));
 }
 
-/// Older releases cannot read the mark.
+/// Older releases cannot decode this flag.
 #[test]
 fn only_a_reconfig_with_a_large_id_is_marked_and_only_if_all_servers_know_such_ids() {
     let reconfig = |id: u32| Request::Reconfig {

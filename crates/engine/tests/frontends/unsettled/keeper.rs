@@ -1,4 +1,4 @@
-//! The same for the reads of Keeper's clients, and for long answers and requests.
+//! Blocked reads of Keeper clients, long replies and long requests.
 
 use ostler_engine::{Publication, Published};
 use ostler_tree::{Operation, long};

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_clickhouse_deletes_and_creates_is_told_and_its_checks_are_not() {
+    fn keeper_deletes_and_creates_are_audited_but_checks_are_not() {
         let remove = || Write::RemoveRecursive { path: "/r".into(), limit: 9 };
         let check = || Write::CheckNotExists { path: "/c".into(), version: -1 };
         assert_eq!(AuditedAct::all_of_keeper(&Writes::One(remove())), [AuditedAct::at("delete", "/r")]);
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stranger_can_cause_is_told_apart_from_the_rest() {
+    fn failed_logins_are_distinguished_from_other_entries() {
         assert!(AuditEntry::of_stranger([10, 0, 0, 7].into(), "no certificate").is_login());
         assert!(!AuditEntry::of_server("serverStart", AuditResult::Success).is_login());
     }

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn without_digests_a_client_has_only_the_address_that_it_comes_from() {
+    fn without_digests_a_client_has_only_its_ip_identity() {
         let settings = AuthSettings { digest_enabled: false, ..AuthSettings::default() };
         let peer = Ipv4Addr::new(10, 0, 0, 7).into();
         assert_eq!(settings.authenticate("digest", b"ann:secret", peer), None);

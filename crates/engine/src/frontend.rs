@@ -11,8 +11,9 @@
 //! replies and watch events.
 
 mod acl_entries;
-mod audited;
+mod audit;
 mod barriers;
+mod blocked_reads;
 mod budget;
 mod connection;
 mod connections;
@@ -20,23 +21,22 @@ mod flow_control;
 mod growth;
 mod handshake;
 mod heartbeats;
+mod histogram;
 mod keeper;
 #[cfg(any(test, feature = "simulation"))]
 mod leak_check;
 mod login;
+mod long_reply;
 mod ordering;
+mod path_stats;
 mod publication;
 mod read;
 mod read_only;
-mod reading;
 mod records;
 mod request;
-mod samples;
 mod set_watches;
 mod snapshots;
 mod stats;
-mod tally;
-mod unsettled;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -56,32 +56,32 @@ use crate::{ConnId, ConnToken, FrontendId, Lease, Millis, SharedState};
 
 use barriers::Barriers;
 use budget::Budget;
+use connection::{BufferPool, Connection, Pause, Phase};
 pub use connection::{ClosedConnection, ConnectionEnd, Output};
-use connection::{Connection, Pause, Phase, Spares};
 use connections::Connections;
 use flow_control::{FlowControl, Ready};
 pub use handshake::hash_secret;
 use heartbeats::Heartbeats;
+pub use histogram::{Spread, Tally};
 pub use login::{LoginAnswer, LoginStep};
-pub use reading::{CHILDREN_AT_ONCE, ReadMemory};
-pub use samples::PathFacts;
-use samples::Samples;
+pub use long_reply::{CHILDREN_AT_ONCE, ReadMemory};
+pub use path_stats::PathFacts;
+use path_stats::PathSampler;
 pub use snapshots::{SnapshotName, SnapshotRead};
 pub use stats::{ConnectionFacts, FrontendStats, Gauge, WatchFacts};
-pub use tally::{Spread, Tally};
 
 /// Interval of the lease check while the lease does not hold for all connections.
-const LEASE_LOOK_MS: Millis = 10;
+const LEASE_CHECK_INTERVAL_MS: Millis = 10;
 /// A connection is closed when its unsent output exceeds this many bytes. Only watch events can add that much, because
 /// a connection is paused at [`flow_control::OUTPUT_HIGH_WATER`].
 const OUTPUT_LIMIT: usize = 64 << 20;
 /// Bytes that a client may send before its session is established. Further input stays in the socket until then.
-const EARLY_BYTES: usize = 64 << 10;
+const MAX_PRE_SESSION_BYTES: usize = 64 << 10;
 /// Number of watched paths that are scanned in one step. This delays other clients by a fraction of a millisecond.
-const WATCHED_AT_ONCE: u32 = 5_000;
+const WATCH_SCAN_BATCH: u32 = 5_000;
 /// The error for a write that is rejected for lack of disk space or memory. The write was not executed and may be
 /// retried.
-const NO_ROOM: ErrorCode = ErrorCode::ThrottledOp;
+const RESOURCES_EXHAUSTED: ErrorCode = ErrorCode::ThrottledOp;
 
 /// Debug builds check the invariants of about this many connections and requests per iteration, on average.
 const CHECKED_PER_ITERATION: usize = 8;
@@ -191,7 +191,7 @@ pub struct Frontend {
     heartbeats: Heartbeats,
     read_only: read_only::ReadOnly,
     /// Time at which this frontend was created.
-    began: Millis,
+    started_at: Millis,
     watches: WatchTable,
     commands: CommandBuffer,
     handshakes: Vec<Handshake>,
@@ -203,12 +203,12 @@ pub struct Frontend {
     /// Number of snapshots from the leader that have replaced the state. Each one closed all connections.
     installs: u64,
     /// Time of the next lease check, while some leases have expired.
-    next_lease_look: Millis,
+    next_lease_check: Millis,
 
-    readings: reading::Readings,
+    long_replies: long_reply::LongReplies,
 
-    samples: Samples,
-    spares: Spares,
+    path_sampler: PathSampler,
+    buffer_pool: BufferPool,
     /// Iterations until the next [`check_invariants`](Self::check_invariants).
     checks_to_skip: usize,
 }
@@ -234,7 +234,7 @@ impl Frontend {
             barriers: Barriers::default(),
             heartbeats: Heartbeats::new(now),
             read_only: read_only::ReadOnly::default(),
-            began: now,
+            started_at: now,
             watches: WatchTable::default(),
             commands: CommandBuffer::default(),
             handshakes: Vec::new(),
@@ -243,10 +243,10 @@ impl Frontend {
             effects: Vec::new(),
             notified: Vec::new(),
             installs: 0,
-            next_lease_look: 0,
-            readings: reading::Readings::default(),
-            samples: Samples::default(),
-            spares: Spares::default(),
+            next_lease_check: 0,
+            long_replies: long_reply::LongReplies::default(),
+            path_sampler: PathSampler::default(),
+            buffer_pool: BufferPool::default(),
             checks_to_skip: 0,
         }
     }
@@ -277,7 +277,7 @@ impl Frontend {
         if self.receive_translated(id, bytes, now) {
             return;
         }
-        let taken = if self.lease_holds(id, now) { self.take_plain_writes(id, bytes, now) } else { 0 };
+        let taken = if self.lease_holds(id, now) { self.take_fast_path_writes(id, bytes, now) } else { 0 };
         let mut bytes = &bytes[taken..];
         if taken > 0 && bytes.is_empty() {
             return;
@@ -291,10 +291,10 @@ impl Frontend {
         if self.lease_holds(id, now) {
             self.feed(id, bytes, &state, now);
         } else {
-            self.note_heard(id, now);
+            self.record_heartbeat(id, now);
             self.close(id, ConnectionEnd::LeaseOver);
         }
-        self.settle(&state, now);
+        self.run_ready(&state, now);
     }
 
     /// Processes pending publications from the replica.
@@ -306,8 +306,8 @@ impl Frontend {
 
     /// Enforces timeouts and advances incremental work, such as long replies.
     pub fn tick(&mut self, now: Millis) {
-        self.judge_lease(now);
-        self.judge_read_only(now);
+        self.enforce_lease(now);
+        self.expire_read_only(now);
         self.evict_stalled_input(now);
         if !self.watches.is_swept() {
             self.watches.sweep();
@@ -315,8 +315,8 @@ impl Frontend {
         }
         self.close_stalled_readers(now);
         self.evict_stalled_long_requests(now);
-        if self.has_reading() {
-            self.go_on_reading(now);
+        if self.has_long_reply_work() {
+            self.advance_long_replies(now);
         }
         self.resume_long_requests(now);
         while let Some(id) = self.connections.pop_handshake_timeout(now) {
@@ -371,7 +371,7 @@ impl Frontend {
 
     /// Returns the time at which [`tick`](Self::tick) or [`take_requests`](Self::take_requests) next has work.
     pub fn next_deadline(&self) -> Millis {
-        if !self.watches.is_swept() || self.has_reading() {
+        if !self.watches.is_swept() || self.has_long_reply_work() {
             return 0;
         }
         let report = self.heartbeats.next_report();
@@ -411,7 +411,7 @@ impl Frontend {
         connection.is_in_flush = false;
         if connection.output.unsent().is_empty() {
             connection.output.blocked_since = None;
-            connection.output.shrink(&mut self.spares);
+            connection.output.shrink(&mut self.buffer_pool);
         } else {
             connection.output.blocked_since.get_or_insert(now);
         }
@@ -419,7 +419,7 @@ impl Frontend {
         if self.flow.is_over_output_limit(&self.settings) {
             self.drop_unsent();
         }
-        if self.flow.has_runnable() || self.can_go_on() {
+        if self.flow.has_runnable() || self.can_resume() {
             self.resume(now);
         }
     }
@@ -454,12 +454,12 @@ impl Frontend {
     /// set one.
     pub fn remove(&mut self, id: ConnId, end: ConnectionEnd, now: Millis) -> Option<ClosedConnection> {
         self.connections.get(id)?;
-        self.samples.gone(id);
+        self.path_sampler.connection_closed(id);
         let mut connection = self.flow.remove(&mut self.connections, id);
         let end = connection.end.take().unwrap_or(end);
         self.stats.close(end);
         self.heartbeats.connection_removed(&connection);
-        if connection.has_row() {
+        if connection.has_replicated_session() {
             let silent = now.saturating_sub(connection.activity.last_heard());
             let (session, generation) = (connection.session, connection.generation);
             connection.record_refused(&self.settings.recorder);
@@ -469,7 +469,7 @@ impl Frontend {
         self.watching_changed();
         self.stats.connections.set(self.connections.len() as u64);
         self.stats.outstanding.set(self.flow.outstanding() as u64);
-        if self.can_go_on() {
+        if self.can_resume() {
             self.resume(now);
         }
         Some(ClosedConnection {
@@ -524,12 +524,12 @@ impl Frontend {
     /// Returns one page of the paths with at least `least` watchers, and the cursor of the next page, if any. The first
     /// cursor is 0.
     pub fn watched_most(&self, cursor: u32, least: usize) -> (Vec<(String, usize)>, Option<u32>) {
-        self.watches.crowds(cursor, WATCHED_AT_ONCE, least)
+        self.watches.most_watched(cursor, WATCH_SCAN_BATCH, least)
     }
 
     /// Returns sampled statistics of recent requests, by path.
     pub fn path_facts(&mut self, now: Millis) -> Vec<PathFacts> {
-        self.samples.facts(now)
+        self.path_sampler.facts(now)
     }
 
     /// Returns the ids of all connections.
@@ -540,9 +540,9 @@ impl Frontend {
     /// Stops accepting requests. Each connection closes once its outstanding requests are answered. Partially received
     /// requests are dropped.
     pub fn begin_shutdown(&mut self) {
-        self.flow.clear_room_queue(&mut self.connections);
+        self.flow.clear_capacity_queue(&mut self.connections);
         for id in self.connection_ids() {
-            self.pause(id, Pause::Stopping);
+            self.pause(id, Pause::Shutdown);
             self.connections[id].input = Vec::new();
             self.flow.release_input(&mut self.connections[id]);
             self.close_if_stopped(id);
@@ -552,12 +552,12 @@ impl Frontend {
     /// During shutdown, closes a connection that has no outstanding requests.
     fn close_if_stopped(&mut self, id: ConnId) {
         let connection = &self.connections[id];
-        if connection.flow.paused() == Some(Pause::Stopping) && connection.flow.outstanding() == 0 {
+        if connection.flow.paused() == Some(Pause::Shutdown) && connection.flow.outstanding() == 0 {
             self.close(id, ConnectionEnd::Shutdown);
         }
     }
 
-    fn note_heard(&mut self, id: ConnId, now: Millis) {
+    fn record_heartbeat(&mut self, id: ConnId, now: Millis) {
         self.heartbeats.record(&mut self.connections[id], &self.settings.recorder, now);
     }
 
@@ -567,7 +567,7 @@ impl Frontend {
         if connection.end.is_none() {
             connection.end = Some(end);
             connection.input = Vec::new();
-            connection.say_not_here(end);
+            connection.send_rejection(end);
             if end == ConnectionEnd::NotReading {
                 connection.output.discard();
             }
@@ -620,10 +620,10 @@ impl Frontend {
         }
         if !bytes.is_empty() {
             self.stats.bytes_received.add(bytes.len() as u64);
-            self.note_heard(id, now);
+            self.record_heartbeat(id, now);
         }
         let Some(connection) = self.connections.get_mut(id) else { return };
-        connection.output.make_room(bytes.len(), &mut self.spares);
+        connection.output.reserve_for_replies(bytes.len(), &mut self.buffer_pool);
         // Complete frames are handled in place; only the remainder is copied.
         let mut kept = std::mem::take(&mut connection.input);
         let available = if kept.is_empty() {
@@ -643,7 +643,7 @@ impl Frontend {
             if connection.flow.paused().is_some() || connection.discarding() {
                 break;
             }
-            if let Some(why) = self.obstacle(id) {
+            if let Some(why) = self.pause_reason(id) {
                 self.pause(id, why);
                 break;
             }
@@ -667,7 +667,7 @@ impl Frontend {
                 connection.input = kept;
             }
         }
-        if connection.is_early() {
+        if connection.is_at_pre_session_limit() {
             self.flow.pause(connection, Pause::Session);
         }
         self.flow.count_input(connection, &self.settings, now);
@@ -692,7 +692,7 @@ impl Frontend {
         if self.connections[id].arriving_read.is_some() {
             return self.take_long_request(id, rest, state, now);
         }
-        if self.refuse_stranger(id, rest, now) {
+        if self.refuse_unauthenticated(id, rest, now) {
             return Some(rest.len());
         }
         if let Some((header, body_len)) = self.long_set_watches(rest) {
@@ -702,7 +702,7 @@ impl Frontend {
             frame::Scan::NeedMore(_) => None,
             frame::Scan::Frame(range) => {
                 if self.flow.is_too_large_now(range.len(), &self.settings) {
-                    self.pause(id, Pause::Room);
+                    self.pause(id, Pause::Capacity);
                     return None;
                 }
                 let end = range.end;
@@ -718,8 +718,8 @@ impl Frontend {
     }
 
     /// Returns the reason why a connection cannot take another request now.
-    fn obstacle(&self, id: ConnId) -> Option<Pause> {
-        self.flow.pause_reason(&self.connections[id], &self.settings, self.readings.len())
+    fn pause_reason(&self, id: ConnId) -> Option<Pause> {
+        self.flow.pause_reason(&self.connections[id], &self.settings, self.long_replies.len())
     }
 
     fn pause(&mut self, id: ConnId, why: Pause) {
@@ -731,15 +731,15 @@ impl Frontend {
     }
 
     /// Whether a waiting connection can resume.
-    fn can_go_on(&self) -> bool {
-        self.flow.can_resume(&self.connections, &self.settings, self.readings.len())
+    fn can_resume(&self) -> bool {
+        self.flow.can_resume(&self.connections, &self.settings, self.long_replies.len())
     }
 
     /// Closes connections that hold an input reservation without making progress while others wait for one.
     fn evict_stalled_input(&mut self, now: Millis) {
         let Some(stalled) = self.flow.find_stalled_input(&self.connections, now) else { return };
         stalled.into_iter().for_each(|id| self.close(id, ConnectionEnd::Throttled));
-        if self.can_go_on() {
+        if self.can_resume() {
             self.resume(now);
         }
     }
@@ -749,7 +749,7 @@ impl Frontend {
         let state = self.state.clone();
         let state = state.read();
         self.drain_inbox(&state, now);
-        self.settle(&state, now);
+        self.run_ready(&state, now);
     }
 
     /// Whether this connection may still be served.
@@ -773,11 +773,11 @@ impl Frontend {
 
     /// Closes connections whose lease has expired (invariant 8b). Call this after reading all available input, so that
     /// it counts as heartbeats.
-    fn judge_lease(&mut self, now: Millis) {
-        if self.settings.lease.holds_for_all(now) || now < self.next_lease_look {
+    fn enforce_lease(&mut self, now: Millis) {
+        if self.settings.lease.holds_for_all(now) || now < self.next_lease_check {
             return;
         }
-        self.next_lease_look = now + LEASE_LOOK_MS;
+        self.next_lease_check = now + LEASE_CHECK_INTERVAL_MS;
         for id in self.connection_ids() {
             if self.connections[id].end.is_none() && !self.lease_holds(id, now) {
                 self.close(id, ConnectionEnd::LeaseOver);
@@ -786,27 +786,27 @@ impl Frontend {
     }
 
     /// Serves all requests that can make progress, in the order of [`FlowControl::next_ready`].
-    fn settle(&mut self, state: &State, now: Millis) {
+    fn run_ready(&mut self, state: &State, now: Millis) {
         while let Some(ready) =
-            self.flow.next_ready(&mut self.connections, &self.settings, self.readings.len(), now)
+            self.flow.next_ready(&mut self.connections, &self.settings, self.long_replies.len(), now)
         {
             match ready {
                 Ready::Deferred(id) => self.run_deferred(id, state, now),
-                Ready::Input(id) => self.go_on(id, state, now),
+                Ready::Input(id) => self.resume_input(id, state, now),
             }
         }
         self.stats.outstanding.set(self.flow.outstanding() as u64);
     }
 
     /// Processes a connection's buffered input and resumes reading, unless the connection must stay paused.
-    fn go_on(&mut self, id: ConnId, state: &State, now: Millis) {
+    fn resume_input(&mut self, id: ConnId, state: &State, now: Millis) {
         let connection = &self.connections[id];
-        if connection.end.is_some() || connection.flow.paused() == Some(Pause::Stopping) {
+        if connection.end.is_some() || connection.flow.paused() == Some(Pause::Shutdown) {
             return;
         }
         let was_paused = connection.flow.paused().is_some();
         if was_paused {
-            if let Some(why) = self.obstacle(id) {
+            if let Some(why) = self.pause_reason(id) {
                 return self.pause(id, why);
             }
             self.flow.resume(&mut self.connections, id, now);

@@ -22,7 +22,7 @@ pub struct Lease {
     contact: AtomicU64,
     election_ms: Millis,
     /// Multiplier of the election timeout while disks or other servers respond slowly.
-    slowness: AtomicU64,
+    election_scale: AtomicU64,
     is_any_id_known: AtomicBool,
     /// Whether the applied entries count this server among the voters or learners.
     is_node: AtomicBool,
@@ -40,12 +40,12 @@ const CUT_OFF_MS: Millis = 2_000;
 impl Lease {
     /// Creates a lease without contact. `election_ms` is the maximum election timeout.
     pub fn new(election_ms: Millis) -> Lease {
-        let (contact, slowness) = (AtomicU64::new(0), AtomicU64::new(1));
+        let (contact, election_scale) = (AtomicU64::new(0), AtomicU64::new(1));
         let (is_any_id_known, is_node) = (AtomicBool::new(true), AtomicBool::new(true));
         Lease {
             contact,
             election_ms,
-            slowness,
+            election_scale,
             is_any_id_known,
             is_node,
             is_draining: AtomicBool::new(false),
@@ -69,12 +69,12 @@ impl Lease {
 
     /// Returns the current maximum election timeout, in milliseconds.
     pub(crate) fn longest_election(&self) -> Millis {
-        self.election_ms * self.slowness.load(Ordering::Relaxed)
+        self.election_ms * self.election_scale.load(Ordering::Relaxed)
     }
 
     /// Sets the multiplier of the election timeout: the number of clock ticks per election tick.
     pub(crate) fn set_election_tick(&self, ticks: u64) {
-        self.slowness.store(ticks, Ordering::Relaxed);
+        self.election_scale.store(ticks, Ordering::Relaxed);
     }
 
     /// Whether a session of this timeout may be served now.
@@ -106,15 +106,15 @@ impl Lease {
     }
 
     /// Whether this server has had no contact with a quorum for so long that every session's lease has expired. Without
-    /// any contact, the time counts from `began`. Always `false` for a removed server.
-    pub fn is_cut_off(&self, began: Millis, now: Millis) -> bool {
+    /// any contact, the time counts from `started_at`. Always `false` for a removed server.
+    pub fn is_cut_off(&self, started_at: Millis, now: Millis) -> bool {
         let contact = self.contact();
         contact != ALONE
             && contact != ENDED
             // A restart loses the `ENDED` marker, so check the membership too.
             && self.is_node.load(Ordering::Relaxed)
             // This starts no later than `holds` ends, because a client that is disconnected then may reconnect at once.
-            && now + MARGIN_MS >= contact.max(began).saturating_add(self.length(u32::MAX).max(CUT_OFF_MS))
+            && now + MARGIN_MS >= contact.max(started_at).saturating_add(self.length(u32::MAX).max(CUT_OFF_MS))
     }
 
     /// Whether every participating server is believed to support server ids outside 1 to 254.
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_alone_needs_nobody() {
+    fn a_standalone_server_needs_no_contact() {
         let lease = Lease::alone();
         assert!(lease.is_alone() && lease.holds(1, Millis::MAX - 1));
         lease.set_alone(false, 7);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn any_server_id_may_be_used_until_the_core_has_heard_of_a_server_that_would_not_understand() {
+    fn any_server_id_is_allowed_until_an_older_server_is_seen() {
         let lease = Lease::new(800);
         assert!(lease.is_any_id_known());
         lease.set_any_id_known(false);

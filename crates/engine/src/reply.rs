@@ -83,7 +83,7 @@ fn of_keeper(result: &KeeperResult) -> (KeeperOp, Option<&str>) {
 }
 
 /// Maximum size of a retained reply to a failed write, in bytes. For a longer reply only the error code is retained.
-const KEPT_OF_FAILED: usize = 1 << 10;
+const MAX_KEPT_FAILURE_BYTES: usize = 1 << 10;
 
 /// Builds the outcome of a write that is retained for its client (5d). This is replicated state, so every server must
 /// produce the same bytes.
@@ -100,7 +100,7 @@ pub(crate) fn outcome(xid: Xid, zxid: Zxid, result: &Result<OpResult, ErrorCode>
     encode_result(&mut reply, xid, zxid, result, ErrorCode::code);
     let body = &reply[frame::LENGTH_BYTES + ReplyHeader::BYTES..];
     // A failed multi has an error for each operation, and any client can send thousands of them.
-    let is_kept = error.is_none() || body.len() <= KEPT_OF_FAILED;
+    let is_kept = error.is_none() || body.len() <= MAX_KEPT_FAILURE_BYTES;
     WriteOutcome { xid, zxid, error: error.map_or(0, ErrorCode::code), reply: is_kept.then(|| body.into()) }
 }
 

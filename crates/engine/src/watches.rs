@@ -20,7 +20,7 @@ use paths::{PathId, Paths};
 
 /// Number of watches of closed connections that are removed in one step. A step takes a fraction of a millisecond, even
 /// if a client watched millions of znodes.
-const SWEEP: usize = 2_048;
+const SWEEP_BATCH: usize = 2_048;
 /// Memory of a watch excluding its path: its entries in the connection's list and among the path's holders.
 const WATCH_BYTES: usize = 24;
 
@@ -106,7 +106,7 @@ fn modes_of(kind: WatcherKind) -> Modes {
 #[derive(Debug, Default)]
 enum Holders {
     #[default]
-    Nobody,
+    Empty,
     One(WatcherId, Hold),
     /// Index in [`WatchTable::shared`].
     Many(u32),
@@ -136,7 +136,7 @@ type WatcherId = u32;
 struct Watcher {
     connection: ConnId,
     /// Set once the connection has closed. Its watches no longer fire.
-    is_gone: bool,
+    is_closed: bool,
     paths: Vec<PathId>,
 }
 
@@ -148,7 +148,7 @@ pub struct WatchTable {
     watchers: Slab<Watcher>,
     by_connection: HashMap<ConnId, WatcherId, FixedState>,
     /// Closed connections whose watches are not all removed yet.
-    gone: Vec<WatcherId>,
+    closed: Vec<WatcherId>,
     /// Number of (connection, path) pairs with a recursive mode. If 0, the ancestors of a path need not be checked.
     recursive: usize,
     /// Number of (connection, path) pairs in each of ZooKeeper's two tables. A persistent watch is in both.
@@ -160,7 +160,7 @@ impl WatchTable {
     /// Adds `modes` to the watches of `connection` on `path`.
     pub fn add(&mut self, connection: ConnId, path: &str, modes: Modes) {
         let watcher = *self.by_connection.entry(connection).or_insert_with(|| {
-            self.watchers.insert(Watcher { connection, is_gone: false, paths: Vec::new() }) as WatcherId
+            self.watchers.insert(Watcher { connection, is_closed: false, paths: Vec::new() }) as WatcherId
         });
         let path = self.paths.intern(path);
         let before = match self.hold_mut(path, watcher) {
@@ -202,21 +202,21 @@ impl WatchTable {
     /// connection with the same id inherits none of them.
     pub fn remove_connection(&mut self, connection: ConnId) {
         if let Some(watcher) = self.by_connection.remove(&connection) {
-            self.watchers[watcher as usize].is_gone = true;
-            self.gone.push(watcher);
+            self.watchers[watcher as usize].is_closed = true;
+            self.closed.push(watcher);
             self.sweep();
         }
     }
 
     /// Removes some of the watches of closed connections.
     pub fn sweep(&mut self) {
-        for _ in 0..scaled(SWEEP) {
-            let Some(&watcher) = self.gone.last() else { break };
+        for _ in 0..scaled(SWEEP_BATCH) {
+            let Some(&watcher) = self.closed.last() else { break };
             match self.watchers[watcher as usize].paths.last() {
                 Some(&path) => self.take(path, watcher, Modes::ALL),
                 None => {
                     self.watchers.remove(watcher as usize);
-                    self.gone.pop();
+                    self.closed.pop();
                 }
             }
         }
@@ -224,7 +224,7 @@ impl WatchTable {
 
     /// Whether all watches of closed connections are removed.
     pub fn is_swept(&self) -> bool {
-        self.gone.is_empty()
+        self.closed.is_empty()
     }
 
     /// Appends to `notified` the connections to which `event` on `path` must be sent, each once, and uses
@@ -276,18 +276,18 @@ impl WatchTable {
         watchers: &mut SmallVec<[WatcherId; 8]>,
         connections: &mut Vec<ConnId>,
     ) {
-        let mut look = |id: WatcherId, hold: &Hold| {
+        let mut visit = |id: WatcherId, hold: &Hold| {
             let watcher = &self.watchers[id as usize];
-            if hold.modes.intersects(modes) && !watcher.is_gone {
+            if hold.modes.intersects(modes) && !watcher.is_closed {
                 watchers.push(id);
                 connections.push(watcher.connection);
             }
         };
         match self.paths.get(path) {
-            Holders::Nobody => {}
-            Holders::One(watcher, hold) => look(*watcher, hold),
+            Holders::Empty => {}
+            Holders::One(watcher, hold) => visit(*watcher, hold),
             Holders::Many(at) => {
-                self.shared[*at as usize].iter().for_each(|(&watcher, hold)| look(watcher, hold))
+                self.shared[*at as usize].iter().for_each(|(&watcher, hold)| visit(watcher, hold))
             }
         }
     }
@@ -314,7 +314,7 @@ impl WatchTable {
 
     /// Returns every watch as connection, path and modes.
     pub fn watches(&self) -> impl Iterator<Item = (ConnId, String, Modes)> {
-        self.watchers.iter().filter(|(_, watcher)| !watcher.is_gone).flat_map(move |(id, watcher)| {
+        self.watchers.iter().filter(|(_, watcher)| !watcher.is_closed).flat_map(move |(id, watcher)| {
             watcher.paths.iter().filter_map(move |&path| {
                 let modes = self.hold(path, id as WatcherId)?.modes;
                 Some((watcher.connection, self.paths.text(path), modes))
@@ -334,16 +334,16 @@ impl WatchTable {
         for watched in above {
             let Some(id) = self.paths.find(watched) else { continue };
             let modes = if watched == path { Modes::ALL } else { Modes::RECURSIVE };
-            let mut look = |watcher: WatcherId, hold: &Hold| {
-                let Watcher { connection, is_gone, .. } = self.watchers[watcher as usize];
-                if hold.modes.intersects(modes) && !is_gone {
+            let mut visit = |watcher: WatcherId, hold: &Hold| {
+                let Watcher { connection, is_closed, .. } = self.watchers[watcher as usize];
+                if hold.modes.intersects(modes) && !is_closed {
                     all.push((connection, watched, Modes(hold.modes.0 & modes.0)));
                 }
             };
             match self.paths.get(id) {
-                Holders::Nobody => {}
-                Holders::One(watcher, hold) => look(*watcher, hold),
-                Holders::Many(at) => self.shared[*at as usize].iter().for_each(|(&id, hold)| look(id, hold)),
+                Holders::Empty => {}
+                Holders::One(watcher, hold) => visit(*watcher, hold),
+                Holders::Many(at) => self.shared[*at as usize].iter().for_each(|(&id, hold)| visit(id, hold)),
             }
         }
         all
@@ -351,23 +351,26 @@ impl WatchTable {
 
     /// Scans up to `most` path ids from `cursor`. Returns the paths with at least `least` watchers, and the next
     /// cursor.
-    pub fn crowds(&self, cursor: u32, most: u32, least: usize) -> (Vec<(String, usize)>, Option<u32>) {
+    pub fn most_watched(&self, cursor: u32, most: u32, least: usize) -> (Vec<(String, usize)>, Option<u32>) {
         let next = cursor.saturating_add(most);
-        let crowd = |id: PathId| match self.paths.get(id) {
-            Holders::Nobody => 0,
+        let watcher_count = |id: PathId| match self.paths.get(id) {
+            Holders::Empty => 0,
             Holders::One(..) => 1,
             Holders::Many(at) => self.shared[*at as usize].len(),
         };
-        let places = cursor..self.paths.places().min(next);
-        let crowds = places.map(|id| (id, crowd(id))).filter(|&(_, crowd)| crowd >= least.max(1));
-        let crowds = crowds.map(|(id, crowd)| (self.paths.text(id), crowd)).collect();
-        (crowds, (next < self.paths.places()).then_some(next))
+        let id_limit = cursor..self.paths.id_limit().min(next);
+        let most_watched = id_limit
+            .map(|id| (id, watcher_count(id)))
+            .filter(|&(_, watcher_count)| watcher_count >= least.max(1));
+        let most_watched =
+            most_watched.map(|(id, watcher_count)| (self.paths.text(id), watcher_count)).collect();
+        (most_watched, (next < self.paths.id_limit()).then_some(next))
     }
 
     fn hold(&self, path: PathId, watcher: WatcherId) -> Option<&Hold> {
         match self.paths.get(path) {
             Holders::One(holder, hold) if *holder == watcher => Some(hold),
-            Holders::Nobody | Holders::One(..) => None,
+            Holders::Empty | Holders::One(..) => None,
             Holders::Many(at) => self.shared[*at as usize].get(&watcher),
         }
     }
@@ -375,7 +378,7 @@ impl WatchTable {
     fn hold_mut(&mut self, path: PathId, watcher: WatcherId) -> Option<&mut Hold> {
         match self.paths.get_mut(path) {
             Holders::One(holder, hold) if *holder == watcher => Some(hold),
-            Holders::Nobody | Holders::One(..) => None,
+            Holders::Empty | Holders::One(..) => None,
             Holders::Many(at) => self.shared[*at as usize].get_mut(&watcher),
         }
     }
@@ -383,7 +386,7 @@ impl WatchTable {
     fn put(&mut self, path: PathId, watcher: WatcherId, hold: Hold) {
         let holders = self.paths.get_mut(path);
         match *holders {
-            Holders::Nobody => *holders = Holders::One(watcher, hold),
+            Holders::Empty => *holders = Holders::One(watcher, hold),
             Holders::One(first, its) => {
                 let both = [(first, its), (watcher, hold)].into_iter().collect();
                 *holders = Holders::Many(self.shared.insert(both) as u32);
@@ -409,12 +412,12 @@ impl WatchTable {
         if let Some(&moved) = list.get(at) {
             let hold = self.hold_mut(moved, watcher).expect("it is in the watcher's list");
             *hold = Hold::new(at, hold.modes);
-        } else if list.is_empty() && !self.watchers[watcher as usize].is_gone {
+        } else if list.is_empty() && !self.watchers[watcher as usize].is_closed {
             let connection = self.watchers.remove(watcher as usize).connection;
             self.by_connection.remove(&connection);
         }
         let is_unwatched = match *self.paths.get(path) {
-            Holders::Nobody | Holders::One(..) => true,
+            Holders::Empty | Holders::One(..) => true,
             Holders::Many(at) => {
                 let shared = &mut self.shared[at as usize];
                 shared.remove(&watcher);
@@ -487,16 +490,16 @@ mod tests {
         table.remove_connection(a);
         assert_eq!(table.watchers_of("/p/x").len(), 2);
 
-        let (mut cursor, mut crowds) = (Some(0), Vec::new());
+        let (mut cursor, mut most_watched) = (Some(0), Vec::new());
         while let Some(from) = cursor {
-            let (more, next) = table.crowds(from, 1, 1);
-            crowds.extend(more);
+            let (more, next) = table.most_watched(from, 1, 1);
+            most_watched.extend(more);
             cursor = next;
         }
-        crowds.sort();
-        assert_eq!(crowds, [("/".to_owned(), 1), ("/p".to_owned(), 1), ("/p/x".to_owned(), 1)]);
+        most_watched.sort();
+        assert_eq!(most_watched, [("/".to_owned(), 1), ("/p".to_owned(), 1), ("/p/x".to_owned(), 1)]);
         table.add(a, "/p/x", Modes::DATA);
-        assert_eq!(table.crowds(0, 100, 2), (vec![("/p/x".to_owned(), 2)], None));
+        assert_eq!(table.most_watched(0, 100, 2), (vec![("/p/x".to_owned(), 2)], None));
     }
 
     #[test]
@@ -511,9 +514,9 @@ mod tests {
     }
 
     #[test]
-    fn what_a_connection_leaves_behind_is_removed_by_and_by_and_counts_for_nothing() {
+    fn watches_of_a_closed_connection_are_inactive_and_removed_incrementally() {
         let mut table = WatchTable::default();
-        let count = 2 * SWEEP + 10;
+        let count = 2 * SWEEP_BATCH + 10;
         for i in 0..count {
             table.add(A, &format!("/x/{i}"), Modes::PERSISTENT);
             table.add(B, &format!("/x/{i}"), Modes::DATA);
@@ -562,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_is_told_once_and_uses_up_both_tables() {
+    fn a_deletion_fires_once_and_consumes_both_kinds_of_watch() {
         let mut table = WatchTable::default();
         table.add(A, "/x", Modes::DATA | Modes::CHILD);
         assert_eq!(fired(&mut table, NodeDeleted, "/x"), [1]);
@@ -592,7 +595,7 @@ mod tests {
     }
 
     #[test]
-    fn recursive_watches_hear_everything_below_but_no_child_events() {
+    fn recursive_watches_fire_for_descendants_but_not_for_child_events() {
         let mut table = WatchTable::default();
         table.add(A, "/", Modes::RECURSIVE);
         table.add(B, "/x", Modes::RECURSIVE | Modes::DATA);

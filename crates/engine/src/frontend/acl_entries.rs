@@ -11,37 +11,37 @@ use ostler_wire::{AclEntry, Create, Request};
 use crate::auth::AuthSettings;
 
 /// Removes the scheme from entries that must be rejected. Returns whether there were any.
-pub(super) fn spoil(request: &mut Request<'_>, auth: &AuthSettings) -> bool {
+pub(super) fn invalidate_acls(request: &mut Request<'_>, auth: &AuthSettings) -> bool {
     match request {
         Request::Create(Create { acl, .. }) | Request::SetAcl { acl, .. } => {
-            spoil_entries(acl.iter_mut().flatten(), auth)
+            invalidate_entries(acl.iter_mut().flatten(), auth)
         }
         Request::Multi(operations) => {
             let acls = operations.iter_mut().filter_map(|operation| match operation {
                 WriteOp::Create(Create { acl, .. }) => acl.as_mut(),
                 _ => None,
             });
-            spoil_entries(acls.flatten(), auth)
+            invalidate_entries(acls.flatten(), auth)
         }
         _ => false,
     }
 }
 
-/// Like `spoil`, for a Keeper request.
-pub(super) fn spoil_keeper(writes: &mut Writes<'_>, auth: &AuthSettings) -> bool {
-    spoil_entries(writes.acls_mut().flatten(), auth)
+/// Like `invalidate_acls`, for a Keeper request.
+pub(super) fn invalidate_keeper_acls(writes: &mut Writes<'_>, auth: &AuthSettings) -> bool {
+    invalidate_entries(writes.acls_mut().flatten(), auth)
 }
 
-fn spoil_entries<'e, 'a: 'e>(
+fn invalidate_entries<'e, 'a: 'e>(
     entries: impl Iterator<Item = &'e mut AclEntry<'a>>,
     auth: &AuthSettings,
 ) -> bool {
-    let mut is_spoilt = false;
+    let mut has_invalid = false;
     for entry in entries.filter(|entry| is_refused(entry, auth)) {
         entry.scheme = None;
-        is_spoilt = true;
+        has_invalid = true;
     }
-    is_spoilt
+    has_invalid
 }
 
 fn is_refused(entry: &AclEntry<'_>, auth: &AuthSettings) -> bool {
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_zookeeper_refuses_loses_its_scheme() {
+    fn entries_that_zookeeper_rejects_lose_their_scheme() {
         let entries = [
             ("digest", "u:h", false),
             ("ip", "::ffff:10.0.0.1", true),
@@ -80,7 +80,7 @@ mod tests {
             let mut request = Request::SetAcl { path: "/a".into(), acl, version: -1 };
             let auth =
                 AuthSettings { digest_enabled, names_enabled: digest_enabled, ..AuthSettings::default() };
-            assert!(spoil(&mut request, &auth));
+            assert!(invalidate_acls(&mut request, &auth));
             let Request::SetAcl { acl: Some(acl), .. } = request else { panic!() };
             for (entry, (scheme, id, is_refused)) in acl.iter().zip(entries) {
                 let is_refused =

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use super::connection::{Connection, Waiting};
+use super::connection::{Connection, DeferredKind};
 use super::connections::Connections;
 use crate::ConnToken;
 
@@ -107,14 +107,14 @@ impl Barriers {
     pub(super) fn take_request(
         &mut self,
         connections: &mut Connections,
-        can_share: impl Fn(&Waiting) -> bool,
+        can_share: impl Fn(&DeferredKind) -> bool,
     ) -> Option<u64> {
         let new = std::mem::take(&mut self.unrequested);
         for &(_, token) in self.pending.iter().rev().take(new) {
             if let Some(connection) = connections.by_token_mut(token) {
                 // The first request is the read that added the barrier.
                 let others = connection.flow.deferred().iter().skip(1);
-                connection.barrier.covered = others.filter(|other| can_share(&other.what)).count();
+                connection.barrier.covered = others.filter(|other| can_share(&other.kind)).count();
             }
         }
         (new > 0).then_some(self.last_number)

@@ -9,12 +9,12 @@ use ostler_types::{AuthId, ErrorCode, Generation, Sequence, SessionId, WriteId, 
 use ostler_wire::keeper::{self, KeeperOp, Transport};
 use ostler_wire::{OpCode, ReplyWriter, in_doubt};
 
-use super::EARLY_BYTES;
+use super::MAX_PRE_SESSION_BYTES;
 use super::barriers::ConnectionBarrier;
 use super::flow_control::ConnectionFlow;
 use super::heartbeats::Activity;
 use super::login::Login;
-use super::reading::LongRequest;
+use super::long_reply::LongRequest;
 use super::set_watches::ArrivingWatches;
 use super::stats::ConnectionStats;
 use crate::auth::address_identity;
@@ -23,9 +23,9 @@ use crate::recorder::Recorder;
 use crate::{ConnToken, Millis};
 
 /// Output buffers up to this many bytes stay with their connection between replies.
-const KEEP_OUTPUT: usize = 512;
+const KEPT_OUTPUT_BYTES: usize = 512;
 /// Maximum total capacity of a frontend's spare output buffers, in bytes.
-const MOST_SPARE: usize = 1 << 20;
+const MAX_SPARE_BYTES: usize = 1 << 20;
 
 /// Maximum encoded size of one connection's identities, in bytes: enough for hundreds. ZooKeeper has no limit, but it
 /// does not write identities to its log.
@@ -96,9 +96,9 @@ impl fmt::Debug for Connecting {
 /// The reason why a connection is not being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pause {
-    /// The frontend is at its limit of requests. The connection resumes in the order of `FlowControl::room_queue`, or
+    /// The frontend is at its limit of requests. The connection resumes in the order of `FlowControl::capacity_queue`, or
     /// when all its own requests are answered.
-    Room,
+    Capacity,
     /// A large request has started to arrive and waits for a memory reservation.
     Input,
     /// The connection has too much unsent output. It resumes when the client reads some.
@@ -109,9 +109,9 @@ pub(super) enum Pause {
     Session,
     /// A long setWatches waits for the connection's earlier requests or for a partially applied command, or a long
     /// multiRead waits for memory.
-    Turn,
+    LongRequest,
     /// The server is shutting down. The connection never resumes.
-    Stopping,
+    Shutdown,
 }
 
 /// A write with a sequence number that awaits its result from the log.
@@ -129,23 +129,26 @@ pub(super) struct InFlight {
 pub(super) struct Deferred {
     pub(super) xid: Xid,
     pub(super) received: Millis,
-    pub(super) what: Waiting,
+    pub(super) kind: DeferredKind,
 }
 
 impl Deferred {
     /// Bytes held in memory.
     pub(super) fn bytes(&self) -> usize {
-        match &self.what {
-            Waiting::Request(_, body) | Waiting::Keeper(_, body) => body.len(),
-            Waiting::Reading(bytes) => *bytes,
-            Waiting::Snapshot(Some(Ok(bytes))) => bytes.len(),
-            Waiting::Refused(..) | Waiting::Unknown | Waiting::Snapshot(_) | Waiting::LongRead(_) => 0,
+        match &self.kind {
+            DeferredKind::Request(_, body) | DeferredKind::Keeper(_, body) => body.len(),
+            DeferredKind::LongReply(bytes) => *bytes,
+            DeferredKind::Snapshot(Some(Ok(bytes))) => bytes.len(),
+            DeferredKind::Refused(..)
+            | DeferredKind::Unknown
+            | DeferredKind::Snapshot(_)
+            | DeferredKind::LongRead(_) => 0,
         }
     }
 }
 
 #[derive(Debug)]
-pub(super) enum Waiting {
+pub(super) enum DeferredKind {
     Request(OpCode, Box<[u8]>),
     /// Already rejected. The reply keeps its position in the order.
     Refused(OpCode, ErrorCode),
@@ -157,8 +160,8 @@ pub(super) enum Waiting {
     LongRead(Box<LongRequest>),
     /// A ClickHouse Keeper request.
     Keeper(KeeperOp, Box<[u8]>),
-    /// A request whose long reply is in `Frontend::readings`, with the bytes that it adds to `FlowControl::held_bytes`.
-    Reading(usize),
+    /// A request whose long reply is in `Frontend::long_replies`, with the bytes that it adds to `FlowControl::held_bytes`.
+    LongReply(usize),
 }
 
 /// The output buffer of a connection.
@@ -230,7 +233,7 @@ impl Output {
     }
 
     /// Exempts the output so far from transport encoding.
-    pub(super) fn keep_form(&mut self) {
+    pub(super) fn skip_translation(&mut self) {
         self.translated = self.bytes.len();
     }
 
@@ -253,25 +256,25 @@ impl Output {
     }
 
     /// Takes a spare buffer for the replies to `request_bytes` of input, to avoid repeated reallocation.
-    pub(super) fn make_room(&mut self, request_bytes: usize, spares: &mut Spares) {
-        if request_bytes > KEEP_OUTPUT
+    pub(super) fn reserve_for_replies(&mut self, request_bytes: usize, buffer_pool: &mut BufferPool) {
+        if request_bytes > KEPT_OUTPUT_BYTES
             && self.bytes.is_empty()
-            && self.bytes.capacity() <= KEEP_OUTPUT
-            && let Some(spare) = spares.buffers.pop()
+            && self.bytes.capacity() <= KEPT_OUTPUT_BYTES
+            && let Some(spare) = buffer_pool.buffers.pop()
         {
-            spares.bytes -= spare.capacity();
+            buffer_pool.bytes -= spare.capacity();
             self.bytes = spare;
         }
     }
 
     /// Returns a large buffer to the pool. All output must have been sent.
-    pub(super) fn shrink(&mut self, spares: &mut Spares) {
+    pub(super) fn shrink(&mut self, buffer_pool: &mut BufferPool) {
         let capacity = self.bytes.capacity();
-        if capacity > KEEP_OUTPUT {
+        if capacity > KEPT_OUTPUT_BYTES {
             let buffer = std::mem::take(&mut self.bytes);
-            if spares.bytes + capacity <= MOST_SPARE {
-                spares.bytes += capacity;
-                spares.buffers.push(buffer);
+            if buffer_pool.bytes + capacity <= MAX_SPARE_BYTES {
+                buffer_pool.bytes += capacity;
+                buffer_pool.buffers.push(buffer);
             }
         }
     }
@@ -279,9 +282,9 @@ impl Output {
 
 /// A pool of empty output buffers.
 #[derive(Debug, Default)]
-pub(super) struct Spares {
+pub(super) struct BufferPool {
     buffers: Vec<Vec<u8>>,
-    /// Total capacity of the buffers, at most [`MOST_SPARE`].
+    /// Total capacity of the buffers, at most [`MAX_SPARE_BYTES`].
     bytes: usize,
 }
 
@@ -312,18 +315,18 @@ pub(super) struct Connection {
     /// Whether every read reflects all writes that were committed before it arrived.
     pub(super) is_linearizable: bool,
     /// Whether the client has requested that the outcomes of its writes be retained (5d).
-    pub(super) is_remembered: bool,
+    pub(super) retains_outcomes: bool,
     /// Whether the connection is read-only. Its session is then either local to this connection, or a replicated
     /// session that only a quorum can keep alive.
     pub(super) is_read_only: bool,
     /// Whether the client is known to be a ClickHouse Keeper client.
     pub(super) is_keeper: bool,
     /// Whether the client had seen no zxid of this ensemble before its session was created.
-    pub(super) is_newcomer: bool,
+    pub(super) is_fresh_client: bool,
     /// Set if the client is a ClickHouse server whose name may be written to the log.
     pub(super) introduction: Option<Introduction>,
     /// Number of writes so far that carried the client's name.
-    pub(super) names_told: u8,
+    pub(super) names_sent: u8,
     /// The wire encoding that the client negotiated in Keeper's handshake, if any.
     pub(super) transport: Option<Box<Transport>>,
     pub(super) input: Vec<u8>,
@@ -353,19 +356,19 @@ impl Connection {
             timeout_ms: 0,
             encoded_auth: EncodedAuth::new(&auth),
             auth,
-            login: Login::NotBegun,
+            login: Login::NotStarted,
             flow: ConnectionFlow::default(),
             barrier: ConnectionBarrier::default(),
             activity: Activity::new(now),
             #[cfg(debug_assertions)]
             last_write_zxid: Zxid::ZERO,
             is_linearizable: false,
-            is_remembered: false,
+            retains_outcomes: false,
             is_read_only: false,
             is_keeper: false,
-            is_newcomer: false,
+            is_fresh_client: false,
             introduction: None,
-            names_told: 0,
+            names_sent: 0,
             transport: None,
             input: Vec::new(),
             discard: None,
@@ -381,29 +384,30 @@ impl Connection {
     }
 
     /// Whether the connection has a replicated session.
-    pub(super) fn has_row(&self) -> bool {
+    pub(super) fn has_replicated_session(&self) -> bool {
         self.session != SessionId::NONE && !self.is_read_only
     }
 
-    /// Whether the client has sent [`EARLY_BYTES`] or more before its session is established.
-    pub(super) fn is_early(&self) -> bool {
-        matches!(self.phase, Phase::Connecting(_) | Phase::Checking(_)) && self.input.len() >= EARLY_BYTES
+    /// Whether the client has sent [`MAX_PRE_SESSION_BYTES`] or more before its session is established.
+    pub(super) fn is_at_pre_session_limit(&self) -> bool {
+        matches!(self.phase, Phase::Connecting(_) | Phase::Checking(_))
+            && self.input.len() >= MAX_PRE_SESSION_BYTES
     }
 
     /// Passes the counts of rejected requests to the flight recorder.
     pub(super) fn record_refused(&self, recorder: &Recorder) {
-        if self.has_row() && self.oversized.saturating_add(self.throttled) > 0 {
+        if self.has_replicated_session() && self.oversized.saturating_add(self.throttled) > 0 {
             recorder.refused(self.session, self.generation, self.oversized, self.throttled);
         }
     }
 
     /// Whether a setWatches is among the deferred requests.
     pub(super) fn awaits_watches(&self) -> bool {
-        let is_it = |op: OpCode| matches!(op, OpCode::SetWatches | OpCode::SetWatches2);
+        let is_match = |op: OpCode| matches!(op, OpCode::SetWatches | OpCode::SetWatches2);
         self.flow
             .deferred()
             .iter()
-            .any(|deferred| matches!(deferred.what, Waiting::Request(op, _) if is_it(op)))
+            .any(|deferred| matches!(deferred.kind, DeferredKind::Request(op, _) if is_match(op)))
     }
 
     /// The id of the newest write or close.
@@ -416,7 +420,7 @@ impl Connection {
         NumberedWrite {
             id: self.newest_write(),
             auth: &self.encoded_auth,
-            xid: (self.is_remembered && in_doubt::is_remembered(op)).then_some(xid),
+            xid: (self.retains_outcomes && in_doubt::is_remembered(op)).then_some(xid),
             any_id: false,
             introduction: None,
         }
@@ -425,7 +429,7 @@ impl Connection {
     /// Whether the client understands only Keeper's error codes. A client that requests write outcomes understands all
     /// codes.
     pub(super) fn has_keepers_codes(&self) -> bool {
-        self.is_keeper && !self.is_remembered
+        self.is_keeper && !self.retains_outcomes
     }
 
     /// Returns the wire code of an error for this client.
@@ -540,29 +544,33 @@ mod tests {
 
     #[test]
     fn buffers_are_passed_on_and_no_more_are_kept_than_allowed() {
-        let mut spares = Spares::default();
+        let mut buffer_pool = BufferPool::default();
         let mut busy: Vec<Output> = (0..100).map(|_| Output::default()).collect();
         for output in &mut busy {
             output.bytes().resize(60 << 10, 0);
             output.advance(60 << 10);
-            output.shrink(&mut spares);
+            output.shrink(&mut buffer_pool);
             assert_eq!(output.bytes().capacity(), 0);
         }
-        assert!(spares.bytes <= MOST_SPARE && spares.bytes > MOST_SPARE / 2, "{}", spares.bytes);
+        assert!(
+            buffer_pool.bytes <= MAX_SPARE_BYTES && buffer_pool.bytes > MAX_SPARE_BYTES / 2,
+            "{}",
+            buffer_pool.bytes
+        );
         // The reply to a ping is small.
-        busy[0].make_room(12, &mut spares);
+        busy[0].reserve_for_replies(12, &mut buffer_pool);
         assert_eq!(busy[0].bytes().capacity(), 0);
         for output in &mut busy {
-            output.make_room(1_000, &mut spares);
-            assert_eq!(spares.bytes, spares.buffers.iter().map(Vec::capacity).sum::<usize>());
+            output.reserve_for_replies(1_000, &mut buffer_pool);
+            assert_eq!(buffer_pool.bytes, buffer_pool.buffers.iter().map(Vec::capacity).sum::<usize>());
             assert!(output.unsent().is_empty());
         }
         assert!(busy[0].bytes().capacity() >= 60 << 10);
-        assert_eq!((spares.bytes, busy[99].bytes().capacity()), (0, 0), "there are not enough for all");
+        assert_eq!((buffer_pool.bytes, busy[99].bytes().capacity()), (0, 0), "there are not enough for all");
     }
 
     #[test]
-    fn what_is_sent_is_not_kept_for_a_client_that_never_catches_up() {
+    fn sent_bytes_are_freed_for_a_client_that_never_catches_up() {
         const PIECE: usize = 300_000;
         let mut output = Output::default();
         output.append_front(vec![0; 4 * PIECE]);

@@ -97,7 +97,7 @@ impl Connections {
 
     /// Routes the replies for a connection's session to that connection.
     pub(super) fn bind_session(&mut self, id: ConnId) {
-        debug_assert!(self[id].has_row(), "only replicated sessions are bound");
+        debug_assert!(self[id].has_replicated_session(), "only replicated sessions are bound");
         self.sessions.insert(self[id].session, id);
     }
 

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use ostler_types::ErrorCode;
 
 use super::FrontendSettings;
-use super::connection::{Connection, Deferred, InFlight, Pause, Waiting};
+use super::connection::{Connection, Deferred, DeferredKind, InFlight, Pause};
 use super::connections::Connections;
 use crate::{ConnId, ConnToken, Millis};
 
@@ -22,18 +22,18 @@ use input::{InputBudget, InputShare};
 pub(super) const OUTPUT_HIGH_WATER: usize = 1 << 20;
 /// At this multiple of [`FrontendSettings::held_limit`], requests larger than [`LARGE_REQUEST`] wait even on connections
 /// without outstanding requests. Smaller requests cannot add up to much memory.
-const HELD_TIMES_LARGE: usize = 4;
-/// Size above which a request counts as large, in bytes. See [`HELD_TIMES_LARGE`].
+const LARGE_REQUEST_FACTOR: usize = 4;
+/// Size above which a request counts as large, in bytes. See [`LARGE_REQUEST_FACTOR`].
 pub(super) const LARGE_REQUEST: usize = 4 << 10;
 /// Requests may hold the [headroom](super::Admission::headroom) divided by this number. Each request is copied several
 /// times for the disk and the other servers, and there are several frontends.
-const HELD_SHARE: u64 = 64;
+const HELD_HEADROOM_DIVISOR: u64 = 64;
 /// Bytes that requests may hold even without headroom.
-const LEAST_HELD: usize = 64 << 10;
+const MIN_HELD_BYTES: usize = 64 << 10;
 /// Entries that a queue may hold for removed connections, beyond one for each existing connection.
 const QUEUE_SLACK: usize = 1024;
 /// Maximum number of requests that are read from a connection behind its long reply.
-const MOST_BEHIND: usize = 8;
+const MAX_BEHIND_LONG_REPLY: usize = 8;
 
 /// The flow control state of one connection.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ pub(super) struct ConnectionFlow {
     /// Set by a pause, cleared by [`take_was_paused`](Self::take_was_paused).
     was_paused: bool,
     is_runnable: bool,
-    is_in_room_queue: bool,
+    is_in_capacity_queue: bool,
     is_in_output_queue: bool,
     /// Set while deferred requests wait only because the client does not read its output.
     waits_for_output: bool,
@@ -92,7 +92,8 @@ impl ConnectionFlow {
     /// Whether further requests must stay in the socket until a long reply is sent. They would use up the limit that all
     /// connections share.
     fn is_backed_up(&self) -> bool {
-        self.deferred.len() > MOST_BEHIND && matches!(self.deferred[0].what, Waiting::Reading(_))
+        self.deferred.len() > MAX_BEHIND_LONG_REPLY
+            && matches!(self.deferred[0].kind, DeferredKind::LongReply(_))
     }
 }
 
@@ -104,7 +105,7 @@ impl ConnectionFlow {
 /// * `paused` contains exactly the paused connections, each at its `paused_at`.
 /// * An existing connection is in a wait queue, once, exactly if its flag for that queue is set. Entries of removed
 ///   connections are dropped lazily.
-/// * An open connection that is paused for [`Pause::Room`] or [`Pause::Input`] is in the matching queue.
+/// * An open connection that is paused for [`Pause::Capacity`] or [`Pause::Input`] is in the matching queue.
 /// * A connection with `is_runnable` is in `runnable`.
 /// * The writes in flight on a connection have consecutive sequence numbers.
 #[derive(Debug, Default)]
@@ -119,7 +120,7 @@ pub(super) struct FlowControl {
     paused: Vec<ConnId>,
     /// Connections that wait for the frontend to hold fewer requests, oldest first. A connection that closes or resumes for
     /// another reason stays here until it reaches the front.
-    room_queue: VecDeque<ConnToken>,
+    capacity_queue: VecDeque<ConnToken>,
     /// Connections that wait for the total of unsent output to fall, oldest first.
     output_queue: VecDeque<ConnToken>,
     /// Connections whose deferred requests or buffered input may be ready to be served.
@@ -179,7 +180,7 @@ impl FlowControl {
         result: Result<Vec<u8>, ErrorCode>,
     ) -> bool {
         let front = connection.flow.deferred.front_mut();
-        let Some(Deferred { what: Waiting::Snapshot(slot @ None), .. }) = front else { return false };
+        let Some(Deferred { kind: DeferredKind::Snapshot(slot @ None), .. }) = front else { return false };
         self.held_bytes += result.as_ref().map_or(0, Vec::len);
         *slot = Some(result);
         true
@@ -200,7 +201,7 @@ impl FlowControl {
         let connection = connections.remove(id);
         self.release(connection.flow.outstanding(), connection.flow.held_bytes());
         self.unsent -= connection.flow.unsent;
-        for queue in [&mut self.room_queue, &mut self.output_queue, &mut self.input.queue] {
+        for queue in [&mut self.capacity_queue, &mut self.output_queue, &mut self.input.queue] {
             if queue.len() > 2 * connections.len() + QUEUE_SLACK {
                 queue.retain(|&token| connections.is_current(token));
             }
@@ -233,14 +234,14 @@ impl FlowControl {
         settings: &FrontendSettings,
         long_replies: usize,
     ) -> Option<Pause> {
-        if connection.is_early() {
+        if connection.is_at_pre_session_limit() {
             Some(Pause::Session)
         } else if connection.output.len() > OUTPUT_HIGH_WATER || connection.flow.is_backed_up() {
             Some(Pause::Output)
         } else if self.is_over_output_limit(settings) {
             Some(Pause::SharedOutput)
         } else if connection.flow.outstanding() > 0 && !self.has_capacity(settings, long_replies) {
-            Some(Pause::Room)
+            Some(Pause::Capacity)
         } else {
             None
         }
@@ -249,7 +250,7 @@ impl FlowControl {
     /// Whether a request of `len` bytes must wait for memory. This applies even to a connection without outstanding
     /// requests, because there may be thousands of such connections.
     pub(super) fn is_too_large_now(&self, len: usize, settings: &FrontendSettings) -> bool {
-        len > LARGE_REQUEST && self.held_bytes >= held_limit(settings).saturating_mul(HELD_TIMES_LARGE)
+        len > LARGE_REQUEST && self.held_bytes >= held_limit(settings).saturating_mul(LARGE_REQUEST_FACTOR)
     }
 
     pub(super) fn is_over_output_limit(&self, settings: &FrontendSettings) -> bool {
@@ -265,7 +266,7 @@ impl FlowControl {
     ) -> bool {
         !self.is_over_output_limit(settings)
             && (!self.output_queue.is_empty()
-                || (!self.room_queue.is_empty() && self.has_capacity(settings, long_replies))
+                || (!self.capacity_queue.is_empty() && self.has_capacity(settings, long_replies))
                 || self.can_grant_input(connections, settings))
     }
 
@@ -277,8 +278,8 @@ impl FlowControl {
 
 /// Returns [`FrontendSettings::held_limit`], or less while memory is scarce.
 fn held_limit(settings: &FrontendSettings) -> usize {
-    let share = usize::try_from(settings.admission.headroom() / HELD_SHARE).unwrap_or(usize::MAX);
-    settings.held_limit.min(share.max(LEAST_HELD))
+    let share = usize::try_from(settings.admission.headroom() / HELD_HEADROOM_DIVISOR).unwrap_or(usize::MAX);
+    settings.held_limit.min(share.max(MIN_HELD_BYTES))
 }
 
 /// The next piece of work, from [`FlowControl::next_ready`].
@@ -304,10 +305,10 @@ impl FlowControl {
             self.paused.push(token.id);
         }
         match why {
-            Pause::Room => enqueue_once(&mut self.room_queue, &mut flow.is_in_room_queue, *token),
+            Pause::Capacity => enqueue_once(&mut self.capacity_queue, &mut flow.is_in_capacity_queue, *token),
             Pause::Input => enqueue_once(&mut self.input.queue, &mut flow.input.is_queued, *token),
             Pause::SharedOutput => self.wait_for_shared_output(connection),
-            Pause::Output | Pause::Session | Pause::Turn | Pause::Stopping => {}
+            Pause::Output | Pause::Session | Pause::LongRequest | Pause::Shutdown => {}
         }
     }
 
@@ -330,10 +331,10 @@ impl FlowControl {
     }
 
     /// Empties the queue of connections that wait for capacity, at shutdown.
-    pub(super) fn clear_room_queue(&mut self, connections: &mut Connections) {
-        for token in self.room_queue.drain(..) {
+    pub(super) fn clear_capacity_queue(&mut self, connections: &mut Connections) {
+        for token in self.capacity_queue.drain(..) {
             if let Some(connection) = connections.by_token_mut(token) {
-                connection.flow.is_in_room_queue = false;
+                connection.flow.is_in_capacity_queue = false;
             }
         }
     }
@@ -398,14 +399,14 @@ impl FlowControl {
                 let Some(id) = self.grant_input(connections, settings, now) else { continue };
                 return Some(Ready::Input(id));
             }
-            let token = *self.room_queue.front()?;
-            let waits = connections.by_token(token).is_some_and(|first| waits_for(first, Pause::Room));
+            let token = *self.capacity_queue.front()?;
+            let waits = connections.by_token(token).is_some_and(|first| waits_for(first, Pause::Capacity));
             if waits && !self.has_capacity(settings, long_replies) {
                 return None;
             }
-            self.room_queue.pop_front();
+            self.capacity_queue.pop_front();
             if let Some(connection) = connections.by_token_mut(token) {
-                connection.flow.is_in_room_queue = false;
+                connection.flow.is_in_capacity_queue = false;
             }
             if waits {
                 return Some(Ready::Input(token.id));
@@ -443,13 +444,13 @@ impl FlowControl {
             debug_assert!(members().all(|member| is_queued(&member.flow)));
             debug_assert_eq!(members().count(), sum(&|flow| usize::from(is_queued(flow))));
         };
-        check_queue(&self.room_queue, |flow| flow.is_in_room_queue);
+        check_queue(&self.capacity_queue, |flow| flow.is_in_capacity_queue);
         check_queue(&self.output_queue, |flow| flow.is_in_output_queue);
         check_queue(&self.input.queue, |flow| flow.input.is_queued);
         for connection in connections.iter() {
             let flow = &connection.flow;
             debug_assert!(flow.paused.is_none() || self.paused[flow.paused_at] == connection.token.id);
-            debug_assert!(flow.is_in_room_queue || !waits_for(connection, Pause::Room));
+            debug_assert!(flow.is_in_capacity_queue || !waits_for(connection, Pause::Capacity));
             debug_assert!(flow.input.is_queued || !waits_for(connection, Pause::Input));
         }
     }
@@ -461,7 +462,7 @@ impl FlowControl {
             held_bytes,
             unsent,
             paused,
-            room_queue,
+            capacity_queue,
             output_queue,
             runnable,
             input,
@@ -469,7 +470,7 @@ impl FlowControl {
         let buffered = connections.iter().map(Connection::buffered).sum();
         [
             ("connections that are not read from", paused.len()),
-            ("connections that wait for room", room_queue.len()),
+            ("connections that wait for room", capacity_queue.len()),
             ("connections that wait for others to read", output_queue.len()),
             ("bytes of output", *unsent),
             ("requests", *outstanding),

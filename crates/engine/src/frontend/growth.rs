@@ -1,7 +1,7 @@
 //! Estimates the memory that a write needs before it enters the log. Once it is committed, every server must apply it,
 //! and again at each restart.
 //!
-//! [`Judged::for_each`] reduces every request to [`Step`]s. Its matches have no wildcard, so a new operation does not compile until
+//! [`WriteRequest::for_each`] reduces every request to [`Step`]s. Its matches have no wildcard, so a new operation does not compile until
 //! it is classified. Freed memory is credited only where the request fails as a whole unless it frees that memory.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ const COPIES: u64 = 4;
 
 /// A write in either protocol.
 #[derive(Clone, Copy)]
-pub(super) enum Judged<'r> {
+pub(super) enum WriteRequest<'r> {
     ZooKeeper(&'r Request<'r>),
     Keeper(&'r Writes<'r>),
 }
@@ -88,15 +88,15 @@ impl<'r> Step<'r> {
     }
 }
 
-impl<'r> Judged<'r> {
+impl<'r> WriteRequest<'r> {
     fn for_each(self, mut visit: impl FnMut(Step<'r>)) {
         match self {
-            Judged::Keeper(Writes::One(write)) => visit(Step::of_keeper(write)),
-            Judged::Keeper(Writes::Multi(writes)) => writes.iter().for_each(|write| match write {
+            WriteRequest::Keeper(Writes::One(write)) => visit(Step::of_keeper(write)),
+            WriteRequest::Keeper(Writes::Multi(writes)) => writes.iter().for_each(|write| match write {
                 AnyWrite::ZooKeeper(write) => visit(Step::of(write)),
                 AnyWrite::Keeper(write) => visit(Step::of_keeper(write)),
             }),
-            Judged::ZooKeeper(request) => match request {
+            WriteRequest::ZooKeeper(request) => match request {
                 Request::Create(create) => visit(Step::Create(create)),
                 Request::Delete { path, .. } => visit(Step::Delete { path }),
                 Request::SetData { path, data, .. } => visit(Step::SetData { path, data: *data }),

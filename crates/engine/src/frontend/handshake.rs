@@ -21,7 +21,7 @@ const WORD_WITH_ARGUMENT: (&[u8], usize) = (b"stmk", 12);
 
 /// Whether these first bytes are a four-letter word. Read as the length of a frame, four letters would be more than a
 /// gigabyte.
-fn is_word(bytes: &[u8]) -> bool {
+fn is_four_letter_word(bytes: &[u8]) -> bool {
     bytes.get(..WORD_BYTES).is_some_and(|word| word.iter().all(u8::is_ascii_lowercase))
 }
 
@@ -37,20 +37,20 @@ impl Frontend {
         if rest.len() < WORD_BYTES {
             return None;
         }
-        if is_word(rest) {
+        if is_four_letter_word(rest) {
             let lacks_argument =
                 &rest[..WORD_BYTES] == WORD_WITH_ARGUMENT.0 && rest.len() < WORD_WITH_ARGUMENT.1;
             if lacks_argument && self.settings.admission.takes_trace_mask() {
                 return None;
             }
-            self.take_word(id, rest.to_vec());
+            self.take_four_letter_word(id, rest.to_vec());
             return Some(rest.len());
         }
         match keeper::Handshake::scan(rest) {
             keeper::Handshake::Other => {}
             keeper::Handshake::Partial => return None,
             keeper::Handshake::Whole { dialect, request, len } => {
-                self.greet_keeper(id, dialect, &request, &rest[len..], state, now);
+                self.handle_keeper_handshake(id, dialect, &request, &rest[len..], state, now);
                 return Some(rest.len());
             }
         }
@@ -68,7 +68,7 @@ impl Frontend {
         }
     }
 
-    fn take_word(&mut self, id: ConnId, bytes: Vec<u8>) {
+    fn take_four_letter_word(&mut self, id: ConnId, bytes: Vec<u8>) {
         let connection = &mut self.connections[id];
         connection.phase = Phase::Text;
         connection.stats.received += 1;
@@ -80,10 +80,10 @@ impl Frontend {
     /// four-letter word: `nc` closes its side at the end of its input, and then reads.
     pub fn input_ended(&mut self, id: ConnId) -> bool {
         let Some(connection) = self.connections.get_mut(id) else { return false };
-        if matches!(connection.phase, Phase::Fresh) && is_word(&connection.input) {
+        if matches!(connection.phase, Phase::Fresh) && is_four_letter_word(&connection.input) {
             // No argument will follow.
             let word = std::mem::take(&mut connection.input);
-            self.take_word(id, word);
+            self.take_four_letter_word(id, word);
         }
         matches!(self.connections[id].phase, Phase::Text)
     }
@@ -152,15 +152,15 @@ impl Frontend {
             self.barriers.add(token);
             return self.stats.barriers.set(self.barriers.len() as u64);
         }
-        self.judge_checked(id, checking, state);
+        self.validate_reconnect(id, checking, state);
     }
 
     /// Validates a reconnecting client. Its secret is checked before its session or any other connection is affected.
-    pub(super) fn judge_checked(&mut self, id: ConnId, checking: Checking, state: &State) {
+    pub(super) fn validate_reconnect(&mut self, id: ConnId, checking: Checking, state: &State) {
         let Checking { session, timeout_ms, mut connecting } = checking;
         let hash = hash_secret(&connecting.secret);
         let row = state.session(session);
-        match row.zip(row.and_then(|row| self.judge_secret(row, &hash))) {
+        match row.zip(row.and_then(|row| self.match_secret(row, &hash))) {
             // Check this before touching the session. Otherwise the retries of a client that cannot be served would
             // keep its session alive.
             Some((row, _)) if connecting.last_zxid_seen > state.last_zxid() => {
@@ -169,11 +169,11 @@ impl Frontend {
                 self.settings.recorder.came_ahead(session, row.generation, peer, timeout_ms, received);
                 self.close(id, ConnectionEnd::ClientAhead);
             }
-            Some((row, is_to_change)) => {
-                let secret = match is_to_change {
-                    Shown::Good => SecretChange::None,
-                    Shown::New => SecretChange::Confirm(hash),
-                    Shown::Old => {
+            Some((row, presented)) => {
+                let secret = match presented {
+                    PresentedSecret::Current => SecretChange::None,
+                    PresentedSecret::New => SecretChange::Confirm(hash),
+                    PresentedSecret::Old => {
                         let offered = (self.settings.draw_secret)();
                         connecting.offered = Some(offered);
                         SecretChange::Offer(hash_secret(&offered))
@@ -203,17 +203,17 @@ impl Frontend {
 
     /// Whether this is a secret of an existing session.
     pub(super) fn is_secret_of(&self, session: SessionId, secret: &[u8; 16], state: &State) -> bool {
-        state.session(session).and_then(|row| self.judge_secret(row, &hash_secret(secret))).is_some()
+        state.session(session).and_then(|row| self.match_secret(row, &hash_secret(secret))).is_some()
     }
 
     /// Returns which of the session's secrets has this hash, if any.
-    fn judge_secret(&self, row: &Session, hash: &[u8; 32]) -> Option<Shown> {
+    fn match_secret(&self, row: &Session, hash: &[u8; 32]) -> Option<PresentedSecret> {
         let is = |secret: &[u8; 32]| bool::from(secret.ct_eq(hash));
         let is_old = is(&row.secret_hash);
         match row.next_secret {
-            NextSecret::Offered { newest, before } if is(&newest) | is(&before) => Some(Shown::New),
-            NextSecret::Offered { .. } | NextSecret::Due => is_old.then_some(Shown::Old),
-            NextSecret::None => is_old.then_some(Shown::Good),
+            NextSecret::Offered { newest, before } if is(&newest) | is(&before) => Some(PresentedSecret::New),
+            NextSecret::Offered { .. } | NextSecret::Due => is_old.then_some(PresentedSecret::Old),
+            NextSecret::None => is_old.then_some(PresentedSecret::Current),
         }
     }
 
@@ -256,7 +256,7 @@ impl Frontend {
         connection.sequence = Sequence(0);
         connection.timeout_ms = timeout_ms;
         connection.activity.restart(now);
-        connection.is_newcomer = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;
+        connection.is_fresh_client = !connecting.attach && connecting.last_zxid_seen == Zxid::ZERO;
         // Another attach by the same client may have been applied, with a different offered secret. The old secret
         // stays valid in any case.
         let next = state.session(session).map(|row| row.next_secret);
@@ -272,7 +272,7 @@ impl Frontend {
             read_only: connecting.has_read_only.then_some(false),
         }
         .encode(connection.output.bytes());
-        connection.output.keep_form();
+        connection.output.skip_translation();
         self.connections.bind_session(id);
         // `cons` shows the handshake as an operation, as in ZooKeeper.
         self.answered(id, OpCode::CreateSession, Xid(0), zxid, connecting.received, now);
@@ -290,9 +290,9 @@ impl Frontend {
 }
 
 /// The secret that a client has presented.
-enum Shown {
+enum PresentedSecret {
     /// The current secret, which stays valid.
-    Good,
+    Current,
     /// The old secret, which is due to be replaced.
     Old,
     /// A new secret that the client was offered.

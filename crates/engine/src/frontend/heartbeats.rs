@@ -79,7 +79,7 @@ impl Heartbeats {
             // A gap that includes a pause is not the client's: its socket was not read.
             let was_paused = connection.flow.take_was_paused();
             connection.activity.last_recorded = now;
-            if connection.has_row() {
+            if connection.has_replicated_session() {
                 let gap = if was_paused { 0 } else { now.saturating_sub(connection.activity.last_heard) };
                 recorder.heard(connection.session, connection.generation, gap, now);
             }
@@ -93,7 +93,7 @@ impl Heartbeats {
 
     /// Keeps the unreported heartbeat of a removed connection for the next report.
     pub(super) fn connection_removed(&mut self, connection: &Connection) {
-        if connection.activity.is_unreported && connection.has_row() {
+        if connection.activity.is_unreported && connection.has_replicated_session() {
             self.departed.push((connection.session, connection.activity.last_heard));
         }
     }
@@ -113,7 +113,7 @@ impl Heartbeats {
         for id in std::mem::take(&mut self.active) {
             if let Some(connection) = connections.get_mut(id) {
                 connection.activity.is_unreported = false;
-                if connection.has_row() {
+                if connection.has_replicated_session() {
                     touches.push((connection.session, connection.activity.last_heard));
                 }
             }
@@ -123,7 +123,7 @@ impl Heartbeats {
         for &id in paused {
             let connection = &connections[id];
             let is_recent = |since| now.saturating_sub(since) < Millis::from(connection.timeout_ms);
-            if connection.has_row() && connection.output.blocked_since.is_none_or(is_recent) {
+            if connection.has_replicated_session() && connection.output.blocked_since.is_none_or(is_recent) {
                 touches.push((connection.session, heard_through));
             }
         }

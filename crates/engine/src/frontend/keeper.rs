@@ -1,19 +1,19 @@
 //! Support for ClickHouse Keeper clients (protocol, "ClickHouse Keeper's requests").
 //!
-//! These clients read a few virtual znodes (`znodes`) to discover which additional requests they may send. `reading`
-//! serves the reads among these, and `writing` submits the writes. A connection that has read the feature flags or has
-//! sent such a request is treated as a Keeper client, and from then on gets replies in Keeper's format. `greeting`
-//! implements Keeper's handshake, and `program` detects ClickHouse servers that have restarted.
+//! These clients read a few virtual znodes (`znodes`) to discover which additional requests they may send. `long_reply`
+//! serves the reads among these, and `writes` submits the writes. A connection that has read the feature flags or has
+//! sent such a request is treated as a Keeper client, and from then on gets replies in Keeper's format. `handshake`
+//! implements Keeper's handshake, and `restart_detection` detects ClickHouse servers that have restarted.
 
-mod greeting;
-mod program;
-mod writing;
+mod handshake;
+mod restart_detection;
+mod writes;
 pub(super) mod znodes;
 
 use ostler_wire::keeper::KeeperOp;
 
 use super::Frontend;
-use super::connection::Waiting;
+use super::connection::DeferredKind;
 use super::request::RequestContext;
 use crate::ConnId;
 
@@ -29,12 +29,12 @@ impl Frontend {
     pub(super) fn handle_keeper_request(&mut self, cx: RequestContext<'_>, op: KeeperOp, body: &[u8]) {
         let RequestContext { id, xid, now, .. } = cx;
         self.connections[id].is_keeper = true;
-        self.samples.arrived(id, xid, op.nearest(), body, now);
+        self.path_sampler.arrived(id, xid, op.nearest(), body, now);
         if self.refuse_read_only(cx, op.nearest(), op.is_write()) {
             return;
         }
         if self.connections[id].must_defer(!op.is_write()) {
-            self.defer(id, xid, Waiting::Keeper(op, body.into()), now);
+            self.defer(id, xid, DeferredKind::Keeper(op, body.into()), now);
         } else {
             self.serve_keeper(cx, op, body);
         }
@@ -43,12 +43,12 @@ impl Frontend {
     /// Serves a Keeper request that is next in order.
     pub(super) fn serve_keeper(&mut self, cx: RequestContext<'_>, op: KeeperOp, body: &[u8]) {
         if op.is_write() {
-            return self.number_keeper_write(cx, op, body);
+            return self.submit_keeper_write(cx, op, body);
         }
-        let what = || Waiting::Keeper(op, body.into());
-        if self.wait_for_barrier(cx, false, what) {
+        let kind = || DeferredKind::Keeper(op, body.into());
+        if self.wait_for_barrier(cx, false, kind) {
             return;
         }
-        self.serve_reads(cx, (op.nearest(), op.code(), true), body, what);
+        self.serve_reads(cx, (op.nearest(), op.code(), true), body, kind);
     }
 }

@@ -21,7 +21,7 @@ impl Frontend {
             heartbeats,
             // Read-only sessions end with their connections.
             read_only: _,
-            began: _,
+            started_at: _,
             watches,
             commands,
             handshakes,
@@ -30,11 +30,11 @@ impl Frontend {
             effects,
             notified,
             installs: _,
-            next_lease_look: _,
-            readings,
+            next_lease_check: _,
+            long_replies,
             // These two have limits of their own.
-            samples: _,
-            spares: _,
+            path_sampler: _,
+            buffer_pool: _,
             checks_to_skip: _,
         } = self;
         let is_there = |id: &crate::ConnId| connections.contains(*id);
@@ -49,7 +49,7 @@ impl Frontend {
             ("handshakes", handshakes.len()),
             ("effects", effects.len()),
             ("connections to be notified", notified.len()),
-            ("long replies", readings.len()),
+            ("long replies", long_replies.len()),
             (
                 "connections with a long read on its way",
                 count(|connection| connection.arriving_read.is_some()),

@@ -15,11 +15,11 @@ use crate::{ConnId, ConnToken, Millis};
 #[derive(Debug)]
 pub(super) enum Login {
     /// No token has arrived.
-    NotBegun,
+    NotStarted,
     /// The exchange waits for the client's next token, or is complete.
-    Here(Box<ServerSession>),
+    InProgress(Box<ServerSession>),
     /// The step for the request with this xid is running outside the frontend.
-    Away(Xid),
+    Offloaded(Xid),
 }
 
 /// A SASL step that may block.
@@ -60,22 +60,22 @@ impl Frontend {
             return self.answer_login_token(id, xid, None, None, now);
         };
         let (connection, draw) = (&mut self.connections[id], &mut self.settings.draw_secret);
-        let mut login = match std::mem::replace(&mut connection.login, Login::NotBegun) {
-            Login::NotBegun => Box::new(ServerSession::new(&sasl.mechanism, draw())),
-            Login::Here(login) => login,
-            away @ Login::Away(_) => {
-                connection.login = away;
+        let mut login = match std::mem::replace(&mut connection.login, Login::NotStarted) {
+            Login::NotStarted => Box::new(ServerSession::new(&sasl.mechanism, draw())),
+            Login::InProgress(login) => login,
+            offloaded @ Login::Offloaded(_) => {
+                connection.login = offloaded;
                 return self.fail_login(id, xid, Failure::TooEarly, now);
             }
         };
         if sasl.mechanism.may_wait() {
-            connection.login = Login::Away(xid);
+            connection.login = Login::Offloaded(xid);
             let connection = connection.token;
             return self.effects.push(Effect::Login(LoginStep { connection, login, token: token.to_vec() }));
         }
         let step = login.step(token);
-        connection.login = Login::Here(login);
-        self.go_on_with_login(id, xid, step, now);
+        connection.login = Login::InProgress(login);
+        self.continue_login(id, xid, step, now);
     }
 
     /// Delivers the result of an [`Effect::Login`].
@@ -84,13 +84,13 @@ impl Frontend {
         if !self.connections.is_open(token) {
             return;
         }
-        let state = std::mem::replace(&mut self.connections[token.id].login, Login::Here(login));
-        if let Login::Away(xid) = state {
-            self.go_on_with_login(token.id, xid, step, now);
+        let state = std::mem::replace(&mut self.connections[token.id].login, Login::InProgress(login));
+        if let Login::Offloaded(xid) = state {
+            self.continue_login(token.id, xid, step, now);
         }
     }
 
-    fn go_on_with_login(&mut self, id: ConnId, xid: Xid, step: Step, now: Millis) {
+    fn continue_login(&mut self, id: ConnId, xid: Xid, step: Step, now: Millis) {
         match step {
             Step::Continue(token) => self.answer_login_token(id, xid, None, Some(&token), now),
             Step::Done { token, user } => {
@@ -110,7 +110,7 @@ impl Frontend {
     }
 
     /// Whether the client has an identity of a required scheme, or none is required.
-    pub(super) fn is_known(&self, id: ConnId) -> bool {
+    pub(super) fn is_authenticated(&self, id: ConnId) -> bool {
         let required = &self.settings.auth.required;
         let is_required = |identity: &AuthId| required.iter().any(|scheme| *scheme == *identity.scheme);
         required.is_empty() || self.connections[id].auth.iter().any(is_required)
@@ -118,8 +118,8 @@ impl Frontend {
 
     /// Rejects the request at the start of `rest` and closes the connection, unless the client is
     /// [authenticated](Self::is_known) or the request is part of a login. Returns whether the request was rejected.
-    pub(super) fn refuse_stranger(&mut self, id: ConnId, rest: &[u8], now: Millis) -> bool {
-        if self.is_known(id) {
+    pub(super) fn refuse_unauthenticated(&mut self, id: ConnId, rest: &[u8], now: Millis) -> bool {
+        if self.is_authenticated(id) {
             return false;
         }
         let header = rest.get(frame::LENGTH_BYTES..).and_then(|rest| RequestHeader::decode(rest).ok());
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_logged_in_is_served_as_that_user() {
+    fn a_logged_in_client_is_served_as_its_user() {
         for (user, is_super) in [("bob", false), ("root", true)] {
             let (mut frontend, id) = requiring(&["sasl"], false);
             assert_eq!(log_in(&mut frontend, id, user, "secret"), None);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_fails_if_the_connection_has_no_room_for_another_identity() {
+    fn a_login_fails_at_the_identity_size_limit() {
         let (mut frontend, id) = requiring(&[], true);
         let log = Results::of(&mut frontend);
         // Add each identity that fits, so that finally not even the shortest one does.
@@ -307,9 +307,9 @@ mod tests {
 
     /// Starts a login whose first step runs outside the frontend, as with Kerberos, which would need a server of its
     /// own.
-    fn with_step_away() -> (Frontend, ConnId, LoginStep) {
+    fn with_offloaded_step() -> (Frontend, ConnId, LoginStep) {
         let (mut frontend, id) = requiring(&[], false);
-        frontend.connections[id].login = Login::Away(Xid(5));
+        frontend.connections[id].login = Login::Offloaded(Xid(5));
         let login = Box::new(ServerSession::new(&mechanism(), [1; 16]));
         let step = LoginStep { connection: frontend.connections[id].token, login, token: Vec::new() };
         (frontend, id, step)
@@ -317,22 +317,22 @@ mod tests {
 
     #[test]
     fn a_step_that_was_taken_elsewhere_is_answered_if_its_client_still_waits() {
-        let (mut frontend, id, step) = with_step_away();
+        let (mut frontend, id, step) = with_offloaded_step();
         frontend.answer_login(step.take(), START);
         assert!(matches!(&answers(&mut frontend, id)[..], [(0, challenge)] if challenge.len() > 4));
 
-        let (mut frontend, id, step) = with_step_away();
+        let (mut frontend, id, step) = with_offloaded_step();
         assert_eq!(call(&mut frontend, id, &Request::Sasl { token: Some(b"too early") }).0, FAILED);
         frontend.answer_login(step.take(), START);
         assert_eq!(answers(&mut frontend, id), []);
 
-        let (mut frontend, id, step) = with_step_away();
+        let (mut frontend, id, step) = with_offloaded_step();
         frontend.settings.auth.sasl.as_mut().unwrap().keeps_failed = true;
         assert_eq!(call(&mut frontend, id, &Request::Sasl { token: Some(b"too early") }).0, None);
         frontend.answer_login(step.take(), START);
         assert_eq!(answers(&mut frontend, id).len(), 1, "the connection has stayed");
 
-        let (mut frontend, id, step) = with_step_away();
+        let (mut frontend, id, step) = with_offloaded_step();
         end(&mut frontend, id, START);
         frontend.answer_login(step.take(), START);
         assert!(!frontend.has_effects());

@@ -16,7 +16,7 @@ use ostler_types::Xid;
 use ostler_wire::OpCode;
 
 use super::Frontend;
-use super::connection::{Connection, ConnectionEnd, Deferred, Pause, Waiting};
+use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind, Pause};
 use super::flow_control::OUTPUT_HIGH_WATER;
 use super::request::{RequestContext, is_read};
 use crate::{ConnId, Millis};
@@ -28,14 +28,15 @@ impl Connection {
     }
 
     /// Whether the first deferred request must keep waiting (rules 2 to 5).
-    fn must_keep_waiting(&self, first: &Waiting) -> bool {
+    fn must_keep_waiting(&self, first: &DeferredKind) -> bool {
         let is_answered_locally = match first {
-            Waiting::Request(op, _) => is_read(*op),
-            Waiting::Keeper(op, _) => !op.is_write(),
-            Waiting::Refused(..) | Waiting::Unknown | Waiting::Snapshot(Some(_)) | Waiting::LongRead(_) => {
-                true
-            }
-            Waiting::Snapshot(None) | Waiting::Reading(_) => return true,
+            DeferredKind::Request(op, _) => is_read(*op),
+            DeferredKind::Keeper(op, _) => !op.is_write(),
+            DeferredKind::Refused(..)
+            | DeferredKind::Unknown
+            | DeferredKind::Snapshot(Some(_))
+            | DeferredKind::LongRead(_) => true,
+            DeferredKind::Snapshot(None) | DeferredKind::LongReply(_) => return true,
         };
         self.must_wait_for_writes(is_answered_locally) || self.barrier.is_waiting()
     }
@@ -50,42 +51,45 @@ impl Connection {
 }
 
 /// Whether a deferred request is a read that can use the barrier of an earlier read. A `sync` needs its own.
-pub(super) fn can_share_barrier(what: &Waiting) -> bool {
-    match what {
-        Waiting::Request(op, _) => is_read(*op) && *op != OpCode::Sync,
-        Waiting::Keeper(op, _) => !op.is_write(),
-        Waiting::LongRead(_) => true,
-        Waiting::Refused(..) | Waiting::Unknown | Waiting::Snapshot(_) | Waiting::Reading(_) => false,
+pub(super) fn can_share_barrier(kind: &DeferredKind) -> bool {
+    match kind {
+        DeferredKind::Request(op, _) => is_read(*op) && *op != OpCode::Sync,
+        DeferredKind::Keeper(op, _) => !op.is_write(),
+        DeferredKind::LongRead(_) => true,
+        DeferredKind::Refused(..)
+        | DeferredKind::Unknown
+        | DeferredKind::Snapshot(_)
+        | DeferredKind::LongReply(_) => false,
     }
 }
 
 impl Frontend {
     /// Queues a request that has just arrived.
-    pub(super) fn defer(&mut self, id: ConnId, xid: Xid, what: Waiting, now: Millis) {
-        self.flow.push_deferred(&mut self.connections[id], Deferred { xid, received: now, what });
+    pub(super) fn defer(&mut self, id: ConnId, xid: Xid, kind: DeferredKind, now: Millis) {
+        self.flow.push_deferred(&mut self.connections[id], Deferred { xid, received: now, kind });
     }
 
     /// Returns the request that is being served to the front of the queue (rule 5).
-    pub(super) fn defer_at_front(&mut self, cx: RequestContext<'_>, what: Waiting) {
-        let deferred = Deferred { xid: cx.xid, received: cx.received, what };
+    pub(super) fn defer_at_front(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
+        let deferred = Deferred { xid: cx.xid, received: cx.received, kind };
         self.flow.push_deferred_front(&mut self.connections[cx.id], deferred);
     }
 
     /// Rejects a request that has just arrived. The reply keeps its position in the order.
-    pub(super) fn refuse_received(&mut self, cx: RequestContext<'_>, what: Waiting) {
+    pub(super) fn refuse_received(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
         if self.connections[cx.id].flow.deferred().is_empty() {
-            self.refuse(cx, what);
+            self.refuse(cx, kind);
         } else {
-            self.defer(cx.id, cx.xid, what, cx.now);
+            self.defer(cx.id, cx.xid, kind, cx.now);
         }
     }
 
     /// Rejects the request that is being served, after the replies to the writes in flight (rule 2).
-    pub(super) fn refuse(&mut self, cx: RequestContext<'_>, what: Waiting) {
+    pub(super) fn refuse(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
         if self.connections[cx.id].must_wait_for_writes(true) {
-            self.defer_at_front(cx, what);
+            self.defer_at_front(cx, kind);
         } else {
-            self.answer_refused(cx, &what);
+            self.answer_refused(cx, &kind);
         }
     }
 
@@ -94,7 +98,7 @@ impl Frontend {
         &mut self,
         cx: RequestContext<'_>,
         is_sync: bool,
-        what: impl FnOnce() -> Waiting,
+        kind: impl FnOnce() -> DeferredKind,
     ) -> bool {
         let connection = &mut self.connections[cx.id];
         debug_assert!(connection.flow.in_flight().is_empty(), "a read is served after the writes before it");
@@ -107,7 +111,7 @@ impl Frontend {
         }
         self.barriers.add_for_read(connection);
         self.stats.barriers.set(self.barriers.len() as u64);
-        self.defer_at_front(cx, what());
+        self.defer_at_front(cx, kind());
         true
     }
 
@@ -130,32 +134,34 @@ impl Frontend {
             if self.flow.is_over_output_limit(&self.settings) {
                 return self.flow.wait_for_shared_output(connection);
             }
-            if connection.must_keep_waiting(&first.what) {
+            if connection.must_keep_waiting(&first.kind) {
                 // A pause for output is over. A pause for capacity is not: other connections have waited longer.
                 if matches!(connection.flow.paused(), Some(Pause::Output | Pause::SharedOutput)) {
-                    self.go_on(id, state, now);
+                    self.resume_input(id, state, now);
                 }
                 return;
             }
-            let Deferred { xid, received, what } = self.flow.pop_deferred(connection).expect("checked above");
-            self.serve_deferred(RequestContext { id, xid, received, state, now }, what);
+            let Deferred { xid, received, kind } = self.flow.pop_deferred(connection).expect("checked above");
+            self.serve_deferred(RequestContext { id, xid, received, state, now }, kind);
         }
         self.close_if_stopped(id);
         // A connection that waits for capacity keeps its position in the queue, unless it has no outstanding requests.
         let flow = &self.connections[id].flow;
-        if flow.paused() != Some(Pause::Room) || flow.outstanding() == 0 {
-            self.go_on(id, state, now);
+        if flow.paused() != Some(Pause::Capacity) || flow.outstanding() == 0 {
+            self.resume_input(id, state, now);
         }
     }
 
-    fn serve_deferred(&mut self, cx: RequestContext<'_>, what: Waiting) {
-        match what {
-            Waiting::Request(op, body) => self.serve(cx, op, &body),
-            Waiting::Keeper(op, body) => self.serve_keeper(cx, op, &body),
-            Waiting::LongRead(request) => self.serve_long_request(cx, request),
-            Waiting::Refused(..) | Waiting::Unknown => self.answer_refused(cx, &what),
-            Waiting::Snapshot(Some(answer)) => self.tell_snapshot(cx, &answer),
-            Waiting::Snapshot(None) | Waiting::Reading(_) => unreachable!("these requests keep waiting"),
+    fn serve_deferred(&mut self, cx: RequestContext<'_>, kind: DeferredKind) {
+        match kind {
+            DeferredKind::Request(op, body) => self.serve(cx, op, &body),
+            DeferredKind::Keeper(op, body) => self.serve_keeper(cx, op, &body),
+            DeferredKind::LongRead(request) => self.serve_long_request(cx, request),
+            DeferredKind::Refused(..) | DeferredKind::Unknown => self.answer_refused(cx, &kind),
+            DeferredKind::Snapshot(Some(answer)) => self.reply_with_snapshot(cx, &answer),
+            DeferredKind::Snapshot(None) | DeferredKind::LongReply(_) => {
+                unreachable!("these requests keep waiting")
+            }
         }
     }
 }

@@ -52,7 +52,7 @@ impl Frontend {
                 }
                 self.stats.barriers.set(self.barriers.len() as u64);
             }
-            Published::Settled => self.settled(),
+            Published::Settled => self.wake_blocked_reads(),
             Published::SnapshotInstalled => {
                 for id in self.connection_ids() {
                     let phase = &self.connections[id].phase;
@@ -90,7 +90,7 @@ impl Frontend {
         }
         let connection = &mut self.connections[token.id];
         match std::mem::replace(&mut connection.phase, Phase::Fresh) {
-            Phase::Checking(checking) => self.judge_checked(token.id, *checking, state),
+            Phase::Checking(checking) => self.validate_reconnect(token.id, *checking, state),
             phase => {
                 connection.phase = phase;
                 connection.barrier.set_passed();
@@ -104,7 +104,7 @@ impl Frontend {
         let mut notified = std::mem::take(&mut self.notified);
         self.watches.trigger(change.event, &change.path, &mut notified);
         if !notified.is_empty() {
-            self.stats.tell(change.event, notified.len(), now);
+            self.stats.record_notified(change.event, notified.len(), now);
             self.watching_changed();
         }
         for id in notified.drain(..) {
@@ -118,7 +118,8 @@ impl Frontend {
             event::encode(connection.output.bytes(), zxid, change.event, &change.path);
             connection.stats.sent += 1;
             self.stats.sent.add(1);
-            self.stats.framed(connection.output.len().saturating_sub(connection.flow.counted_output()), now);
+            self.stats
+                .record_frame(connection.output.len().saturating_sub(connection.flow.counted_output()), now);
             if self.has_too_many_events(id) {
                 self.close(id, ConnectionEnd::NotReading);
             } else {
@@ -165,10 +166,10 @@ impl Frontend {
         }
         // The delete of a session's record is a multi in the log.
         let is_kill = op == OpCode::Delete && matches!(result, Ok(OpResult::Multi(_)));
-        let is_put_back = op == OpCode::SetData && matches!(result, Ok(OpResult::Multi(_)));
+        let is_restore = op == OpCode::SetData && matches!(result, Ok(OpResult::Multi(_)));
         let result = match result {
             _ if is_kill => Ok(OpResult::Deleted),
-            result if is_put_back => of_put_back(result, zxid),
+            result if is_restore => of_put_back(result, zxid),
             result => result,
         };
         let code = if connection.has_keepers_codes() { keeper::error_code } else { ErrorCode::code };
@@ -177,7 +178,7 @@ impl Frontend {
         let connection = &self.connections[id];
         if connection.flow.in_flight().is_empty() {
             if !connection.flow.deferred().is_empty()
-                || matches!(connection.flow.paused(), Some(Pause::Room | Pause::Turn))
+                || matches!(connection.flow.paused(), Some(Pause::Capacity | Pause::LongRequest))
             {
                 self.make_runnable(id);
             } else {
@@ -249,7 +250,7 @@ impl Frontend {
     ) {
         let latency = now.saturating_sub(received);
         self.stats.answered(op, latency, now);
-        self.samples.answered(id, xid, now);
+        self.path_sampler.answered(id, xid, now);
         let connection = &mut self.connections[id];
         // The exception is a read that closes its own connection because there is no memory for one of its watches.
         debug_assert!(
@@ -259,7 +260,7 @@ impl Frontend {
         connection.stats.answered(op, xid, zxid, latency, now);
         // ZooKeeper does not count the handshake response.
         if op != OpCode::CreateSession {
-            self.stats.framed(bytes, now);
+            self.stats.record_frame(bytes, now);
         }
         self.flush(id);
     }

@@ -8,7 +8,7 @@ use ostler_wire::{ReplyWriter, Request};
 use super::records::{is_record, record_read};
 use super::request::RequestContext;
 use super::set_watches::CATCH_UP_ZXID;
-use super::{ConnectionEnd, Frontend, NO_ROOM};
+use super::{ConnectionEnd, Frontend, RESOURCES_EXHAUSTED};
 use crate::ConnId;
 use crate::watches::Modes;
 
@@ -16,16 +16,16 @@ impl Frontend {
     pub(super) fn serve_read(&mut self, cx: RequestContext<'_>, request: &Request<'_>) {
         let RequestContext { id, xid, state, .. } = cx;
         if self.refuses_watch(id, request) {
-            self.connections[id].reply_error(xid, state.last_zxid(), NO_ROOM);
+            self.connections[id].reply_error(xid, state.last_zxid(), RESOURCES_EXHAUSTED);
             return self.answered_locally(cx, request.op());
         }
         let read = match self.try_read(id, xid, request, state) {
             // Virtual znodes are looked up only after a miss in the tree, so that ordinary reads do not pay for them.
-            Err(ErrorCode::NoNode) if let Some(what) = record_read(request) => {
-                if let Some(read) = self.snapshot_read(id, request, what) {
+            Err(ErrorCode::NoNode) if let Some(target) = record_read(request) => {
+                if let Some(read) = self.snapshot_read(id, request, target) {
                     return self.fetch_snapshot(cx, read);
                 }
-                self.read_records(cx, request, what)
+                self.read_records(cx, request, target)
             }
             Err(ErrorCode::NoNode) => self.read_keeper_znode(id, xid, request, state),
             read => read,

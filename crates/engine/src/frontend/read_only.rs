@@ -11,7 +11,7 @@ use ostler_types::{ErrorCode, SessionId, Xid};
 use ostler_wire::{ConnectRequest, ConnectResponse, OpCode, ReplyWriter};
 
 use super::Frontend;
-use super::connection::{ConnectionEnd, Phase, Waiting};
+use super::connection::{ConnectionEnd, DeferredKind, Phase};
 use super::request::{RequestContext, is_write};
 use crate::{ConnId, ConnToken, Millis};
 
@@ -35,7 +35,7 @@ impl Frontend {
     fn is_read_only(&self, state: &State, now: Millis) -> bool {
         self.settings.read_only_mode
             && state.applied_index().0 > 0
-            && self.settings.lease.is_cut_off(self.began, now)
+            && self.settings.lease.is_cut_off(self.started_at, now)
     }
 
     /// Opens a read-only session if the client allows that. Returns whether it was opened.
@@ -115,7 +115,7 @@ impl Frontend {
         if is_write(op) {
             self.audit_refused(id, op, None, ErrorCode::NotReadOnly);
         }
-        self.refuse_received(cx, Waiting::Refused(op, ErrorCode::NotReadOnly));
+        self.refuse_received(cx, DeferredKind::Refused(op, ErrorCode::NotReadOnly));
         true
     }
 
@@ -138,11 +138,11 @@ impl Frontend {
     }
 
     /// Closes read-only connections that have been idle for their timeout, and all of them once the quorum is back.
-    pub(super) fn judge_read_only(&mut self, now: Millis) {
+    pub(super) fn expire_read_only(&mut self, now: Millis) {
         if self.read_only.connections.is_empty() {
             return;
         }
-        let is_over = !self.settings.lease.is_cut_off(self.began, now);
+        let is_over = !self.settings.lease.is_cut_off(self.started_at, now);
         let mut left = std::mem::take(&mut self.read_only.connections);
         left.retain(|&token| {
             if !self.connections.is_current(token) {

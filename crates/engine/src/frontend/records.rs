@@ -25,7 +25,7 @@ const EMPTY_MULTI: [u8; 9] = [0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]
 
 /// A virtual znode in the subtree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum VirtualZnode {
     Root,
     Sessions,
     Session(SessionId),
@@ -36,46 +36,46 @@ pub(super) enum Place {
     Snapshots,
     Snapshot(SnapshotRead),
     /// The znode that the super user writes to restore a subtree.
-    PutBack,
+    RestoreSubtree,
     /// A path in the subtree that does not exist.
-    Nowhere,
+    Missing,
 }
 
 /// Returns the virtual znode at `path`, or `None` if the path is outside the subtree.
-fn place(path: &str) -> Option<Place> {
+fn virtual_znode(path: &str) -> Option<VirtualZnode> {
     let rest = path.strip_prefix(ROOT)?;
     if rest.is_empty() {
-        return Some(Place::Root);
+        return Some(VirtualZnode::Root);
     }
     if path == in_doubt::PATH {
-        return Some(Place::Writes);
+        return Some(VirtualZnode::Writes);
     }
     if path == put_back::PATH {
-        return Some(Place::PutBack);
+        return Some(VirtualZnode::RestoreSubtree);
     }
     let rest = rest.strip_prefix('/')?;
-    let place = match rest.split_once('/') {
-        None if rest == SESSIONS => Some(Place::Sessions),
-        None if rest == SNAPSHOTS => Some(Place::Snapshots),
-        Some((SESSIONS, name)) => {
-            parse_session(name).map(Place::Session).or_else(|| Part::parse(name).map(Place::SessionsFrom))
-        }
-        Some((SNAPSHOTS, name)) => SnapshotRead::parse(name).map(Place::Snapshot),
+    let virtual_znode = match rest.split_once('/') {
+        None if rest == SESSIONS => Some(VirtualZnode::Sessions),
+        None if rest == SNAPSHOTS => Some(VirtualZnode::Snapshots),
+        Some((SESSIONS, name)) => parse_session(name)
+            .map(VirtualZnode::Session)
+            .or_else(|| Part::parse(name).map(VirtualZnode::SessionsFrom)),
+        Some((SNAPSHOTS, name)) => SnapshotRead::parse(name).map(VirtualZnode::Snapshot),
         _ => None,
     };
-    Some(place.unwrap_or(Place::Nowhere))
+    Some(virtual_znode.unwrap_or(VirtualZnode::Missing))
 }
 
 /// Whether `path` is in the subtree. This runs for every write; nearly all paths are ruled out by their length or by
 /// one byte.
 #[inline]
 pub(super) fn is_record(path: &str) -> bool {
-    path.as_bytes().get(ROOT.len() - 1) == ROOT.as_bytes().last() && place(path).is_some()
+    path.as_bytes().get(ROOT.len() - 1) == ROOT.as_bytes().last() && virtual_znode(path).is_some()
 }
 
 /// Returns the virtual znode that a request reads, if any, and whether the request needs something unsupported: a watch
 /// or a count.
-pub(super) fn record_read(request: &Request<'_>) -> Option<(Place, bool)> {
+pub(super) fn record_read(request: &Request<'_>) -> Option<(VirtualZnode, bool)> {
     let (path, wants_more) = match request {
         Request::Exists { path, watch }
         | Request::GetData { path, watch }
@@ -85,7 +85,7 @@ pub(super) fn record_read(request: &Request<'_>) -> Option<(Place, bool)> {
         Request::GetAllChildrenNumber { path } | Request::AddWatch { path, .. } => (path, true),
         _ => return None,
     };
-    if is_record(path) { place(path).map(|place| (place, wants_more)) } else { None }
+    if is_record(path) { virtual_znode(path).map(|virtual_znode| (virtual_znode, wants_more)) } else { None }
 }
 
 /// Whether a write would touch the subtree.
@@ -111,11 +111,11 @@ pub(super) enum RecordsWrite {
     /// Kill this session.
     Kill(SessionId),
     /// Restore a subtree.
-    PutBack,
+    RestoreSubtree,
 }
 
 /// Whether every member supports subtree restores.
-fn can_put_back(state: &State) -> bool {
+fn can_restore_subtree(state: &State) -> bool {
     state.settings().feature_level >= Settings::PUT_BACK
 }
 
@@ -138,10 +138,10 @@ impl Frontend {
         &self,
         id: ConnId,
         request: &Request<'_>,
-        what: (Place, bool),
+        target: (VirtualZnode, bool),
     ) -> Option<SnapshotRead> {
-        match (request, what) {
-            (Request::GetData { .. }, (Place::Snapshot(read), false)) => {
+        match (request, target) {
+            (Request::GetData { .. }, (VirtualZnode::Snapshot(read), false)) => {
                 self.connections[id].is_super().then_some(read)
             }
             _ => None,
@@ -153,39 +153,43 @@ impl Frontend {
         &mut self,
         cx: RequestContext<'_>,
         request: &Request<'_>,
-        (place, wants_more): (Place, bool),
+        (virtual_znode, wants_more): (VirtualZnode, bool),
     ) -> Result<(), ErrorCode> {
         let RequestContext { id, xid, state, now, .. } = cx;
-        if place == Place::Writes && matches!(request, Request::GetData { watch: false, .. }) {
+        if virtual_znode == VirtualZnode::Writes && matches!(request, Request::GetData { watch: false, .. }) {
             return self.read_in_doubt(id, xid, state);
         }
         if !self.may_read_records(id) {
             return Err(ErrorCode::NoAuth);
         }
         // Virtual znodes have no events, so a watch would never fire.
-        if wants_more || place == Place::Writes {
+        if wants_more || virtual_znode == VirtualZnode::Writes {
             return Err(ErrorCode::Unimplemented);
         }
         let recorder = &self.settings.recorder;
         let wants_data = matches!(request, Request::GetData { .. });
-        let data = match place {
-            Place::Root => recorder.introduce(now),
-            Place::Sessions if wants_data => recorder.list(Part::First, state, now),
-            Place::SessionsFrom(part) if wants_data => recorder.list(part, state, now),
-            Place::Sessions | Place::SessionsFrom(_) | Place::Snapshots => Vec::new(),
-            Place::Snapshot(_) if !self.connections[id].is_super() => {
+        let data = match virtual_znode {
+            VirtualZnode::Root => recorder.introduce(now),
+            VirtualZnode::Sessions if wants_data => recorder.list(Part::First, state, now),
+            VirtualZnode::SessionsFrom(part) if wants_data => recorder.list(part, state, now),
+            VirtualZnode::Sessions | VirtualZnode::SessionsFrom(_) | VirtualZnode::Snapshots => Vec::new(),
+            VirtualZnode::Snapshot(_) if !self.connections[id].is_super() => {
                 return Err(ErrorCode::NoAuth);
             }
-            Place::Snapshot(_) => return Err(ErrorCode::Unimplemented),
-            Place::Session(session) => recorder.describe(session, state, now).ok_or(ErrorCode::NoNode)?,
-            Place::PutBack if can_put_back(state) => Vec::new(),
-            Place::PutBack | Place::Writes | Place::Nowhere => return Err(ErrorCode::NoNode),
+            VirtualZnode::Snapshot(_) => return Err(ErrorCode::Unimplemented),
+            VirtualZnode::Session(session) => {
+                recorder.describe(session, state, now).ok_or(ErrorCode::NoNode)?
+            }
+            VirtualZnode::RestoreSubtree if can_restore_subtree(state) => Vec::new(),
+            VirtualZnode::RestoreSubtree | VirtualZnode::Writes | VirtualZnode::Missing => {
+                return Err(ErrorCode::NoNode);
+            }
         };
-        let children = match (request, place) {
-            (Request::GetChildren { .. } | Request::GetChildren2 { .. }, Place::Sessions) => {
+        let children = match (request, virtual_znode) {
+            (Request::GetChildren { .. } | Request::GetChildren2 { .. }, VirtualZnode::Sessions) => {
                 recorder.names(state)
             }
-            (_, Place::Root) => vec![SESSIONS.to_owned(), SNAPSHOTS.to_owned()],
+            (_, VirtualZnode::Root) => vec![SESSIONS.to_owned(), SNAPSHOTS.to_owned()],
             _ => Vec::new(),
         };
         let stat =
@@ -211,9 +215,9 @@ impl Frontend {
     /// Writes of older connections cannot be applied any more, because this connection's attach has been applied.
     fn read_in_doubt(&mut self, id: ConnId, xid: Xid, state: &State) -> Result<(), ErrorCode> {
         let connection = &mut self.connections[id];
-        let row = state.session(connection.session).filter(|_| connection.has_row());
+        let row = state.session(connection.session).filter(|_| connection.has_replicated_session());
         let row = row.filter(|row| row.generation == connection.generation).ok_or(ErrorCode::NoNode)?;
-        connection.is_remembered = true;
+        connection.retains_outcomes = true;
         let record = row.in_doubt.as_deref();
         let writes = record.into_iter().flat_map(|record| record.outcomes()).map(|outcome| WriteEnd {
             xid: outcome.xid,
@@ -232,7 +236,7 @@ impl Frontend {
 
     /// Validates a write to the subtree, and returns its action or error. Returns `None` for a write outside the
     /// subtree.
-    pub(super) fn judge_records_write(
+    pub(super) fn validate_records_write(
         &self,
         id: ConnId,
         request: &Request<'_>,
@@ -247,16 +251,18 @@ impl Frontend {
         }
         let path = match request {
             Request::Delete { path, .. } => path,
-            Request::SetData { path, data: Some(_), .. } if path == put_back::PATH && can_put_back(state) => {
-                return Some(Ok(RecordsWrite::PutBack));
+            Request::SetData { path, data: Some(_), .. }
+                if path == put_back::PATH && can_restore_subtree(state) =>
+            {
+                return Some(Ok(RecordsWrite::RestoreSubtree));
             }
             _ => return Some(Err(ErrorCode::Unimplemented)),
         };
-        Some(match place(path) {
-            Some(Place::Session(session)) if state.session(session).is_some() => {
+        Some(match virtual_znode(path) {
+            Some(VirtualZnode::Session(session)) if state.session(session).is_some() => {
                 Ok(RecordsWrite::Kill(session))
             }
-            Some(Place::Session(_) | Place::Nowhere) => Err(ErrorCode::NoNode),
+            Some(VirtualZnode::Session(_) | VirtualZnode::Missing) => Err(ErrorCode::NoNode),
             _ => Err(ErrorCode::Unimplemented),
         })
     }
@@ -282,31 +288,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_told_apart_from_znodes_of_similar_names() {
+    fn virtual_znodes_are_distinguished_from_similar_paths() {
         for (path, expected) in [
-            ("/zookeeper/ostler", Some(Place::Root)),
-            ("/zookeeper/ostler/sessions", Some(Place::Sessions)),
-            ("/zookeeper/ostler/sessions/0x1ff", Some(Place::Session(SessionId(0x1ff)))),
-            ("/zookeeper/ostler/sessions/ffffffffffffffff", Some(Place::Session(SessionId(-1)))),
-            ("/zookeeper/ostler/sessions/0x+1", Some(Place::Nowhere)),
-            ("/zookeeper/ostler/sessions/0x10000000000000000", Some(Place::Nowhere)),
-            ("/zookeeper/ostler/sessions/live/0x1", Some(Place::SessionsFrom(Part::Live(SessionId(1))))),
-            ("/zookeeper/ostler/sessions/ended/0x2", Some(Place::SessionsFrom(Part::Ended(SessionId(2))))),
-            ("/zookeeper/ostler/sessions/dead/0x2", Some(Place::Nowhere)),
-            ("/zookeeper/ostler/sessions/", Some(Place::Nowhere)),
-            ("/zookeeper/ostler/sessionsx", Some(Place::Nowhere)),
-            ("/zookeeper/ostler/writes", Some(Place::Writes)),
-            ("/zookeeper/ostler/writes/", Some(Place::Nowhere)),
-            ("/zookeeper/ostler/snapshots", Some(Place::Snapshots)),
-            ("/zookeeper/ostler/snapshots/new", Some(Place::Snapshot(SnapshotRead::New))),
-            ("/zookeeper/ostler/snapshots/1-2", Some(Place::Nowhere)),
-            ("/zookeeper/ostler/restore", Some(Place::PutBack)),
-            ("/zookeeper/ostler/other", Some(Place::Nowhere)),
+            ("/zookeeper/ostler", Some(VirtualZnode::Root)),
+            ("/zookeeper/ostler/sessions", Some(VirtualZnode::Sessions)),
+            ("/zookeeper/ostler/sessions/0x1ff", Some(VirtualZnode::Session(SessionId(0x1ff)))),
+            ("/zookeeper/ostler/sessions/ffffffffffffffff", Some(VirtualZnode::Session(SessionId(-1)))),
+            ("/zookeeper/ostler/sessions/0x+1", Some(VirtualZnode::Missing)),
+            ("/zookeeper/ostler/sessions/0x10000000000000000", Some(VirtualZnode::Missing)),
+            (
+                "/zookeeper/ostler/sessions/live/0x1",
+                Some(VirtualZnode::SessionsFrom(Part::Live(SessionId(1)))),
+            ),
+            (
+                "/zookeeper/ostler/sessions/ended/0x2",
+                Some(VirtualZnode::SessionsFrom(Part::Ended(SessionId(2)))),
+            ),
+            ("/zookeeper/ostler/sessions/dead/0x2", Some(VirtualZnode::Missing)),
+            ("/zookeeper/ostler/sessions/", Some(VirtualZnode::Missing)),
+            ("/zookeeper/ostler/sessionsx", Some(VirtualZnode::Missing)),
+            ("/zookeeper/ostler/writes", Some(VirtualZnode::Writes)),
+            ("/zookeeper/ostler/writes/", Some(VirtualZnode::Missing)),
+            ("/zookeeper/ostler/snapshots", Some(VirtualZnode::Snapshots)),
+            ("/zookeeper/ostler/snapshots/new", Some(VirtualZnode::Snapshot(SnapshotRead::New))),
+            ("/zookeeper/ostler/snapshots/1-2", Some(VirtualZnode::Missing)),
+            ("/zookeeper/ostler/restore", Some(VirtualZnode::RestoreSubtree)),
+            ("/zookeeper/ostler/other", Some(VirtualZnode::Missing)),
             ("/zookeeper/ostlers", None),
             ("/zookeeper", None),
             ("/a/zookeeper/ostler", None),
         ] {
-            assert_eq!(place(path), expected, "{path}");
+            assert_eq!(virtual_znode(path), expected, "{path}");
             assert_eq!(is_record(path), expected.is_some(), "{path}");
         }
     }

@@ -9,12 +9,12 @@ use ostler_wire::keeper::KeeperOp;
 use ostler_wire::multi::WriteOp;
 use ostler_wire::{DecodeError, OpCode, ReplyWriter, Request, RequestHeader, frame};
 
-use super::connection::{ConnectionEnd, InFlight, Phase, Waiting};
+use super::blocked_reads::is_settled;
+use super::connection::{ConnectionEnd, DeferredKind, InFlight, Phase};
 use super::flow_control::LARGE_REQUEST;
-use super::growth::{Cost, Judged};
+use super::growth::{Cost, WriteRequest};
 use super::read_only::is_read_only_id;
 use super::records::RecordsWrite;
-use super::unsettled::is_settled;
 use super::{Frontend, acl_entries};
 use crate::command::NumberedWrite;
 use crate::operation::to_operation;
@@ -157,9 +157,9 @@ impl Frontend {
             return self.handle_keeper_request(cx, op, body);
         }
         let Some(op) = OpCode::from_code(header.op) else {
-            return self.refuse_received(cx, Waiting::Unknown);
+            return self.refuse_received(cx, DeferredKind::Unknown);
         };
-        self.samples.arrived(id, xid, op, body, now);
+        self.path_sampler.arrived(id, xid, op, body, now);
         match kind(op) {
             Kind::Ping => {
                 let connection = &mut self.connections[id];
@@ -170,7 +170,7 @@ impl Frontend {
                 self.answered(id, op, Xid::PING, zxid, now, now);
             }
             Kind::Auth => self.authenticate(id, xid, op, body, now),
-            Kind::Refused => self.refuse_received(cx, Waiting::Unknown),
+            Kind::Refused => self.refuse_received(cx, DeferredKind::Unknown),
             Kind::Write | Kind::Close | Kind::Read => {
                 let session = self.connections[id].session;
                 let needs_others = match kind(op) {
@@ -181,7 +181,7 @@ impl Frontend {
                     return;
                 }
                 if self.connections[id].must_defer(is_read(op)) {
-                    self.defer(id, xid, Waiting::Request(op, body.into()), now);
+                    self.defer(id, xid, DeferredKind::Request(op, body.into()), now);
                 } else {
                     self.serve(cx, op, body);
                 }
@@ -221,7 +221,7 @@ impl Frontend {
         if is_write(op) {
             self.audit_refused(id, op, None, ErrorCode::BadArguments);
         }
-        self.defer(id, header.xid, Waiting::Refused(op, ErrorCode::BadArguments), now);
+        self.defer(id, header.xid, DeferredKind::Refused(op, ErrorCode::BadArguments), now);
         self.make_runnable_if_idle(id);
         Some(frame::LENGTH_BYTES + RequestHeader::BYTES)
     }
@@ -232,11 +232,11 @@ impl Frontend {
         }
     }
 
-    pub(super) fn answer_refused(&mut self, cx: RequestContext<'_>, what: &Waiting) {
+    pub(super) fn answer_refused(&mut self, cx: RequestContext<'_>, kind: &DeferredKind) {
         let RequestContext { id, xid, received, state, now } = cx;
         debug_assert!(self.connections[id].flow.in_flight().is_empty(), "replies are sent in request order");
-        let (op, zxid, error) = match what {
-            Waiting::Refused(op, error) => (*op, state.last_zxid(), *error),
+        let (op, zxid, error) = match kind {
+            DeferredKind::Refused(op, error) => (*op, state.last_zxid(), *error),
             _ => (OpCode::Check, NO_ZXID, ErrorCode::Unimplemented),
         };
         self.connections[id].reply_error(xid, zxid, error);
@@ -246,39 +246,39 @@ impl Frontend {
     /// Serves a request that is next in order.
     pub(super) fn serve(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
         let RequestContext { id, state, .. } = cx;
-        let waiting = || Waiting::Request(op, body.into());
+        let waiting = || DeferredKind::Request(op, body.into());
         match kind(op) {
             Kind::Close if self.connections[id].is_read_only => self.end_read_only(cx),
-            Kind::Close => self.number_close(cx),
-            Kind::Write => self.number_write(cx, op, body),
+            Kind::Close => self.submit_close(cx),
+            Kind::Write => self.submit_write(cx, op, body),
             Kind::Read if self.wait_for_barrier(cx, op == OpCode::Sync, waiting) => {}
             _ if op == OpCode::MultiRead => {
                 self.serve_reads(cx, (op, op.code(), false), body, waiting);
             }
             _ => match Request::decode(op, body, self.settings.limits) {
-                Ok(request) if !is_settled(&request, state) => self.await_settled(cx, waiting()),
+                Ok(request) if !is_settled(&request, state) => self.block_read(cx, waiting()),
                 Ok(request) if self.is_long_list(&request, state) && !self.refuses_watch(id, &request) => {
                     self.serve_reads(cx, (op, op.code(), false), body, waiting);
                 }
                 Ok(request) => self.serve_read(cx, &request),
                 Err(_) => {
-                    let refused = Waiting::Refused(op, ErrorCode::MarshallingError);
+                    let refused = DeferredKind::Refused(op, ErrorCode::MarshallingError);
                     self.answer_refused(cx, &refused);
                 }
             },
         }
     }
 
-    fn number_write(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
+    fn submit_write(&mut self, cx: RequestContext<'_>, op: OpCode, body: &[u8]) {
         let RequestContext { id, xid, received, state, .. } = cx;
         // Requests that cannot be decoded never enter the log, nor do writes for which disk space or memory is lacking.
         let decoded = Request::decode(op, body, self.settings.limits);
         if op == OpCode::Multi && matches!(decoded, Err(DecodeError::OperationNotAllowed(_))) {
-            return self.number_keeper_write(cx, KeeperOp::Multi, body);
+            return self.submit_keeper_write(cx, KeeperOp::Multi, body);
         }
         let to_records =
-            decoded.as_ref().ok().and_then(|request| self.judge_records_write(id, request, state));
-        let write = decoded.as_ref().ok().map(Judged::ZooKeeper);
+            decoded.as_ref().ok().and_then(|request| self.validate_records_write(id, request, state));
+        let write = decoded.as_ref().ok().map(WriteRequest::ZooKeeper);
         let cost = write.map_or(Cost::default(), |write| self.cost_of(id, write, Some(state)));
         let refusal = if let Err(error) = &decoded
             && null_path_error(op, error).is_none()
@@ -288,23 +288,23 @@ impl Frontend {
             Some(error)
         } else {
             let refusal =
-                self.refuse_for_room(id, decoded.as_ref().is_ok_and(only_deletes), write, cost, state);
+                self.check_write_capacity(id, decoded.as_ref().is_ok_and(only_deletes), write, cost, state);
             refusal.or_else(|| match &decoded {
                 Ok(Request::SetData { data: Some(begin), .. })
-                    if to_records == Some(Ok(RecordsWrite::PutBack)) =>
+                    if to_records == Some(Ok(RecordsWrite::RestoreSubtree)) =>
                 {
-                    self.refuse_to_put_back(begin, state)
+                    self.check_restore_memory(begin, state)
                 }
                 _ => None,
             })
         };
         if let Some(error) = refusal {
             self.audit_refused(id, op, decoded.as_ref().ok(), error);
-            return self.refuse(cx, Waiting::Refused(op, error));
+            return self.refuse(cx, DeferredKind::Refused(op, error));
         }
-        let before = self.begin_numbered(id);
+        let before = self.assign_sequence(id);
         match decoded {
-            Ok(_) if to_records == Some(Ok(RecordsWrite::PutBack)) => {
+            Ok(_) if to_records == Some(Ok(RecordsWrite::RestoreSubtree)) => {
                 let write = self.connections[id].numbered_write(xid, op);
                 self.commands.push_put_back(&write, body);
             }
@@ -320,10 +320,10 @@ impl Frontend {
                 self.commands.push_command(&Command::Refused { id: write, error });
             }
         }
-        self.end_numbered(id, xid, op, received, before, cost);
+        self.track_in_flight(id, xid, op, received, before, cost);
     }
 
-    pub(super) fn cost_of(&self, id: ConnId, write: Judged<'_>, state: Option<&State>) -> Cost {
+    pub(super) fn cost_of(&self, id: ConnId, write: WriteRequest<'_>, state: Option<&State>) -> Cost {
         write.cost(&self.connections[id].auth, state)
     }
 
@@ -333,7 +333,7 @@ impl Frontend {
 
     /// Returns an error if there is no memory for a subtree restore. A restore may need a lot at once, on every server,
     /// and again at each restart.
-    fn refuse_to_put_back(&self, begin: &[u8], state: &State) -> Option<ErrorCode> {
+    fn check_restore_memory(&self, begin: &[u8], state: &State) -> Option<ErrorCode> {
         // An invalid path is rejected when the command is applied.
         let bytes = std::str::from_utf8(begin).map_or(0, |begin| put_back::memory_for(state, begin));
         let admission = &self.settings.admission;
@@ -341,16 +341,16 @@ impl Frontend {
             return None;
         }
         self.stats.refused_full.add(1);
-        Some(super::NO_ROOM)
+        Some(super::RESOURCES_EXHAUSTED)
     }
 
     /// Returns an error if there is no disk space or memory for a write. The last disk space is reserved for writes
     /// that only delete, and the last memory for writes that do not make the tree larger.
-    pub(super) fn refuse_for_room(
+    pub(super) fn check_write_capacity(
         &mut self,
         id: ConnId,
         only_deletes: bool,
-        write: Option<Judged<'_>>,
+        write: Option<WriteRequest<'_>>,
         cost: Cost,
         state: &State,
     ) -> Option<ErrorCode> {
@@ -365,11 +365,11 @@ impl Frontend {
         connection.throttled = connection.throttled.saturating_add(1);
         let count = connection.throttled;
         self.record_refused(id, count);
-        Some(super::NO_ROOM)
+        Some(super::RESOURCES_EXHAUSTED)
     }
 
     /// Assigns the session's next sequence number to a write. Returns the offset of its command in the buffer.
-    pub(super) fn begin_numbered(&mut self, id: ConnId) -> usize {
+    pub(super) fn assign_sequence(&mut self, id: ConnId) -> usize {
         let connection = &mut self.connections[id];
         connection.sequence = connection.sequence.next();
         self.commands.len()
@@ -381,7 +381,7 @@ impl Frontend {
         let connection = &mut self.connections[id];
         let introduction = connection.introduction(&request);
         let write = NumberedWrite { any_id, introduction, ..connection.numbered_write(xid, op) };
-        if acl_entries::spoil(&mut request, &self.settings.auth) {
+        if acl_entries::invalidate_acls(&mut request, &self.settings.auth) {
             let mut frame = Vec::new();
             request.encode(xid, &mut frame);
             self.commands.push_write(&write, op, &frame[FRAME_HEAD..]);
@@ -391,7 +391,7 @@ impl Frontend {
     }
 
     /// Registers the write with the newest sequence number as in flight.
-    pub(super) fn end_numbered(
+    pub(super) fn track_in_flight(
         &mut self,
         id: ConnId,
         xid: Xid,
@@ -413,11 +413,11 @@ impl Frontend {
     /// The fast path: submits the writes at the front of `bytes` that do not depend on the replicated state, as most do
     /// not. It takes no lock, so these writes do not wait for the thread that applies entries. Returns the number of
     /// bytes consumed; [`feed`](Self::feed) handles the rest.
-    pub(super) fn take_plain_writes(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> usize {
-        let at = self.number_plain_writes(id, bytes, now);
+    pub(super) fn take_fast_path_writes(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> usize {
+        let at = self.submit_fast_path_writes(id, bytes, now);
         if at > 0 {
             self.stats.bytes_received.add(at as u64);
-            self.note_heard(id, now);
+            self.record_heartbeat(id, now);
             self.stats.outstanding.set(self.flow.outstanding() as u64);
         }
         at
@@ -438,8 +438,8 @@ impl Frontend {
         let mut input = std::mem::take(&mut connection.input);
         input.extend_from_slice(bytes);
         self.stats.bytes_received.add(bytes.len() as u64);
-        self.note_heard(id, now);
-        let at = self.number_plain_writes(id, &input, now);
+        self.record_heartbeat(id, now);
+        let at = self.submit_fast_path_writes(id, &input, now);
         if at > 0 {
             input = input[at..].to_vec();
         }
@@ -447,40 +447,40 @@ impl Frontend {
         true
     }
 
-    fn number_plain_writes(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> usize {
+    fn submit_fast_path_writes(&mut self, id: ConnId, bytes: &[u8], now: Millis) -> usize {
         let mut at = 0;
-        while self.takes_plain_writes(id) {
+        while self.allows_fast_path(id) {
             let frame::Scan::Frame(range) = frame::scan(&bytes[at..], self.settings.max_frame) else { break };
             let (payload, end) = (&bytes[at..][range.clone()], range.end);
             let Ok((header, body)) = RequestHeader::decode(payload) else { break };
             let Some(op) = OpCode::from_code(header.op).filter(|&op| kind(op) == Kind::Write) else { break };
-            let has_room = !self.flow.is_too_large_now(payload.len(), &self.settings);
+            let has_capacity = !self.flow.is_too_large_now(payload.len(), &self.settings);
             let admission = &self.settings.admission;
             // Whether a write makes the tree larger depends on the state.
-            if !has_room || !admission.writes_allowed() || !admission.growth_allowed() {
+            if !has_capacity || !admission.writes_allowed() || !admission.growth_allowed() {
                 break;
             }
             let decoded = Request::decode(op, body, self.settings.limits);
             let Some(request) = decoded.ok().filter(|request| !super::records::touches(request)) else {
                 break;
             };
-            let cost = self.cost_of(id, Judged::ZooKeeper(&request), None);
+            let cost = self.cost_of(id, WriteRequest::ZooKeeper(&request), None);
             if !self.can_apply(cost) {
                 break;
             }
             self.stats.received.add(1);
             self.connections[id].stats.received += 1;
-            self.samples.arrived(id, header.xid, op, body, now);
-            let before = self.begin_numbered(id);
+            self.path_sampler.arrived(id, header.xid, op, body, now);
+            let before = self.assign_sequence(id);
             self.push_write(id, header.xid, op, body, request);
-            self.end_numbered(id, header.xid, op, now, before, cost);
+            self.track_in_flight(id, header.xid, op, now, before, cost);
             at += end;
         }
         at
     }
 
     /// Whether the next write of a connection can take the fast path.
-    fn takes_plain_writes(&self, id: ConnId) -> bool {
+    fn allows_fast_path(&self, id: ConnId) -> bool {
         self.connections.get(id).is_some_and(|connection| {
             matches!(connection.phase, Phase::Established)
                 && connection.end.is_none()
@@ -491,8 +491,8 @@ impl Frontend {
                 && connection.arriving_read.is_none()
                 && !connection.is_read_only
                 && !connection.must_defer(false)
-        }) && self.is_known(id)
-            && self.obstacle(id).is_none()
+        }) && self.is_authenticated(id)
+            && self.pause_reason(id).is_none()
     }
 
     /// Passes the count of rejected requests to the flight recorder. There may be thousands per second, so the count is
@@ -503,7 +503,7 @@ impl Frontend {
         }
     }
 
-    fn number_close(&mut self, cx: RequestContext<'_>) {
+    fn submit_close(&mut self, cx: RequestContext<'_>) {
         let RequestContext { id, xid, received, state, .. } = cx;
         let connection = &mut self.connections[id];
         connection.sequence = connection.sequence.next();
@@ -575,7 +575,7 @@ impl Frontend {
     pub(super) fn add_identities(&mut self, id: ConnId, ids: Vec<AuthId>) -> bool {
         let connection = &mut self.connections[id];
         let added = connection.add_identities(ids);
-        if added && connection.has_row() {
+        if added && connection.has_replicated_session() {
             let (session, generation) = (connection.session, connection.generation);
             self.settings.recorder.identified(session, generation, &connection.auth);
         }

@@ -23,7 +23,7 @@ use crate::{ConnId, Millis};
 /// zxid of events found while serving setWatches: no single transaction caused them.
 pub(super) const CATCH_UP_ZXID: Zxid = Zxid(-1);
 /// Longest request that is handled in one piece, in bytes. An I/O thread reads this much from a socket per iteration.
-const AT_ONCE: usize = 64 << 10;
+const MAX_UNSTREAMED_BYTES: usize = 64 << 10;
 /// The body of a request without watches, of either operation.
 const NO_WATCHES: [u8; 28] = [0; 28];
 
@@ -41,12 +41,12 @@ impl Frontend {
     pub(super) fn long_set_watches(&self, rest: &[u8]) -> Option<(RequestHeader, usize)> {
         let (length, rest) = rest.split_first_chunk()?;
         let len = usize::try_from(i32::from_be_bytes(*length)).ok()?;
-        if len <= scaled(AT_ONCE).min(self.settings.max_frame) {
+        if len <= scaled(MAX_UNSTREAMED_BYTES).min(self.settings.max_frame) {
             return None;
         }
         let (header, _) = RequestHeader::decode(rest).ok()?;
-        let is_it = [OpCode::SetWatches, OpCode::SetWatches2].map(OpCode::code).contains(&header.op);
-        is_it.then_some((header, len.checked_sub(RequestHeader::BYTES)?))
+        let is_match = [OpCode::SetWatches, OpCode::SetWatches2].map(OpCode::code).contains(&header.op);
+        is_match.then_some((header, len.checked_sub(RequestHeader::BYTES)?))
     }
 
     /// Starts to process such a request, unless earlier requests are outstanding. Returns the length of the header.
@@ -59,7 +59,7 @@ impl Frontend {
         now: Millis,
     ) -> Option<usize> {
         if self.connections[id].flow.outstanding() > 0 {
-            self.pause(id, Pause::Turn);
+            self.pause(id, Pause::LongRequest);
             return None;
         }
         let RequestHeader { xid, op } = header;
@@ -87,7 +87,7 @@ impl Frontend {
     ) -> Option<usize> {
         if !state.is_settled() {
             self.barriers.block(self.connections[id].token);
-            self.pause(id, Pause::Turn);
+            self.pause(id, Pause::LongRequest);
             return None;
         }
         let mut arriving = self.connections[id].arriving_watches.take()?;
@@ -95,7 +95,7 @@ impl Frontend {
         loop {
             match arriving.reader.next(&mut available) {
                 Ok(Some((list, path))) => {
-                    self.set_again(id, list, &path, arriving.reader.relative_zxid(), state);
+                    self.restore_watch(id, list, &path, arriving.reader.relative_zxid(), state);
                 }
                 Ok(None) => break,
                 // Some watches are already set, and clients ignore an error reply here. They do notice a closed
@@ -127,13 +127,13 @@ impl Frontend {
         let SetWatches { relative_zxid, data, exist, child } = watches;
         for (list, paths) in [(WatchList::Data, data), (WatchList::Exist, exist), (WatchList::Child, child)] {
             for path in paths {
-                self.set_again(id, list, path, *relative_zxid, state);
+                self.restore_watch(id, list, path, *relative_zxid, state);
             }
         }
     }
 
     /// Sets one watch, or sends the event that it has missed since `since`.
-    fn set_again(&mut self, id: ConnId, list: WatchList, path: &str, since: Zxid, state: &State) {
+    fn restore_watch(&mut self, id: ConnId, list: WatchList, path: &str, since: Zxid, state: &State) {
         let missed = match list {
             WatchList::Data => match state.lookup(path) {
                 None => Some(EventType::NodeDeleted),

@@ -6,7 +6,7 @@ use std::fmt;
 use ostler_types::{ErrorCode, LogIndex, Stat};
 use ostler_wire::{OpCode, ReplyWriter};
 
-use super::connection::Waiting;
+use super::connection::DeferredKind;
 use super::request::RequestContext;
 use super::{Effect, Frontend};
 use crate::{ConnToken, Millis};
@@ -64,7 +64,7 @@ impl Frontend {
         if read == SnapshotRead::New {
             self.audit_snapshot(cx.id);
         }
-        self.defer_at_front(cx, Waiting::Snapshot(None));
+        self.defer_at_front(cx, DeferredKind::Snapshot(None));
         self.effects.push(Effect::Snapshot(self.connections[cx.id].token, read));
     }
 
@@ -83,7 +83,11 @@ impl Frontend {
         }
     }
 
-    pub(super) fn tell_snapshot(&mut self, cx: RequestContext<'_>, answer: &Result<Vec<u8>, ErrorCode>) {
+    pub(super) fn reply_with_snapshot(
+        &mut self,
+        cx: RequestContext<'_>,
+        answer: &Result<Vec<u8>, ErrorCode>,
+    ) {
         let RequestContext { id, xid, state, now, .. } = cx;
         let output = self.connections[id].output.bytes();
         match answer {

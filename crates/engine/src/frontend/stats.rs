@@ -7,8 +7,8 @@ use ostler_types::{EventType, SessionId, Xid, Zxid};
 use ostler_wire::OpCode;
 
 use super::connection::ConnectionEnd;
+use super::histogram::Tally;
 use super::request::is_write;
-use super::tally::Tally;
 use crate::Millis;
 use crate::recorder::{ENDS, SERVER_ENDED, place_of};
 use crate::watches::Modes;
@@ -116,7 +116,7 @@ impl FrontendStats {
     pub fn closed_by_reason(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let ends = ENDS.iter().zip(&self.closed).enumerate();
         // A server that has exited cannot count connections for this reason.
-        let ends = ends.filter(|&(place, _)| place + 1 != usize::from(SERVER_ENDED));
+        let ends = ends.filter(|&(index, _)| index + 1 != usize::from(SERVER_ENDED));
         ends.map(|(_, (&name, count))| (name, count.get()))
     }
 
@@ -136,7 +136,7 @@ impl FrontendStats {
     }
 
     /// Records the size of a reply or event. `bytes` includes the length prefix.
-    pub(super) fn framed(&self, bytes: usize, now: Millis) {
+    pub(super) fn record_frame(&self, bytes: usize, now: Millis) {
         let bytes = bytes.saturating_sub(4) as u64;
         self.last_frame.0.set(bytes);
         self.last_frame.1.set(now);
@@ -146,7 +146,7 @@ impl FrontendStats {
         }
     }
 
-    pub(super) fn tell(&self, event: EventType, connections: usize, now: Millis) {
+    pub(super) fn record_notified(&self, event: EventType, connections: usize, now: Millis) {
         self.told[event as usize - 1].note(connections as u64, now);
     }
 }

@@ -1,12 +1,12 @@
 //! Unit tests of a frontend, with the test acting as the core and the sockets. This file covers the serving lease and
 //! barriers.
 
-mod cut_off;
-mod facts;
-mod greetings;
-mod late_news;
-mod pressure;
-mod turns;
+mod flow_control;
+mod handshake;
+mod late_publications;
+mod ordering;
+mod read_only;
+mod reporting;
 mod writes;
 
 use super::{Admission, CHILDREN_AT_ONCE, ConnectionEnd, Frontend, FrontendSettings, hash_secret};
@@ -218,7 +218,7 @@ fn nothing_is_read_when_the_lease_is_over() {
 }
 
 #[test]
-fn a_request_that_comes_when_the_lease_is_over_still_counts_as_a_sign_of_life() {
+fn a_request_after_lease_expiry_still_counts_as_a_heartbeat() {
     let (mut frontend, _inbox, id) = with_session();
     let now = START + LEASE_MS;
     send(&mut frontend, id, &Request::Ping, now);
@@ -240,7 +240,7 @@ fn a_read_at_the_port_for_linearizable_reads_waits_for_a_barrier() {
 }
 
 #[test]
-fn who_asks_for_nothing_is_closed_when_the_lease_is_over() {
+fn an_idle_connection_is_closed_when_the_lease_expires() {
     let (mut frontend, _inbox, id) = with_session();
     frontend.tick(START + LEASE_MS - 30);
     assert!(!frontend.is_closing(id));
@@ -251,7 +251,7 @@ fn who_asks_for_nothing_is_closed_when_the_lease_is_over() {
 }
 
 #[test]
-fn what_has_waited_until_the_lease_was_over_is_not_answered() {
+fn deferred_requests_are_not_served_after_lease_expiry() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &Request::Sync { path: Some("/".into()) }, START + 10);
     let ticket = frontend.take_requests(START + 10, START + 10).unwrap().barrier.unwrap();
@@ -301,7 +301,7 @@ fn a_barrier_does_not_count_for_another_connection_that_asked_later() {
 }
 
 #[test]
-fn a_closing_connection_is_not_shown_a_state_whose_events_it_is_not_told() {
+fn a_closing_connection_sees_no_state_whose_events_it_missed() {
     let (mut frontend, inbox, id) = with_session();
     // The client does not read its replies yet.
     send(&mut frontend, id, &Request::GetData { path: "/".into(), watch: true }, START);
@@ -318,7 +318,7 @@ fn a_closing_connection_is_not_shown_a_state_whose_events_it_is_not_told() {
 }
 
 #[test]
-fn what_was_asked_before_a_snapshot_does_not_go_to_the_log_after_it() {
+fn requests_from_before_a_snapshot_install_are_dropped() {
     let (mut frontend, inbox, id) = with_session();
     // Submitted in the iteration in which the frontend receives the snapshot notification.
     send(&mut frontend, id, &Request::Delete { path: "/a".into(), version: -1 }, START);

@@ -47,24 +47,24 @@ impl<T: Default> Paths<T> {
     }
 
     fn find_in(&self, directory: DirectoryId, name: &str) -> Option<PathId> {
-        let is_it = |&id: &PathId| {
+        let is_match = |&id: &PathId| {
             let entry = &self.entries[id as usize];
             entry.directory == directory && entry.name == name
         };
-        self.index.find(hash(directory, name), is_it).copied()
+        self.index.find(hash(directory, name), is_match).copied()
     }
 
     /// Returns the id of a path, inserting the path if necessary.
     pub(super) fn intern(&mut self, path: &str) -> PathId {
         let (directory, name) = split(path);
-        let directory = self.directories.enter(directory);
+        let directory = self.directories.acquire(directory);
         if let Some(id) = self.find_in(directory, name) {
-            self.directories.leave(directory);
+            self.directories.release(directory);
             return id;
         }
         self.bytes += ENTRY_BYTES + name.len();
         let entry = Entry { directory, name: name.into(), value: T::default() };
-        let id = place(&mut self.entries, &mut self.free, entry);
+        let id = insert_entry(&mut self.entries, &mut self.free, entry);
         let entries = &self.entries;
         self.index.insert_unique(hash(directory, name), id, |&id| {
             let entry = &entries[id as usize];
@@ -87,7 +87,7 @@ impl<T: Default> Paths<T> {
     }
 
     /// Returns an exclusive upper bound for all ids.
-    pub(super) fn places(&self) -> u32 {
+    pub(super) fn id_limit(&self) -> u32 {
         self.entries.len() as u32
     }
 
@@ -100,7 +100,7 @@ impl<T: Default> Paths<T> {
         if let Ok(found) = self.index.find_entry(hash(directory, &name), |&other| other == id) {
             found.remove();
         }
-        self.directories.leave(directory);
+        self.directories.release(directory);
         self.bytes -= ENTRY_BYTES + name.len();
         self.free.push(id);
         if self.index.is_empty() {
@@ -126,7 +126,7 @@ fn hash(directory: DirectoryId, name: &str) -> u64 {
 }
 
 /// Stores an entry in a free slot, or at the end. Returns its index.
-fn place<T>(entries: &mut Vec<T>, free: &mut Vec<u32>, entry: T) -> u32 {
+fn insert_entry<T>(entries: &mut Vec<T>, free: &mut Vec<u32>, entry: T) -> u32 {
     if let Some(id) = free.pop() {
         entries[id as usize] = entry;
         return id;
@@ -156,21 +156,21 @@ impl Directories {
     }
 
     /// Interns a directory and increments its reference count.
-    fn enter(&mut self, text: &str) -> DirectoryId {
+    fn acquire(&mut self, text: &str) -> DirectoryId {
         if let Some(id) = self.find(text) {
             self.entries[id as usize].uses += 1;
             return id;
         }
         self.bytes += ENTRY_BYTES + text.len();
         let directory = Directory { text: text.into(), uses: 1 };
-        let id = place(&mut self.entries, &mut self.free, directory);
+        let id = insert_entry(&mut self.entries, &mut self.free, directory);
         let entries = &self.entries;
         self.index.insert_unique(hash(0, text), id, |&id| hash(0, &entries[id as usize].text));
         id
     }
 
     /// Decrements a directory's reference count, and removes the directory at zero.
-    fn leave(&mut self, id: DirectoryId) {
+    fn release(&mut self, id: DirectoryId) {
         let directory = &mut self.entries[id as usize];
         directory.uses -= 1;
         if directory.uses == 0 {
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn directories_that_come_and_go_leave_nothing_behind() {
+    fn removed_directories_do_not_leak() {
         let mut paths = Paths::<u8>::default();
         let stays = paths.intern("/stays/x");
         for number in 0..100 {
@@ -207,9 +207,9 @@ mod tests {
             }
         }
         let Directories { index, entries, .. } = &paths.directories;
-        assert_eq!((index.len(), entries.len(), paths.places()), (1, 2, 3));
+        assert_eq!((index.len(), entries.len(), paths.id_limit()), (1, 2, 3));
         paths.remove(stays);
-        assert_eq!(paths.places(), 0);
+        assert_eq!(paths.id_limit(), 0);
     }
 
     proptest! {

@@ -69,7 +69,7 @@ fn new_sessions_have_a_margin_and_existing_ones_may_always_return() {
 }
 
 #[test]
-fn unfinished_requests_stay_in_their_sockets_and_stalled_ones_make_way() {
+fn partial_requests_stay_in_their_sockets_and_stalled_ones_are_evicted() {
     let mut world = without_headroom(Options::default());
     let stalled = [(); 4].map(|()| world.connect(0, 40_000).peer);
     let [large, small] = [(); 2].map(|()| world.connect(0, 40_000).peer);

@@ -71,7 +71,7 @@ fn writes_and_keepers_reads_count_for_their_paths() {
 }
 
 #[test]
-fn a_connection_tells_of_its_last_answer_and_its_latencies_until_they_are_reset() {
+fn a_connection_reports_its_last_reply_and_latencies_until_reset() {
     let mut world = World::new();
     let peer = world.connect(0, 40_000).peer;
     world.frontends[0].reset_connection_stats();

@@ -65,7 +65,7 @@ fn a_client_that_lost_its_replies_learns_them_on_its_next_connection() {
 }
 
 #[test]
-fn what_was_refused_without_a_transaction_is_not_there() {
+fn a_write_rejected_without_a_transaction_has_no_outcome() {
     let mut world = World::new();
     let session = world.connect(0, 40_000);
     ask(&mut world, session.peer);
@@ -82,7 +82,7 @@ fn what_was_refused_without_a_transaction_is_not_there() {
 }
 
 #[test]
-fn only_who_asks_is_remembered() {
+fn outcomes_are_retained_only_on_request() {
     let mut world = World::new();
     let session = world.connect(0, 40_000);
     world.must(session.peer, &create("/a", 0));

@@ -81,7 +81,7 @@ fn family(world: &mut World, peer: Peer) {
 }
 
 #[test]
-fn clients_that_ask_learn_what_they_may_use() {
+fn clients_can_discover_the_supported_features() {
     let mut world = World::new();
     let peer = world.connect(0, 40_000).peer;
     let read = |world: &mut World, path| data_of(&world.must(peer, &get(path, false)));
@@ -177,7 +177,7 @@ fn every_read_of_a_multi_read_may_set_its_watch() {
 }
 
 #[test]
-fn lists_are_filtered_and_tell_of_the_children() {
+fn lists_are_filtered_and_include_child_details() {
     let mut world = World::new();
     let client = world.connect(0, 40_000);
     family(&mut world, client.peer);
@@ -200,7 +200,7 @@ fn lists_are_filtered_and_tell_of_the_children() {
 }
 
 #[test]
-fn what_may_not_be_read_is_not_told() {
+fn unreadable_znodes_are_not_disclosed() {
     let mut world = World::new();
     let client = world.connect(0, 40_000);
     family(&mut world, client.peer);
@@ -219,7 +219,7 @@ fn what_may_not_be_read_is_not_told() {
 }
 
 #[test]
-fn all_paths_below_a_znode_come_nearest_first_and_up_to_the_limit() {
+fn a_recursive_list_is_breadth_first_and_limited() {
     let mut world = World::new();
     let client = world.connect(0, 40_000);
     for path in ["/r", "/r/a", "/r/a/x", "/r/a/x/deep", "/r/b", "/r/b/y"] {
@@ -386,7 +386,7 @@ fn a_multi_mixes_writes_of_both() {
 }
 
 #[test]
-fn a_full_disk_leaves_room_for_recursive_deletes() {
+fn a_full_disk_still_allows_recursive_deletes() {
     let mut world = world_with_writes();
     let client = world.connect(0, 40_000);
     world.must(client.peer, &create("/a", 0));

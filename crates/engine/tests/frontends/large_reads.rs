@@ -7,7 +7,7 @@ use ostler_wire::multi::OpResult;
 use ostler_wire::{OpCode, Request, Response};
 
 use crate::keeper::{FLAGS, MULTI_READ, body, clickhouse, items};
-use crate::long_answers::{Read, data, with_data};
+use crate::long_replies::{Read, data, with_data};
 use crate::world::{Frame, Options, Peer, World, code, create, create_with, delete, get, set};
 
 const UNSENT_LIMIT: usize = 1 << 20;
@@ -121,7 +121,7 @@ fn long_request(bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_request_beyond_jute_maxbuffer_is_served_in_its_turn() {
+fn a_request_beyond_jute_maxbuffer_is_served_in_order() {
     // The result of a failed read has 13 bytes for ZooKeeper's clients, and 9 for Keeper's.
     for (is_keepers, failed_bytes) in [(false, 13), (true, 9)] {
         let (mut world, _) = with_children(1, 10);
@@ -234,7 +234,7 @@ fn old_versions_may_use_spare_memory() {
 }
 
 #[test]
-fn a_client_that_stalls_inside_a_long_request_gives_way() {
+fn a_client_that_stalls_inside_a_long_request_is_evicted() {
     let (mut world, _) = with_children(1, 10);
     let [stalled, waiting] = [0, 1].map(|frontend| world.connect(frontend, 40_000).peer);
     world.send(stalled, &[4 << 20, 1, MULTI_READ].map(i32::to_be_bytes).concat());

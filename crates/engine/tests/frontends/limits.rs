@@ -8,7 +8,7 @@ use ostler_wire::{OpCode, Request};
 use crate::world::{Options, World, code, create, create_with, data_of, get, set};
 
 #[test]
-fn an_oversized_frame_is_answered_in_its_turn_and_the_connection_lives() {
+fn an_oversized_frame_is_rejected_in_order_and_the_connection_survives() {
     let mut world = World::with(&Options { max_frame: 1_000, ..Options::default() });
     let s = world.connect(0, 10_000);
     world.hold_disk = true;
@@ -59,7 +59,7 @@ fn a_limit_smaller_than_a_header_breaks_nothing() {
 }
 
 #[test]
-fn operations_nobody_knows_or_that_are_the_servers_own_are_answered() {
+fn unknown_and_internal_operations_are_answered() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     let own = [OpCode::DeleteContainer, OpCode::CreateSession, OpCode::Check].map(OpCode::code);
@@ -115,7 +115,7 @@ fn negative_lengths_and_frames_without_a_header_close_the_connection() {
 }
 
 #[test]
-fn past_the_outstanding_limit_sockets_are_not_read_and_nobody_starves() {
+fn past_the_outstanding_limit_sockets_are_paused_and_no_client_starves() {
     let mut world = World::with(&Options { frontends: 1, outstanding_limit: 10, ..Options::default() });
     let (greedy, modest) = (world.connect(0, 2_000), world.connect(0, 2_000));
     world.must(modest.peer, &create("/a", 0));
@@ -172,7 +172,7 @@ fn past_the_outstanding_limit_connections_take_turns_and_each_has_one_in_flight(
 }
 
 #[test]
-fn stopping_with_many_connections_looks_at_each_once() {
+fn shutdown_visits_each_connection_once() {
     let mut world = World::with(&Options { frontends: 1, outstanding_limit: 1, ..Options::default() });
     let now = world.now;
     let frontend = &mut world.frontends[0];
@@ -188,7 +188,7 @@ fn stopping_with_many_connections_looks_at_each_once() {
 }
 
 #[test]
-fn what_is_sent_ahead_of_the_session_stays_in_the_socket() {
+fn input_ahead_of_the_session_stays_in_the_socket() {
     let mut world = World::with(&Options { frontends: 1, ..Options::default() });
     world.hold_disk = true;
     let peer = world.open(0);
@@ -206,7 +206,7 @@ fn what_is_sent_ahead_of_the_session_stays_in_the_socket() {
 }
 
 #[test]
-fn requests_that_wait_their_turn_hold_bounded_memory() {
+fn deferred_requests_hold_bounded_memory() {
     let mut world = World::with(&Options { frontends: 1, outstanding_limit: 100_000, ..Options::default() });
     let s = world.connect(0, 10_000);
     world.must(s.peer, &create("/a", 0));
@@ -253,7 +253,7 @@ fn answers_to_requests_that_waited_are_made_no_faster_than_they_are_taken() {
 }
 
 #[test]
-fn a_client_that_reads_slowly_is_not_read_from_and_goes_on_when_it_catches_up() {
+fn a_slow_reader_is_paused_and_resumes_when_it_catches_up() {
     let mut world = World::new();
     let s = world.connect(0, 4_000);
     world.must(s.peer, &create_with("/a", &vec![b'x'; 500_000], 0));
@@ -334,7 +334,7 @@ fn clients_that_take_nothing_are_closed_before_all_their_output_fills_the_memory
 }
 
 #[test]
-fn many_large_answers_at_once_are_made_one_after_the_other_and_nobody_is_closed_for_them() {
+fn many_large_replies_are_built_sequentially_without_disconnects() {
     for waiting in [false, true] {
         let options =
             Options { frontends: 1, outstanding_limit: 100_000, unsent_limit: 1 << 20, ..Options::default() };
@@ -387,7 +387,7 @@ fn a_watcher_that_never_reads_is_closed_past_the_limit() {
 }
 
 #[test]
-fn large_requests_of_many_connections_wait_for_room_too() {
+fn large_requests_of_many_connections_also_wait_for_capacity() {
     let mut world = World::new();
     let first = world.connect(0, 30_000);
     world.must(first.peer, &create("/a", 0));

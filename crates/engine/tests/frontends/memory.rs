@@ -67,7 +67,7 @@ fn without_memory_the_tree_may_change_and_not_grow() {
 }
 
 #[test]
-fn the_writes_of_clickhouse_are_judged_alike() {
+fn keeper_writes_have_the_same_memory_checks() {
     let mut world = world_with_writes();
     let client = world.connect(0, 40_000);
     world.must(client.peer, &create("/a", 0));
@@ -114,7 +114,7 @@ fn names_count_as_data_do_and_quotas_may_still_be_set() {
 }
 
 #[test]
-fn after_a_subtree_is_removed_what_was_in_it_is_new_and_the_rest_is_as_it_was() {
+fn after_a_recursive_delete_only_paths_in_the_subtree_count_as_new() {
     let mut world = world_with_writes();
     let peer = world.connect(0, 40_000).peer;
     for path in ["/a", "/a/child", "/b"] {

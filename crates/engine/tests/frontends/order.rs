@@ -49,7 +49,7 @@ fn a_write_behind_a_waiting_read_is_not_applied_before_that_read_is_served() {
 }
 
 #[test]
-fn pings_and_authentication_overtake_what_waits() {
+fn pings_and_authentication_overtake_deferred_requests() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     world.hold_disk = true;
@@ -76,7 +76,7 @@ fn reads_of_others_do_not_wait_for_the_disk() {
 }
 
 #[test]
-fn refusals_keep_their_place() {
+fn rejections_keep_request_order() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     world.hold_disk = true;
@@ -98,7 +98,7 @@ fn refusals_keep_their_place() {
 }
 
 #[test]
-fn a_full_log_refuses_writes_in_their_turn_and_serves_everything_else() {
+fn a_full_log_rejects_writes_in_order_and_serves_everything_else() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     world.hold_disk = true;
@@ -124,7 +124,7 @@ fn a_full_log_refuses_writes_in_their_turn_and_serves_everything_else() {
 }
 
 #[test]
-fn the_last_room_of_a_log_is_for_what_deletes() {
+fn the_last_log_space_is_reserved_for_deletes() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     for path in ["/a", "/b", "/c"] {
@@ -191,7 +191,7 @@ fn a_close_overtakes_nothing_of_its_session_and_is_answered_before_the_end() {
 }
 
 #[test]
-fn what_is_pipelined_behind_the_connect_request_is_served_after_it() {
+fn requests_pipelined_behind_the_connect_request_are_served_after_it() {
     let mut world = World::new();
     let peer = world.open(0);
     world.ask_session(peer, 10_000, None);

@@ -211,7 +211,7 @@ fn a_client_with_a_session_is_served_under_its_id() {
 }
 
 #[test]
-fn it_begins_when_the_last_lease_ends_and_only_for_whoever_knows_the_secret() {
+fn read_only_starts_after_the_last_lease_and_requires_the_secret() {
     let (state, session) = with_session();
     let lease = Arc::new(Lease::new(800));
     let mut frontend = frontend_of(state, true, Arc::default(), lease.clone());
@@ -254,7 +254,7 @@ fn it_reads_and_changes_nothing() {
 }
 
 #[test]
-fn it_ends_when_a_snapshot_replaces_what_it_reads() {
+fn a_session_ends_when_a_snapshot_replaces_the_state() {
     let inbox = Arc::new(Inbox::default());
     let mut frontend = frontend_with(true, inbox.clone());
     let now = START + 5_000;
@@ -271,7 +271,7 @@ fn it_ends_when_a_snapshot_replaces_what_it_reads() {
 }
 
 #[test]
-fn it_is_closed_after_what_was_asked_before() {
+fn a_session_closes_after_its_earlier_requests() {
     let (mut frontend, id, _) = read_only();
     let now = START + 5_000;
     let mut bytes = Vec::new();
@@ -289,7 +289,7 @@ fn it_is_closed_after_what_was_asked_before() {
 }
 
 #[test]
-fn it_lives_as_long_as_its_client_is_heard() {
+fn a_session_lives_as_long_as_its_client_sends_heartbeats() {
     let (mut frontend, id, _) = read_only();
     let mut ping = Vec::new();
     Request::Ping.encode(Xid::PING, &mut ping);

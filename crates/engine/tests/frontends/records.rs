@@ -35,7 +35,7 @@ fn error(world: &mut World, peer: Peer, request: &Request<'_>) -> Option<ErrorCo
 }
 
 #[test]
-fn a_session_is_told_from_its_beginning_to_its_end() {
+fn a_session_is_recorded_from_creation_to_end() {
     let mut world = World::new();
     world.advance(100);
     let admin = connect_as(&mut world, b"ops:ops");
@@ -109,7 +109,7 @@ fn only_super_and_admins_may_read() {
 }
 
 #[test]
-fn nothing_of_it_is_in_the_tree_and_nobody_can_put_it_there() {
+fn records_are_not_in_the_tree_and_cannot_be_created() {
     let mut world = World::new();
     let somebody = world.connect(0, 40_000).peer;
     let super_user = connect_as(&mut world, b"super:admin");
@@ -153,7 +153,7 @@ fn the_super_user_ends_a_session_by_deleting_its_record() {
 }
 
 #[test]
-fn a_snapshot_is_told_in_its_turn_and_to_the_super_user_alone() {
+fn a_snapshot_is_sent_in_order_and_only_to_the_super_user() {
     const NEW: &str = "/zookeeper/ostler/snapshots/new";
     let mut world = World::new();
     let admin = connect_as(&mut world, b"ops:ops");
@@ -212,7 +212,7 @@ fn records_have_children_and_stats_as_znodes_do() {
 }
 
 #[test]
-fn the_record_of_an_open_connection_tells_who_it_is_and_what_was_refused() {
+fn the_record_of_an_open_connection_shows_identities_and_rejections() {
     let mut world = World::with(&Options { max_frame: 200, ..Options::default() });
     let admin = connect_as(&mut world, b"ops:ops");
     let client = world.connect(0, 40_000);

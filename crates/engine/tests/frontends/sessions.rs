@@ -74,7 +74,7 @@ fn the_last_word_before_a_connection_breaks_counts() {
 }
 
 #[test]
-fn nobody_expires_before_every_frontend_has_said_what_it_heard() {
+fn no_session_expires_before_every_frontend_has_reported() {
     let mut world = World::new();
     let (a, b) = (world.connect(0, 2_000), world.connect(1, 2_000));
     world.asleep[1] = true;
@@ -109,7 +109,7 @@ fn the_servers_own_stalls_cost_no_session() {
 }
 
 #[test]
-fn a_disk_that_hangs_costs_no_session_whose_client_is_there_or_tries_to_come_back() {
+fn a_hung_disk_expires_no_session_of_a_connected_or_reconnecting_client() {
     let mut world = World::new();
     let (steady, broken) = (world.connect(0, 4_000), world.connect(1, 4_000));
     world.must(broken.peer, &create("/e", EPHEMERAL));
@@ -196,7 +196,7 @@ fn of_two_attaches_at_once_one_wins() {
 }
 
 #[test]
-fn a_wrong_password_is_told_expired_and_disturbs_nobody() {
+fn a_wrong_password_gets_expired_and_does_not_affect_the_session() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     for wrong in [[0; 16], [0xff; 16]] {
@@ -209,7 +209,7 @@ fn a_wrong_password_is_told_expired_and_disturbs_nobody() {
 }
 
 #[test]
-fn a_client_of_keeper_is_told_expired_in_its_own_version() {
+fn a_keeper_client_gets_expired_in_its_own_protocol_version() {
     let mut world = World::new();
     let (peer, mut bytes) = (world.open(0), greeting(12, &[1, 0]));
     // The last byte of the session's id.
@@ -358,7 +358,7 @@ fn failed_authentication_is_answered_and_closes_only_that_connection() {
 }
 
 #[test]
-fn what_was_heard_since_the_last_report_counts_before_silence_does() {
+fn unreported_heartbeats_prevent_expiry() {
     // Every frontend has a writer, so every iteration sends commands to the core. Heartbeats are sent only with
     // reports.
     for silence in (850..1_000).step_by(10) {
@@ -423,7 +423,7 @@ fn sasl_is_answered_as_not_configured_and_changes_nothing() {
 }
 
 #[test]
-fn when_the_server_stops_what_it_has_taken_is_answered_and_nothing_else_is_taken() {
+fn shutdown_answers_accepted_requests_and_accepts_no_more() {
     let mut world = World::new();
     let (busy, idle) = (world.connect(0, 10_000), world.connect(0, 10_000));
     world.hold_disk = true;

@@ -99,7 +99,7 @@ fn a_read_shows_no_state_whose_event_has_not_been_queued() {
 }
 
 #[test]
-fn set_watches_tells_what_was_missed_and_arms_the_rest() {
+fn set_watches_sends_missed_events_and_sets_the_other_watches() {
     let mut world = World::new();
     let (s, writer) = (world.connect(0, 10_000), world.connect(1, 10_000));
     for path in ["/same", "/changed", "/gone", "/parent", "/quiet"] {
@@ -261,7 +261,7 @@ fn a_client_learns_from_its_connection_that_many_watches_could_not_be_read() {
 }
 
 #[test]
-fn persistent_watches_come_back_with_set_watches_2() {
+fn persistent_watches_are_restored_by_set_watches_2() {
     let mut world = World::new();
     let (s, writer) = (world.connect(0, 10_000), world.connect(0, 10_000));
     world.must(writer.peer, &create("/p", 0));
@@ -329,7 +329,7 @@ fn the_end_of_a_session_deletes_its_ephemerals_under_one_zxid() {
 
 /// ZOOKEEPER-4799 (CVE-2024-23944): a client that may not read a znode gets no event about it, not even its name.
 #[test]
-fn events_of_a_znode_are_for_those_who_may_read_it() {
+fn events_require_read_permission() {
     let mut world = World::new();
     let writer = world.connect(0, 10_000);
     let (friend, stranger) = (world.connect(0, 10_000), world.connect(1, 10_000));
@@ -389,7 +389,7 @@ fn a_watch_is_used_up_by_an_event_that_is_withheld() {
 }
 
 #[test]
-fn whether_a_watcher_may_read_is_asked_when_something_happens() {
+fn read_permission_is_checked_when_the_event_fires() {
     let mut world = World::new();
     let (writer, reader) = (world.connect(0, 10_000), world.connect(1, 10_000));
     world.call(writer.peer, -4, &credentials());

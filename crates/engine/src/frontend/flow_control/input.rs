@@ -6,14 +6,14 @@
 
 use std::collections::VecDeque;
 
-use super::{FlowControl, HELD_TIMES_LARGE, LARGE_REQUEST, waits_for};
+use super::{FlowControl, LARGE_REQUEST, LARGE_REQUEST_FACTOR, waits_for};
 use crate::frontend::FrontendSettings;
 use crate::frontend::connection::{Connection, Pause, Phase};
 use crate::frontend::connections::Connections;
 use crate::{ConnId, ConnToken, Millis};
 
 /// The reservations of a frontend may take the headroom divided by this number.
-const RESERVED_SHARE: u64 = 8;
+const RESERVED_HEADROOM_DIVISOR: u64 = 8;
 /// A client that is idle for this long in the middle of a request is disconnected if others wait for its reservation.
 pub(in crate::frontend) const STALLED_MS: Millis = 1_000;
 /// Interval of the check for stalled clients.
@@ -137,8 +137,9 @@ impl FlowControl {
 
     /// Whether `bytes` fit the budget. The first reservation always fits, however large.
     fn can_reserve(&self, bytes: usize, settings: &FrontendSettings) -> bool {
-        let share = usize::try_from(settings.admission.headroom() / RESERVED_SHARE).unwrap_or(usize::MAX);
-        let limit = settings.held_limit.saturating_mul(HELD_TIMES_LARGE).min(share);
+        let share =
+            usize::try_from(settings.admission.headroom() / RESERVED_HEADROOM_DIVISOR).unwrap_or(usize::MAX);
+        let limit = settings.held_limit.saturating_mul(LARGE_REQUEST_FACTOR).min(share);
         self.input.reserved == 0 || self.input.reserved + bytes <= limit
     }
 

@@ -124,7 +124,8 @@ impl Frontend {
         if path == FEATURE_FLAGS || path == API_VERSION {
             connection.is_keeper = true;
             connection.introduction = has_writes(state).then_some(Introduction::Running);
-        } else if path == MAX_REQUEST_SIZE && connection.is_newcomer && connection.introduction.is_some() {
+        } else if path == MAX_REQUEST_SIZE && connection.is_fresh_client && connection.introduction.is_some()
+        {
             // Releases that read this znode send their last seen zxid in each handshake, and it is zero only after a
             // restart. Older releases never send it.
             connection.introduction = Some(Introduction::Started);

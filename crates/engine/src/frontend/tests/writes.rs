@@ -2,7 +2,7 @@
 
 use ostler_wire::Request;
 
-use super::turns::{read, unanswered, write};
+use super::ordering::{read, unanswered, write};
 use super::{Results, S, START, encoded, send, with_session};
 use crate::frontend::flow_control::LARGE_REQUEST;
 use crate::frontend::{ConnectionEnd, Phase};
@@ -56,7 +56,7 @@ fn only_large_writes_wait_while_the_frontend_holds_much() {
         if holds_much {
             frontend.settings.held_limit = 0;
         }
-        let taken = frontend.take_plain_writes(id, &encoded(request), START);
+        let taken = frontend.take_fast_path_writes(id, &encoded(request), START);
         assert_eq!((taken > 0, unanswered(&frontend, id)), (is_taken, usize::from(is_taken)));
     }
 }
@@ -89,7 +89,7 @@ fn only_a_reconfig_with_a_large_id_is_marked_and_only_if_all_servers_know_such_i
 }
 
 #[test]
-fn the_audit_log_is_told_the_session_of_a_refused_write() {
+fn a_rejected_write_is_audited_with_its_session() {
     let (mut frontend, _inbox, id) = with_session();
     let log = Results::of(&mut frontend);
     send(&mut frontend, id, &Request::Delete { path: "/zookeeper/ostler".into(), version: -1 }, START);

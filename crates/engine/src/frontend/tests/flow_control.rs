@@ -25,7 +25,7 @@ fn set(data: &[u8]) -> Request<'_> {
 }
 
 #[test]
-fn room_goes_to_the_connection_that_has_waited_longest() {
+fn the_longest_waiting_connection_resumes_first() {
     let (mut frontend, _, [greedy, gone, first, second, idle]) = with_sessions();
     frontend.settings.outstanding_limit = 4;
     for (id, count) in [(greedy, 5), (gone, 3), (first, 3), (second, 3)] {
@@ -50,7 +50,7 @@ fn room_goes_to_the_connection_that_has_waited_longest() {
 }
 
 #[test]
-fn a_connection_has_one_place_in_the_queue_for_room_each_time_it_waits() {
+fn a_connection_is_in_the_capacity_queue_once_per_wait() {
     let (mut frontend, inbox, [id, others @ ..]) = with_sessions::<3>();
     frontend.settings.outstanding_limit = 3;
     for other in others {
@@ -58,11 +58,11 @@ fn a_connection_has_one_place_in_the_queue_for_room_each_time_it_waits() {
     }
     frontend.receive(id, &encoded(&set(b"x")).repeat(5), START);
     let write = frontend.connections[id].newest_write();
-    publish(&mut frontend, &inbox, 6, turns::applied(write), START);
+    publish(&mut frontend, &inbox, 6, ordering::applied(write), START);
     assert_eq!(left(&frontend, "connections that wait for room"), Some(1));
     for (other, expected) in others.into_iter().zip([2, 3]) {
         end(&mut frontend, other, START);
-        assert_eq!(turns::unanswered(&frontend, id), expected);
+        assert_eq!(ordering::unanswered(&frontend, id), expected);
     }
 }
 
@@ -95,7 +95,7 @@ fn with_too_much_unsent() -> (Frontend, ConnId, ConnId) {
 }
 
 #[test]
-fn others_go_on_when_much_unsent_output_is_taken_or_its_client_is_gone() {
+fn connections_resume_when_a_large_backlog_is_read_or_dropped() {
     for is_taken in [true, false] {
         let (mut frontend, slow, other) = with_too_much_unsent();
         if is_taken {
@@ -109,13 +109,13 @@ fn others_go_on_when_much_unsent_output_is_taken_or_its_client_is_gone() {
 }
 
 #[test]
-fn a_connection_has_one_place_in_the_queue_for_output_each_time_it_waits() {
+fn a_connection_is_in_the_output_queue_once_per_wait() {
     let (mut frontend, inbox, [slow, other]) = with_sessions();
     frontend.settings.unsent_limit = 100;
     for _ in 0..2 {
         send(&mut frontend, other, &sync(), START);
-        let ticket = turns::barrier(&mut frontend, START).unwrap();
-        turns::pile_up(&mut frontend, slow, 101);
+        let ticket = ordering::barrier(&mut frontend, START).unwrap();
+        ordering::pile_up(&mut frontend, slow, 101);
         send(&mut frontend, other, &Request::Ping, START);
         publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
         assert_eq!(left(&frontend, "connections that wait for others to read"), Some(1));
@@ -175,7 +175,7 @@ fn past_the_limit_of_output_the_last_answers_of_a_closing_connection_are_dropped
 #[test]
 fn nothing_is_kept_for_a_client_whose_session_expires_because_it_does_not_read() {
     let (mut frontend, inbox, id) = with_session();
-    turns::pile_up(&mut frontend, id, 2 << 20);
+    ordering::pile_up(&mut frontend, id, 2 << 20);
     send(&mut frontend, id, &Request::Ping, START);
     let ended =
         Published::SessionEnded { session: S, cause: EndCause::Expired, zxid: Zxid(9), closed_by: None };
@@ -207,7 +207,7 @@ fn a_write_inside_an_oversized_frame_is_not_carried_out() {
 }
 
 #[test]
-fn a_stopping_server_takes_no_request_when_earlier_ones_have_gone_on() {
+fn a_stopping_server_takes_no_request_after_earlier_ones_complete() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &sync(), START);
     send(&mut frontend, id, &set(b"x"), START);
@@ -222,7 +222,7 @@ fn a_stopping_server_takes_no_request_when_earlier_ones_have_gone_on() {
 }
 
 #[test]
-fn who_admits_by_the_log_alone_keeps_no_reserve_and_has_no_lack_of_memory() {
+fn default_admission_has_no_disk_reserve_and_no_memory_limit() {
     struct Full;
     impl Admission for Full {
         fn writes_allowed(&self) -> bool {

@@ -6,7 +6,7 @@ use ostler_tree::{Change, EndCause};
 use ostler_types::{EventType, Generation, Sequence, WriteId, Zxid, open_acl};
 use ostler_wire::Request;
 
-use super::turns::{applied, barrier, pile_up, read, unanswered, write};
+use super::ordering::{applied, barrier, pile_up, read, unanswered, write};
 use super::{
     LEASE_MS, S, START, answers, ask_session, connect, end, frontend, publish, send, sync, take_output,
     with_session,
@@ -30,7 +30,7 @@ fn a_write_is_answered_only_with_its_own_outcome() {
 }
 
 #[test]
-fn a_closing_connection_is_not_told_the_outcome_of_its_write() {
+fn a_closing_connection_gets_no_reply_to_its_write() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &write(), START);
     frontend.tick(START + LEASE_MS);
@@ -62,7 +62,7 @@ fn a_connection_that_has_lost_its_session_is_not_answered_and_does_not_keep_it_a
 }
 
 #[test]
-fn a_returning_client_is_told_that_its_session_has_ended_meanwhile() {
+fn a_reconnecting_client_gets_expired_if_its_session_ends_meanwhile() {
     let (mut frontend, inbox) = frontend();
     let id = ask_session(&mut frontend, S, Zxid::ZERO);
     let refused = Published::AttachRefused { connection: frontend.connections[id].token, exists: false };
@@ -72,7 +72,7 @@ fn a_returning_client_is_told_that_its_session_has_ended_meanwhile() {
 }
 
 #[test]
-fn nothing_of_a_closed_connection_counts_for_the_next_in_its_place() {
+fn a_reused_connection_id_inherits_no_state() {
     let (mut frontend, inbox, id) = with_session();
     let sync = Request::Sync { path: None };
     send(&mut frontend, id, &sync, START);

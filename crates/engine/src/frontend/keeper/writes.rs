@@ -8,45 +8,45 @@ use ostler_wire::keeper::{KeeperOp, Writes};
 use super::znodes::has_writes;
 use crate::ConnId;
 use crate::frontend::Frontend;
-use crate::frontend::acl_entries::spoil_keeper;
-use crate::frontend::connection::Waiting;
-use crate::frontend::growth::{Cost, Judged};
+use crate::frontend::acl_entries::invalidate_keeper_acls;
+use crate::frontend::connection::DeferredKind;
+use crate::frontend::growth::{Cost, WriteRequest};
 use crate::frontend::records::is_record;
 use crate::frontend::request::RequestContext;
 
 impl Frontend {
     /// Assigns a sequence number to a write and submits it, or rejects it.
-    pub(in crate::frontend) fn number_keeper_write(
+    pub(in crate::frontend) fn submit_keeper_write(
         &mut self,
         cx: RequestContext<'_>,
         op: KeeperOp,
         body: &[u8],
     ) {
         let RequestContext { id, xid, received, state, .. } = cx;
-        let (mut writes, cost) = match self.judge_keeper_write(id, op, body, state) {
-            Ok(judged) => judged,
+        let (mut writes, cost) = match self.validate_keeper_write(id, op, body, state) {
+            Ok(validated) => validated,
             Err(error) => {
                 if op.nearest() != OpCode::Check {
                     self.audit_refused(id, op.nearest(), None, error);
                 }
-                let refused = Waiting::Refused(op.nearest(), error);
+                let refused = DeferredKind::Refused(op.nearest(), error);
                 return self.refuse(cx, refused);
             }
         };
         self.connections[id].is_keeper = true;
-        let before = self.begin_numbered(id);
+        let before = self.assign_sequence(id);
         let write = self.connections[id].numbered_write(xid, op.nearest());
-        if spoil_keeper(&mut writes, &self.settings.auth) {
-            let mut spoilt = Vec::new();
-            writes.encode_body(&mut spoilt);
-            self.commands.push_keeper_write(&write, op, &spoilt);
+        if invalidate_keeper_acls(&mut writes, &self.settings.auth) {
+            let mut rewritten = Vec::new();
+            writes.encode_body(&mut rewritten);
+            self.commands.push_keeper_write(&write, op, &rewritten);
         } else {
             self.commands.push_keeper_write(&write, op, body);
         }
-        self.end_numbered(id, xid, op.nearest(), received, before, cost);
+        self.track_in_flight(id, xid, op.nearest(), received, before, cost);
     }
 
-    fn judge_keeper_write<'a>(
+    fn validate_keeper_write<'a>(
         &mut self,
         id: ConnId,
         op: KeeperOp,
@@ -62,9 +62,9 @@ impl Frontend {
             let is_super = self.connections[id].is_super();
             return Err(if is_super { ErrorCode::Unimplemented } else { ErrorCode::NoAuth });
         }
-        let write = Judged::Keeper(&writes);
+        let write = WriteRequest::Keeper(&writes);
         let cost = self.cost_of(id, write, Some(state));
-        let refusal = self.refuse_for_room(id, writes.only_deletes(), Some(write), cost, state);
+        let refusal = self.check_write_capacity(id, writes.only_deletes(), Some(write), cost, state);
         refusal.map_or(Ok((writes, cost)), Err)
     }
 }

@@ -10,8 +10,8 @@ use ostler_types::Xid;
 use ostler_wire::{OpCode, RequestHeader, frame};
 
 use super::outline::Outline;
-use super::{Reading, recovers_from_errors};
-use crate::frontend::connection::{ConnectionEnd, Pause, Waiting};
+use super::{ReadRequest, recovers_from_errors};
+use crate::frontend::connection::{ConnectionEnd, DeferredKind, Pause};
 use crate::frontend::flow_control::STALLED_MS;
 use crate::frontend::request::RequestContext;
 use crate::frontend::{Frontend, FrontendSettings};
@@ -44,7 +44,7 @@ impl ReadMemory {
         self.pinned_limit
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
+    fn has_capacity(&self, bytes: usize) -> bool {
         self.reserved.load(Ordering::Relaxed) + bytes <= self.request_limit
     }
 
@@ -72,7 +72,7 @@ impl Drop for Reservation {
 #[derive(Debug)]
 pub(in crate::frontend) struct LongRequest {
     xid: Xid,
-    began: Millis,
+    started_at: Millis,
     outline: Outline,
     body: Vec<u8>,
     /// Memory for the whole body.
@@ -108,10 +108,10 @@ impl Frontend {
         let bytes = len - RequestHeader::BYTES;
         let Some(reservation) = self.settings.read_memory.reserve(bytes) else {
             let waiting = (self.connections[id].token, bytes);
-            if !self.readings.arriving.contains(&waiting) {
-                self.readings.arriving.push(waiting);
+            if !self.long_replies.arriving.contains(&waiting) {
+                self.long_replies.arriving.push(waiting);
             }
-            self.pause(id, Pause::Turn);
+            self.pause(id, Pause::LongRequest);
             return ControlFlow::Break(None);
         };
         self.stats.received.add(1);
@@ -121,7 +121,7 @@ impl Frontend {
         // The reservation bounds this allocation. A vector that grows step by step would exceed it.
         let body = Vec::with_capacity(bytes);
         connection.arriving_read =
-            Some(Box::new(LongRequest { xid, began: now, outline, body, reservation }));
+            Some(Box::new(LongRequest { xid, started_at: now, outline, body, reservation }));
         ControlFlow::Break(Some(HEAD))
     }
 
@@ -134,9 +134,9 @@ impl Frontend {
         now: Millis,
     ) -> Option<usize> {
         let mut request = self.connections[id].arriving_read.take()?;
-        let LongRequest { xid, began, outline, body, reservation } = &mut *request;
+        let LongRequest { xid, started_at, outline, body, reservation } = &mut *request;
         // Other connections may wait for the reservation.
-        if now.saturating_sub(*began) > Millis::from(self.connections[id].timeout_ms) {
+        if now.saturating_sub(*started_at) > Millis::from(self.connections[id].timeout_ms) {
             self.close(id, ConnectionEnd::ReadTooLarge);
             return Some(rest.len());
         }
@@ -150,7 +150,7 @@ impl Frontend {
         }
         let xid = *xid;
         if !self.refuse_read_only(RequestContext::new(id, xid, state, now), OpCode::MultiRead, false) {
-            self.defer(id, xid, Waiting::LongRead(request), now);
+            self.defer(id, xid, DeferredKind::LongRead(request), now);
             self.make_runnable(id);
         }
         Some(taken)
@@ -163,32 +163,32 @@ impl Frontend {
         request: Box<LongRequest>,
     ) {
         let (op, mut request) = (OpCode::MultiRead, Some(request));
-        let waiting = || Waiting::LongRead(request.take().expect("it is taken once"));
+        let waiting = || DeferredKind::LongRead(request.take().expect("it is taken once"));
         self.wait_for_barrier(cx, false, waiting);
         let Some(LongRequest { mut outline, body, reservation, .. }) = request.map(|request| *request) else {
             return;
         };
         if self.check_outline(cx, op, &mut outline, &body) {
             let (connection, reservation) = (self.connections[cx.id].token, Some(reservation));
-            self.enqueue(cx, Reading { connection, op, outline, body, reservation });
+            self.enqueue(cx, ReadRequest { connection, op, outline, body, reservation });
         }
     }
 
     /// Resumes the connections whose long requests now fit. This is polled, because other frontends also free the
     /// memory.
     pub(in crate::frontend) fn resume_long_requests(&mut self, now: Millis) {
-        for (token, bytes) in std::mem::take(&mut self.readings.arriving) {
+        for (token, bytes) in std::mem::take(&mut self.long_replies.arriving) {
             if !self.connections.is_open(token) {
                 continue;
             }
-            if self.settings.read_memory.has_room(bytes) {
+            if self.settings.read_memory.has_capacity(bytes) {
                 let state = self.state.clone();
                 let state = state.read();
                 self.drain_inbox(&state, now);
-                self.go_on(token.id, &state, now);
-                self.settle(&state, now);
-            } else if !self.readings.arriving.contains(&(token, bytes)) {
-                self.readings.arriving.push((token, bytes));
+                self.resume_input(token.id, &state, now);
+                self.run_ready(&state, now);
+            } else if !self.long_replies.arriving.contains(&(token, bytes)) {
+                self.long_replies.arriving.push((token, bytes));
                 self.settings.read_memory.wanted_until.store(now + STALLED_MS, Ordering::Relaxed);
             }
         }

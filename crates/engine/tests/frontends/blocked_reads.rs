@@ -54,7 +54,7 @@ fn children(bytes: &[u8]) -> usize {
 }
 
 #[test]
-fn only_reads_of_what_a_long_multi_changes_wait_for_it() {
+fn a_long_multi_blocks_only_reads_of_znodes_that_it_changes() {
     let (state, session) = with_session();
     let state: SharedState = Arc::new(RwLock::new(state));
     let inbox = Arc::new(Inbox::default());

@@ -45,7 +45,7 @@ fn lay_down(world: &mut World, peer: Peer, steps: &[Step<'_>]) {
 }
 
 #[test]
-fn a_subtree_comes_back_in_one_change() {
+fn a_subtree_is_restored_in_one_transaction() {
     let mut world = world();
     let peer = super_user(&mut world);
     let watcher = world.connect(1, 40_000).peer;
@@ -114,7 +114,7 @@ fn a_change_that_needs_more_memory_than_there_is_never_gets_into_the_log() {
 }
 
 #[test]
-fn nobody_may_while_a_server_would_not_understand() {
+fn a_restore_is_rejected_unless_all_servers_support_it() {
     let mut world = World::new();
     let peer = super_user(&mut world);
     let exists = Request::Exists { path: put_back::PATH.into(), watch: false };

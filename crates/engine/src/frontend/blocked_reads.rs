@@ -5,7 +5,7 @@ use ostler_tree::State;
 use ostler_wire::Request;
 
 use super::Frontend;
-use super::connection::Waiting;
+use super::connection::DeferredKind;
 use super::request::RequestContext;
 
 /// Whether a read reflects only complete commands, and misses no event if it sets a watch.
@@ -30,14 +30,14 @@ pub(super) fn is_settled(request: &Request<'_>, state: &State) -> bool {
 
 impl Frontend {
     /// Blocks a read until the partially applied command is complete.
-    pub(super) fn await_settled(&mut self, cx: RequestContext<'_>, read: Waiting) {
+    pub(super) fn block_read(&mut self, cx: RequestContext<'_>, read: DeferredKind) {
         self.barriers.block_read(&mut self.connections[cx.id]);
         self.defer_at_front(cx, read);
     }
 
     /// Wakes the connections that waited for the command to complete.
-    pub(super) fn settled(&mut self) {
-        self.readings.is_unsettled = false;
+    pub(super) fn wake_blocked_reads(&mut self) {
+        self.long_replies.is_blocked = false;
         for token in self.barriers.take_blocked() {
             let Some(connection) = self.connections.by_token_mut(token) else { continue };
             connection.barrier.unblock(connection.is_linearizable && !self.settings.lease.is_alone());

@@ -93,7 +93,7 @@ fn a_multi_read_shows_the_flags_and_refuses_a_path_with_a_nul() {
 }
 
 #[test]
-fn its_writes_put_nothing_among_the_records() {
+fn keeper_writes_cannot_modify_the_records() {
     let mut world = world_with_writes();
     let (anybody, root) = (world.connect(0, 40_000).peer, connect_as(&mut world, b"super:admin"));
     for (peer, error) in [(anybody, ErrorCode::NoAuth), (root, ErrorCode::Unimplemented)] {

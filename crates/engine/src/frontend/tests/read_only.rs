@@ -26,14 +26,14 @@ fn a_read_only_connection_is_closed_when_there_is_a_majority_again() {
 }
 
 #[test]
-fn a_refused_write_is_answered_in_its_turn_and_told_to_the_audit_log() {
+fn a_rejected_write_is_answered_in_order_and_audited() {
     let (mut frontend, _) = frontend();
     frontend.settings.children_at_once = 1;
     let log = Results::of(&mut frontend);
     let id = ask_read_only(&mut frontend);
     take_output(&mut frontend, id);
     let list = Request::GetChildren { path: "/zookeeper".into(), watch: false };
-    for request in [list, turns::write(), Request::CloseSession] {
+    for request in [list, ordering::write(), Request::CloseSession] {
         send(&mut frontend, id, &request, NOW);
     }
     (0..10).for_each(|_| frontend.tick(NOW));

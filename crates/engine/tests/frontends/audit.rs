@@ -12,7 +12,7 @@ fn addauth(scheme: &str) -> Request<'_> {
 }
 
 #[test]
-fn every_write_is_told_with_its_result() {
+fn every_write_is_audited_with_its_result() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     world.must(s.peer, &create("/q-", 3));
@@ -38,7 +38,7 @@ fn every_write_is_told_with_its_result() {
 }
 
 #[test]
-fn a_client_that_does_not_wait_for_the_answer_is_told_of_too() {
+fn a_write_is_audited_although_its_client_has_disconnected() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     world.hold_disk = true;
@@ -52,7 +52,7 @@ fn a_client_that_does_not_wait_for_the_answer_is_told_of_too() {
 }
 
 #[test]
-fn refused_writes_and_logins_are_told_with_the_reason() {
+fn rejected_writes_and_logins_are_audited_with_the_reason() {
     let mut world = World::with(&Options { max_frame: 100, ..Options::default() });
     let s = world.connect(0, 10_000);
     world.set_room(false);
@@ -76,7 +76,7 @@ fn refused_writes_and_logins_are_told_with_the_reason() {
 }
 
 #[test]
-fn keepers_refused_writes_are_told_and_its_checks_are_not() {
+fn rejected_keeper_writes_are_audited_but_checks_are_not() {
     let mut world = World::new();
     let s = world.connect(0, 10_000);
     for (op, body) in
@@ -92,7 +92,7 @@ fn end(world: &mut World, session: &Session) {
 }
 
 #[test]
-fn all_ephemerals_of_an_ended_session_are_told() {
+fn all_ephemerals_of_an_ended_session_are_audited() {
     let mut world = World::new();
     // First more ephemerals than are deleted in one step, then only a few. None is watched.
     for count in [200, 2] {
@@ -112,7 +112,7 @@ fn all_ephemerals_of_an_ended_session_are_told() {
 }
 
 #[test]
-fn a_reconfig_is_told_when_it_is_complete() {
+fn a_reconfig_is_audited_when_it_is_complete() {
     let mut world = World::with(&Options { is_ensemble: true, ..Options::default() });
     let s = world.connect(0, 40_000);
     let joining = Some("server.2=10.0.0.2:2888:3888:observer;2181".into());

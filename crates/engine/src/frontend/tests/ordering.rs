@@ -71,7 +71,7 @@ fn keepers_linearizable_read_is_answered_when_its_barrier_has_passed() {
 }
 
 #[test]
-fn a_barrier_counts_for_no_later_read_whatever_has_waited_for_it() {
+fn a_barrier_never_covers_a_later_read() {
     for between in [encoded(&read()), encoded(&write()), keepers_read()] {
         let (mut frontend, inbox, id) = with_session();
         wish(&mut frontend, id, b"reads=linearizable");
@@ -89,7 +89,7 @@ fn a_barrier_counts_for_no_later_read_whatever_has_waited_for_it() {
 }
 
 #[test]
-fn a_client_may_go_back_to_local_reads_which_need_no_barrier() {
+fn a_client_can_switch_back_to_local_reads_without_barriers() {
     let (mut frontend, _inbox, id) = with_session();
     wish(&mut frontend, id, b"reads=linearizable");
     wish(&mut frontend, id, b"reads=local");
@@ -100,7 +100,7 @@ fn a_client_may_go_back_to_local_reads_which_need_no_barrier() {
 }
 
 #[test]
-fn what_has_waited_is_answered_only_while_there_is_not_too_much_output() {
+fn deferred_requests_are_served_only_within_the_output_limits() {
     for (unsent_limit, most) in [(1_000, 1_000), (usize::MAX, OUTPUT_HIGH_WATER)] {
         for (unsent, left) in [(most, 0), (most + 1, 1)] {
             let (mut frontend, inbox, id) = with_session();
@@ -158,7 +158,7 @@ fn many_watches_wait_for_a_write_that_had_to_wait_itself() {
 }
 
 #[test]
-fn a_client_with_keepers_handshake_is_heard_and_served_after_the_news_until_the_lease_is_over() {
+fn a_keeper_transport_gets_heartbeats_publications_and_lease_checks() {
     let (mut frontend, inbox, id) = with_session();
     let dialect = Dialect { version: 10, has_long_xids: false, is_compressed: false, has_traces: false };
     frontend.connections[id].transport = Some(Box::new(Transport::new(dialect)));
@@ -174,7 +174,7 @@ fn a_client_with_keepers_handshake_is_heard_and_served_after_the_news_until_the_
 }
 
 #[test]
-fn a_client_has_one_write_in_flight_although_another_keeps_all_the_room() {
+fn a_client_has_one_write_in_flight_although_another_uses_all_capacity() {
     let (mut frontend, inbox, other) = with_session();
     frontend.settings.outstanding_limit = 1;
     let id = connect(&mut frontend, &inbox);

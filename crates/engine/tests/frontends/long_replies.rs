@@ -162,7 +162,7 @@ fn a_long_answer_shows_the_state_in_which_it_began() {
 }
 
 #[test]
-fn every_kind_of_long_list_succeeds_although_its_children_change_in_each_turn() {
+fn every_kind_of_long_list_succeeds_despite_concurrent_changes() {
     let plain = (OpCode::GetChildren2.code(), body("/p", &[0]));
     for read in [plain, names("/p"), (500, body("/p", &[0, 1])), with_data("/p"), below("/p")] {
         let mut server = Server::crowded(100);
@@ -180,7 +180,7 @@ fn every_kind_of_long_list_succeeds_although_its_children_change_in_each_turn() 
 }
 
 #[test]
-fn others_have_their_turns_during_every_kind_of_long_list() {
+fn other_clients_are_served_during_every_kind_of_long_list() {
     let mut server = Server::crowded(200);
     let plain = |op: OpCode| (op.code(), body("/p", &[0]));
     // Without a Stat and with one.
@@ -200,7 +200,7 @@ fn others_have_their_turns_during_every_kind_of_long_list() {
 }
 
 #[test]
-fn the_long_answer_of_a_client_that_is_gone_is_dropped() {
+fn the_long_reply_of_a_disconnected_client_is_dropped() {
     let mut server = Server::crowded(100);
     let id = server.ask(&names("/p"));
     server.frontend.remove(id, ConnectionEnd::PeerClosed, NOW);
@@ -210,7 +210,7 @@ fn the_long_answer_of_a_client_that_is_gone_is_dropped() {
 }
 
 #[test]
-fn a_long_answer_sets_its_watch_is_counted_and_lets_the_next_request_go_on() {
+fn a_long_reply_sets_its_watch_is_counted_and_unblocks_the_next_request() {
     for read in [(OpCode::GetChildren.code(), body("/p", &[1])), (500, body("/p", &[1, 0]))] {
         let mut server = Server::crowded(100);
         let id = server.ask(&read);
@@ -222,7 +222,7 @@ fn a_long_answer_sets_its_watch_is_counted_and_lets_the_next_request_go_on() {
 }
 
 #[test]
-fn what_a_read_only_session_may_not_ask_is_refused_once_however_long_it_is() {
+fn a_forbidden_read_only_request_is_rejected_once_however_long() {
     let mut server = Server::with(&[]);
     let id = server
         .ask(&(OpCode::Auth.code(), [vec![0; 4], body("ostler", &body("reads=linearizable", &[]))].concat()));

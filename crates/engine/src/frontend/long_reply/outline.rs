@@ -30,7 +30,7 @@ impl Outline {
         &mut self,
         body: &[u8],
         limits: Limits,
-        most_watch_bytes: usize,
+        max_watch_bytes: usize,
     ) -> Result<(), DecodeError> {
         let reads = Reads { code: self.code, body, limits };
         while let Some((read, next)) = reads.at(self.checked)? {
@@ -41,7 +41,7 @@ impl Outline {
             }
             if read.wants_watch() {
                 self.watch_bytes += next - self.checked;
-                if self.watch_bytes <= most_watch_bytes {
+                if self.watch_bytes <= max_watch_bytes {
                     self.watching.push(self.checked);
                 }
             }

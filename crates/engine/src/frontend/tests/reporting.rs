@@ -13,7 +13,7 @@ fn record(frontend: &Frontend) -> serde_json::Value {
 }
 
 #[test]
-fn operators_are_told_who_watches_and_asks_for_what() {
+fn watches_and_requested_paths_are_reported() {
     let (mut frontend, _, [first, second]) = with_sessions();
     for (id, path) in [(first, "/"), (first, "/zookeeper"), (second, "/")] {
         send(&mut frontend, id, &get(path, true), START);
@@ -61,7 +61,7 @@ fn refused_requests_are_in_the_record_of_the_session_and_all_of_them_in_the_end(
 }
 
 #[test]
-fn what_waits_is_named_among_the_leftovers_until_it_is_answered() {
+fn the_leak_check_lists_a_request_until_it_is_answered() {
     let (mut frontend, inbox, id) = with_session();
     send(&mut frontend, id, &get("/", true), START);
     answers(&mut frontend, id);
@@ -102,7 +102,7 @@ fn with_snapshot_asked() -> (Frontend, ConnId, ConnToken) {
 }
 
 #[test]
-fn a_part_of_a_snapshot_is_told_with_its_length_and_not_held_after_that() {
+fn a_snapshot_part_is_sent_with_its_length_and_then_released() {
     let (mut frontend, id, token) = with_snapshot_asked();
     frontend.answer_snapshot(token, Ok(b"part".to_vec()), START);
     let answer = Response::decode(OpCode::GetData, &answers(&mut frontend, id)[0].1).unwrap();
@@ -113,7 +113,7 @@ fn a_part_of_a_snapshot_is_told_with_its_length_and_not_held_after_that() {
 }
 
 #[test]
-fn that_a_snapshot_cannot_be_read_is_told_if_the_client_is_still_there() {
+fn a_snapshot_read_error_is_sent_if_the_client_is_still_connected() {
     let (mut frontend, id, token) = with_snapshot_asked();
     frontend.answer_snapshot(token, Err(ErrorCode::NoNode), START);
     assert!(matches!(frontend.take_effects()[..], [Effect::Flush(flushed)] if flushed == id));
@@ -139,7 +139,7 @@ fn the_gauges_follow_connections_and_their_requests() {
 }
 
 #[test]
-fn the_server_is_told_once_to_write_many_answers_and_their_buffer_does_not_stay_with_the_client() {
+fn many_replies_cause_one_flush_and_their_buffer_returns_to_the_pool() {
     let (mut frontend, _, id) = with_session();
     frontend.receive(id, &encoded(&get("/", false)).repeat(20), START);
     let effects = frontend.take_effects();
@@ -151,9 +151,9 @@ fn the_server_is_told_once_to_write_many_answers_and_their_buffer_does_not_stay_
 }
 
 #[test]
-fn a_request_whose_client_is_gone_does_not_count_for_the_latency_of_the_next_in_its_place() {
+fn a_reused_connection_id_inherits_no_latency_sample() {
     let (mut frontend, inbox, id) = with_session();
-    send(&mut frontend, id, &turns::write(), START);
+    send(&mut frontend, id, &ordering::write(), START);
     end(&mut frontend, id, START);
     assert_eq!(connect(&mut frontend, &inbox), id);
     send(&mut frontend, id, &get("/", false), START + 500);

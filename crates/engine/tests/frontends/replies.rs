@@ -40,7 +40,7 @@ fn reads_need_the_right_to_read_and_for_the_acl_that_to_administer_is_enough() {
 }
 
 #[test]
-fn who_am_i_tells_names_and_no_hashes() {
+fn who_am_i_returns_names_without_hashes() {
     let mut world = World::new();
     let peer = connect_as(&mut world, b"super:admin");
     let Response::WhoAmI { mut identities } = world.must(peer, &Request::WhoAmI).response(OpCode::WhoAmI)

@@ -38,7 +38,7 @@ fn a_word_is_answered_when_it_is_whole_and_nothing_behind_it() {
 }
 
 #[test]
-fn who_closes_his_side_is_answered_only_after_a_word() {
+fn a_half_closed_connection_is_answered_only_after_a_four_letter_word() {
     for (sent, is_answered) in
         [(&b"ruok"[..], true), (b"stmk\n", true), (b"ruo", false), (b"\0\0\0\x2d", false)]
     {
@@ -51,7 +51,7 @@ fn who_closes_his_side_is_answered_only_after_a_word() {
 }
 
 #[test]
-fn the_answer_to_a_word_does_not_go_to_the_next_connection_in_its_place() {
+fn a_four_letter_response_is_not_sent_to_a_reused_connection_id() {
     let (mut frontend, _) = frontend();
     let id = open(&mut frontend);
     frontend.receive(id, b"dump", START);
@@ -63,7 +63,7 @@ fn the_answer_to_a_word_does_not_go_to_the_next_connection_in_its_place() {
 }
 
 #[test]
-fn a_client_is_refused_only_when_this_server_knows_all_that_was_committed() {
+fn a_client_is_rejected_only_after_a_barrier() {
     let unknown = SessionId(S.0 + 1);
     let (ahead, refused) = (Some(ConnectionEnd::ClientAhead), Some(ConnectionEnd::SessionRefused));
     // The number of transactions by which the client is ahead.
@@ -122,7 +122,7 @@ fn a_connection_without_a_session_is_closed_at_the_deadline_that_was_named() {
 }
 
 #[test]
-fn the_identities_of_a_certificate_count_if_there_is_room_for_them() {
+fn certificate_identities_are_added_up_to_the_size_limit() {
     let (mut frontend, _, id) = with_session();
     let (root, long) = (AuthId::new("super", ""), AuthId::new("x509", "n".repeat(16 << 10)));
     let denied = ErrorCode::NoAuth.code();

@@ -5,7 +5,7 @@ use super::stats::Gauge;
 use crate::Millis;
 
 /// Length of a window. Quantiles cover the current and the previous window.
-const AGE_MS: Millis = 300_000;
+const WINDOW_MS: Millis = 300_000;
 /// Values below 16 have a bucket each; above that there are eight buckets per doubling. The last bucket also holds all
 /// values from 4,000,000, which is about an hour in milliseconds.
 const BUCKETS: usize = 160;
@@ -19,7 +19,7 @@ pub struct Tally {
     /// The minimum plus one, or 0 if there are no values.
     min_plus_one: Gauge,
     /// Number of the window of the last value, from 0.
-    age: Gauge,
+    window: Gauge,
     /// The buckets of the even and the odd windows.
     recent: [[Gauge; BUCKETS]; 2],
 }
@@ -27,8 +27,8 @@ pub struct Tally {
 impl Default for Tally {
     fn default() -> Self {
         let recent = [(); 2].map(|()| [(); BUCKETS].map(|()| Gauge::default()));
-        let [count, sum, max, min_plus_one, age] = Default::default();
-        Tally { count, sum, max, min_plus_one, age, recent }
+        let [count, sum, max, min_plus_one, window] = Default::default();
+        Tally { count, sum, max, min_plus_one, window, recent }
     }
 }
 
@@ -42,24 +42,24 @@ impl Tally {
         if min == 0 || number < min - 1 {
             self.min_plus_one.set(number + 1);
         }
-        let age = now / AGE_MS;
-        if age != self.age.get() {
-            self.begin(age);
+        let window = now / WINDOW_MS;
+        if window != self.window.get() {
+            self.begin(window);
         }
-        self.recent[(age % 2) as usize][bucket(number)].add(1);
+        self.recent[(window % 2) as usize][bucket(number)].add(1);
     }
 
     #[cold]
-    fn begin(&self, age: u64) {
-        let is_next = age == self.age.get() + 1;
-        let old = if is_next { &self.recent[(age % 2) as usize..][..1] } else { &self.recent[..] };
+    fn begin(&self, window: u64) {
+        let is_next = window == self.window.get() + 1;
+        let old = if is_next { &self.recent[(window % 2) as usize..][..1] } else { &self.recent[..] };
         old.iter().flatten().for_each(|bucket| bucket.set(0));
-        self.age.set(age);
+        self.window.set(window);
     }
 
     /// Removes all values.
     pub(super) fn reset(&self) {
-        let Tally { count, sum, max, min_plus_one, age: _, recent } = self;
+        let Tally { count, sum, max, min_plus_one, window: _, recent } = self;
         let all = [count, sum, max, min_plus_one].into_iter().chain(recent.iter().flatten());
         all.for_each(|gauge| gauge.set(0));
     }
@@ -88,13 +88,13 @@ impl Spread {
             all.sum += tally.sum.get();
             all.max = all.max.max(tally.max.get());
             all.min = all.min.into_iter().chain(tally.min_plus_one.get().checked_sub(1)).min();
-            let (age, last) = (now / AGE_MS, tally.age.get());
-            let ages = match age.saturating_sub(last) {
+            let (window, last) = (now / WINDOW_MS, tally.window.get());
+            let windows = match window.saturating_sub(last) {
                 0 => &tally.recent[..],
                 1 => &tally.recent[(last % 2) as usize..][..1],
                 _ => &[],
             };
-            for buckets in ages {
+            for buckets in windows {
                 all.recent.iter_mut().zip(buckets).for_each(|(sum, bucket)| *sum += bucket.get());
             }
         }
@@ -111,7 +111,7 @@ impl Spread {
             seen += bucket;
             seen >= wanted
         })?;
-        Some(greatest_of(found).min(self.max))
+        Some(upper_bound(found).min(self.max))
     }
 }
 
@@ -123,7 +123,7 @@ fn bucket(number: u64) -> usize {
     (8 * shift as usize + (number >> shift) as usize).min(BUCKETS - 1)
 }
 
-fn greatest_of(bucket: usize) -> u64 {
+fn upper_bound(bucket: usize) -> u64 {
     match bucket {
         0..8 => bucket as u64,
         _ if bucket == BUCKETS - 1 => u64::MAX,
@@ -138,43 +138,43 @@ mod tests {
     #[test]
     fn buckets_are_side_by_side_and_narrow() {
         for bucket in 1..BUCKETS - 1 {
-            let (least, greatest) = (greatest_of(bucket - 1) + 1, greatest_of(bucket));
+            let (least, greatest) = (upper_bound(bucket - 1) + 1, upper_bound(bucket));
             assert_eq!((super::bucket(least), super::bucket(greatest)), (bucket, bucket));
             assert!((greatest - least) * 8 <= least, "{least} to {greatest}");
         }
-        assert!(greatest_of(BUCKETS - 2) > 3_600_000);
+        assert!(upper_bound(BUCKETS - 2) > 3_600_000);
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
     }
 
     #[test]
-    fn quantiles_are_of_late_and_sums_of_always() {
+    fn quantiles_are_recent_and_sums_are_cumulative() {
         let tallies = [Tally::default(), Tally::default()];
-        let begin = 7 * AGE_MS;
+        let begin = 7 * WINDOW_MS;
         assert_eq!(Spread::of(&tallies, begin).quantile(0.5), None);
         for number in 1..=100 {
             tallies[number as usize % 2].note(number, begin + number);
         }
-        let spread = Spread::of(&tallies, begin + AGE_MS / 2);
+        let spread = Spread::of(&tallies, begin + WINDOW_MS / 2);
         assert_eq!((spread.count, spread.sum, spread.min, spread.max), (100, 5050, Some(1), 100));
         let quantiles = [0.0, 0.1, 0.5, 0.99, 1.0].map(|share| spread.quantile(share).unwrap());
         assert_eq!(quantiles, [1, 10, 51, 100, 100]);
 
         // One window later both windows count; two windows later only the new one.
-        tallies[0].note(1_000_000, begin + AGE_MS);
-        assert_eq!(Spread::of(&tallies, begin + AGE_MS).quantile(0.5), Some(51));
-        let late = Spread::of(&tallies, begin + 2 * AGE_MS);
+        tallies[0].note(1_000_000, begin + WINDOW_MS);
+        assert_eq!(Spread::of(&tallies, begin + WINDOW_MS).quantile(0.5), Some(51));
+        let late = Spread::of(&tallies, begin + 2 * WINDOW_MS);
         assert_eq!((late.quantile(0.1), late.count), (Some(1_000_000), 101));
-        assert_eq!(Spread::of(&tallies, begin + 3 * AGE_MS).quantile(0.1), None);
+        assert_eq!(Spread::of(&tallies, begin + 3 * WINDOW_MS).quantile(0.1), None);
         // After a long idle period no old value reappears.
-        tallies[0].note(3, begin + 5 * AGE_MS);
-        assert_eq!(Spread::of(&tallies, begin + 5 * AGE_MS).quantile(1.0), Some(3));
+        tallies[0].note(3, begin + 5 * WINDOW_MS);
+        assert_eq!(Spread::of(&tallies, begin + 5 * WINDOW_MS).quantile(1.0), Some(3));
         tallies.iter().for_each(Tally::reset);
-        let none = Spread::of(&tallies, begin + 5 * AGE_MS);
+        let none = Spread::of(&tallies, begin + 5 * WINDOW_MS);
         assert_eq!((none.count, none.min, none.max, none.quantile(1.0)), (0, None, 0, None));
     }
 
     #[test]
-    fn the_least_is_known_in_any_order() {
+    fn the_minimum_is_independent_of_order() {
         let tally = Tally::default();
         for (number, least) in [(5, 5), (6, 5), (3, 3), (0, 0), (1, 0)] {
             tally.note(number, 0);
@@ -183,16 +183,16 @@ mod tests {
     }
 
     #[test]
-    fn a_new_age_keeps_the_one_before_and_no_older_one() {
+    fn a_new_window_keeps_only_the_previous_one() {
         let tally = Tally::default();
-        for (age, number, least) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (6, 6, 6)] {
-            tally.note(number, age * AGE_MS);
-            assert_eq!(Spread::of([&tally], age * AGE_MS).quantile(0.0), Some(least), "{age}");
+        for (window, number, least) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (6, 6, 6)] {
+            tally.note(number, window * WINDOW_MS);
+            assert_eq!(Spread::of([&tally], window * WINDOW_MS).quantile(0.0), Some(least), "{window}");
         }
     }
 
     #[test]
-    fn a_number_beyond_all_buckets_is_not_told_as_smaller() {
+    fn a_value_beyond_all_buckets_is_not_underreported() {
         let tally = Tally::default();
         tally.note(1 << 40, 0);
         assert_eq!(Spread::of([&tally], 0).quantile(1.0), Some(1 << 40));

@@ -6,7 +6,7 @@ use ostler_wire::OpCode;
 
 use super::Between;
 use crate::keeper::body;
-use crate::long_answers::{NOW, Server, below, create, data, delete, followed_by, names, set, with_data};
+use crate::long_replies::{NOW, Server, below, create, data, delete, followed_by, names, set, with_data};
 
 /// Applies a multi of `first`, 200 creates below `/q` and `last`, with `turn` in each pause. Then all answers are finished.
 fn long_multi(server: &mut Server, [first, last]: [Operation<'_>; 2], mut turn: impl FnMut(&mut Server)) {

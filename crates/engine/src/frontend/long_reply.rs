@@ -23,7 +23,7 @@ use ostler_wire::keeper::{MAX_REPLY_BYTES, REPLY_HEAD_BYTES, Reads, ReplyForm, r
 use ostler_wire::{OpCode, ReplyWriter, Request};
 
 use super::Frontend;
-use super::connection::{Connection, ConnectionEnd, Deferred, Waiting};
+use super::connection::{Connection, ConnectionEnd, Deferred, DeferredKind};
 use super::request::RequestContext;
 use crate::{ConnId, ConnToken, Millis};
 
@@ -44,31 +44,31 @@ const PARTS_IN_UNSENT: usize = 32;
 /// The buffered beginning of a reply is at most this fraction of the limit for unsent output.
 const BUFFERS_IN_UNSENT: usize = 16;
 /// Maximum number of replies that are built concurrently. Replies that wait for their clients to read do not count.
-const MOST_ACTIVE: usize = 4;
+const MAX_ACTIVE_REPLIES: usize = 4;
 /// Old versions of znodes may take this fraction of the spare memory, if that is more than their fixed limit.
 const PINNED_IN_HEADROOM: u64 = 4;
 
 /// The long replies of a frontend. The request of each is at the front of its connection's deferred queue.
 #[derive(Default)]
-pub(super) struct Readings {
+pub(super) struct LongReplies {
     /// Replies that have not started, oldest first.
-    queued: VecDeque<Reading>,
+    queued: VecDeque<ReadRequest>,
     /// Replies in progress, in round-robin order.
-    begun: VecDeque<Begun>,
+    active: VecDeque<ActiveReply>,
     /// Set while the first queued reply waits for a partially applied command.
-    pub(super) is_unsettled: bool,
+    pub(super) is_blocked: bool,
     /// Connections that wait for memory for a long request, with the request's length.
     arriving: Vec<(ConnToken, usize)>,
 }
 
-impl Readings {
+impl LongReplies {
     pub(super) fn len(&self) -> usize {
-        self.queued.len() + self.begun.len()
+        self.queued.len() + self.active.len()
     }
 }
 
 /// A validated request.
-struct Reading {
+struct ReadRequest {
     connection: ConnToken,
     op: OpCode,
     outline: Outline,
@@ -78,8 +78,8 @@ struct Reading {
 }
 
 /// A reply in progress, with its pinned state and its position in the output.
-struct Begun {
-    reading: Reading,
+struct ActiveReply {
+    request: ReadRequest,
     pin: Pin,
     zxid: Zxid,
     /// The identities and `skipACL` at the time of the pin.
@@ -134,7 +134,7 @@ impl Frontend {
         cx: RequestContext<'_>,
         (op, code, is_keepers): (OpCode, i32, bool),
         body: &[u8],
-        waiting: impl FnOnce() -> Waiting,
+        waiting: impl FnOnce() -> DeferredKind,
     ) {
         let RequestContext { id, xid, state, .. } = cx;
         let mut outline = Outline::new(code, is_keepers);
@@ -142,7 +142,7 @@ impl Frontend {
             return;
         }
         if !outline::is_settled(Reads { code, body, limits: self.settings.limits }, state) {
-            return self.await_settled(cx, waiting());
+            return self.block_read(cx, waiting());
         }
         // The attempt would be wasted on a list that is known to be long.
         let is_long = outline.form == ReplyForm::Single && !is_keepers;
@@ -150,7 +150,7 @@ impl Frontend {
             return self.answered_locally(cx, op);
         }
         let connection = self.connections[id].token;
-        self.enqueue(cx, Reading { connection, op, outline, body: body.to_vec(), reservation: None });
+        self.enqueue(cx, ReadRequest { connection, op, outline, body: body.to_vec(), reservation: None });
     }
 
     /// Completes the outline of a request, or rejects the request. Returns whether it is valid.
@@ -172,7 +172,7 @@ impl Frontend {
             }
             ErrorCode::BadArguments
         };
-        self.answer_refused(cx, &Waiting::Refused(op, error));
+        self.answer_refused(cx, &DeferredKind::Refused(op, error));
         false
     }
 
@@ -180,8 +180,8 @@ impl Frontend {
     fn reply_at_once(&mut self, id: ConnId, xid: Xid, outline: &Outline, body: &[u8], state: &State) -> bool {
         let (bytes, settings) = (self.part_bytes(), &self.settings);
         let connection = &mut self.connections[id];
-        let who = Requester { auth: &connection.auth, skips_acl: state.settings().skip_acl };
-        let source = Source::new(state.view(), state, settings, who, outline, body);
+        let requester = Requester { auth: &connection.auth, skips_acl: state.settings().skip_acl };
+        let source = Source::new(state.view(), state, settings, requester, outline, body);
         let out = connection.output.bytes();
         let start = out.len();
         out.extend_from_slice(&[0; REPLY_HEAD_BYTES]);
@@ -212,39 +212,39 @@ impl Frontend {
         if outline.watching.is_empty() {
             return;
         }
-        let who = Requester { auth: &self.connections[id].auth, skips_acl: state.settings().skip_acl };
-        let watches =
-            Source::new(state.view(), state, &self.settings, who, outline, body).watches(&outline.watching);
+        let requester = Requester { auth: &self.connections[id].auth, skips_acl: state.settings().skip_acl };
+        let watches = Source::new(state.view(), state, &self.settings, requester, outline, body)
+            .watches(&outline.watching);
         for (read, modes) in watches {
             self.watch(id, read.path(), modes);
         }
     }
 
-    fn enqueue(&mut self, cx: RequestContext<'_>, reading: Reading) {
-        let held = if reading.reservation.is_some() { 0 } else { reading.body.len() };
-        self.defer_at_front(cx, Waiting::Reading(held));
-        self.readings.queued.push_back(reading);
+    fn enqueue(&mut self, cx: RequestContext<'_>, request: ReadRequest) {
+        let held = if request.reservation.is_some() { 0 } else { request.body.len() };
+        self.defer_at_front(cx, DeferredKind::LongReply(held));
+        self.long_replies.queued.push_back(request);
     }
 
     /// Whether a long reply can start or continue now.
-    pub(super) fn has_reading(&self) -> bool {
-        self.can_begin_reading() || self.readings.begun.iter().any(|begun| self.is_active(begun))
+    pub(super) fn has_long_reply_work(&self) -> bool {
+        self.can_start_long_reply() || self.long_replies.active.iter().any(|active| self.is_active(active))
     }
 
-    fn can_begin_reading(&self) -> bool {
-        let Readings { queued, begun, is_unsettled, .. } = &self.readings;
+    fn can_start_long_reply(&self) -> bool {
+        let LongReplies { queued, active, is_blocked, .. } = &self.long_replies;
         !queued.is_empty()
-            && !is_unsettled
+            && !is_blocked
             && !self.flow.is_over_output_limit(&self.settings)
-            && begun.iter().filter(|begun| self.is_active(begun)).count() < MOST_ACTIVE
+            && active.iter().filter(|active| self.is_active(active)).count() < MAX_ACTIVE_REPLIES
     }
 
     /// Whether a reply needs a step. The output limit does not stop it, because the unsent output may be held back
     /// behind it.
-    fn is_active(&self, begun: &Begun) -> bool {
-        let token = begun.reading.connection;
+    fn is_active(&self, active: &ActiveReply) -> bool {
+        let token = active.request.connection;
         !self.connections.is_open(token)
-            || !matches!(begun.stage, Stage::Sending { .. })
+            || !matches!(active.stage, Stage::Sending { .. })
             || self.connections[token.id].output.unsent().is_empty()
     }
 
@@ -256,7 +256,7 @@ impl Frontend {
         }
         // A socket is reported writable only when much of its buffer is free. Attempt a write to detect the progress of
         // a slow client.
-        let tokens = self.readings.begun.iter().map(|begun| begun.reading.connection);
+        let tokens = self.long_replies.active.iter().map(|active| active.request.connection);
         let is_blocked = |token: &ConnToken| {
             self.connections.is_open(*token) && self.connections[token.id].output.blocked_since.is_some()
         };
@@ -269,52 +269,57 @@ impl Frontend {
                     .is_some_and(|since| now.saturating_sub(since) > Millis::from(*timeout_ms))
             }
         };
-        let stalled: Vec<_> =
-            self.readings.begun.iter().map(|begun| begun.reading.connection).filter(is_stalled).collect();
+        let stalled: Vec<_> = self
+            .long_replies
+            .active
+            .iter()
+            .map(|active| active.request.connection)
+            .filter(is_stalled)
+            .collect();
         stalled.into_iter().for_each(|token| self.close(token.id, ConnectionEnd::NotReading));
     }
 
     /// Starts the oldest queued reply if possible, and builds one part of one reply.
-    pub(super) fn go_on_reading(&mut self, now: Millis) {
+    pub(super) fn advance_long_replies(&mut self, now: Millis) {
         let state = self.state.clone();
         let state = state.read();
         // Events for changes that a reply shows must be in the output before it.
         self.drain_inbox(&state, now);
-        if self.can_begin_reading() {
-            self.begin_reading(&state);
+        if self.can_start_long_reply() {
+            self.start_long_reply(&state);
         }
-        let next = self.readings.begun.iter().position(|begun| self.is_active(begun));
-        if let Some(begun) = next.and_then(|next| self.readings.begun.remove(next))
-            && self.connections.is_open(begun.reading.connection)
+        let next = self.long_replies.active.iter().position(|active| self.is_active(active));
+        if let Some(active) = next.and_then(|next| self.long_replies.active.remove(next))
+            && self.connections.is_open(active.request.connection)
         {
-            self.take_turn(begun, &state, now);
+            self.advance_reply(active, &state, now);
         }
-        self.settle(&state, now);
+        self.run_ready(&state, now);
     }
 
-    fn begin_reading(&mut self, state: &State) {
+    fn start_long_reply(&mut self, state: &State) {
         let limits = self.settings.limits;
-        let is_settled = |reading: &mut Reading| match reading.reservation {
+        let is_settled = |request: &mut ReadRequest| match request.reservation {
             // Looking up all its paths in one step would take too long.
             Some(_) => state.is_settled(),
             None => {
-                outline::is_settled(Reads { code: reading.outline.code, body: &reading.body, limits }, state)
+                outline::is_settled(Reads { code: request.outline.code, body: &request.body, limits }, state)
             }
         };
-        let Some(reading) = self.readings.queued.pop_front_if(is_settled) else {
-            self.readings.is_unsettled = true;
+        let Some(request) = self.long_replies.queued.pop_front_if(is_settled) else {
+            self.long_replies.is_blocked = true;
             return;
         };
-        if !self.connections.is_open(reading.connection) {
+        if !self.connections.is_open(request.connection) {
             return;
         }
-        let id = reading.connection.id;
-        self.set_read_watches(id, &reading.outline, &reading.body, state);
+        let id = request.connection.id;
+        self.set_read_watches(id, &request.outline, &request.body, state);
         let pin = state.pin(self.pinned_limit());
         let connection = &mut self.connections[id];
         connection.output.hold_back();
-        self.readings.begun.push_back(Begun {
-            reading,
+        self.long_replies.active.push_back(ActiveReply {
+            request,
             pin,
             zxid: state.last_zxid(),
             auth: connection.auth.clone(),
@@ -324,20 +329,20 @@ impl Frontend {
         });
     }
 
-    fn take_turn(&mut self, mut begun: Begun, state: &State, now: Millis) {
-        let id = begun.reading.connection.id;
+    fn advance_reply(&mut self, mut active: ActiveReply, state: &State, now: Millis) {
+        let id = active.request.connection.id;
         if !self.lease_holds(id, now) {
             return self.close(id, ConnectionEnd::LeaseOver);
         }
         let Some(&Deferred { xid, received, .. }) = self.connections[id].flow.deferred().front() else {
             return;
         };
-        let progress = self.make_part(&mut begun, xid, state);
-        let is_sending = matches!(begun.stage, Stage::Sending { .. });
+        let progress = self.build_part(&mut active, xid, state);
+        let is_sending = matches!(active.stage, Stage::Sending { .. });
         let connection = &mut self.connections[id];
         let bytes = match progress {
             Ok(Progress::More) => {
-                self.readings.begun.push_back(begun);
+                self.long_replies.active.push_back(active);
                 if is_sending {
                     self.flush(id);
                 }
@@ -349,31 +354,31 @@ impl Frontend {
             }
             Err(Failure::Read(error) | Failure::Limit(error)) => {
                 let code = connection.error_code(error);
-                ReplyWriter::begin_with_code(connection.output.front(), xid, begun.zxid, code);
+                ReplyWriter::begin_with_code(connection.output.front(), xid, active.zxid, code);
                 REPLY_HEAD_BYTES
             }
         };
         connection.output.release();
         let request = self.flow.pop_deferred(connection);
-        debug_assert!(matches!(request, Some(Deferred { what: Waiting::Reading(_), .. })));
-        self.answered_with(id, (begun.reading.op, bytes), xid, begun.zxid, received, now);
+        debug_assert!(matches!(request, Some(Deferred { kind: DeferredKind::LongReply(_), .. })));
+        self.answered_with(id, (active.request.op, bytes), xid, active.zxid, received, now);
         self.make_runnable(id);
     }
 
-    fn make_part(&mut self, begun: &mut Begun, xid: Xid, state: &State) -> Result<Progress, Failure> {
-        let Begun {
-            reading: Reading { connection, outline, body, .. },
+    fn build_part(&mut self, active: &mut ActiveReply, xid: Xid, state: &State) -> Result<Progress, Failure> {
+        let ActiveReply {
+            request: ReadRequest { connection, outline, body, .. },
             pin,
             zxid,
             auth,
             skips_acl,
             encoder,
             stage,
-        } = begun;
+        } = active;
         let (part_bytes, settings) = (self.part_bytes(), &self.settings);
-        let has_room = self.flow.unsent() <= settings.unsent_limit / 2;
-        let buffer_bytes = if has_room { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
-        let view = state.view_at(pin).ok_or(Failure::Limit(super::NO_ROOM))?;
+        let has_capacity = self.flow.unsent() <= settings.unsent_limit / 2;
+        let buffer_bytes = if has_capacity { scaled(settings.unsent_limit / BUFFERS_IN_UNSENT) } else { 0 };
+        let view = state.view_at(pin).ok_or(Failure::Limit(super::RESOURCES_EXHAUSTED))?;
         let source =
             Source::new(view, state, settings, Requester { auth, skips_acl: *skips_acl }, outline, body);
         let output = &mut self.connections[connection.id].output;
@@ -438,5 +443,5 @@ impl Frontend {
 /// connection, and Ostler's client would retry the read. ZooKeeper clients are disconnected, as by ZooKeeper: only then
 /// does Pulsar retry the reads of a batch one by one.
 fn recovers_from_errors(connection: &Connection) -> bool {
-    connection.is_keeper || connection.is_remembered
+    connection.is_keeper || connection.retains_outcomes
 }

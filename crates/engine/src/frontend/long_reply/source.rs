@@ -26,7 +26,7 @@ pub(super) struct Source<'s, 'b> {
     form: ReplyForm,
     state: &'s State,
     settings: &'s FrontendSettings,
-    who: Requester<'s>,
+    requester: Requester<'s>,
 }
 
 /// The znode that a read names.
@@ -41,12 +41,12 @@ impl<'s, 'b> Source<'s, 'b> {
         view: View<'s>,
         state: &'s State,
         settings: &'s FrontendSettings,
-        who: Requester<'s>,
+        requester: Requester<'s>,
         outline: &Outline,
         body: &'b [u8],
     ) -> Self {
         let reads = Reads { code: outline.code, body, limits: settings.limits };
-        Source { view, reads, form: outline.form, state, settings, who }
+        Source { view, reads, form: outline.form, state, settings, requester }
     }
 
     /// Looks up the znode and checks the READ permission.
@@ -56,7 +56,7 @@ impl<'s, 'b> Source<'s, 'b> {
             return Err(ErrorCode::BadArguments);
         }
         if self.form == ReplyForm::ZooKeeper && is_record(path) {
-            let is_admin = self.settings.auth.is_admin(self.who.auth);
+            let is_admin = self.settings.auth.is_admin(self.requester.auth);
             return Err(if is_admin { ErrorCode::Unimplemented } else { ErrorCode::NoAuth });
         }
         match self.view.lookup(path) {
@@ -73,7 +73,7 @@ impl<'s, 'b> Source<'s, 'b> {
     }
 
     pub(super) fn may_read(&self, znode: ZnodeKey) -> bool {
-        self.who.skips_acl || self.view.allows(znode, Perms::READ, self.who.auth)
+        self.requester.skips_acl || self.view.allows(znode, Perms::READ, self.requester.auth)
     }
 
     /// The watches that the reads at these offsets set. A read that fails sets none, except for exists of a missing znode.

@@ -42,15 +42,15 @@ impl<'o> Part<'o> {
         self.writer.position() - self.start + self.omitted.unwrap_or(0)
     }
 
-    fn room(&self) -> usize {
+    fn remaining(&self) -> usize {
         self.end.saturating_sub(self.writer.position())
     }
 
     /// Charges `visits` to the budget. Returns `false` if the part was already full.
     fn spend(&mut self, visits: usize) -> bool {
-        let has_room = self.visits > 0 && self.room() > 0;
+        let has_capacity = self.visits > 0 && self.remaining() > 0;
         self.visits = self.visits.saturating_sub(visits);
-        has_room
+        has_capacity
     }
 
     /// Appends `data` from `written` on, as far as it fits. Returns whether all of it is written.
@@ -60,7 +60,7 @@ impl<'o> Part<'o> {
             *omitted += rest.len();
             return true;
         }
-        let count = rest.len().min(self.room());
+        let count = rest.len().min(self.remaining());
         self.writer.bytes(&rest[..count]);
         *written += count;
         count == rest.len()

@@ -13,7 +13,7 @@ use crate::frontend::connection::Connection;
 use crate::replica::end_of_replaced;
 
 /// Maximum length of a stored name, in bytes.
-const MOST_BYTES: usize = 1024;
+const MAX_NAME_BYTES: usize = 1024;
 /// The parent of these znodes' parents, as ClickHouse's setting `sessions_path` has it.
 const SESSIONS: &str = "sessions";
 /// The UUID of all programs that have none of their own, such as clickhouse-local.
@@ -23,7 +23,7 @@ const NO_UUID: &str = "00000000-0000-0000-0000-000000000000";
 fn is_name(path: &str) -> bool {
     let mut parts = path.rsplitn(4, '/');
     let (uuid, _ensemble, sessions) = (parts.next(), parts.next(), parts.next());
-    path.len() <= MOST_BYTES
+    path.len() <= MAX_NAME_BYTES
         && sessions == Some(SESSIONS)
         && uuid.is_some_and(|uuid| is_uuid(uuid) && uuid != NO_UUID)
 }
@@ -37,7 +37,7 @@ fn is_uuid(text: &str) -> bool {
 }
 
 /// Whether this is the write with which a ClickHouse server starts a session.
-fn tells_name(request: &Request<'_>) -> bool {
+fn carries_name(request: &Request<'_>) -> bool {
     match request {
         Request::SetData { path, data: Some([]), version: -1 } => is_name(path),
         Request::Create(Create { path, data: Some([]), flags, .. }) => {
@@ -54,11 +54,11 @@ impl Connection {
     /// ordinary writes, because a restart makes every server scan all sessions.
     pub(in crate::frontend) fn introduction(&mut self, request: &Request<'_>) -> Option<Introduction> {
         let introduction = self.introduction?;
-        let place = u8::from(!matches!(request, Request::SetData { .. }));
-        if self.names_told != place || !tells_name(request) {
+        let position = u8::from(!matches!(request, Request::SetData { .. }));
+        if self.names_sent != position || !carries_name(request) {
             return None;
         }
-        self.names_told += 1;
+        self.names_sent += 1;
         Some(introduction)
     }
 }
@@ -99,18 +99,18 @@ mod tests {
         ] {
             assert_eq!(is_name(&path(text)), expected, "{text}");
         }
-        assert!(!is_name(&path(&format!("/{}/sessions/zookeeper/UUID", "x".repeat(MOST_BYTES)))));
+        assert!(!is_name(&path(&format!("/{}/sessions/zookeeper/UUID", "x".repeat(MAX_NAME_BYTES)))));
     }
 
     #[test]
-    fn a_name_is_told_by_the_write_that_begins_a_session() {
+    fn the_first_write_of_a_session_carries_the_name() {
         let path = "/clickhouse/sessions/zookeeper/0d4e8ab2-19a3-4c0d-8f6b-0123456789ab";
         let set = |data, version| Request::SetData { path: path.into(), data, version };
         let create = |path: &'static str, flags| {
             let form = ostler_wire::CreateForm::Create;
             Request::Create(Create { form, path: path.into(), data: Some(b""), acl: None, flags })
         };
-        assert!(tells_name(&set(Some(b""), -1)) && tells_name(&create(path, 0)));
+        assert!(carries_name(&set(Some(b""), -1)) && carries_name(&create(path, 0)));
         for other in [
             create(path, 1),
             create("/clickhouse", 0),
@@ -119,7 +119,7 @@ mod tests {
             set(None, -1),
             Request::Delete { path: path.into(), version: -1 },
         ] {
-            assert!(!tells_name(&other), "{other:?}");
+            assert!(!carries_name(&other), "{other:?}");
         }
     }
 }

@@ -7,7 +7,7 @@ use ostler_wire::connect::PASSWORD_BYTES;
 use ostler_wire::keeper::{Dialect, NOT_HERE, Transport};
 
 use crate::frontend::connection::{Connection, ConnectionEnd, Pause, Phase};
-use crate::frontend::{EARLY_BYTES, Frontend};
+use crate::frontend::{Frontend, MAX_PRE_SESSION_BYTES};
 use crate::{ConnId, Millis};
 
 impl Connection {
@@ -18,7 +18,7 @@ impl Connection {
 
     /// Sends Keeper's rejection to a client that understands it and gets no session here. The client then tries another
     /// server at once.
-    pub(in crate::frontend) fn say_not_here(&mut self, end: ConnectionEnd) {
+    pub(in crate::frontend) fn send_rejection(&mut self, end: ConnectionEnd) {
         let is_elsewhere = matches!(
             end,
             ConnectionEnd::LeaseOver
@@ -41,7 +41,7 @@ impl Connection {
 
 impl Frontend {
     /// Handles the handshake and buffers the bytes that follow it.
-    pub(in crate::frontend) fn greet_keeper(
+    pub(in crate::frontend) fn handle_keeper_handshake(
         &mut self,
         id: ConnId,
         dialect: Dialect,
@@ -65,8 +65,8 @@ impl Frontend {
             return false;
         };
         transport.push(bytes);
-        let is_much = transport.kept() >= EARLY_BYTES;
-        self.note_heard(id, now);
+        let is_much = transport.kept() >= MAX_PRE_SESSION_BYTES;
+        self.record_heartbeat(id, now);
         let state = self.state.clone();
         let state = state.read();
         self.drain_inbox(&state, now);
@@ -76,7 +76,7 @@ impl Frontend {
             self.pause(id, Pause::Session);
         }
         self.feed_translated(id, &state, now);
-        self.settle(&state, now);
+        self.run_ready(&state, now);
         true
     }
 

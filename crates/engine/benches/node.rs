@@ -139,7 +139,7 @@ impl Server {
         let replica = Replica::new(settings, state, vec![inbox]);
         let alone = Nodes { voters: vec![NodeId(1)], learners: vec![] };
         let replicator = Replicator::new(ConsensusSettings::new(NodeId(1)), Recovered::default(), &alone)
-            .expect("a new log is one to go on from");
+            .expect("a new log is a valid starting point");
         let settings = CoreSettings {
             replicated: Settings::default(),
             cleaner: CleanerSettings::default(),

@@ -57,7 +57,7 @@ impl Lease {
         Lease { contact: AtomicU64::new(ALONE), ..Lease::new(0) }
     }
 
-    /// Whether this server is the only one, so that nothing newer exists than what it has applied.
+    /// Whether this server is the only one, so that its applied state is always the newest.
     pub fn is_alone(&self) -> bool {
         self.contact() == ALONE
     }
@@ -165,12 +165,12 @@ mod tests {
     fn a_lease_lasts_a_third_of_the_timeout_within_one_and_three_elections() {
         let lease = Lease::new(800);
         assert_eq!([300, 3_000, 6_000, 40_000].map(|t| lease.length(t)), [800, 1_000, 2_000, 2_400]);
-        assert!(!lease.holds(40_000, 5), "nothing has been heard yet");
+        assert!(!lease.holds(40_000, 5), "there has been no contact yet");
         lease.renew(1_000);
         assert!(lease.holds(3_000, 1_900) && !lease.holds(3_000, 2_000));
         assert!(lease.holds_for_all(1_779) && !lease.holds_for_all(1_780));
         lease.renew(900);
-        assert_eq!(lease.contact(), 1_000, "contact never goes back");
+        assert_eq!(lease.contact(), 1_000, "the contact time never decreases");
     }
 
     #[test]

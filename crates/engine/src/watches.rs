@@ -358,10 +358,9 @@ impl WatchTable {
             Holders::One(..) => 1,
             Holders::Many(at) => self.shared[*at as usize].len(),
         };
-        let id_limit = cursor..self.paths.id_limit().min(next);
-        let most_watched = id_limit
-            .map(|id| (id, watcher_count(id)))
-            .filter(|&(_, watcher_count)| watcher_count >= least.max(1));
+        let ids = cursor..self.paths.id_limit().min(next);
+        let most_watched =
+            ids.map(|id| (id, watcher_count(id))).filter(|&(_, watcher_count)| watcher_count >= least.max(1));
         let most_watched =
             most_watched.map(|(id, watcher_count)| (self.paths.text(id), watcher_count)).collect();
         (most_watched, (next < self.paths.id_limit()).then_some(next))
@@ -410,7 +409,7 @@ impl WatchTable {
         let list = &mut self.watchers[watcher as usize].paths;
         list.swap_remove(at);
         if let Some(&moved) = list.get(at) {
-            let hold = self.hold_mut(moved, watcher).expect("it is in the watcher's list");
+            let hold = self.hold_mut(moved, watcher).expect("the path is in the watcher's list");
             *hold = Hold::new(at, hold.modes);
         } else if list.is_empty() && !self.watchers[watcher as usize].is_closed {
             let connection = self.watchers.remove(watcher as usize).connection;

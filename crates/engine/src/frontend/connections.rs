@@ -140,7 +140,7 @@ impl Connections {
                 "sessions without their connection",
                 sessions.values().filter(|&&id| !self.contains(id)).count(),
             ),
-            ("connections that are late with a session", overdue.count()),
+            ("overdue handshake deadlines", overdue.count()),
         ]
     }
 }

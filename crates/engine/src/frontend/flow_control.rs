@@ -469,16 +469,16 @@ impl FlowControl {
         } = self;
         let buffered = connections.iter().map(Connection::buffered).sum();
         [
-            ("connections that are not read from", paused.len()),
-            ("connections that wait for room", capacity_queue.len()),
-            ("connections that wait for others to read", output_queue.len()),
+            ("paused connections", paused.len()),
+            ("connections in the capacity queue", capacity_queue.len()),
+            ("connections in the output queue", output_queue.len()),
             ("bytes of output", *unsent),
             ("requests", *outstanding),
             ("bytes of requests", *held_bytes),
             ("bytes reserved for unfinished requests", input.reserved),
-            ("bytes of input that is gone", input.unreserved.saturating_sub(buffered)),
-            ("connections that wait to finish a request", input.queue.len()),
-            ("connections that can go on", runnable.len()),
+            ("bytes counted for released input", input.unreserved.saturating_sub(buffered)),
+            ("connections in the input queue", input.queue.len()),
+            ("runnable connections", runnable.len()),
         ]
     }
 }

@@ -139,8 +139,8 @@ impl Heartbeats {
     pub(super) fn leftovers(&self, connections: &Connections) -> [(&'static str, usize); 2] {
         let Heartbeats { active, departed, next_report: _, reported_through: _ } = self;
         [
-            ("reports of connections that are gone", active.len().saturating_sub(connections.len())),
-            ("reports of sessions that have left", departed.len()),
+            ("heartbeats of removed connections", active.len().saturating_sub(connections.len())),
+            ("unreported heartbeats of disconnected sessions", departed.len()),
         ]
     }
 }

@@ -50,13 +50,10 @@ impl Frontend {
             ("effects", effects.len()),
             ("connections to be notified", notified.len()),
             ("long replies", long_replies.len()),
-            (
-                "connections with a long read on its way",
-                count(|connection| connection.arriving_read.is_some()),
-            ),
+            ("connections with a partial long read", count(|connection| connection.arriving_read.is_some())),
             ("connections with unread requests", count(|connection| !connection.input.is_empty())),
             (
-                "connections with watches on their way",
+                "connections with a partial setWatches",
                 count(|connection| connection.arriving_watches.is_some()),
             ),
             (

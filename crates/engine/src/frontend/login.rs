@@ -129,7 +129,7 @@ impl Frontend {
             return false;
         }
         let required = self.settings.auth.required.join(" or ");
-        self.audit_login(id, format_args!("it has no identity by {required}, which this server requires"));
+        self.audit_login(id, format_args!("authentication required: the client has no {required} identity"));
         // Keeper clients send this request first.
         let connection = &mut self.connections[id];
         connection.is_keeper |= op == Some(OpCode::GetData)
@@ -297,7 +297,7 @@ mod tests {
             assert_eq!(call(&mut frontend, id, &digest).0, None);
             assert_eq!(call(&mut frontend, id, &request).0, error, "{request:?}");
             assert_eq!(frontend.stats.auth_failed.get(), 1);
-            log.assert_one_failure("it has no identity by sasl, which this server requires");
+            log.assert_one_failure("authentication required: the client has no sasl identity");
             assert_eq!(frontend.end_of(id), Some(ConnectionEnd::AuthFailed));
         }
         let (mut frontend, id) = requiring(&["sasl", "digest"], false);

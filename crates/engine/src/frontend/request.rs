@@ -47,7 +47,7 @@ impl<'s> RequestContext<'s> {
     }
 }
 
-/// How an operation is served.
+/// The way in which an operation is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// Through the log.

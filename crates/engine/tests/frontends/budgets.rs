@@ -24,7 +24,7 @@ fn watches_beyond_their_budget_are_refused_and_other_clients_keep_a_few() {
     let watched = (0..100).take_while(|&number| exists(path(number)) == code(ErrorCode::NoNode)).count();
     // The margin is the frontend's limit for requests, 32 MiB.
     assert_eq!((watched, exists(path(watched))), (67, code(ErrorCode::ThrottledOp)));
-    assert_eq!(exists(path(0)), code(ErrorCode::NoNode), "it has this one already");
+    assert_eq!(exists(path(0)), code(ErrorCode::NoNode), "this watch already exists");
     let short =
         (0..10_000).take_while(|number| exists(format!("/{number}")) == code(ErrorCode::NoNode)).count();
     assert!(short < 10_000);

@@ -17,7 +17,7 @@ fn string(text: &str) -> Vec<u8> {
     [&(text.len() as i32).to_be_bytes()[..], text.as_bytes()].concat()
 }
 
-/// The body of a read: a path, and what follows it.
+/// The body of a read: a path, then the remaining fields.
 pub fn body(path: &str, rest: &[u8]) -> Vec<u8> {
     [&string(path)[..], rest].concat()
 }

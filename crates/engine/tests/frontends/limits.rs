@@ -383,7 +383,7 @@ fn a_watcher_that_never_reads_is_closed_past_the_limit() {
         }
     }
     assert_eq!(world.closed(s.peer), Some(ConnectionEnd::NotReading), "it is gone, not only marked");
-    assert!(world.has_session(&s), "the session waits for it to come back");
+    assert!(world.has_session(&s), "the session waits for a reconnect");
 }
 
 #[test]

@@ -45,7 +45,7 @@ fn others_are_served_while_a_long_list_is_made() {
     world.ask(other.peer, 1, &get("/p", false));
     world.turn_after(0);
     assert_eq!(world.frames(other.peer).len(), 1);
-    assert_eq!(world.frames(lister.peer), [], "and what it asked for later waits as well");
+    assert_eq!(world.frames(lister.peer), [], "its later requests wait as well");
     world.settle();
     let frames = world.frames(lister.peer);
     assert_eq!(frames.iter().map(|frame| frame.xid).collect::<Vec<_>>(), [5, 6]);

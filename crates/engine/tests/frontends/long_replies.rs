@@ -155,7 +155,7 @@ fn a_long_answer_shows_the_state_in_which_it_began() {
                     server.write(change.clone());
                 }
             };
-            assert_eq!(server.wait(id, write), (0, before.clone(), turns), "{change:?} in turn {at}");
+            assert_eq!(server.wait(id, write), (0, before.clone(), turns), "{change:?} in iteration {at}");
             assert_ne!(server.call(&request).1, before, "{change:?}");
         }
     }

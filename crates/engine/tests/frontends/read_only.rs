@@ -138,7 +138,7 @@ fn read_only() -> (Frontend, ConnId, SessionId) {
 #[test]
 fn only_a_client_that_allows_it_gets_one_and_only_when_the_server_is_cut_off() {
     let (mut frontend, _, session) = read_only();
-    assert!(session.0 > 0 && session.0 >> 56 == 0, "nobody's but ours");
+    assert!(session.0 > 0 && session.0 >> 56 == 0, "the id is in no server's range");
     let now = START + 5_000;
     let (global, stale) = (SessionId(0x0100_0000_0000_0001), session);
     let strict = connect(&mut frontend, SessionId::NONE, false, now);
@@ -146,7 +146,7 @@ fn only_a_client_that_allows_it_gets_one_and_only_when_the_server_is_cut_off() {
     let returning = connect(&mut frontend, global, true, now);
     assert!(
         frontend.is_closing(returning) && answer(&mut frontend, returning).is_empty(),
-        "it may find a better server"
+        "the client can try another server"
     );
     let again = connect(&mut frontend, stale, true, now);
     assert!(frontend.is_closing(again));
@@ -154,7 +154,10 @@ fn only_a_client_that_allows_it_gets_one_and_only_when_the_server_is_cut_off() {
 
     let mut early = self::frontend(true);
     let id = connect(&mut early, SessionId::NONE, true, START + 1_900);
-    assert!(early.is_closing(id) && answer(&mut early, id).is_empty(), "an election may still be under way");
+    assert!(
+        early.is_closing(id) && answer(&mut early, id).is_empty(),
+        "an election may still be in progress"
+    );
     let mut off = self::frontend(false);
     let id = connect(&mut off, SessionId::NONE, true, START + 5_000);
     assert!(off.is_closing(id));
@@ -204,7 +207,10 @@ fn a_client_with_a_session_is_served_under_its_id() {
         assert_eq!(ask(&mut frontend, id, request, now), -119, "{request:?}");
     }
     let requests = frontend.take_requests(now, now).unwrap();
-    assert!(requests.touches.is_empty() && requests.commands.is_empty(), "nobody hears that it is here");
+    assert!(
+        requests.touches.is_empty() && requests.commands.is_empty(),
+        "the session is not reported to the core"
+    );
     frontend.tick(now + 6_001);
     let closed = frontend.remove(id, ConnectionEnd::PeerClosed, now).unwrap();
     assert_eq!(closed.end, ConnectionEnd::PeerClosed, "whether the session has ended is not known here");
@@ -248,7 +254,7 @@ fn it_reads_and_changes_nothing() {
     }
     assert_eq!(ask(&mut frontend, id, &read, now), 0, "the session stays");
     let requests = frontend.take_requests(now, now).unwrap();
-    assert!(requests.touches.is_empty() && requests.commands.is_empty(), "it is nobody else's business");
+    assert!(requests.touches.is_empty() && requests.commands.is_empty(), "nothing is sent to the core");
     assert_eq!(ask(&mut frontend, id, &Request::CloseSession, now), 0);
     assert!(frontend.is_closing(id));
 }

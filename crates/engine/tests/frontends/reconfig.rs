@@ -92,7 +92,7 @@ fn a_reconfig_outlives_the_connection_that_asked() {
     world.cut(s.peer);
     let s = world.resume(1, &s).unwrap();
     keep_alive(&mut world, &[&s], AWAIT_ALL_MS + 1_000);
-    assert_eq!(without_pings(world.frames(s.peer)), [], "nobody waits for the answer");
+    assert_eq!(without_pings(world.frames(s.peer)), [], "no client waits for the reply");
     let config = String::from_utf8(data_of(&world.must(s.peer, &get("/zookeeper/config", false)))).unwrap();
     assert!(config.contains("server.2=10.0.0.2:2888:3888:observer"), "{config}");
 }

@@ -85,7 +85,7 @@ fn a_clickhouse_server_that_starts_again_finds_its_locks_free() {
 #[test]
 fn other_clients_cannot_end_a_session() {
     for (case, next) in [
-        ("it has lost its connection, and goes on", Client { seen: Zxid(5), ..STARTED }),
+        ("the session survives the loss of its connection", Client { seen: Zxid(5), ..STARTED }),
         ("an older release, which may have lost its connection too", Client { asks_size: false, ..STARTED }),
         ("another server", Client { name: OTHER, ..STARTED }),
     ] {

@@ -221,7 +221,7 @@ impl Judge {
         let mut expected_xid = 0;
         let mut newest = 0;
         for (at, frame) in line.frames.iter().enumerate() {
-            assert!(frame.zxid >= newest, "zxid goes back at frame {at}: {:?}", line.frames);
+            assert!(frame.zxid >= newest, "the zxid decreases at frame {at}: {:?}", line.frames);
             newest = frame.zxid;
             if let Some((kind, path)) = frame.event() {
                 self.event(frame.zxid, kind, &path);

@@ -68,7 +68,7 @@ fn the_last_word_before_a_connection_breaks_counts() {
     world.cut(s.peer);
     let heard = world.now;
     world.advance(3_900);
-    assert!(world.has_session(&s), "it was heard {} ms ago", world.now - heard);
+    assert!(world.has_session(&s), "the last heartbeat was {} ms ago", world.now - heard);
     world.advance(500);
     assert!(!world.has_session(&s));
 }
@@ -102,7 +102,7 @@ fn the_servers_own_stalls_cost_no_session() {
         assert!(world.has_session(&s));
     }
     world.advance(1_900);
-    let back = world.resume(1, &s).expect("there is time to come back");
+    let back = world.resume(1, &s).expect("there is time to reconnect");
     assert!(world.core.status().stalled_ms >= 300_000);
     world.advance(2_300);
     assert!(!world.has_session(&back), "silence without a stall does expire it");
@@ -129,7 +129,7 @@ fn a_hung_disk_expires_no_session_of_a_connected_or_reconnecting_client() {
     world.hold_disk = false;
     world.settle();
     assert!(world.has_session(&steady) && world.has_session(&broken));
-    let back = world.resume(1, &broken).expect("it goes on");
+    let back = world.resume(1, &broken).expect("the session resumes");
     world.must(back.peer, &get("/e", false));
     assert_eq!(world.closed(steady.peer), None);
 }
@@ -192,7 +192,7 @@ fn of_two_attaches_at_once_one_wins() {
     assert_eq!(answers.iter().filter(|&&won| won).count(), 1);
     let loser = peers[answers.iter().position(|&won| !won).unwrap()];
     assert_eq!(world.closed(loser), Some(ConnectionEnd::AttachLost));
-    assert!(world.resume(0, &s).is_some(), "it may come again");
+    assert!(world.resume(0, &s).is_some(), "the client may reconnect");
 }
 
 #[test]
@@ -352,7 +352,7 @@ fn failed_authentication_is_answered_and_closes_only_that_connection() {
         let frames = world.call(s.peer, -4, &request);
         assert_eq!((frames.len(), frames[0].err), (1, code(ErrorCode::AuthFailed)));
         assert_eq!(world.closed(s.peer), Some(ConnectionEnd::AuthFailed));
-        let back = world.resume(1, &s).expect("the session goes on");
+        let back = world.resume(1, &s).expect("the session survives");
         world.must(back.peer, &get("/", false));
     }
 }

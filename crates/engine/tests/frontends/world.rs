@@ -554,7 +554,7 @@ impl World {
                     }
                     Effect::Text(token, _) => self.frontends[index].answer_text(token, b"answer"),
                     Effect::Snapshot(token, read) => self.snapshot_reads.push((index, token, read)),
-                    Effect::Login(_) | Effect::LoginFailed(..) => unreachable!("nobody here logs in"),
+                    Effect::Login(_) | Effect::LoginFailed(..) => unreachable!("SASL is not configured"),
                 }
             }
         }
@@ -608,7 +608,7 @@ impl World {
         self.state.read().session(session.id).is_some()
     }
 
-    /// Sends a request, lets everything settle, and returns what arrived.
+    /// Sends a request, runs until idle, and returns the received frames.
     pub fn call(&mut self, peer: Peer, xid: i32, request: &Request<'_>) -> Vec<Frame> {
         self.ask(peer, xid, request);
         self.settle();

@@ -163,7 +163,7 @@ impl Frontend {
         request: Box<LongRequest>,
     ) {
         let (op, mut request) = (OpCode::MultiRead, Some(request));
-        let waiting = || DeferredKind::LongRead(request.take().expect("it is taken once"));
+        let waiting = || DeferredKind::LongRead(request.take().expect("the request is taken only once"));
         self.wait_for_barrier(cx, false, waiting);
         let Some(LongRequest { mut outline, body, reservation, .. }) = request.map(|request| *request) else {
             return;

@@ -34,12 +34,12 @@ fn the_longest_waiting_connection_resumes_first() {
     }
     assert_eq!(outstanding(&frontend), [4, 1, 1, 1, 0]);
     send(&mut frontend, idle, &get("/", false), START);
-    assert_eq!(answers(&mut frontend, idle).len(), 1, "it has nothing else under way");
+    assert_eq!(answers(&mut frontend, idle).len(), 1, "the connection has no other request in flight");
     // A connection that waits for its session is not queued.
     let early = ask_session(&mut frontend, SessionId::NONE, Zxid::ZERO);
     frontend.receive(early, &vec![0; 64 << 10], START);
     assert!(!frontend.wants_read(early));
-    assert_eq!(left(&frontend, "connections that wait for room"), Some(4));
+    assert_eq!(left(&frontend, "connections in the capacity queue"), Some(4));
     end(&mut frontend, early, START);
 
     end(&mut frontend, gone, START);
@@ -59,7 +59,7 @@ fn a_connection_is_in_the_capacity_queue_once_per_wait() {
     frontend.receive(id, &encoded(&set(b"x")).repeat(5), START);
     let write = frontend.connections[id].newest_write();
     publish(&mut frontend, &inbox, 6, ordering::applied(write), START);
-    assert_eq!(left(&frontend, "connections that wait for room"), Some(1));
+    assert_eq!(left(&frontend, "connections in the capacity queue"), Some(1));
     for (other, expected) in others.into_iter().zip([2, 3]) {
         end(&mut frontend, other, START);
         assert_eq!(ordering::unanswered(&frontend, id), expected);
@@ -118,11 +118,11 @@ fn a_connection_is_in_the_output_queue_once_per_wait() {
         ordering::pile_up(&mut frontend, slow, 101);
         send(&mut frontend, other, &Request::Ping, START);
         publish(&mut frontend, &inbox, 5, Published::BarrierPassed(ticket), START);
-        assert_eq!(left(&frontend, "connections that wait for others to read"), Some(1));
+        assert_eq!(left(&frontend, "connections in the output queue"), Some(1));
         take_output(&mut frontend, slow);
         frontend.output_progress(slow, START);
         assert_eq!(answers(&mut frontend, other).len(), 2);
-        assert_eq!(left(&frontend, "connections that are not read from"), None);
+        assert_eq!(left(&frontend, "paused connections"), None);
     }
 }
 
@@ -133,7 +133,7 @@ fn connections_that_give_up_waiting_are_forgotten_and_the_others_are_not() {
     for &id in &crowd {
         frontend.receive(id, &[0], START);
     }
-    let waiting = |frontend: &Frontend| left(frontend, "connections that wait for others to read").unwrap();
+    let waiting = |frontend: &Frontend| left(frontend, "connections in the output queue").unwrap();
     assert_eq!(waiting(&frontend), 2 + crowd.len());
     for id in crowd {
         end(&mut frontend, id, START);

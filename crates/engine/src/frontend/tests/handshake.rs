@@ -33,7 +33,7 @@ fn a_word_is_answered_when_it_is_whole_and_nothing_behind_it() {
         assert_eq!(frontend.output(id).unwrap().unsent(), b"imok");
         assert_eq!(end(&mut frontend, id, START), Some(ConnectionEnd::TextAnswered));
         let requests = frontend.take_requests(START, START).unwrap();
-        assert_eq!(requests.touches, [], "no session was heard");
+        assert_eq!(requests.touches, [], "no heartbeat is reported");
     }
 }
 
@@ -114,7 +114,7 @@ fn a_connection_without_a_session_is_closed_at_the_deadline_that_was_named() {
     let deadline = frontend.next_deadline();
     assert_eq!(deadline, START + 10_000);
     assert_eq!(frontend.leftovers(deadline), []);
-    assert_eq!(frontend.leftovers(deadline + 1), [("connections that are late with a session", 1)]);
+    assert_eq!(frontend.leftovers(deadline + 1), [("overdue handshake deadlines", 1)]);
     frontend.tick(deadline);
     let closed = frontend.remove(id, ConnectionEnd::PeerClosed, deadline).unwrap();
     assert_eq!((closed.end, closed.session), (ConnectionEnd::NoSession, None));

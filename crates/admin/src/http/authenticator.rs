@@ -42,7 +42,7 @@ fn log_in(sasl: &SaslSettings, credentials: &[u8]) -> Result<Vec<AuthId>, Failur
     let (user, password) = text.ok_or(Failure::Malformed("USER:PASSWORD is expected"))?;
     let nonce = || {
         let mut nonce = [0; 16];
-        getrandom::fill(&mut nonce).expect("the operating system has random numbers");
+        getrandom::fill(&mut nonce).expect("the operating system provides random numbers");
         nonce
     };
     let mut server = ServerSession::new(&sasl.mechanism, nonce());

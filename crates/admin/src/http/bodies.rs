@@ -66,7 +66,7 @@ impl Bodies {
         }
         match self.take(bytes, activity) {
             Some(place) => reply.map(|body| Counted { body, part: Bytes::new(), place }.boxed_unsync()),
-            None => no_room("too many replies wait for slow readers: try again\n"),
+            None => no_room("too many large responses are waiting for slow clients: try again\n"),
         }
     }
 
@@ -79,7 +79,7 @@ impl Bodies {
         if bytes <= SMALL {
             return Ok(None);
         }
-        let refusal = || Box::new(no_room("too many large requests are on their way: try again\n"));
+        let refusal = || Box::new(no_room("too many large requests are in progress: try again\n"));
         self.take(bytes, activity).map(Some).ok_or_else(refusal)
     }
 
@@ -97,7 +97,7 @@ impl Bodies {
                 break;
             }
             // With its connection its memory goes.
-            let oldest = bodies.remove(&number).expect("it is one of them");
+            let oldest = bodies.remove(&number).expect("the id was taken from this map");
             held -= oldest.bytes;
             oldest.activity.give_up();
         }
@@ -201,7 +201,7 @@ mod tests {
         assert!(young.take(61, &activity).is_none());
         let third = young.take(60, &activity).unwrap();
         drop((second, third));
-        assert!(young.take(1_000, &activity).is_some(), "one alone may have more");
+        assert!(young.take(1_000, &activity).is_some(), "a single body may exceed the limit");
 
         let old = bodies(Duration::ZERO);
         let given_up = Arc::<Activity>::default();
@@ -226,7 +226,7 @@ mod tests {
     async fn large_requests_have_a_limit_together() {
         let (requests, activity) = (bodies(Duration::from_secs(3_600)), Arc::<Activity>::default());
         let place = requests.expect(SMALL + 1, &activity).ok().flatten();
-        assert!(place.is_some(), "one alone may have more");
+        assert!(place.is_some(), "a single body may exceed the limit");
         let refusal = requests.expect(SMALL + 1, &activity).err().unwrap();
         assert_eq!(refusal.status(), StatusCode::SERVICE_UNAVAILABLE);
         assert!(requests.expect(SMALL, &activity).is_ok());
@@ -239,7 +239,7 @@ mod tests {
         let (replies, activity) = (bodies(GRACE), Arc::<Activity>::default());
         let text = vec![b'x'; 3 * SMALL + 1];
         let reply = replies.count(plain(StatusCode::OK, text.clone()), &activity);
-        assert_eq!(reply.body().size_hint().exact(), Some(text.len() as u64), "clients are told the length");
+        assert_eq!(reply.body().size_hint().exact(), Some(text.len() as u64), "the length is preserved");
         let mut body = reply.into_body();
         let mut parts = Vec::new();
         while let Some(frame) = body.frame().await {

@@ -32,7 +32,7 @@ pub(super) async fn serve(stream: TcpStream, peer: SocketAddr, activity: Arc<Act
     tokio::select! {
         () = begin(stream, peer, activity.clone(), port) => {}
         () = activity.is_over(quiet) => {
-            tracing::debug!(%peer, "a connection for HTTP is closed: nothing has moved on it");
+            tracing::debug!(%peer, "closed an idle HTTP connection");
         }
     }
 }
@@ -53,7 +53,7 @@ async fn begin(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, por
             let client = Client { is_encrypted: true, identities, ..plain };
             serve_requests(stream, client, activity, port).await;
         }
-        Err(error) => tracing::debug!(%peer, %error, "a TLS handshake for HTTP has failed"),
+        Err(error) => tracing::debug!(%peer, %error, "TLS handshake failed on the HTTP port"),
     }
 }
 
@@ -69,7 +69,7 @@ where
             let is_refused =
                 !request.client.is_encrypted && port.https.as_ref().is_some_and(|https| https.is_forced);
             let response = match is_refused {
-                true => plain(StatusCode::BAD_REQUEST, "this port takes HTTPS alone (admin.forceHttps)\n"),
+                true => plain(StatusCode::BAD_REQUEST, "this port accepts only HTTPS (admin.forceHttps)\n"),
                 false => port.routes.answer(request).await,
             };
             drop(work);
@@ -85,7 +85,7 @@ where
         .max_buf_size(MAX_HEAD_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     if let Err(error) = std::future::poll_fn(|context| connection.poll_without_shutdown(context)).await {
-        tracing::debug!(%peer, %error, "a connection for HTTP ended early");
+        tracing::debug!(%peer, %error, "HTTP connection closed with an error");
     }
     close(connection.into_parts().io.into_inner()).await;
 }

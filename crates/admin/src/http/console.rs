@@ -25,7 +25,7 @@ fn way_to_the_page() -> Response {
 fn file(request: &Request) -> Response {
     let path = request.path().strip_prefix(ROOT).unwrap_or_default();
     let Some(file) = ostler_console::file(path) else {
-        return plain(StatusCode::NOT_FOUND, "the console has no such file\n");
+        return plain(StatusCode::NOT_FOUND, "console file not found\n");
     };
     let tags = request.header("if-none-match").unwrap_or_default().split(',');
     let is_known = tags.map(|tag| tag.trim().trim_start_matches("W/")).any(|tag| tag == file.etag);

@@ -76,7 +76,7 @@ impl Check {
     /// `None` if all is well, as far as this check goes.
     fn fault(self, context: Option<&Context>, pulses: &Pulses) -> Option<String> {
         let Some(context) = context else {
-            return (self == Check::Data).then(|| "the server is starting: it reads its data".to_owned());
+            return (self == Check::Data).then(|| "the server is starting: loading its data".to_owned());
         };
         let trouble = |is_meant: fn(&Trouble) -> bool| {
             context.server.metrics.troubles().find(is_meant).map(|trouble| trouble.to_string())
@@ -89,14 +89,14 @@ impl Check {
             }),
             Check::Majority => match context.server.metrics.mode() {
                 Some(Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer) => None,
-                Some(Mode::ReadOnly) => Some(
-                    "the server is out of touch with a majority, and serves read-only clients alone"
-                        .to_owned(),
-                ),
-                None => Some("the server is out of touch with a majority, or behind it".to_owned()),
+                Some(Mode::ReadOnly) => {
+                    Some("the server cannot reach a quorum, and serves only read-only clients".to_owned())
+                }
+                None => Some("the server cannot reach a quorum, or is still catching up".to_owned()),
             },
             Check::Disk => context.server.metrics.is_draining().then(|| {
-                "the log cannot grow on this server, so it sends its clients to the others".to_owned()
+                "the log cannot grow on this server, so it redirects its clients to the other servers"
+                    .to_owned()
             }),
             Check::Log => trouble(|trouble| matches!(trouble, Trouble::Log(_) | Trouble::LogElsewhere(_))),
             Check::Memory => {
@@ -171,7 +171,7 @@ impl Health {
         };
         let role = mode.map(|mode| mode.to_string());
         let told = Told { status, reason, role, checks: &self.checks, unknown_checks: &self.unknown };
-        let text = serde_json::to_string(&told).expect("it is text by name") + "\n";
+        let text = serde_json::to_string(&told).expect("the response always serializes") + "\n";
         reply(code, "application/json", text)
     }
 }
@@ -188,7 +188,7 @@ impl Pulses {
     fn fault(&self, context: &Context) -> Option<String> {
         let mut pulses = self.0.lock();
         pulses.resize_with(context.server.workers.len() + 1, || None);
-        let (core, workers) = pulses.split_first_mut().expect("there is one more than workers");
+        let (core, workers) = pulses.split_first_mut().expect("the first probe belongs to the core");
         let ask_core = |answer| {
             // It ends with the server.
             let _ = context.server.core.send(CoreEvent::Pulse(answer));
@@ -202,7 +202,7 @@ impl Pulses {
         let all: Vec<_> = core.into_iter().chain(workers).collect();
         let stuck = all.into_iter().find(|(_, silence)| *silence >= STUCK);
         stuck.map(|(name, silence)| {
-            format!("the thread ostler-{name} has not answered for {} s", silence.as_secs())
+            format!("the thread ostler-{name} has not responded for {} s", silence.as_secs())
         })
     }
 }

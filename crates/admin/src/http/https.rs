@@ -106,7 +106,7 @@ impl Https {
             }
             Some(Err(error)) => {
                 tracing::error!(
-                    "the new key and trust stores for HTTPS cannot be used, the old ones stay: {error}"
+                    "failed to reload the key and trust stores for HTTPS, keeping the old ones: {error}"
                 );
             }
             None => {}

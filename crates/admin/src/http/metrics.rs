@@ -21,8 +21,8 @@ fn exposition(context: &Context, process: bool) -> Response {
     match prometheus::text(&rows) {
         Ok(text) => reply(StatusCode::OK, prometheus::CONTENT_TYPE, text),
         Err(error) => {
-            tracing::error!(%error, "the metrics cannot be written as text");
-            let text = "the metrics cannot be written as text; see the log\n";
+            tracing::error!(%error, "failed to encode the metrics");
+            let text = "failed to encode the metrics; see the server's log\n";
             reply(StatusCode::INTERNAL_SERVER_ERROR, "text/plain; charset=utf-8", text)
         }
     }

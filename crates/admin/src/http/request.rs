@@ -101,11 +101,13 @@ impl Request {
                 None => whole.to_bytes(),
             }),
             Ok(Err(error)) if error.is::<LengthLimitError>() => {
-                let text = format!("the body of this request may have {most} bytes\n");
+                let text = format!("request body too large: the limit is {most} bytes\n");
                 Err(plain(StatusCode::PAYLOAD_TOO_LARGE, text))
             }
-            Ok(Err(error)) => Err(plain(StatusCode::BAD_REQUEST, format!("the body is broken: {error}\n"))),
-            Err(_) => Err(plain(StatusCode::REQUEST_TIMEOUT, "the body of this request came too slowly\n")),
+            Ok(Err(error)) => {
+                Err(plain(StatusCode::BAD_REQUEST, format!("malformed request body: {error}\n")))
+            }
+            Err(_) => Err(plain(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body\n")),
         }
     }
 }

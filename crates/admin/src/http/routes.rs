@@ -157,7 +157,7 @@ impl Routes {
             known.extend(known.contains(&"GET").then_some("HEAD"));
             let known = known.join(", ");
             let mut refusal = plain(StatusCode::METHOD_NOT_ALLOWED, format!("{known} only\n"));
-            let known = HeaderValue::from_str(&known).expect("names of methods are plain text");
+            let known = HeaderValue::from_str(&known).expect("method names are valid header values");
             refusal.headers_mut().insert(ALLOW, known);
             Box::new(refusal)
         })
@@ -169,12 +169,12 @@ impl Routes {
             |path: &str| self.below.keys().any(|prefix| path != prefix && path.starts_with(prefix));
         let paths = self.exact.keys().chain(self.below.keys()).map(String::as_str);
         let places: Vec<&str> = paths.filter(|path| !is_nested(path)).collect();
-        format!("not found; there is something at {}\n", places.join(", "))
+        format!("not found; this port serves content at {}\n", places.join(", "))
     }
 }
 
 pub(crate) fn starting() -> Response {
-    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, "the server is starting: it reads its data\n");
+    let mut response = plain(StatusCode::SERVICE_UNAVAILABLE, "the server is starting: loading its data\n");
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
     response
 }
@@ -218,6 +218,6 @@ mod tests {
         assert_eq!(ask(&routes, Method::PUT, "/a").await, (405, "GET, POST, HEAD only\n".to_owned()));
         let (status, text) = ask(&routes, Method::GET, "/").await;
         assert!(status == 404 && text.ends_with(" at /a, /context, /a/\n"), "{text}");
-        assert_eq!(ask(&routes, Method::GET, "/context").await.0, 503, "there are no data yet");
+        assert_eq!(ask(&routes, Method::GET, "/context").await.0, 503, "the data is not loaded yet");
     }
 }

@@ -107,7 +107,7 @@ impl Drop for HttpServer {
     fn drop(&mut self) {
         drop(self.stop.take());
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the thread for HTTP had panicked");
+            tracing::error!("the HTTP thread panicked");
         }
     }
 }
@@ -117,8 +117,7 @@ async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                if let Some(text) = log_rate_limit::due(Line::warning("cannot accept a connection for HTTP"))
-                {
+                if let Some(text) = log_rate_limit::due(Line::warning("cannot accept an HTTP connection")) {
                     tracing::warn!(%error, "{text}; {}", Obstacle::of(&error).remedy());
                 }
                 tokio::time::sleep(BACK_OFF).await;

@@ -19,37 +19,37 @@ pub(super) fn rows(backups: &BackupStats) -> [Metric; 7] {
     [
         Metric::gauge(
             "ostler_backup_age_seconds",
-            "Time since the newest good snapshot in the store was begun, or since the start if there is none",
+            "Age of the newest valid snapshot in the backup store, or time since startup if there is none",
             backups.age_seconds(),
         ),
         Metric::gauge(
             "ostler_backup_interval_seconds",
-            "Time between two snapshots (ostler.backup.interval)",
+            "Interval between backup snapshots (ostler.backup.interval)",
             backups.interval().as_secs(),
         ),
         Metric::gauge(
             "ostler_backup_log_age_seconds",
-            "Time of which the changes are not in the store yet",
+            "Time span of the changes that are not yet in the backup store",
             backups.log_age_seconds(),
         ),
         Metric::gauge(
             "ostler_backup_bytes",
-            "Size of the newest good snapshot in the store",
+            "Size of the newest valid snapshot in the backup store",
             backups.bytes(),
         ),
         Metric::gauge(
             "ostler_backup_copy_time",
-            "Making the last snapshot of this server for the store and copying it, milliseconds",
+            "Time to create and upload this server's last backup snapshot, milliseconds",
             copy_ms,
         ),
         Metric::gauge(
             "ostler_backup_check_time",
-            "Reading that snapshot back and restoring it, milliseconds",
+            "Time to verify the last backup snapshot by downloading and restoring it, milliseconds",
             check_ms,
         ),
         Metric::counter(
             "ostler_backup_failures_total",
-            "Attempts to write to the store that failed",
+            "Failed writes to the backup store",
             backups.failures(),
         ),
     ]

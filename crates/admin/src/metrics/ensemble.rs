@@ -20,7 +20,7 @@ impl Metrics {
             None if in_ensemble => "looking".to_owned(),
             None => Mode::Standalone.to_string(),
         };
-        let help = "What this server is: standalone, leader, follower, observer, read-only, looking";
+        let help = "Role of this server: standalone, leader, follower, observer, read-only, looking";
         let mut rows = vec![Metric::text("server_state", help, state)];
         if in_ensemble {
             let status = self.sources.status.lock();
@@ -35,7 +35,7 @@ impl Metrics {
                 Some(Mode::Leader | Mode::Follower | Mode::Observer) => " - broadcast",
                 Some(Mode::Standalone | Mode::ReadOnly) | None => " - synchronization",
             };
-            let help = "What this server does in its ensemble, and how far it is with it";
+            let help = "Role of this server in its ensemble, and its synchronization phase";
             rows.push(Metric::text("peer_state", help, format!("{part}{phase}")));
         }
         rows
@@ -62,21 +62,25 @@ impl Metrics {
         let sizes = status.proposals.sizes.map(|sizes| [sizes.last, sizes.max, sizes.min]);
         let [last, max, min] = sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
         vec![
-            Metric::gauge("followers", "The name of learners before ZooKeeper 3.6", active.len() as u64),
+            Metric::gauge(
+                "followers",
+                "Same as learners, under its name before ZooKeeper 3.6",
+                active.len() as u64,
+            ),
             Metric::gauge(
                 "synced_followers",
-                "Servers that vote, or are about to, and are at most a little behind",
+                "Followers in sync with this leader, including those that do not vote yet",
                 followers,
             ),
             Metric::gauge(
                 "pending_syncs",
-                "Reads (sync) of this server's clients that wait for what was committed before them",
+                "Sync requests of this server's clients that are waiting for earlier commits",
                 self.total(|s| s.barriers.get()),
             ),
             Metric::gauge("learners", "Servers connected to this leader", active.len() as u64),
-            Metric::gauge("synced_non_voting_followers", "Those of them that do not vote yet", non_voting),
-            Metric::gauge("synced_observers", "Observers that are at most a little behind", observers),
-            Metric::gauge("leader_uptime", "Time since this server began to lead, milliseconds", uptime),
+            Metric::gauge("synced_non_voting_followers", "Synced followers that do not vote yet", non_voting),
+            Metric::gauge("synced_observers", "Observers in sync with this leader", observers),
+            Metric::gauge("leader_uptime", "Time since this server became leader, milliseconds", uptime),
             Metric::gauge("last_proposal_size", "Size of the last command proposed, bytes", last),
             Metric::gauge("max_proposal_size", "Size of the largest command proposed, bytes", max),
             Metric::gauge("min_proposal_size", "Size of the smallest command proposed, bytes", min),
@@ -93,7 +97,7 @@ impl Metrics {
             });
             rows.push(Metric {
                 name: "ostler_peer_lag",
-                help: "Log entries that a server is behind this leader, by its node",
+                help: "Replication lag behind this leader in log entries, by node",
                 value: Value::Gauges(lag.collect()),
             });
         }
@@ -102,28 +106,28 @@ impl Metrics {
             at => clock::now().saturating_sub(at),
         };
         rows.extend([
-            Metric::gauge("quorum_size", "Servers that vote", status.membership.voters.len() as u64),
-            Metric::gauge("ostler_term", "The term of consensus", status.term.0),
+            Metric::gauge("quorum_size", "Number of voting servers", status.membership.voters.len() as u64),
+            Metric::gauge("ostler_term", "Current consensus term", status.term.0),
             Metric::gauge(
                 "ostler_committed_index",
-                "The last log entry known to be committed",
+                "Index of the last log entry known to be committed",
                 status.committed.0,
             ),
-            Metric::gauge("ostler_last_index", "The last entry in the log", status.last.0),
+            Metric::gauge("ostler_last_index", "Index of the last log entry", status.last.0),
             Metric::gauge(
                 "ostler_parked_bytes",
-                "Writes of this server's clients that wait for the log, bytes",
+                "Size of the client writes on this server that are waiting for the log, bytes",
                 status.pending.0 as u64,
             ),
-            Metric::counter("ostler_leader_changes", "Leaders seen since the start", status.leader_changes),
+            Metric::counter("ostler_leader_changes", "Leaders seen since startup", status.leader_changes),
             Metric::counter(
                 "ostler_passed_on_again",
-                "Times that waiting writes were passed on again: to another leader, or on another link",
+                "Times that pending writes were forwarded again, to a new leader or over a new link",
                 status.passed_on_again,
             ),
             Metric::gauge(
                 "ostler_since_contact",
-                "Time since this server was last known to be in touch with a majority, milliseconds",
+                "Time since this server last had confirmed contact with a quorum, milliseconds",
                 since_contact,
             ),
         ]);

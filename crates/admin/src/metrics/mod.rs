@@ -36,15 +36,15 @@ pub(crate) mod tests {
         let some = Distribution { count: 4, sum: 5.25, min: 0.5, max: 3.75, recent };
         let by_top = vec![("a".to_owned(), Number::Whole(7)), ("b\"\\".to_owned(), Number::Whole(-1))];
         vec![
-            Metric::text("server_state", "What this server is", "standalone"),
+            Metric::text("server_state", "Role of this server", "standalone"),
             Metric::gauge("znode_count", "Znodes", 9u64),
             Metric::gauge("avg_latency", "Average, milliseconds", 0.6186),
             Metric::gauge("last_client_response_size", "Bytes", -1i64),
-            Metric::counter("connection_rejected", "Connections turned away", 1u64),
+            Metric::counter("connection_rejected", "Connections rejected", 1u64),
             Metric { name: "quota_count_limit_per_namespace", help: "Limit", value: Value::Gauges(by_top) },
             Metric {
                 name: "quota_bytes_limit_per_namespace",
-                help: "Nobody has one",
+                help: "No quota is set",
                 value: Value::Gauges(vec![]),
             },
             Metric { name: "fsynctime", help: "Time of an fsync, milliseconds", value: Value::Basic(some) },

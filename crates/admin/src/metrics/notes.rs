@@ -53,8 +53,8 @@ impl Metrics {
         let set_aside = self.sources.set_aside.as_ref().filter(|aside| aside.age() < SET_ASIDE_IS_NEWS);
         let set_aside = set_aside.map(|aside| {
             format!(
-                "the data of this server could not be used, and everything came from the others; look at the disk. {} has what \
-                 is left of the old data: remove it when it is not needed",
+                "the data of this server could not be used and was fetched again from the other servers; \
+                 check the disk. The old data is in {}: remove it when it is no longer needed",
                 aside.dir.display()
             )
         });
@@ -83,10 +83,12 @@ impl Metrics {
         let Sources { log, slow_fsync, .. } = &self.sources;
         let ms = log.fsync.distribution().recent.p99;
         let is_slow = log.fsync.recent_count() >= ENOUGH_WRITES && ms >= slow_fsync.as_secs_f64() * 1_000.0;
-        is_slow.then(|| format!(
-            "the log is written slowly, one of a hundred writes takes {ms:.0} ms or longer; look for what else uses the disk of \
-             dataLogDir, or give the log a faster one"
-        ))
+        is_slow.then(|| {
+            format!(
+                "log writes are slow: the 99th percentile is {ms:.0} ms; check for other load on the disk of \
+             dataLogDir, or move the log to a faster disk"
+            )
+        })
     }
 
     fn low_memory(&self) -> Option<String> {
@@ -94,7 +96,8 @@ impl Metrics {
         let room = memory.room().filter(|_| memory.supply() == Supply::Low)?;
         let most = room.limit.saturating_sub(room.reserve()) >> 20;
         Some(format!(
-            "{room} of memory are in use, and from {most} MiB on creates are refused; delete znodes, or raise {}",
+            "{room} of memory are in use, and creates will be refused at {most} MiB; delete znodes, or \
+             raise {}",
             room.whose
         ))
     }
@@ -103,7 +106,7 @@ impl Metrics {
         let (directory, time) = self.sources.space.full_first()?;
         (time < SOON).then(|| {
             format!(
-                "the disk of {directory} will be full in about {}; make room, enlarge it, or set autopurge.purgeInterval if old \
+                "the disk of {directory} will be full in about {}; free space, enlarge it, or set autopurge.purgeInterval if old \
                  snapshots fill it",
                 spoken(time)
             )
@@ -134,8 +137,8 @@ fn spoken(time: Duration) -> String {
 
 fn certificate_note(seconds_left: i64) -> String {
     match seconds_left {
-        0.. => format!("a certificate of this server ends in {} days; renew it", seconds_left / DAY),
-        _ => "a certificate of this server has ended; renew it".to_owned(),
+        0.. => format!("a certificate of this server expires in {} days; renew it", seconds_left / DAY),
+        _ => "a certificate of this server has expired; renew it".to_owned(),
     }
 }
 
@@ -152,10 +155,7 @@ mod tests {
         assert_eq!(metrics.notes(), Notes::default());
         (0..ENOUGH_WRITES).for_each(|_| metrics.sources.log.fsync.record(Duration::from_secs(3)));
         let told = metrics.notes().to_string();
-        assert!(
-            told.starts_with("Warning: the log is written slowly, one of a hundred writes takes 3"),
-            "{told}"
-        );
+        assert!(told.starts_with("Warning: log writes are slow: the 99th percentile is 3"), "{told}");
     }
 
     #[test]
@@ -183,7 +183,10 @@ mod tests {
 
     #[test]
     fn a_certificate_that_ends_soon_is_warned_of() {
-        assert_eq!(certificate_note(12 * DAY + 7), "a certificate of this server ends in 12 days; renew it");
-        assert_eq!(certificate_note(-1), "a certificate of this server has ended; renew it");
+        assert_eq!(
+            certificate_note(12 * DAY + 7),
+            "a certificate of this server expires in 12 days; renew it"
+        );
+        assert_eq!(certificate_note(-1), "a certificate of this server has expired; renew it");
     }
 }

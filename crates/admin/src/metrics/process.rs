@@ -27,19 +27,19 @@ pub(super) fn rows(started_unix_ms: i64) -> Vec<Metric> {
         },
         Metric::gauge(
             "process_start_time_seconds",
-            "When the server was started, Unix seconds",
+            "Start time of the server, Unix seconds",
             started_unix_ms as f64 / 1e3,
         ),
     ];
     for (name, help, field) in [
-        ("process_resident_memory_bytes", "Memory in use, bytes", "VmRSS:"),
-        ("process_virtual_memory_bytes", "Address space in use, bytes", "VmSize:"),
+        ("process_resident_memory_bytes", "Resident memory size, bytes", "VmRSS:"),
+        ("process_virtual_memory_bytes", "Virtual memory size, bytes", "VmSize:"),
     ] {
         rows.extend(kib(&status, field).map(|kib| Metric::gauge(name, help, kib << 10)));
     }
     if let Some((open, limit)) = file_descriptors() {
         rows.push(Metric::gauge("process_open_fds", "Open file descriptors", open));
-        rows.push(Metric::gauge("process_max_fds", "Most file descriptors that may be open", limit));
+        rows.push(Metric::gauge("process_max_fds", "Maximum number of open file descriptors", limit));
     }
     rows
 }

@@ -108,7 +108,7 @@ mod tests {
         let text = String::from_utf8(text(&super::super::tests::one_of_each()).unwrap()).unwrap();
         assert_eq!(
             text,
-            "# HELP ostler_server_state What this server is\n\
+            "# HELP ostler_server_state Role of this server\n\
              # TYPE ostler_server_state gauge\n\
              ostler_server_state{server_state=\"standalone\"} 1\n\
              # HELP znode_count Znodes\n\
@@ -120,7 +120,7 @@ mod tests {
              # HELP last_client_response_size Bytes\n\
              # TYPE last_client_response_size gauge\n\
              last_client_response_size -1\n\
-             # HELP connection_rejected Connections turned away\n\
+             # HELP connection_rejected Connections rejected\n\
              # TYPE connection_rejected counter\n\
              connection_rejected 1\n\
              # HELP quota_count_limit_per_namespace Limit\n\

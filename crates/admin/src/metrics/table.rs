@@ -180,33 +180,37 @@ impl Metrics {
 
         let mut rows = vec![Metric::text(
             "version",
-            "ZooKeeper's version whose behaviour this is, then Ostler's",
+            "Compatible ZooKeeper version, followed by the Ostler version",
             VERSION,
         )];
         rows.extend(self.states());
         rows.extend([
             // Requests.
-            Metric::gauge("avg_latency", "Average time to a reply, milliseconds", latency_ms.average()),
-            Metric::gauge("max_latency", "Longest time to a reply, milliseconds", latency_ms.max),
-            Metric::gauge("min_latency", "Shortest time to a reply, milliseconds", latency_ms.min),
+            Metric::gauge("avg_latency", "Average request latency, milliseconds", latency_ms.average()),
+            Metric::gauge("max_latency", "Maximum request latency, milliseconds", latency_ms.max),
+            Metric::gauge("min_latency", "Minimum request latency, milliseconds", latency_ms.min),
             Metric::gauge("packets_received", "Packets received from clients", received),
             Metric::gauge("packets_sent", "Packets sent to clients, watch events included", sent),
             Metric::gauge("num_alive_connections", "Client connections", connections),
             Metric::gauge("outstanding_requests", "Requests received and not yet answered", outstanding),
-            Metric::gauge("uptime", "Time since the server began to serve, milliseconds", uptime),
+            Metric::gauge("uptime", "Time since the server started serving, milliseconds", uptime),
             // The tree.
-            Metric::gauge("znode_count", "Znodes, the root counting twice", nodes),
+            Metric::gauge("znode_count", "Number of znodes; the root counts twice", nodes),
             Metric::gauge(
                 "watch_count",
-                "Watches of all kinds; a persistent one counts twice",
+                "Watches of all kinds; a persistent watch counts twice",
                 self.total(|s| s.watches.get()),
             ),
             Metric::gauge("ephemerals_count", "Ephemeral znodes", ephemerals),
-            Metric::gauge("approximate_data_size", "All paths and data, bytes", data_bytes),
+            Metric::gauge("approximate_data_size", "Total size of all paths and data, bytes", data_bytes),
         ]);
         if let Some((open, limit)) = file_descriptors() {
             rows.push(Metric::gauge("open_file_descriptor_count", "Open file descriptors", open));
-            rows.push(Metric::gauge("max_file_descriptor_count", "Most that may be open", limit));
+            rows.push(Metric::gauge(
+                "max_file_descriptor_count",
+                "Maximum number of open file descriptors",
+                limit,
+            ));
         }
         let status = self.in_ensemble().then(|| self.status());
         if let Some(status) = status.as_ref().filter(|status| status.is_leader) {
@@ -215,16 +219,16 @@ impl Metrics {
         rows.extend([
             Metric::gauge("global_sessions", "Sessions of the ensemble", sessions),
             // Sessions are always global, and connections are dropped only by the token bucket.
-            Metric::gauge("local_sessions", "Sessions that only this server knows; always 0", 0u64),
+            Metric::gauge("local_sessions", "Sessions local to this server; always 0", 0u64),
             Metric::gauge(
                 "connection_drop_probability",
-                "Chance of a handshake to be turned away at random; always 0",
+                "Probability that a handshake is dropped at random; always 0",
                 0.0,
             ),
-            Metric::gauge("outstanding_tls_handshake", "TLS handshakes under way", tls.outstanding()),
+            Metric::gauge("outstanding_tls_handshake", "TLS handshakes in progress", tls.outstanding()),
             Metric::gauge(
                 "last_client_response_size",
-                "Last reply or event sent, bytes; -1 if none",
+                "Size of the last reply or event, bytes; -1 if none",
                 last_reply,
             ),
             Metric::gauge("max_client_response_size", "Largest reply or event, bytes; -1 if none", max_reply),
@@ -233,7 +237,7 @@ impl Metrics {
                 "Smallest reply or event, bytes; -1 if none",
                 min_reply,
             ),
-            Metric::gauge("auth_failed_count", "Certificates of clients that were refused", tls.refused()),
+            Metric::gauge("auth_failed_count", "Client certificates rejected", tls.refused()),
         ]);
         rows.extend(self.counters());
         rows.extend(self.summaries());
@@ -266,40 +270,44 @@ impl Metrics {
             ),
             Metric::counter(
                 "connection_rejected",
-                "Connections turned away by maxClientCnxns, maxCnxns and connection_throttle_tokens",
+                "Connections rejected by maxClientCnxns, maxCnxns and connection_throttle_tokens",
                 gate.rejected() + gate.throttled(),
             ),
             Metric::counter(
                 "connection_drop_count",
-                "Connections that their clients closed without ending the session",
+                "Connections closed by the client without closing the session",
                 self.total(|s| s.dropped()),
             ),
             Metric::counter(
                 "connection_request_count",
-                "Handshakes of clients, for new sessions and old ones",
+                "Client handshakes, for new and existing sessions",
                 self.total(|s| s.connect_requests.get()),
             ),
             Metric::counter(
                 "connection_revalidate_count",
-                "Sessions that came back on a new connection",
+                "Sessions resumed on a new connection",
                 self.total(|s| s.sessions_attached.get()),
             ),
             Metric::counter(
                 "large_requests_rejected",
-                "Requests refused by largeRequestMaxBytes; always 0, it has no effect",
+                "Requests refused by largeRequestMaxBytes; always 0, because the setting has no effect",
                 0u64,
             ),
             Metric::counter(
                 "sessionless_connections_expired",
-                "Connections closed because they asked for no session in time",
+                "Connections closed because they did not request a session in time",
                 self.total(|s| s.sessionless_closed.get()),
             ),
             Metric::counter(
                 "stale_sessions_expired",
-                "Sessions that expired while this server led",
+                "Sessions that expired while this server was leader",
                 counts.sessions_expired(),
             ),
-            Metric::counter("looking_count", "Times that this server looked for a leader", counts.looked),
+            Metric::counter(
+                "looking_count",
+                "Times that this server started looking for a leader",
+                counts.looked,
+            ),
             Metric::counter(
                 "proposal_count",
                 "Commands that this server proposed as the leader",
@@ -307,12 +315,12 @@ impl Metrics {
             ),
             Metric::counter(
                 "commit_count",
-                "Commands that were committed while this server led",
+                "Commands that were committed while this server was leader",
                 status.commits,
             ),
             Metric::counter(
                 "snap_count",
-                "Snapshots that other servers have got from this one",
+                "Snapshots sent to other servers",
                 self.sources.snapshots_sent.load(Ordering::Relaxed),
             ),
             Metric::counter(
@@ -322,12 +330,12 @@ impl Metrics {
             ),
             Metric::counter(
                 "fsync_threshold_exceed_count",
-                "Writes of the log slower than fsync.warningthresholdms",
+                "Log writes slower than fsync.warningthresholdms",
                 self.sources.log.slow(),
             ),
             Metric::counter(
                 "throttled_ops",
-                "Writes refused (THROTTLEDOP) because there is no room for them on the disk or in memory",
+                "Writes refused (THROTTLEDOP) for lack of disk space or memory",
                 self.total(|s| s.refused_full.get()),
             ),
             Metric::counter(
@@ -350,34 +358,34 @@ impl Metrics {
         vec![
             Metric {
                 name: "readlatency",
-                help: "From a request that is answered without the log to its reply, milliseconds",
+                help: "Latency of requests that are answered without the log, milliseconds",
                 value: Value::Advanced(spread(|stats| &stats.read_ms)),
             },
             Metric {
                 name: "updatelatency",
-                help: "From a request that goes through the log to its reply, milliseconds",
+                help: "Latency of requests that go through the log, milliseconds",
                 value: Value::Advanced(spread(|stats| &stats.write_ms)),
             },
             Metric {
                 name: "propagation_latency",
-                help: "From the proposal of a log entry to its application here, milliseconds",
+                help: "Time from the proposal of a log entry until this server applies it, milliseconds",
                 value: Value::Advanced(core.propagation.distribution()),
             },
-            told("node_created_watch_count", "Connections told that a znode was created", |s| &s.told[0]),
-            told("node_deleted_watch_count", "Connections told that a znode was deleted", |s| &s.told[1]),
-            told("node_changed_watch_count", "Connections told that data changed", |s| &s.told[2]),
-            told("node_children_watch_count", "Connections told that children changed", |s| &s.told[3]),
-            Metric::basic("fsynctime", "Write and fsync of the log, milliseconds", &log.fsync),
-            Metric::basic("snapshottime", "Writing a snapshot, milliseconds", &snapshots.time),
+            told("node_created_watch_count", "Watchers notified of a znode creation", |s| &s.told[0]),
+            told("node_deleted_watch_count", "Watchers notified of a znode deletion", |s| &s.told[1]),
+            told("node_changed_watch_count", "Watchers notified of a data change", |s| &s.told[2]),
+            told("node_children_watch_count", "Watchers notified of a child change", |s| &s.told[3]),
+            Metric::basic("fsynctime", "Time to write and fsync the log, milliseconds", &log.fsync),
+            Metric::basic("snapshottime", "Time to write a snapshot, milliseconds", &snapshots.time),
             Metric::basic(
                 "election_time",
-                "From the loss of a leader, or the start, to the next one, milliseconds",
+                "Time to find a leader after startup or the loss of a leader, milliseconds",
                 &core.elections,
             ),
-            Metric::basic("dbinittime", "From start to serving, milliseconds", &self.startup),
+            Metric::basic("dbinittime", "Time from startup until serving, milliseconds", &self.startup),
             Metric::basic(
                 "startup_snap_load_time",
-                "Reading a snapshot at the start, milliseconds",
+                "Time to load the snapshot at startup, milliseconds",
                 &self.startup_snapshot,
             ),
         ]
@@ -393,18 +401,18 @@ impl Metrics {
         let expiry = self.sources.status.lock().expiry;
         let applied = state.read().applied_index().0;
         let certificate = certificates.seconds_left(SystemTime::now()).map(|left| {
-            let help = "Time until the first certificate ends that this server shows, seconds; less than 0 afterwards";
+            let help = "Time until this server's first certificate expires, seconds; negative once expired";
             Metric::gauge("ostler_certificate_seconds_left", help, left)
         });
         let mut rows = vec![
             Metric::counter(
                 "ostler_fsync_threshold_exceed_count",
-                "Writes of the log slower than fsync.warningthresholdms",
+                "Log writes slower than fsync.warningthresholdms",
                 log.slow(),
             ),
             Metric::counter(
                 "ostler_sessions_created",
-                "Sessions opened here",
+                "Sessions opened on this server",
                 self.total(|s| s.sessions_created.get()),
             ),
             Metric::counter(
@@ -414,12 +422,12 @@ impl Metrics {
             ),
             Metric::counter(
                 "ostler_oversized_requests_total",
-                "Requests larger than jute.maxbuffer, refused",
+                "Requests refused for exceeding jute.maxbuffer",
                 self.total(|s| s.oversized.get()),
             ),
             Metric::counter(
                 "ostler_handshakes_throttled_total",
-                "Handshakes turned away by connection_throttle_tokens",
+                "Handshakes rejected by connection_throttle_tokens",
                 gate.throttled(),
             ),
             Metric::gauge(
@@ -434,18 +442,18 @@ impl Metrics {
             ),
             Metric::counter(
                 "ostler_audit_lines_lost_total",
-                "Lines of the audit log lost because its disk was too slow or took none",
+                "Audit log lines lost because the disk was too slow or the write failed",
                 audit.lost(),
             ),
-            Metric::gauge("ostler_applied_index", "The last log entry applied", applied),
+            Metric::gauge("ostler_applied_index", "Index of the last applied log entry", applied),
             Metric::gauge(
                 "ostler_sessions_about_to_expire",
-                "Sessions with less than a third of their timeout left; 0 unless this server leads",
+                "Sessions with less than a third of their timeout left; 0 unless this server is leader",
                 expiry.about_to_expire as u64,
             ),
             Metric::gauge(
                 "ostler_sessions_held_back",
-                "Sessions whose time is over and that wait for ostler.sessionExpiriesPerSecond",
+                "Timed-out sessions whose expiry is delayed by ostler.sessionExpiriesPerSecond",
                 expiry.held_back as u64,
             ),
             Metric::gauge(
@@ -455,45 +463,45 @@ impl Metrics {
             ),
             Metric {
                 name: "ostler_sessions_ended_total",
-                help: "Sessions that ended while this server led, by how",
+                help: "Sessions that ended while this server was leader, by cause",
                 value: Value::Counters(counts.ended()),
             },
             Metric {
                 name: "ostler_sessions_expired_total",
-                help: "Sessions that expired and that this server had held, by cause",
+                help: "Expired sessions that this server owned, by cause",
                 value: Value::Counters(counts.expired()),
             },
             Metric {
                 name: "ostler_connections_closed_total",
-                help: "Connections of clients that are closed, by reason",
+                help: "Closed client connections, by reason",
                 value: Value::Counters(closed.collect()),
             },
             Metric {
                 name: "ostler_disk_free_bytes",
-                help: "Room on the disks of dataDir and dataLogDir, bytes, measured every minute",
+                help: "Free space on the disks of dataDir and dataLogDir, bytes, measured every minute",
                 value: Value::Gauges(space.free_bytes()),
             },
             Metric {
                 name: "ostler_disk_full_in_seconds",
-                help: "Time until these disks are full, if they go on filling up as in the last day",
+                help: "Time until the disks of dataDir and dataLogDir are full, at the last day's growth rate",
                 value: Value::Gauges(space.full_in_seconds()),
             },
             Metric::gauge(
                 "ostler_memory_has_room",
-                "1, or 0 while some server is short of memory and the tree must not grow",
+                "1, or 0 while any server is low on memory and creates are refused",
                 u64::from(gate.memory().growth_allowed()),
             ),
         ];
         if let Some(Room { limit, used, .. }) = gate.memory().room() {
             let limit_help =
-                "Memory that the server may have, by its container, the machine or ostler.memoryLimit, bytes";
-            let used_help = "What is used of that, without copies of files that the kernel can drop, bytes";
+                "Memory limit of the server, set by its container, the machine or ostler.memoryLimit, bytes";
+            let used_help = "Memory used towards the limit, excluding reclaimable page cache, bytes";
             rows.push(Metric::gauge("ostler_memory_limit_bytes", limit_help, limit));
             rows.push(Metric::gauge("ostler_memory_used_bytes", used_help, used));
         }
         rows.extend(certificate);
         rows.extend(self.sources.set_aside.as_ref().map(|aside| {
-            let help = "When data of this server could not be used and was set aside, Unix time in seconds";
+            let help = "Time at which unusable data of this server was set aside, Unix seconds";
             Metric::gauge("ostler_data_set_aside_timestamp_seconds", help, aside.unix_seconds())
         }));
         rows.extend(self.sources.backups.iter().flat_map(|backups| super::backups::rows(backups)));
@@ -522,15 +530,15 @@ impl Metrics {
             }
         }
         let names = [
-            ("quota_count_limit_per_namespace", "Most znodes that quotas allow below a top-level znode"),
-            ("quota_bytes_limit_per_namespace", "Most bytes that quotas allow below a top-level znode"),
+            ("quota_count_limit_per_namespace", "Sum of the znode count quotas below a top-level znode"),
+            ("quota_bytes_limit_per_namespace", "Sum of the byte quotas below a top-level znode"),
             ("quota_count_usage_per_namespace", "Znodes charged to the quotas below a top-level znode"),
             ("quota_bytes_usage_per_namespace", "Bytes charged to the quotas below a top-level znode"),
         ];
         let errors = self.sources.core.counts().quota_errors.into_iter();
         let errors = Metric {
             name: "quota_exceeded_error_per_namespace",
-            help: "Writes refused by quotas below a top-level znode while this server led",
+            help: "Writes refused by quotas below a top-level znode while this server was leader",
             value: Value::Counters(errors.map(|(top, count)| (top, count.into())).collect()),
         };
         let sums = names.into_iter().enumerate().map(move |(index, (name, help))| {

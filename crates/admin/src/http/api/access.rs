@@ -109,7 +109,7 @@ impl Policy {
             && config.auth.required.is_empty();
         if is_exposed && policy.allows_anonymous && setting.is_none() {
             tracing::warn!(
-                "other machines can read and change znodes on the HTTP port without a login, because this ensemble was founded \
+                "other machines can read and change znodes on the HTTP port without a login, because this ensemble was created \
                  before release 0.3.0; set ostler.http.anonymousZnodes=false to require a login, or true to keep this behaviour"
             );
         }
@@ -171,32 +171,36 @@ impl Denial {
     pub(super) fn error(self, who: &Who, context: &Context) -> ApiError {
         match self {
             Denial::Unreachable => ApiError::not_allowed(
-                "No client port listens on the address that this request came to, so it offers only health checks and statistics.",
+                "Permission denied: no client port listens on this address, so it serves only health \
+                 checks and statistics.",
                 "Connect to the address in clientPortAddress, or to localhost on the server's machine.",
             ),
             Denial::NoCertificate => ApiError::not_allowed(
-                "Clients of this server need a certificate that ssl.trustStore trusts, and this request has none.",
-                "Use HTTPS with such a certificate (admin.portUnification and admin.needClientAuth), or the ostler command.",
+                "Permission denied: this server requires a client certificate that ssl.trustStore trusts.",
+                "Use HTTPS with such a certificate (admin.portUnification and admin.needClientAuth), or \
+                 the ostler command.",
             ),
             Denial::WrongScheme => {
                 let schemes = context.authenticator.settings.required.join(" or ");
-                who.refusal(&format!("Clients of this server must authenticate by {schemes}."))
+                who.refusal(&format!("Permission denied: this server requires authentication by {schemes}."))
             }
             Denial::Unverified => who.refusal(
-                "This request needs a certificate, or a user that an ACL or a setting names: clients need TLS or a login, or the \
-                 request came through a proxy or under another host name.",
+                "Permission denied: this request needs a certificate, or a user that an ACL or a setting \
+                 names. Either the client ports require TLS or a login, or the request used a proxy or an \
+                 unknown host name.",
             ),
             Denial::Remote => who.refusal(
-                "From another machine, znodes need a certificate, or a user that an ACL or a setting names. \
-                 ostler.http.anonymousZnodes=true lifts this.",
+                "Permission denied: remote access to znodes needs a certificate, or a user that an ACL or \
+                 a setting names. Set ostler.http.anonymousZnodes=true to allow anonymous access.",
             ),
             Denial::NotWhitelisted => who.refusal(
-                "Except at localhost, this command needs the super user, a user in ostler.admins, or its word in 4lw.commands.whitelist.",
+                "Permission denied: except on localhost, this command needs the super user, a user in \
+                 ostler.admins, or its word in 4lw.commands.whitelist.",
             ),
             Denial::NotAdmin => {
-                who.refusal("Only the super user and those in the server's setting ostler.admins may see this.")
+                who.refusal("Permission denied: log in as the super user, or add your user to ostler.admins.")
             }
-            Denial::NotSuper => who.refusal("Only the super user may do this."),
+            Denial::NotSuper => who.refusal("Permission denied: only the super user may do this."),
         }
     }
 }

@@ -104,8 +104,8 @@ fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
         let id = membership.id_of(membership.server_of(peer.node)?).get();
         let behind = status.last.0.saturating_sub(peer.matched.0);
         let text = match (peer.active, peer.in_snapshot) {
-            (false, _) => "it cannot be reached".to_owned(),
-            (true, true) => "it fetches a snapshot".to_owned(),
+            (false, _) => "it is unreachable".to_owned(),
+            (true, true) => "it is fetching a snapshot".to_owned(),
             (true, false) => format!("it is {behind} log entries behind"),
         };
         Some((id, text))

@@ -35,7 +35,7 @@ pub(super) struct Session {
 impl Session {
     /// A new session with the identities of `who`.
     pub(super) fn open(who: &Who, server: &ServerHandle) -> Result<Session> {
-        let refused = |why: &str| ApiError::not_serving(format!("The server takes no changes now: {why}."));
+        let refused = |why: &str| ApiError::not_serving(format!("The server cannot accept writes: {why}."));
         let system = |error: std::io::Error| refused(&error.to_string());
         let (ours, theirs) = UnixStream::pair().map_err(system)?;
         theirs.set_nonblocking(true).map_err(system)?;
@@ -67,12 +67,11 @@ impl Session {
         .encode(&mut request);
         session.stream.write_all(&request).map_err(system)?;
         let deadline = Instant::now() + CONNECT_PATIENCE;
-        let no_majority =
-            |_| refused("it has no contact to a majority, or too many sessions are being opened");
+        let no_majority = |_| refused("it cannot reach a quorum, or too many sessions are being opened");
         let answer = session.frame(deadline).map_err(no_majority)?;
         match ConnectResponse::decode(&answer) {
             Ok(answer) if !answer.is_expired() => Ok(session),
-            Ok(_) | Err(_) => Err(refused("it has refused a session")),
+            Ok(_) | Err(_) => Err(refused("it refused to open a session")),
         }
     }
 
@@ -121,7 +120,7 @@ impl Session {
         while !into.is_empty() {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(std::io::Error::new(ErrorKind::TimedOut, "the server has not answered in time"));
+                return Err(std::io::Error::new(ErrorKind::TimedOut, "timed out waiting for the server"));
             }
             self.stream.set_read_timeout(Some(left.min(HEARTBEAT)))?;
             match self.stream.read(into) {

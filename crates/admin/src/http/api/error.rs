@@ -39,14 +39,14 @@ impl ApiError {
 
     /// The resource has these methods only.
     pub(super) fn bad_method(resource: &str, methods: &str) -> ApiError {
-        let (message, remedy) = (format!("{resource} has no such method."), format!("Use {methods}."));
+        let (message, remedy) = (format!("Method not allowed for {resource}."), format!("Use {methods}."));
         let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "bad_method", message, remedy);
         ApiError { hint: Some(Box::new((ALLOW, methods.to_owned()))), ..error }
     }
 
     /// Something in the request is wrong.
     pub(super) fn bad_request(message: impl Display) -> ApiError {
-        let remedy = "See docs/reference/http-api.md for what this request takes.";
+        let remedy = "See docs/reference/http-api.md for the parameters of this request.";
         ApiError::new(StatusCode::BAD_REQUEST, "bad_request", message.to_string(), remedy)
     }
 
@@ -55,19 +55,19 @@ impl ApiError {
     }
 
     pub(super) fn no_node(path: &str) -> ApiError {
-        let remedy = "Look at its parent: it may have been deleted meanwhile.";
-        ApiError::new(StatusCode::NOT_FOUND, "no_node", format!("There is no znode {path}."), remedy)
+        let remedy = "Check the path. The znode may have been deleted.";
+        ApiError::new(StatusCode::NOT_FOUND, "no_node", format!("Znode {path} not found."), remedy)
     }
 
     pub(super) fn not_serving(why: impl Into<String>) -> ApiError {
-        let remedy = "Try again, or ask another server.";
+        let remedy = "Try again, or use another server.";
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_serving", why, remedy).retry_after(1)
     }
 
     /// A change was sent, and nobody knows what came of it.
     pub(super) fn unknown(why: impl Display) -> ApiError {
-        let message = format!("The change may have been made or not: {why}.");
-        let remedy = "Look whether it was made before you repeat it.";
+        let message = format!("The outcome of the change is unknown: {why}.");
+        let remedy = "Check whether it was applied before you retry.";
         ApiError::new(StatusCode::GATEWAY_TIMEOUT, "unknown", message, remedy)
     }
 
@@ -78,18 +78,18 @@ impl ApiError {
         match error {
             ErrorCode::NoNode => ApiError::no_node(path),
             ErrorCode::NoAuth => ApiError::not_allowed(
-                format!("The access control list does not allow this for {path}."),
-                "Log in as a user whom the list names, or as the super user.",
+                format!("Permission denied: the ACL does not allow this operation on {path}."),
+                "Log in as a user that the ACL allows, or as the super user.",
             ),
             ErrorCode::NodeExists => conflict(
                 "node_exists",
-                format!("{path} exists already."),
-                "Choose another name, or change the znode that is there.",
+                format!("{path} already exists."),
+                "Choose another name, or update the existing znode.",
             ),
             ErrorCode::BadVersion => conflict(
                 "bad_version",
-                format!("Somebody has changed {path} meanwhile."),
-                "Read it again, and repeat the change if it still makes sense.",
+                format!("Version conflict: {path} has changed since it was read."),
+                "Read it again, and retry the change if it is still needed.",
             ),
             ErrorCode::NotEmpty => conflict(
                 "not_empty",
@@ -98,33 +98,31 @@ impl ApiError {
             ),
             ErrorCode::NoChildrenForEphemerals => conflict(
                 "no_children_for_ephemerals",
-                format!("The parent of {path} is ephemeral, and such znodes have no children."),
+                format!("The parent of {path} is ephemeral, and ephemeral znodes cannot have children."),
                 "Choose another parent.",
             ),
             ErrorCode::QuotaExceeded => conflict(
                 "quota_exceeded",
-                format!("A quota leaves no room for this change of {path}."),
-                "Delete something below the quota, or raise it.",
+                format!("Quota exceeded: cannot write {path}."),
+                "Delete znodes in the quota's subtree, or raise the quota.",
             ),
             ErrorCode::ThrottledOp => ApiError::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "no_room",
-                "The servers have no room for this: the disk of the log is full, or memory is short. Nothing was changed.",
-                "Free some space on the disk, or delete znodes. `overview` tells which.",
+                "The servers are out of disk space for the log, or low on memory. Nothing was changed.",
+                "Free disk space, or delete znodes. `overview` shows which resource is exhausted.",
             ),
-            ErrorCode::InvalidAcl => {
-                ApiError::bad_request("the access control list is empty, or an entry of it is not valid")
+            ErrorCode::InvalidAcl => ApiError::bad_request("the ACL is empty or has an invalid entry"),
+            ErrorCode::BadArguments => ApiError::bad_request(format!("{path} is not a valid znode path")),
+            ErrorCode::Unimplemented => {
+                ApiError::bad_request("not enabled on this server: TTL znodes need extendedTypesEnabled")
             }
-            ErrorCode::BadArguments => ApiError::bad_request(format!("{path} cannot be a znode's path")),
-            ErrorCode::Unimplemented => ApiError::bad_request(
-                "the server's settings do not allow this: znodes with a time to live need extendedTypesEnabled",
-            ),
-            ErrorCode::NotReadOnly => ApiError::not_serving("The server has no contact to a majority."),
+            ErrorCode::NotReadOnly => ApiError::not_serving("The server cannot reach a quorum."),
             other => ApiError::new(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "refused",
                 format!("The change of {path} was refused: {other}."),
-                "Nothing was changed. The server's log may say more.",
+                "Nothing was changed. See the server's log for details.",
             ),
         }
     }
@@ -143,7 +141,8 @@ impl ApiError {
         let body = json!({ "error": self.json() });
         let mut response = reply(self.status, super::JSON, body.to_string());
         if let Some((name, value)) = self.hint.as_deref() {
-            let value = HeaderValue::from_str(value).expect("numbers and names of methods are plain text");
+            let value =
+                HeaderValue::from_str(value).expect("numbers and method names are valid header values");
             response.headers_mut().insert(name, value);
         }
         response

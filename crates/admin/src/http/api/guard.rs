@@ -26,8 +26,9 @@ pub(super) fn refuse_foreign_pages(headers: &HeaderMap) -> Result<()> {
     if text("sec-fetch-site").is_none_or(is_own_site) && text(ORIGIN.as_str()).is_none_or(is_own_origin) {
         return Ok(());
     }
-    let remedy = "Open the server's own page, or use a program. Proxies must pass on the header Host.";
-    let message = "A page of another site has sent this request.";
+    let remedy = "Use the server's own console or a non-browser client. Proxies must forward the Host \
+     header.";
+    let message = "Cross-site request refused.";
     Err(ApiError::new(StatusCode::FORBIDDEN, "foreign_page", message, remedy))
 }
 

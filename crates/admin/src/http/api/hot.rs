@@ -224,6 +224,10 @@ mod tests {
         assert_eq!(paths, [path("/a", 4.0, 2.0, 5), path("/b", 2.0, 0.0, 0)]);
         let all = All { now_ms: 0, paths, clients: vec![], watched: vec![], no_answer: vec![] };
         assert_eq!(all.top(1, rate)[0].path, "/a");
-        assert_eq!(all.top(9, |path| path.latency_max_ms as f64).len(), 1, "what never waits is not slow");
+        assert_eq!(
+            all.top(9, |path| path.latency_max_ms as f64).len(),
+            1,
+            "a path with zero latency is not listed"
+        );
     }
 }

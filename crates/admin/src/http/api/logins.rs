@@ -31,7 +31,7 @@ impl Logins {
     /// Keeps a login and returns the secret by which it is found again.
     pub(super) fn begin(&self, login: Login, now: Instant) -> String {
         let mut secret = [0; 16];
-        getrandom::fill(&mut secret).expect("the operating system has random numbers");
+        getrandom::fill(&mut secret).expect("the operating system provides random numbers");
         let token = format!("{:032x}", u128::from_be_bytes(secret));
         let mut all = self.by_token.lock();
         all.retain(|_, (_, used)| now.saturating_duration_since(*used) < IDLE);

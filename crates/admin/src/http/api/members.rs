@@ -81,7 +81,8 @@ struct Change {
 pub(super) fn why_not(who: &Who, context: &Context) -> Option<String> {
     let state = context.server.state.read();
     if state.membership().members.is_empty() {
-        let text = "The server runs alone: its configuration has no server.N lines, or a single one and reconfigEnabled=false.";
+        let text = "The server is standalone: its configuration has no server.N lines, or a single one and \
+         reconfigEnabled=false.";
         return Some(text.to_owned());
     }
     if !state.settings().reconfig_enabled {
@@ -91,8 +92,11 @@ pub(super) fn why_not(who: &Who, context: &Context) -> Option<String> {
         && state
             .lookup(CONFIG)
             .is_some_and(|config| state.is_allowed(&config, Perms::WRITE, &who.identities));
-    (!may_write)
-        .then(|| format!("Only the super user and those who may write {CONFIG} may change the members."))
+    (!may_write).then(|| {
+        format!(
+            "Permission denied: changing the membership needs the super user or write access to {CONFIG}."
+        )
+    })
 }
 
 /// What is left to be done, as far as the leader tells.
@@ -109,10 +113,10 @@ fn change(membership: &Membership, since_ms: i64, behind: impl Fn(i64) -> Option
         PendingChange::Replace { server, .. } => (ids(vec![membership.id_of(*server)]), Vec::new()),
     };
     let joins = joining.iter().map(|&id| {
-        let how = behind(id).unwrap_or_else(|| "it has not been started, or cannot be reached".to_owned());
-        format!("server {id} joins: {how}")
+        let how = behind(id).unwrap_or_else(|| "it is not running or is unreachable".to_owned());
+        format!("server {id} is joining: {how}")
     });
-    let leaves = leaving.iter().map(|id| format!("server {id} leaves"));
+    let leaves = leaving.iter().map(|id| format!("server {id} is leaving"));
     let text = joins.chain(leaves).collect::<Vec<_>>().join("; ");
     Some(Change { since_ms, text, joining, leaving })
 }
@@ -189,9 +193,9 @@ impl Wanted {
             Some(members) if self.joining.is_empty() && self.leaving.is_empty() => {
                 Ok((None, None, list(members.clone())))
             }
-            Some(_) => Err(ApiError::bad_request("members excludes joining and leaving")),
+            Some(_) => Err(ApiError::bad_request("members cannot be combined with joining or leaving")),
             None if self.joining.is_empty() && self.leaving.is_empty() => {
-                Err(ApiError::bad_request("nothing to change: give joining, leaving or members"))
+                Err(ApiError::bad_request("nothing to change: specify joining, leaving or members"))
             }
             None => {
                 let leaving = self.leaving.iter().map(i64::to_string).collect();
@@ -222,7 +226,7 @@ impl Wanted {
     fn version(&self) -> Result<i64> {
         let Some(version) = &self.version else { return Ok(-1) };
         let wrong =
-            |_| ApiError::bad_request(format!("version {version:?}: expected the text that GET shows"));
+            |_| ApiError::bad_request(format!("version {version:?}: expected the version that GET returns"));
         i64::from_str_radix(version, 16).map_err(wrong)
     }
 }
@@ -239,18 +243,16 @@ fn refused(code: ErrorCode) -> ApiError {
     };
     match code {
         ErrorCode::NoAuth => ApiError::refused(code, CONFIG),
-        ErrorCode::BadVersion => error(
-            StatusCode::CONFLICT,
-            "bad_version",
-            "Look at the members again: somebody has changed them.",
-        ),
+        ErrorCode::BadVersion => {
+            error(StatusCode::CONFLICT, "bad_version", "The membership has changed. Read it again and retry.")
+        }
         ErrorCode::ReconfigInProgress => {
             error(StatusCode::CONFLICT, "change_in_progress", "Wait until the other change is done.")
         }
         ErrorCode::NewConfigNoQuorum => error(
             StatusCode::CONFLICT,
             "no_quorum",
-            "Start the servers of the new membership first: more than half of them must be up.",
+            "Start the servers of the new membership first: a majority of them must be running.",
         ),
         ErrorCode::ReconfigDisabled => {
             let remedy = "Set reconfigEnabled=true in the configuration of every server.";
@@ -259,7 +261,8 @@ fn refused(code: ErrorCode) -> ApiError {
         _ => error(
             StatusCode::BAD_REQUEST,
             "bad_request",
-            "A server's line must have both ports and a client port, no address may occur twice, and somebody must be left to vote.",
+            "Each server line needs a quorum, an election and a client port, addresses must be unique, and \
+             at least one voter must remain.",
         ),
     }
 }
@@ -273,8 +276,8 @@ pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     }
     if wanted.needs_all_members() {
         if context.server.secure_port.is_none() {
-            let text = "a joining server has no client port: add ;CLIENTPORT to its line. Only where clients connect with TLS \
-                        (secureClientPort) can it do without";
+            let text = "a joining server has no client port: add ;CLIENTPORT to its line. The port is \
+             optional only if clients connect with TLS (secureClientPort)";
             return Err(ApiError::bad_request(text));
         }
         let state = context.server.state.read();
@@ -304,8 +307,7 @@ pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     };
     let isolated = move || ostler_platform::side_task::catch(work);
     let spawned = std::thread::Builder::new().name("ostler-reconfig".to_owned()).spawn(isolated);
-    spawned
-        .map_err(|error| ApiError::not_serving(format!("The server cannot begin the change: {error}.")))?;
+    spawned.map_err(|error| ApiError::not_serving(format!("Failed to start the change: {error}.")))?;
     let ended = end.recv_timeout(AT_ONCE);
     context.api.overview.forget();
     match ended {
@@ -346,11 +348,11 @@ mod tests {
         let change = change(&membership, 7, behind).unwrap();
         assert_eq!((change.joining, change.leaving, change.since_ms), (vec![3, 4, 5], vec![2], 7));
         assert!(
-            change.text.contains("server 4 joins: it is 60 log entries behind; server 5"),
+            change.text.contains("server 4 is joining: it is 60 log entries behind; server 5"),
             "{}",
             change.text
         );
-        assert!(change.text.ends_with("; server 2 leaves"), "{}", change.text);
+        assert!(change.text.ends_with("; server 2 is leaving"), "{}", change.text);
     }
 
     #[test]

@@ -106,8 +106,8 @@ pub(crate) fn add(routes: &mut Routes) {
         });
     }
     routes.add(None, &format!("{ROOT}*"), |request| {
-        let message = format!("There is no {}.", request.path());
-        let remedy = "docs/reference/http-api.md lists what there is.";
+        let message = format!("Resource {} not found.", request.path());
+        let remedy = "See docs/reference/http-api.md for the available resources.";
         ready(ApiError::new(StatusCode::NOT_FOUND, "not_found", message, remedy).response())
     });
 }
@@ -120,7 +120,7 @@ async fn serve(handler: Handler, context: Arc<Context>, who: Who, mut request: R
     // In base64 a znode's data are longer by a third, and escaped text may be several times as long.
     let most = context.server.config.requests.max_frame_bytes.get() as usize * 2 + SMALL_BODY;
     let body = request.body(most).await.map_err(|refusal| no_body(&refusal, most));
-    let turn = context.api.turns.clone().acquire_owned().await.expect("it is never closed");
+    let turn = context.api.turns.clone().acquire_owned().await.expect("the semaphore is never closed");
     let work = move |context: &Context| {
         let (_turn, Request { parts, client, .. }) = (turn, request);
         let call = Call { parts, client, body: body? };
@@ -148,15 +148,18 @@ fn no_body(refusal: &Response, most: usize) -> ApiError {
         StatusCode::PAYLOAD_TOO_LARGE => ApiError::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "too_large",
-            format!("The body has more than {most} bytes."),
+            format!("The request body exceeds {most} bytes."),
             "Split the data, or raise jute.maxbuffer on all servers and clients.",
         ),
         StatusCode::SERVICE_UNAVAILABLE => {
-            ApiError::not_serving("Too many large requests are on their way to this server.")
+            ApiError::not_serving("Too many large requests are in progress on this server.")
         }
-        status => {
-            ApiError::new(status, "bad_request", "The body is broken or came too slowly.", "Send it again.")
-        }
+        status => ApiError::new(
+            status,
+            "bad_request",
+            "The request body is malformed or timed out.",
+            "Send it again.",
+        ),
     }
 }
 
@@ -216,12 +219,12 @@ impl Answer {
     }
 
     fn with_status(status: StatusCode, value: &impl Serialize) -> Result<Answer> {
-        let body = serde_json::to_vec(value).expect("nothing in an answer can fail");
+        let body = serde_json::to_vec(value).expect("responses always serialize");
         Ok(Answer(reply(status, JSON, body)))
     }
 
     fn with_cookie(mut self, cookie: String) -> Answer {
-        let cookie = HeaderValue::from_str(&cookie).expect("a cookie is made of plain text");
+        let cookie = HeaderValue::from_str(&cookie).expect("a cookie is a valid header value");
         self.0.headers_mut().append(SET_COOKIE, cookie);
         self
     }
@@ -251,8 +254,13 @@ impl Call {
         if media_type.eq_ignore_ascii_case(JSON) {
             return Ok(());
         }
-        let message = "A change needs the header Content-Type: application/json.";
+        let message = "This request needs the header Content-Type: application/json.";
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-        Err(ApiError::new(status, "not_json", message, "Send JSON with this header, also without a body."))
+        Err(ApiError::new(
+            status,
+            "not_json",
+            message,
+            "Send JSON with this header, even if the request has no body.",
+        ))
     }
 }

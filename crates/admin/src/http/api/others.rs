@@ -58,7 +58,7 @@ pub(super) fn ask_all<T: DeserializeOwned>(context: &Context, question: &Questio
     told
 }
 
-const OLDER: &str = "it is of a release that does not know this question";
+const OLDER: &str = "its release does not support this request";
 
 /// The answer of this server to another one.
 pub fn answer(question: &[u8], context: &Context) -> Vec<u8> {
@@ -75,7 +75,7 @@ pub fn answer(question: &[u8], context: &Context) -> Vec<u8> {
         // A newer server's question. What is no answer to it tells that.
         Err(_) => Ok(b"null".to_vec()),
     };
-    answer.expect("nothing in an answer can fail")
+    answer.expect("replies always serialize")
 }
 
 fn ask_others(context: &Context, question: &Question) -> Vec<(i64, Result<Vec<u8>, String>)> {
@@ -87,7 +87,7 @@ fn ask_others(context: &Context, question: &Question) -> Vec<(i64, Result<Vec<u8
     };
     // A server alone has no others.
     let Some(peers) = context.server.peers() else { return Vec::new() };
-    let question = serde_json::to_vec(question).expect("nothing in a question can fail");
+    let question = serde_json::to_vec(question).expect("queries always serialize");
     let asked: Vec<_> = others.into_iter().map(|id| (id, peers.ask(id, &question, PATIENCE))).collect();
     asked.into_iter().map(|(id, asked)| (id.get(), asked.wait().map_err(|error| error.to_string()))).collect()
 }

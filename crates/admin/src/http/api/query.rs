@@ -29,8 +29,7 @@ impl Query {
 
     pub(super) fn number<T: FromStr>(&mut self, name: &'static str) -> Result<Option<T>> {
         let Some(text) = self.text(name) else { return Ok(None) };
-        let wrong =
-            |_| ApiError::bad_request(format!("{name}={text}: a whole number is expected, not too large"));
+        let wrong = |_| ApiError::bad_request(format!("{name}={text}: expected an integer within range"));
         text.parse().map(Some).map_err(wrong)
     }
 
@@ -54,7 +53,7 @@ impl Query {
     /// How many rows are wanted.
     pub(super) fn limit(&mut self) -> Result<usize> {
         match self.number("limit")? {
-            Some(0) => Err(ApiError::bad_request("limit=0: at least one row is expected")),
+            Some(0) => Err(ApiError::bad_request("limit=0: expected at least 1")),
             limit => Ok(limit.unwrap_or(LIMIT).min(MOST)),
         }
     }
@@ -64,8 +63,8 @@ impl Query {
         let Some((name, _)) = self.given.first() else { return Ok(()) };
         let message = match &self.known[..] {
             known if known.contains(&&**name) => format!("the parameter {name} is given twice"),
-            [] => format!("there is no parameter {name}: this request takes none"),
-            known => format!("there is no parameter {name}: this request takes {}", known.join(", ")),
+            [] => format!("unknown parameter {name}: this request takes none"),
+            known => format!("unknown parameter {name}: this request takes {}", known.join(", ")),
         };
         Err(ApiError::bad_request(message))
     }
@@ -73,7 +72,7 @@ impl Query {
 
 /// Refuses what cannot be the path of a znode.
 pub(super) fn valid(path: &str) -> Result<()> {
-    let told = |error| ApiError::bad_request(format!("{path:?} is no path of a znode: {error}"));
+    let told = |error| ApiError::bad_request(format!("{path:?} is not a valid znode path: {error}"));
     ZnodePath::parse(path).map(drop).map_err(told)
 }
 
@@ -97,12 +96,12 @@ mod tests {
             format!("{:?}", read.and_then(|()| query.finish()).unwrap_err())
         };
         for (text, expected) in [
-            ("pth=/", "no parameter pth: this request takes path, limit, in"),
+            ("pth=/", "unknown parameter pth: this request takes path, limit, in"),
             ("path=/&path=/a", "path is given twice"),
             ("path=a", "does not start with"),
             ("path=/a/", "ends with"),
-            ("limit=x", "limit=x: a whole number"),
-            ("limit=0", "at least one"),
+            ("limit=x", "limit=x: expected an integer"),
+            ("limit=0", "at least 1"),
             ("in=all", "expected names"),
         ] {
             assert!(refused(text).contains(expected), "{text}: {}", refused(text));

@@ -94,7 +94,8 @@ impl Filter {
     fn read(query: &mut Query) -> Result<Filter> {
         let states = [("live", Some(State::Live)), ("ended", Some(State::Ended)), ("all", None)];
         let network = query.text("network").map(|text| {
-            let wrong = || ApiError::bad_request(format!("network={text}: expected one such as 10.1.7.0/24"));
+            let wrong =
+                || ApiError::bad_request(format!("network={text}: expected a network such as 10.1.7.0/24"));
             Network::parse(&text).ok_or_else(wrong)
         });
         let causes = query.text("cause").unwrap_or_default();
@@ -102,7 +103,7 @@ impl Filter {
             causes.split(',').filter(|cause| !cause.is_empty()).map(str::to_owned).collect();
         if let Some(cause) = causes.iter().find(|cause| !CAUSES.contains(&&***cause)) {
             let known = CAUSES.join(", ");
-            return Err(ApiError::bad_request(format!("cause={cause}: expected some of {known}")));
+            return Err(ApiError::bad_request(format!("cause={cause}: expected one or more of {known}")));
         }
         Ok(Filter {
             state: query.word("state", &states)?,
@@ -186,7 +187,7 @@ fn order(query: &mut Query) -> Result<(Column, bool)> {
     let (name, is_descending) = text.strip_prefix('-').map_or((&*text, false), |name| (name, true));
     let column = columns.iter().find(|(known, _)| *known == name).map(|&(_, column)| column);
     let known = columns.map(|(known, _)| known).join(", ");
-    let wrong = || ApiError::bad_request(format!("sort={text}: expected {known}, perhaps with - in front"));
+    let wrong = || ApiError::bad_request(format!("sort={text}: expected {known}, with an optional - prefix"));
     Ok((column.ok_or_else(wrong)?, is_descending))
 }
 
@@ -249,8 +250,11 @@ struct Story {
 }
 
 fn parse(id: &str) -> Result<SessionId> {
-    let wrong =
-        || ApiError::bad_request(format!("{id:?} is no session id: expected one such as 0x10000003a0b0001"));
+    let wrong = || {
+        ApiError::bad_request(format!(
+            "{id:?} is not a valid session id: expected an id such as 0x10000003a0b0001"
+        ))
+    };
     parse_session(id).ok_or_else(wrong)
 }
 
@@ -290,8 +294,8 @@ pub(super) fn explain(id: &str, call: &Call, who: &Who, context: &Context) -> Re
 }
 
 fn no_session(session: SessionId) -> ApiError {
-    let message = format!("No server that answered knows session {session}.");
-    let remedy = "It never was, or it ended so long ago that it is forgotten (ostler.endedSessionsKept, \
+    let message = format!("Session {session} not found on any reachable server.");
+    let remedy = "It never existed, or its record has been discarded (ostler.endedSessionsKept, \
                   ostler.endedSessionsKeptHours).";
     ApiError::new(StatusCode::NOT_FOUND, "no_session", message, remedy)
 }
@@ -303,8 +307,8 @@ pub(super) fn end(id: &str, who: &Who, context: &Context) -> Result<Answer> {
     let request = Request::Delete { path: (&*path).into(), version: -1 };
     match Session::open(who, &context.server)?.change(&request, &path) {
         Err(error) if error.code == "no_node" => {
-            let remedy = "Look at its record: it may have ended meanwhile.";
-            let message = format!("There is no live session {session}.");
+            let remedy = "Check its record: it may have ended already.";
+            let message = format!("Live session {session} not found.");
             Err(ApiError::new(StatusCode::NOT_FOUND, "no_session", message, remedy))
         }
         ended => {

@@ -81,7 +81,7 @@ impl Who {
     /// 401 if a login may help, otherwise 403.
     pub(super) fn refusal(&self, why: &str) -> ApiError {
         if self.is_logged_in {
-            return ApiError::not_allowed(why, "Log in as somebody else.");
+            return ApiError::not_allowed(why, "Log in as a different user.");
         }
         ApiError::new(StatusCode::UNAUTHORIZED, "login_needed", why, "Log in.")
     }
@@ -121,7 +121,7 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
     let (authenticator, now) = (&context.authenticator, Instant::now());
     let address = authenticator.address(&call.parts.headers, &call.client);
     if let Some(seconds) = authenticator.guesses.seconds_to_wait(address, now) {
-        let message = "Too many logins from this address have failed.";
+        let message = "Too many failed logins from this address.";
         let remedy = format!("Wait {seconds} s, then try again.");
         let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message, remedy);
         return Err(error.retry_after(seconds));
@@ -130,9 +130,9 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
     let digest =
         schemes.digest.then(|| authenticator.settings.authenticate("digest", credentials, address)).flatten();
     if sasl.is_none() && digest.is_none() {
-        let message =
-            "The servers take no such passwords (DigestAuthenticationProvider.enabled, ostler.jaasFile).";
-        return Err(ApiError::not_allowed(message, "Use a certificate, or let the servers take passwords."));
+        let message = "This type of password login is disabled (DigestAuthenticationProvider.enabled, \
+             ostler.jaasFile).";
+        return Err(ApiError::not_allowed(message, "Use a certificate, or enable password logins."));
     }
     match judge(sasl, digest.map(|ids| (standing(&ids, context), ids))) {
         Ok(login) => {
@@ -144,8 +144,8 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
         }
         Err(reason) => {
             authenticator.guesses.failed(address, now, reason);
-            let message = "The password is wrong, or nobody knows this user.";
-            let remedy = "Check the user's name and password.";
+            let message = "Login failed: wrong password or unknown user.";
+            let remedy = "Check the user name and password.";
             Err(ApiError::new(StatusCode::UNAUTHORIZED, "login_failed", message, remedy))
         }
     }
@@ -168,14 +168,14 @@ fn judge(
         (_, Some((Standing::Known, identities))) => known(identities),
         (_, Some((Standing::WrongPassword, identities))) => {
             let user = identities.last().map(|id| user_of(&id.id)).unwrap_or_default();
-            Err(format!("access control lists or settings know user {user:?} with another password"))
+            Err(format!("wrong password for user {user:?}, who is named in an ACL or a setting"))
         }
         // Anybody may be a new user whom the JAAS file does not know either.
         (None | Some(Err(Failure::UnknownUser { .. })), Some((Standing::New, identities))) => {
             Ok(Login { identities, is_known: false })
         }
         (Some(Err(failure)), _) => Err(failure.to_string()),
-        (None, None) => Err("no passwords are taken".to_owned()),
+        (None, None) => Err("password logins are disabled".to_owned()),
     }
 }
 
@@ -319,7 +319,7 @@ pub(super) fn login(call: &Call, _: &Who, context: &Context) -> Result<Answer> {
     context.policy.check_connection(&call.client).map_err(|denial| denial.error(&who, context))?;
     let Credentials { user, password } = call.body()?;
     if user.is_empty() || user.contains(':') {
-        return Err(ApiError::bad_request("user: a name without a colon is expected"));
+        return Err(ApiError::bad_request("user: expected a name without a colon"));
     }
     let schemes = Schemes { digest: true, sasl: true };
     let login = log_in(format!("{user}:{password}").as_bytes(), schemes, call, context)?;

@@ -252,7 +252,7 @@ fn refusal(command: &Command, name: &str, request: &Request, error: Option<ApiEr
 }
 
 fn refuse_trace(request: &Request) -> Option<Response> {
-    (request.method() == Method::TRACE).then(|| plain(StatusCode::FORBIDDEN, "TRACE is not answered\n"))
+    (request.method() == Method::TRACE).then(|| plain(StatusCode::FORBIDDEN, "TRACE is not allowed\n"))
 }
 
 /// ZooKeeper answers a page of its web server with status 500.

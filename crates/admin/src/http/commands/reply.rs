@@ -42,7 +42,7 @@ pub(super) fn refuse(status: StatusCode, command: &str, error: &str) -> Response
 fn write(status: StatusCode, reply_: impl Serialize) -> Response {
     let mut text = Vec::new();
     let mut serializer = serde_json::Serializer::with_formatter(&mut text, Jackson::default());
-    reply_.serialize(&mut serializer).expect("it is text by name, and memory takes it");
+    reply_.serialize(&mut serializer).expect("a reply always serializes into memory");
     reply(status, "application/json", text)
 }
 

@@ -21,8 +21,8 @@ use crate::http::response::BodyError;
 use crate::http::{Context, Response, reply as page};
 
 /// The members of an ensemble have one log: data that one of them alone took back would be lost, or split the ensemble.
-pub(super) const NO_RESTORE: &str = "a running server takes no snapshot back: make a data directory of it with `ostler snapshot \
-                                     restore FILE --into DIR`, and start a server on that";
+pub(super) const NO_RESTORE: &str = "a running server cannot restore a snapshot: create a data directory with `ostler snapshot \
+                                     restore FILE --into DIR`, and start a server on it";
 /// Parts on their way to the client.
 const PARTS: usize = 2;
 
@@ -79,7 +79,7 @@ impl Snapshots {
             Some(description) => respond(command, &context.server.archive, &description, is_streamed),
             None => {
                 *self.last.lock() = None;
-                let error = "the snapshot could not be written: the log says why";
+                let error = "failed to write the snapshot: see the server's log";
                 refuse(StatusCode::INTERNAL_SERVER_ERROR, command, error)
             }
         }
@@ -113,7 +113,7 @@ fn respond(
         false => answer(command, Nothing {}),
     };
     let headers = response.headers_mut();
-    let zxid = HeaderValue::from_str(&description.zxid).expect("a zxid is plain text");
+    let zxid = HeaderValue::from_str(&description.zxid).expect("a zxid is a valid header value");
     headers.insert("last_zxid", zxid);
     headers.insert("snapshot_size", HeaderValue::from(description.bytes));
     if is_streamed {
@@ -131,7 +131,10 @@ fn respond(
                         }
                     }
                     // The client sees that the body is too short.
-                    Err(error) => return sender.abort(format!("a part cannot be read: {error:?}").into()),
+                    Err(error) => {
+                        return sender
+                            .abort(format!("failed to read part of the snapshot: {error:?}").into());
+                    }
                 }
             }
         });

@@ -33,7 +33,7 @@ const ANY_VERSION: i32 = -1;
 /// The data of a znode in a request. `None` is null.
 fn bytes(text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>> {
     match (text, base64) {
-        (Some(_), Some(_)) => Err(ApiError::bad_request("text and base64 exclude each other")),
+        (Some(_), Some(_)) => Err(ApiError::bad_request("text and base64 are mutually exclusive")),
         (Some(text), None) => Ok(Some(text.into_bytes())),
         (None, Some(base64)) => {
             let wrong = |error| ApiError::bad_request(format!("base64: {error}"));
@@ -93,7 +93,7 @@ fn must_fit(data: Option<&[u8]>, context: &Context) -> Result<()> {
     if data.unwrap_or_default().len() + OTHER_FIELDS <= most {
         return Ok(());
     }
-    let message = format!("A znode's data may have some {most} bytes (jute.maxbuffer).");
+    let message = format!("Data too large: the limit for a znode is about {most} bytes (jute.maxbuffer).");
     let remedy = "Split the data, or raise jute.maxbuffer on all servers and clients.";
     Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message, remedy))
 }
@@ -154,7 +154,9 @@ pub(in super::super) fn set(call: &Call, who: &Who, context: &Context) -> Result
     let NewData { path, text, base64, version } = call.body()?;
     valid(&path)?;
     if text.is_none() && base64.is_none() {
-        return Err(ApiError::bad_request("the data are missing: text or base64; \"text\": null for none"));
+        return Err(ApiError::bad_request(
+            "missing data: specify text or base64, or \"text\": null for none",
+        ));
     }
     let data = bytes(text.flatten(), base64)?;
     must_fit(data.as_deref(), context)?;
@@ -200,7 +202,7 @@ pub(in super::super) fn delete(call: &Call, who: &Who, context: &Context) -> Res
     let Deletion { path, version, recursive } = call.body()?;
     valid(&path)?;
     match (recursive, version) {
-        (true, Some(_)) => Err(ApiError::bad_request("recursive and version exclude each other")),
+        (true, Some(_)) => Err(ApiError::bad_request("recursive and version are mutually exclusive")),
         (true, None) => delete_all(&path, who, context),
         (false, version) => {
             let version = version.unwrap_or(ANY_VERSION);
@@ -214,7 +216,7 @@ pub(in super::super) fn delete(call: &Call, who: &Who, context: &Context) -> Res
 /// Deletes `top` and what is below it, in transactions of many znodes.
 fn delete_all(top: &str, who: &Who, context: &Context) -> Result<Answer> {
     if top == "/" {
-        return Err(ApiError::bad_request("/ cannot be deleted: name what is below it"));
+        return Err(ApiError::bad_request("/ cannot be deleted: delete its children instead"));
     }
     let found = Subtree::walk(context, who, top, subtree::MOST)?;
     let mut session = Session::open(who, &context.server)?;

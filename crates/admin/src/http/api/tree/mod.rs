@@ -64,7 +64,7 @@ fn settled<'f>(context: &'f Context, path: &str) -> RwLockReadGuard<'f, State> {
 fn readable<'s>(state: &'s State, path: &str, who: &Who) -> Result<ZnodeRef<'s>> {
     let znode = state.lookup(path).ok_or_else(|| ApiError::no_node(path))?;
     if !state.is_allowed(&znode, Perms::READ, &who.identities) {
-        return Err(who.refusal(&format!("The access control list of {path} does not let you read it.")));
+        return Err(who.refusal(&format!("Permission denied: the ACL of {path} does not allow reading.")));
     }
     Ok(znode)
 }

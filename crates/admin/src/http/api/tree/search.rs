@@ -52,8 +52,8 @@ pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result
     let place = query.word("in", &places)?;
     let after = query.number("after")?.unwrap_or(0);
     query.finish()?;
-    let text =
-        text.ok_or_else(|| ApiError::bad_request("the parameter text is missing: what is to be found"))?;
+    let text = text
+        .ok_or_else(|| ApiError::bad_request("the parameter text is missing: specify the search string"))?;
     readable(&context.server.state.read(), &top, who)?;
     let search = Search { top, text: text.into_bytes(), place, most };
     Answer::json(&search.run(context, who, SurveyCursor::at(after)))

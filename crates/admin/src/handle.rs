@@ -1,5 +1,4 @@
-//! The facts that reports are made of, and how they are gathered from the threads that know them: for four-letter words, and
-//! for the admin HTTP server.
+//! A handle to the running server, with the queries behind the four-letter words and the admin HTTP interface.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -29,12 +28,13 @@ use crate::four_letter::{
 };
 use crate::metrics::Metrics;
 
-/// Limit for a thread's answer. After it the report goes out without that thread.
+/// Timeout for a thread's reply to a query. After it the report omits that thread's data.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// ZooKeeper's trace mask at its start.
+/// ZooKeeper's initial trace mask.
 pub const TRACE_MASK: i64 = 306;
 
-/// Everything a report may speak of. Asking may take as long as the threads that are asked.
+/// Gives access to the state, threads and metrics of a running server. Queries block until the threads reply or time
+/// out.
 pub struct ServerHandle {
     pub config: ServerConfig,
     pub client_port: Option<u16>,
@@ -43,32 +43,32 @@ pub struct ServerHandle {
     pub workers: Vec<WorkerHandle>,
     pub core: CoreSender,
     pub metrics: Arc<Metrics>,
-    /// Limits for connections, and the room in the log.
+    /// Connection limits, and the disk and memory capacity checks.
     pub gate: Arc<Gate>,
     pub recorder: Arc<Recorder>,
-    /// The links to the other servers, if there can be any.
+    /// The links to the other servers. Unset on a server that cannot have peers.
     pub peers: OnceLock<Weak<Peers>>,
-    /// Has snapshots written, and reads their files.
+    /// Channel to the thread that requests snapshots and reads their files.
     pub archive: Sender<ArchiveEvent>,
     pub snapshots: SnapshotStore,
-    /// Shown and set for tools that ask; nothing depends on it.
+    /// Read and written by `gtmk` and `stmk` for compatibility. It has no effect.
     pub trace_mask: AtomicI64,
 }
 
 impl ServerHandle {
-    /// What `crst` does.
+    /// Resets the connection statistics (`crst`).
     pub(crate) fn reset_connections(&self) {
         self.ask_workers(WorkerMessage::ResetConnections);
     }
 
-    /// What `srst` does.
+    /// Resets the server statistics (`srst`).
     pub(crate) fn reset_server(&self) {
         self.metrics.reset();
-        // It ends with the server.
+        // Sending fails only during shutdown.
         let _ = self.core.send(CoreEvent::ResetProposals);
     }
 
-    /// Puts a question to every worker at once and collects the answers.
+    /// Sends a query to all workers concurrently and collects the replies.
     pub(crate) fn ask_workers<T>(&self, question: impl Fn(SyncSender<T>) -> WorkerMessage) -> Vec<T> {
         let asked: Vec<_> = self
             .workers
@@ -82,7 +82,7 @@ impl ServerHandle {
         asked.into_iter().filter_map(|answer| answer.recv_timeout(PATIENCE).ok()).collect()
     }
 
-    /// Puts a question to one worker.
+    /// Sends a query to one worker. Returns `None` on timeout.
     pub(crate) fn ask_worker<T>(
         &self,
         worker: &WorkerHandle,
@@ -93,12 +93,12 @@ impl ServerHandle {
         answer.recv_timeout(PATIENCE).ok()
     }
 
-    /// The links to the other servers.
+    /// Returns the links to the other servers.
     pub fn peers(&self) -> Option<Arc<Peers>> {
         self.peers.get()?.upgrade()
     }
 
-    /// What users call this server.
+    /// Returns the server id shown to users.
     pub fn server_id(&self) -> i64 {
         self.recorder.server().get()
     }
@@ -111,7 +111,7 @@ impl ServerHandle {
         self.ask_workers(WorkerMessage::Watches).into_iter().flatten()
     }
 
-    /// The watches that ZooKeeper reports too.
+    /// Returns the data watches, sorted. ZooKeeper's reports list no other kind.
     pub(crate) fn data_watches(&self) -> Vec<(SessionId, String)> {
         let data = self.watches().filter(|watch| watch.modes.is_data());
         let mut watches: Vec<_> = data.map(|watch| (watch.session, watch.path)).collect();
@@ -119,12 +119,12 @@ impl ServerHandle {
         watches
     }
 
-    /// Where the clients are that speak TLS.
+    /// Returns the addresses of the clients that use TLS.
     pub(crate) fn encrypted_peers(&self) -> BTreeSet<SocketAddr> {
         self.ask_workers(WorkerMessage::Encrypted).into_iter().flatten().collect()
     }
 
-    /// `None` if there is none that can be read.
+    /// Returns the newest readable snapshot, if any.
     pub(crate) fn newest_snapshot(&self) -> Option<SnapshotInfo> {
         self.snapshots.list().ok()?.into_iter().flatten().next()
     }
@@ -171,14 +171,14 @@ impl ServerHandle {
                 session: facts.session,
             })
             .collect();
-        // One session per hold of the lock: with millions of ephemerals writers must get in between.
+        // Lock once per session, so that millions of ephemerals do not starve writers.
         let owners: Vec<SessionId> = self.state.read().ephemeral_owners().collect();
         let of_owner = |session| (session, self.state.read().ephemerals_of(session));
         let ephemerals = owners.into_iter().map(of_owner).filter(|(_, paths)| !paths.is_empty()).collect();
         DumpReport { sessions, ephemerals, connections }
     }
 
-    /// When sessions expire. Only the leader knows.
+    /// Returns the expiry times of sessions. Only the leader tracks them.
     fn deadlines(&self, wall_ms: u64) -> Vec<SessionDeadline> {
         let (sender, answer) = sync_channel(1);
         let deadlines = match self.core.send(CoreEvent::Deadlines(sender)) {
@@ -189,7 +189,7 @@ impl ServerHandle {
         deadlines.into_iter().map(dated).collect()
     }
 
-    /// The data of `/zookeeper/config`.
+    /// Returns the data of `/zookeeper/config`.
     pub(crate) fn membership(&self) -> String {
         let state = self.state.read();
         let data = state.lookup("/zookeeper/config").and_then(|znode| znode.data());
@@ -217,7 +217,7 @@ impl ServerHandle {
     }
 }
 
-/// When the connection would be closed for silence: with its session.
+/// Returns the Unix time in milliseconds at which a silent connection is closed: when its session times out.
 fn connection_deadline(facts: &ConnectionFacts, now: Millis, wall_ms: u64) -> u64 {
     let heard_ago = now.saturating_sub(facts.last_heard);
     wall_ms + u64::from(facts.timeout_ms).saturating_sub(heard_ago)

@@ -1,7 +1,8 @@
-//! The client ports while this server is not ready: it reads its data, or waits for its ensemble.
+//! Serves the client ports while the server is loading its data or waiting for its ensemble.
 //!
-//! Clients are disconnected, so that they try another server instead of waiting here. Four-letter words are answered: scripts that
-//! start servers one after the other ask whether this one is up before they start the next, for which this one may wait.
+//! Clients are disconnected, so that they try another server instead of waiting. Four-letter words are answered,
+//! because startup scripts check that one server is up before they start the next, and this server may be waiting for
+//! that next server.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -16,26 +17,26 @@ use ostler_runtime::client_io::tls::{Encryption, Keys, Reading};
 
 use crate::four_letter::{self, Environment, Memory};
 
-/// Time between two looks at the ports and connections.
+/// Interval for polling the listeners and connections.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How long a peer may take to send its request, and to close after the answer.
+/// Timeout for a peer to send its request and to close after the response.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Most that is read at once, with room for the longest message of a handshake, bytes.
+/// Size of the read buffer, large enough for the longest TLS handshake message.
 const SCRATCH_BYTES: usize = 128 << 10;
 
-/// Until it is dropped, no client is served.
+/// Answers four-letter words and disconnects clients until it is dropped.
 pub struct TurnAway {
     waits_for: WaitsFor,
     stop: Arc<AtomicBool>,
     thread: Option<SideThread>,
 }
 
-/// A connection.
+/// A connection accepted before the server is ready.
 struct Visitor {
     stream: TcpStream,
-    /// `None` while it speaks plain text.
+    /// `None` unless the peer has started a TLS handshake.
     encryption: Option<Encryption>,
-    /// Whether it came to the port for TLS alone.
+    /// Whether the connection arrived on the TLS-only port.
     must_encrypt: bool,
     said: Vec<u8>,
     is_answered: bool,
@@ -43,15 +44,15 @@ struct Visitor {
 }
 
 impl TurnAway {
-    /// Takes care of these ports, which must not block, on a thread of its own. With each port comes whether it is for TLS
-    /// alone. Without `keys` nobody gets in who speaks TLS.
+    /// Serves `ports` on a new thread. Each listener must be non-blocking and is paired with a TLS-only flag. Without
+    /// `keys`, TLS connections are closed.
     pub fn begin(
         ports: Vec<(TcpListener, bool)>,
         whitelist: Whitelist,
         keys: Option<Arc<Keys>>,
     ) -> std::io::Result<TurnAway> {
         let (waits_for, stop) = (WaitsFor::default(), Arc::new(AtomicBool::new(false)));
-        // Further ones are closed.
+        // Connections beyond this limit are closed immediately.
         let most = for_visitors();
         let thread = side_task::spawn("turn-away", {
             let (waits_for, stop) = (waits_for.clone(), stop.clone());
@@ -77,7 +78,7 @@ impl TurnAway {
         Ok(TurnAway { waits_for, stop, thread: Some(thread) })
     }
 
-    /// The place for the reason of the wait, which four-letter words report.
+    /// Returns the shared slot for the reason why the server is not ready, which `srvr` reports.
     pub fn waits_for(&self) -> WaitsFor {
         self.waits_for.clone()
     }
@@ -87,7 +88,7 @@ impl Drop for TurnAway {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // It waits for nobody.
+            // The thread never blocks, so this returns promptly.
             thread.join();
         }
     }
@@ -99,11 +100,11 @@ impl Visitor {
         Visitor { stream, encryption: None, must_encrypt, said: Vec::new(), is_answered: false, until }
     }
 
-    /// Reads until a word can be in what was said. `None` if nothing is to come of this connection.
+    /// Reads until four bytes have arrived or no input is available. Returns `None` if the connection should be closed.
     fn hear(&mut self, scratch: &mut [u8], keys: Option<&Keys>) -> Option<()> {
         while self.read(scratch, keys)? {
             if self.said.len() >= 4 {
-                // Nobody hears what follows.
+                // Further input is ignored.
                 self.said.truncate(8);
                 break;
             }
@@ -111,7 +112,7 @@ impl Visitor {
         Some(())
     }
 
-    /// Reads once; returns whether there was anything.
+    /// Reads once. Returns whether any input was available.
     fn read(&mut self, scratch: &mut [u8], keys: Option<&Keys>) -> Option<bool> {
         if let Some(encryption) = &mut self.encryption {
             let reading = encryption.read(&mut self.stream, scratch, &mut self.said).ok()?;
@@ -119,7 +120,7 @@ impl Visitor {
             return match reading {
                 Reading::Nothing => Some(false),
                 Reading::All | Reading::Part => Some(true),
-                // A client that closes its side after a four-letter word still wants an answer.
+                // A client that half-closes after a four-letter word still expects a response.
                 Reading::End => (!self.is_answered && self.said.len() >= 4).then_some(true),
             };
         }
@@ -144,13 +145,13 @@ impl Visitor {
         Some(true)
     }
 
-    /// Answers; returns whether the connection is still of use. After an answer the other side hangs up first: closing with
-    /// unread input would send a reset, which can destroy the answer.
+    /// Sends the response once a word has arrived. Returns whether to keep the connection. The peer must close first,
+    /// because closing with unread input would send a TCP reset that can discard the response.
     fn goes_on(&mut self, answer: impl FnOnce(Word) -> String) -> bool {
         if let Some(first) = self.said.first_chunk()
             && !self.is_answered
         {
-            // A client of another kind begins with the length of its request.
+            // A regular client starts with the length of its request, which is not a word.
             let Some(word) = Word::from_bytes(*first) else { return false };
             if self.say(answer(word).as_bytes()).is_err() {
                 return false;
@@ -160,7 +161,7 @@ impl Visitor {
         Instant::now() < self.until
     }
 
-    /// Says all there is to say. A text this short fits into the socket's buffer.
+    /// Sends the response and shuts down the write side. The text is short enough to fit the socket buffer.
     fn say(&mut self, text: &[u8]) -> std::io::Result<()> {
         match &mut self.encryption {
             Some(encryption) => {
@@ -179,21 +180,22 @@ fn answer(word: Word, whitelist: Whitelist, waits_for: &str) -> String {
         Word::Ruok => four_letter::IMOK.to_owned(),
         Word::Isro => four_letter::isro(None).to_owned(),
         Word::Envi => four_letter::envi(&Environment::of_this_process(), Memory::now()),
-        // Programs look for the first line.
+        // Tools match on the first line.
         Word::Srvr if !waits_for.is_empty() => format!("{}Reason: {waits_for}\n", four_letter::NOT_SERVING),
         _ => four_letter::NOT_SERVING.to_owned(),
     }
 }
 
-/// Connections kept at a time while the server is not ready.
+/// Maximum number of connections kept while the server is not ready.
 const VISITORS: usize = 1_000;
 
-/// How many connections may be kept while the server reads its data or waits for its ensemble.
+/// Returns the connection limit, reduced if the process has a low file descriptor limit.
 fn for_visitors() -> usize {
     ostler_platform::open_files::limit().map_or(VISITORS, visitors)
 }
 
-/// Of a low limit a quarter: clients that all come back at once must not keep the server from opening its files.
+/// Uses at most a quarter of the descriptors, so that a burst of reconnecting clients cannot prevent the server from
+/// opening its files.
 fn visitors(limit: u64) -> usize {
     usize::try_from(limit / 4).unwrap_or(usize::MAX).min(VISITORS)
 }
@@ -207,7 +209,7 @@ mod tests {
         assert_eq!([64, 1_024, 1 << 20, u64::MAX].map(visitors), [16, 256, VISITORS, VISITORS]);
     }
 
-    /// The answer to these bytes, sent by a peer that may close its side afterwards.
+    /// Sends the bytes, optionally half-closes the connection, and returns the response.
     fn hears(port: std::net::SocketAddr, said: &[u8], hangs_up: bool) -> String {
         let mut stream = TcpStream::connect(port).unwrap();
         stream.write_all(said).unwrap();
@@ -215,7 +217,7 @@ mod tests {
             stream.shutdown(Shutdown::Write).unwrap();
         }
         let mut heard = String::new();
-        // A reset is no answer either.
+        // A reset counts as an empty response.
         let _ = stream.read_to_string(&mut heard);
         heard
     }

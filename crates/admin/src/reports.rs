@@ -1,4 +1,4 @@
-//! Answers four-letter words: `facts` gathers what is true, and `words` turns it into text.
+//! Serves four-letter words: [`ServerHandle`] collects the data, and [`four_letter`] formats it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub struct Reporter {
 }
 
 impl Reporter {
-    /// Answers until every worker is gone.
+    /// Answers requests until all workers have exited.
     pub fn run(&self, questions: &Receiver<Question>) {
         for question in questions {
             let text = self.answer(&question.bytes);
@@ -29,7 +29,7 @@ impl Reporter {
 
     fn answer(&self, bytes: &[u8]) -> Vec<u8> {
         let Some(word) = bytes.first_chunk().and_then(|four| Word::from_bytes(*four)) else {
-            // Not a word: ZooKeeper takes it for a length and closes.
+            // Not a word: ZooKeeper reads the bytes as a length and closes the connection.
             return Vec::new();
         };
         if !self.server.config.words.allows(word) {

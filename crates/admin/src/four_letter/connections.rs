@@ -12,10 +12,9 @@ use super::number::Summary;
 pub struct ConnectionReport {
     /// The client's address.
     pub peer: SocketAddr,
-    /// Whether the server reads from the socket; it does not while the connection asks for this report, or is held
-    /// back.
+    /// Whether the server reads from the socket. False while the connection waits for this report or is throttled.
     pub reading: bool,
-    /// Whether replies wait for room in the socket.
+    /// Whether replies are waiting for space in the socket's send buffer.
     pub writing: bool,
     /// Requests received and not yet answered.
     pub queued: u64,
@@ -23,33 +22,33 @@ pub struct ConnectionReport {
     pub received: u64,
     /// Packets sent.
     pub sent: u64,
-    /// The session it belongs to, once there is one.
+    /// The connection's session, once established.
     pub session: Option<SessionReport>,
 }
 
 impl ConnectionReport {
-    /// As `java.nio.channels.SelectionKey` has it: OP_READ is 1, OP_WRITE is 4.
+    /// The interest set of `java.nio.channels.SelectionKey`: OP_READ is 1, OP_WRITE is 4.
     pub(crate) fn interest(&self) -> u8 {
         u8::from(self.reading) | (u8::from(self.writing) << 2)
     }
 }
 
-/// The figures of a connection that has a session.
+/// Statistics of a connection that has a session.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SessionReport {
     pub id: SessionId,
     /// The last request answered.
     pub last_operation: LastOperation,
-    /// When the connection was made: milliseconds since 1970.
+    /// Time at which the connection was established, in Unix milliseconds.
     pub established_unix_ms: u64,
-    /// The timeout granted, in milliseconds.
+    /// The negotiated session timeout, in milliseconds.
     pub timeout_ms: u32,
-    /// xid of the last request answered, the handshake counting as 0; negative ones (heartbeats, for one) are not
+    /// xid of the last request answered; the handshake counts as 0. Negative xids, such as those of pings, are not
     /// shown. `None` after `crst`.
     pub last_cxid: Option<i32>,
     /// zxid of the last reply. `None` after `crst`.
     pub last_zxid: Option<Zxid>,
-    /// When the last reply was sent: milliseconds since any fixed moment, 0 if there was none.
+    /// Time of the last reply, in milliseconds since an arbitrary origin. 0 if no reply has been sent.
     pub last_response_ms: u64,
     /// Latency of the last request, in milliseconds.
     pub last_latency_ms: u64,
@@ -59,7 +58,7 @@ pub struct SessionReport {
 
 macro_rules! operations {
     ($($(#[$doc:meta])* $variant:ident = $code:literal,)*) => {
-        /// A request, as `cons` abbreviates it.
+        /// A request type, displayed with its abbreviation in `cons`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum LastOperation {
             $($(#[$doc])* $variant,)*
@@ -104,7 +103,7 @@ operations! {
     CloseSession = "CLOS",
 }
 
-/// Text of `cons`.
+/// Formats the response to `cons`.
 pub fn cons(connections: &[ConnectionReport]) -> String {
     let mut out = String::new();
     for connection in connections {
@@ -149,7 +148,7 @@ pub(super) fn write_connection(out: &mut String, connection: &ConnectionReport, 
     out.push_str(")\n");
 }
 
-/// An address as Java prints an unresolved one.
+/// Displays a socket address as Java prints an unresolved address.
 pub(super) struct JavaAddress(pub(super) SocketAddr);
 
 impl fmt::Display for JavaAddress {

@@ -1,4 +1,4 @@
-//! `envi`: the program and the machine it runs on.
+//! `envi`: the process and its host.
 
 use std::{env, fs};
 
@@ -6,14 +6,14 @@ use ostler_runtime::limits::memory::{self, Room};
 
 use super::server::VERSION;
 
-/// Facts about the process, taken once at start.
+/// Properties of the process and its host that do not change while the server runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Environment {
-    /// Name of the machine.
+    /// Host name of the machine.
     pub host_name: String,
     /// Operating system, as Java names it: `Linux`.
     pub os_name: String,
-    /// Processor, as Java names it: `amd64`, `aarch64`.
+    /// CPU architecture, as Java names it: `amd64`, `aarch64`.
     pub os_arch: String,
     /// Version of the kernel.
     pub os_version: String,
@@ -27,23 +27,23 @@ pub struct Environment {
     pub tmp_dir: String,
 }
 
-/// Memory in MiB. ZooKeeper gives its Java heap here; Ostler has no heap of fixed size and gives its container's, or the
-/// machine's.
+/// Memory in MiB. ZooKeeper reports its Java heap here. Ostler has no fixed-size heap and reports the memory of its
+/// container or machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Memory {
-    /// What could still be had.
+    /// Memory still available.
     pub free_mib: u64,
-    /// The most there can be.
+    /// The memory limit.
     pub max_mib: u64,
-    /// What this process uses.
+    /// Resident memory of this process.
     pub total_mib: u64,
 }
 
-/// Value of the keys that only a Java program has. The keys stay, for tools that read them by position.
+/// Value of the keys that apply only to a JVM. The keys are kept for tools that read them by position.
 const NO_JVM: &str = "none (ostler is not a JVM program)";
 
 impl Environment {
-    /// Reads the facts of this process; what cannot be read is `unknown`.
+    /// Reads the environment of this process. Values that cannot be read are `unknown`.
     pub fn of_this_process() -> Environment {
         let variable = |name: &str| env::var(name).unwrap_or_else(|_| unknown());
         let directory = |path: std::io::Result<std::path::PathBuf>| {
@@ -63,7 +63,7 @@ impl Environment {
 }
 
 impl Memory {
-    /// Reads the figures of this moment from `/proc`; 0 where there is none.
+    /// Reads the current values from `/proc`. Unavailable values are 0.
     pub fn now() -> Memory {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         let machine = read("/proc/meminfo");
@@ -79,7 +79,7 @@ impl Memory {
     }
 }
 
-/// Text of `envi`.
+/// Formats the response to `envi`.
 pub fn envi(environment: &Environment, memory: Memory) -> String {
     let Environment { host_name, os_name, os_arch, os_version, user_name, user_home, user_dir, tmp_dir } =
         environment;
@@ -102,7 +102,7 @@ fn first_line(path: &str) -> String {
     text.lines().next().filter(|line| !line.is_empty()).map_or_else(unknown, str::to_owned)
 }
 
-/// The number after `name` in a file of `/proc` whose lines look like `Name:   123 kB`.
+/// Parses the number after `name` in a `/proc` file with lines of the form `Name:   123 kB`.
 fn field_kib(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|rest| rest.split_whitespace().next()).and_then(|number| number.parse().ok()).unwrap_or(0)

@@ -1,13 +1,15 @@
 //! Four-letter words: ZooKeeper's plain-text reports for operators and monitoring.
 //!
-//! Every function here turns facts into the text that goes to the socket, and does nothing else; gathering the
-//! facts, and resetting what `crst` and `srst` reset, is the caller's. Formats and key names are those of
-//! Apache ZooKeeper 3.9.5, recorded from it, but for [`path`](fn@path) and [`wcha`], which it does not have;
-//! `docs/manual/monitoring.md` lists the differences, all deliberate.
+//! The functions here only format responses. The caller collects the data, and performs the resets of `crst` and
+//! `srst`. Formats and key names were recorded from Apache ZooKeeper 3.9.5, except for [`path`](fn@path) and [`wcha`],
+//! which are Ostler extensions. `docs/manual/monitoring.md` lists the differences, all deliberate.
 //!
-//! The order is: [`Word::from_bytes`] on a connection's first four bytes; [`Whitelist::allows`], or
-//! [`not_whitelisted`]; [`Word::needs_serving`] against [`NOT_SERVING`]; then [`Word::effect`] and the text; and
-//! the connection is closed.
+//! A word is handled in this order:
+//!
+//! 1. Parse the connection's first four bytes with [`Word::from_bytes`].
+//! 2. Reply with [`not_whitelisted`] unless [`Whitelist::allows`] the word.
+//! 3. Reply with [`NOT_SERVING`] if [`Word::needs_serving`] and the server is not serving.
+//! 4. Apply [`Word::effect`], send the response and close the connection.
 
 mod connections;
 mod environment;
@@ -31,31 +33,31 @@ pub use sessions::{ConnectionDeadline, DumpReport, SessionDeadline, Sessions, du
 pub use settings::{DataSizes, conf, dirs};
 pub use watches::{WatchTotals, wcha, wchc, wchp, wchs};
 
-/// Answer to `ruok`, even when the server is not serving. No line end.
+/// Response to `ruok`, even when the server is not serving. No trailing newline.
 pub const IMOK: &str = "imok";
 
-/// Answer to most words while the server is not serving; see [`Word::needs_serving`].
+/// Response to most words while the server is not serving; see [`Word::needs_serving`].
 pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// [`NOT_SERVING`], and what may be the reason.
+/// Returns [`NOT_SERVING`], followed by the likely reason if one is known.
 pub fn not_serving(trouble: Option<Trouble>) -> String {
     let reason = trouble.map(|trouble| format!("Reason: {trouble}\n"));
     format!("{NOT_SERVING}{}", reason.unwrap_or_default())
 }
 
-/// Answer to `crst`.
+/// Response to `crst`.
 pub const CONNECTION_STATS_RESET: &str = "Connection stats reset.\n";
 
-/// Answer to `srst`.
+/// Response to `srst`.
 pub const SERVER_STATS_RESET: &str = "Server stats reset.\n";
 
-/// Answer to a word that the whitelist does not allow.
+/// Formats the response to a word that the whitelist does not allow.
 pub fn not_whitelisted(word: Word) -> String {
     format!("{word} is not executed because it is not in the whitelist.\n")
 }
 
-/// Answer to `gtmk`, and to `stmk` with the mask it has set: decimal, no line end. The mask is kept and shown for
-/// tools that ask; Ostler's log levels are set otherwise.
+/// Formats the response to `gtmk` and `stmk`: the mask in decimal, without a trailing newline. The mask exists only for
+/// compatibility with tools and does not affect Ostler's log levels.
 pub fn trace_mask(mask: i64) -> String {
     mask.to_string()
 }

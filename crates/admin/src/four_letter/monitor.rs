@@ -1,4 +1,4 @@
-//! `mntr`: the table of [metrics](crate::metrics) as lines.
+//! `mntr`: the [metrics](crate::metrics) table as text.
 
 use std::fmt::{Display, Write};
 
@@ -6,7 +6,8 @@ use ostler_runtime::stats::{Distribution, Metric, Number, Value};
 
 use super::number::java_double;
 
-/// Text of `mntr`: each row a line or several, of a key that begins with `zk_`, a tab and a value.
+/// Formats the response to `mntr`. Each metric yields one or more lines with a key prefixed by `zk_`, a tab and a
+/// value.
 pub fn mntr(rows: &[Metric]) -> String {
     let mut out = String::new();
     for Metric { name, help: _, value } in rows {
@@ -45,7 +46,7 @@ fn line(out: &mut String, key: &str, value: &dyn Display) {
     let _ = writeln!(out, "zk_{key}\t{value}");
 }
 
-/// ZooKeeper measures in whole milliseconds and drops the rest. NaN becomes 0.
+/// Truncates to whole milliseconds, as ZooKeeper does. NaN becomes 0.
 fn whole(number: f64) -> u64 {
     number as u64
 }

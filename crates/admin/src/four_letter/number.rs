@@ -1,19 +1,19 @@
-//! Numbers as Java prints them, and what is known of many.
+//! Summary statistics, and Java-compatible number formatting.
 
-/// Count, sum, least and greatest of a series of non-negative whole numbers: ZooKeeper's `AvgMinMaxCounter`.
+/// Count, sum, minimum and maximum of a series of non-negative integers: ZooKeeper's `AvgMinMaxCounter`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// How many there were.
+    /// Number of values.
     pub count: u64,
     pub sum: u64,
-    /// The least; 0 if there were none.
+    /// The minimum, or 0 if the series is empty.
     pub min: u64,
-    /// The greatest; 0 if there were none.
+    /// The maximum, or 0 if the series is empty.
     pub max: u64,
 }
 
 impl Summary {
-    /// One more number.
+    /// Adds a value to the series.
     pub fn add(&mut self, number: u64) {
         self.min = if self.count == 0 { number } else { self.min.min(number) };
         self.max = self.max.max(number);
@@ -21,7 +21,7 @@ impl Summary {
         self.count += 1;
     }
 
-    /// The average, rounded to four decimals; 0 if there were none.
+    /// Returns the average, rounded to four decimals, or 0 if the series is empty.
     pub fn average(&self) -> f64 {
         if self.count == 0 {
             return 0.0;
@@ -30,7 +30,7 @@ impl Summary {
     }
 }
 
-/// `Double.toString`: at least one decimal, and an exponent below 10^-3 and from 10^7.
+/// Formats like Java's `Double.toString`: at least one decimal, and an exponent below 10^-3 and from 10^7.
 pub(super) fn java_double(number: f64) -> String {
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) || !number.is_finite() {
         return format!("{number:?}");

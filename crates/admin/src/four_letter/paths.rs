@@ -1,18 +1,18 @@
-//! `path`, which is Ostler's own: the busiest and the slowest paths.
+//! `path`, an Ostler extension: the busiest and the slowest paths.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use ostler_engine::PathFacts;
 
-/// Of either kind.
+/// Limit on the number of busiest paths, and separately on the number of slowest paths.
 const MOST: usize = 100;
 
-/// Text of `path`: a heading, then a line for each path, the busiest first; fields are separated by tabs. `all` may name a
+/// Formats the response to `path`: a header, then one tab-separated line per path, busiest first. `all` may contain a
 /// path more than once.
 pub fn path(all: impl IntoIterator<Item = PathFacts>) -> String {
     let mut paths = sum(all);
-    // Equal figures are sorted by path, so that the output is stable.
+    // Break ties by path, so that the output is stable.
     paths.sort_by(|a, b| b.latency_max_ms.cmp(&a.latency_max_ms).then_with(|| a.path.cmp(&b.path)));
     let mut rest = paths.split_off(MOST.min(paths.len()));
     rest.sort_by(busier);
@@ -29,7 +29,7 @@ pub fn path(all: impl IntoIterator<Item = PathFacts>) -> String {
     out
 }
 
-/// Each path once, with the figures of all that name it; sorted by path.
+/// Merges the statistics of equal paths. The result is sorted by path.
 pub(crate) fn sum(all: impl IntoIterator<Item = PathFacts>) -> Vec<PathFacts> {
     let mut sums: BTreeMap<String, PathFacts> = BTreeMap::new();
     for facts in all {

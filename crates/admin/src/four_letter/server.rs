@@ -1,4 +1,4 @@
-//! `srvr`, `stat`, `isro` and `hash`: the server as a whole.
+//! `srvr`, `stat`, `isro` and `hash`: server-wide status.
 
 use std::fmt::{self, Write};
 
@@ -12,49 +12,49 @@ use ostler_types::{ServerId, Zxid};
 use super::connections::{ConnectionReport, Detail, write_connection};
 use super::number::{Summary, java_double};
 
-/// The version Ostler gives to tools: that of the ZooKeeper it behaves like, then its own. Tools read the digits
-/// up to the first `-` to know what they may ask for, and some (go-zookeeper) insist on a date in exactly this
-/// form. ZooKeeper's is the time of the build; Ostler's builds are reproducible, so this is the day of the release.
+/// The version reported to tools: the compatible ZooKeeper version, then Ostler's. Tools parse the digits before the
+/// first `-` to detect features, and some (go-zookeeper) require a date in exactly this format. ZooKeeper reports its
+/// build time. Ostler's builds are reproducible, so this is the release date.
 pub const VERSION: &str =
     concat!("3.9.5-ostler-", env!("CARGO_PKG_VERSION"), ", built on 2026-11-20 00:00 UTC");
 
-/// The facts of `srvr`.
+/// The data reported by `srvr`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServerReport {
-    /// What this server is.
+    /// The server's role.
     pub mode: Mode,
-    /// From a request's arrival to its reply, in milliseconds; heartbeats left out.
+    /// Time from a request's arrival to its reply, in milliseconds. Pings are excluded.
     pub latency_ms: Summary,
     /// Packets received, four-letter words included.
     pub received: u64,
     /// Packets sent, watch events included.
     pub sent: u64,
-    /// Open connections, the one that asks included.
+    /// Open connections, including the connection that requested this report.
     pub connections: u64,
     /// Requests received and not yet answered.
     pub outstanding: u64,
-    /// The last one applied.
+    /// The last applied zxid.
     pub zxid: Zxid,
-    /// Znodes, `/` and the `/zookeeper` subtree included.
+    /// Number of znodes, including `/` and the `/zookeeper` subtree.
     pub nodes: u64,
-    /// Of the commands that this server has proposed; shown if it leads.
+    /// Sizes of the commands that this server has proposed. Shown only on the leader.
     pub proposal_sizes: Option<ProposalSizes>,
-    /// What is wrong.
+    /// Current failures and warnings.
     pub notes: Notes,
 }
 
-/// A partial failure of a server that serves otherwise.
+/// A partial failure of a server that is otherwise serving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// Writes are refused: the log cannot grow.
     Log(Obstacle),
     /// Writes are refused: the log of another server cannot grow, and there is no quorum without that server.
     LogElsewhere(ServerId),
-    /// The tree must not grow: this server has no memory for that.
+    /// Creates are refused: this server is low on memory.
     Memory(Room),
-    /// Another server has none.
+    /// Creates are refused: another server is low on memory.
     MemoryElsewhere(ServerId),
-    /// Snapshots fail, so that the log grows without end.
+    /// Snapshots are failing, so the log grows without bound.
     Snapshots(Obstacle),
 }
 
@@ -86,16 +86,16 @@ impl fmt::Display for Trouble {
     }
 }
 
-/// An entry of the history of ZooKeeper's digest of the tree.
+/// An entry in the history of ZooKeeper's tree digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DigestReport {
-    /// The transaction after which it was taken.
+    /// The transaction after which the digest was taken.
     pub zxid: Zxid,
     /// The digest; ZooKeeper prints it as a signed number.
     pub digest: i64,
 }
 
-/// Text of `srvr`.
+/// Formats the response to `srvr`.
 pub fn srvr(server: &ServerReport) -> String {
     let mut out = String::new();
     write_head(&mut out, server);
@@ -103,7 +103,7 @@ pub fn srvr(server: &ServerReport) -> String {
     out
 }
 
-/// Text of `stat`: `srvr` with a line for each connection.
+/// Formats the response to `stat`: `srvr` with a line for each connection.
 pub fn stat(server: &ServerReport, connections: &[ConnectionReport]) -> String {
     let mut out = String::new();
     write_head(&mut out, server);
@@ -116,7 +116,7 @@ pub fn stat(server: &ServerReport, connections: &[ConnectionReport]) -> String {
     out
 }
 
-/// Text of `isro`; `None` while the server is not serving. No line end.
+/// Returns the response to `isro`, without a trailing newline. `mode` is `None` while the server is not serving.
 pub fn isro(mode: Option<Mode>) -> &'static str {
     match mode {
         None => "null",
@@ -125,7 +125,7 @@ pub fn isro(mode: Option<Mode>) -> &'static str {
     }
 }
 
-/// Text of `hash`.
+/// Formats the response to `hash`.
 pub fn hash(history: &[DigestReport]) -> String {
     history.iter().fold(String::new(), |mut out, entry| {
         let _ = writeln!(out, "{:x}: {}", entry.zxid.0, entry.digest);
@@ -156,7 +156,8 @@ fn write_figures(out: &mut String, server: &ServerReport) {
         let [last, min, max] = sizes.map_or([-1; 3], |sizes| sizes.map(|size| size as i64));
         let _ = writeln!(out, "Proposal sizes last/min/max: {last}/{min}/{max}");
     }
-    // Lines that ZooKeeper has not, and only then: `srvr` is the one word that every configuration allows.
+    // Ostler's extra lines, present only if there is a problem. They are in `srvr` because every configuration allows
+    // that word.
     let _ = write!(out, "{}", server.notes);
 }
 

@@ -8,31 +8,31 @@ use time::OffsetDateTime;
 
 use super::connections::JavaAddress;
 
-/// A session and when it expires unless its client is heard.
+/// A session and the time at which it expires if its client stays silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionDeadline {
-    /// Milliseconds since 1970.
+    /// Expiry time in Unix milliseconds.
     pub expires_unix_ms: u64,
     pub session: SessionId,
 }
 
-/// A connection and when it is closed unless its client is heard.
+/// A connection and the time at which it is closed if its client stays silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionDeadline {
-    /// Milliseconds since 1970.
+    /// Expiry time in Unix milliseconds.
     pub expires_unix_ms: u64,
     /// The client's address.
     pub peer: SocketAddr,
-    /// Its session, or [`SessionId::NONE`].
+    /// The connection's session, or [`SessionId::NONE`].
     pub session: SessionId,
 }
 
-/// Sessions as a server knows them.
+/// The session list of `dump`, which depends on the server's role.
 #[derive(Clone, Debug)]
 pub enum Sessions {
-    /// On the leader: when each session expires.
+    /// On the leader: the expiry time of each session.
     Deadlines(Vec<SessionDeadline>),
-    /// The others know their timeouts, in milliseconds.
+    /// On other servers: the timeout of each session, in milliseconds.
     Timeouts(Vec<(SessionId, u32)>),
 }
 
@@ -42,19 +42,20 @@ impl Default for Sessions {
     }
 }
 
-/// The facts of `dump`, in any order.
+/// The data reported by `dump`. The lists need not be sorted.
 #[derive(Clone, Debug, Default)]
 pub struct DumpReport {
     /// Every session of this server's ensemble.
     pub sessions: Sessions,
-    /// Sessions that have ephemeral nodes, and those.
+    /// The paths of ephemeral znodes, by owning session.
     pub ephemerals: Vec<(SessionId, Vec<String>)>,
     /// Every connection of this server.
     pub connections: Vec<ConnectionDeadline>,
 }
 
-/// Text of `dump`. ZooKeeper expires sessions in steps of `tickTime` and lists them by step; Ostler expires each at
-/// its own millisecond, and lists them by second, which is what the format shows. Times are in UTC.
+/// Formats the response to `dump`. ZooKeeper expires sessions in buckets of `tickTime` and lists them by bucket. Ostler
+/// expires sessions with millisecond precision and groups them by second, the resolution of the format. Times are in
+/// UTC.
 pub fn dump(mut report: DumpReport) -> String {
     let mut out = String::from("SessionTracker dump:\n");
     match &mut report.sessions {
@@ -107,7 +108,8 @@ fn write_sets<T>(
     }
 }
 
-/// `java.util.Date.toString` in UTC: `Fri Nov 20 18:37:01 UTC 2026`. What is beyond year 9999 shows as its end.
+/// Formats like `java.util.Date.toString` in UTC: `Fri Nov 20 18:37:01 UTC 2026`. Later times are clamped to the end of
+/// year 9999.
 fn java_date(unix_ms: u64) -> String {
     const LAST_SECOND: i64 = 253_402_300_799;
     let seconds = i64::try_from(unix_ms / 1000).unwrap_or(LAST_SECOND).min(LAST_SECOND);

@@ -1,25 +1,25 @@
-//! `conf` and `dirs`: settings in use and where the data is.
+//! `conf` and `dirs`: the effective settings and the data directories.
 
 use std::path::PathBuf;
 
 use ostler_config::ServerConfig;
 use ostler_types::member::PeerAddress;
 
-/// Where the data is and how much of it.
+/// Locations and sizes of the data directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DataSizes {
     /// The directory that holds the snapshots.
     pub snapshot_dir: PathBuf,
-    /// Bytes of the files in it.
+    /// Total size of the snapshot files.
     pub snapshot_bytes: u64,
     /// The directory that holds the log.
     pub log_dir: PathBuf,
-    /// Bytes of the files in it.
+    /// Total size of the log files.
     pub log_bytes: u64,
 }
 
-/// Text of `conf`. The ports, the plain one and that with TLS, are those listened on, which the configuration may leave to the
-/// system; `membership` is the data of `/zookeeper/config`, with which the text ends on a server of an ensemble.
+/// Formats the response to `conf`. `ports` are the bound plaintext and TLS ports, which the operating system may have
+/// chosen. `membership` is the data of `/zookeeper/config`, appended on a member of an ensemble.
 pub fn conf(config: &ServerConfig, ports: [Option<u16>; 2], data: &DataSizes, membership: &str) -> String {
     let [client_port, secure_port] = ports.map(|port| port.map_or(-1, i32::from));
     let or = |limit: Option<std::num::NonZeroU32>, none| limit.map_or(none, |limit| i64::from(limit.get()));
@@ -54,7 +54,7 @@ pub fn conf(config: &ServerConfig, ports: [Option<u16>; 2], data: &DataSizes, me
     text
 }
 
-/// Text of `dirs`.
+/// Formats the response to `dirs`.
 pub fn dirs(data: &DataSizes) -> String {
     format!("datadir_size: {}\nlogdir_size: {}\n", data.snapshot_bytes, data.log_bytes)
 }

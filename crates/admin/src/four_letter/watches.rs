@@ -1,29 +1,29 @@
-//! `wchs`, `wchc` and `wchp`, and our own `wcha`: who watches what.
+//! `wchs`, `wchc`, `wchp` and the Ostler extension `wcha`: watches by session and by path.
 
 use std::fmt::{Display, Write};
 
 use ostler_types::SessionId;
 use ostler_types::text::OneLine;
 
-/// The facts of `wchs`. ZooKeeper counts data watches (those of `getData` and `exists`) and persistent ones, not
-/// child watches.
+/// The data reported by `wchs`. ZooKeeper counts data watches (set by `getData` and `exists`) and persistent watches,
+/// but not child watches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchTotals {
-    /// Connections that watch something.
+    /// Number of connections with at least one watch.
     pub connections: u64,
-    /// Paths that are watched.
+    /// Number of watched paths.
     pub paths: u64,
-    /// Pairs of both.
+    /// Number of (connection, path) pairs.
     pub watches: u64,
 }
 
-/// Text of `wchs`.
+/// Formats the response to `wchs`.
 pub fn wchs(totals: WatchTotals) -> String {
     let WatchTotals { connections, paths, watches } = totals;
     format!("{connections} connections watching {paths} paths\nTotal watches:{watches}\n")
 }
 
-/// Text of `wcha`: by path, in the order given, every session that watches it, and for what.
+/// Formats the response to `wcha`: for each path, in the order given, the watching sessions and their watch modes.
 pub fn wcha<S, M: Display>(paths: impl IntoIterator<Item = (impl Display, S)>) -> String
 where
     S: IntoIterator<Item = (SessionId, M)>,
@@ -32,7 +32,7 @@ where
     groups(paths.into_iter().map(|(path, sessions)| (OneLine(path), sessions.into_iter().map(of_session))))
 }
 
-/// Text of `wchc`: watched paths by session, in the order given.
+/// Formats the response to `wchc`: watched paths by session, in the order given.
 pub fn wchc<P>(sessions: impl IntoIterator<Item = (SessionId, P)>) -> String
 where
     P: IntoIterator<Item: Display>,
@@ -40,7 +40,7 @@ where
     groups(sessions.into_iter().map(|(session, paths)| (session, paths.into_iter().map(OneLine))))
 }
 
-/// Text of `wchp`: watching sessions by path, in the order given.
+/// Formats the response to `wchp`: watching sessions by path, in the order given.
 pub fn wchp<S>(paths: impl IntoIterator<Item = (impl Display, S)>) -> String
 where
     S: IntoIterator<Item = SessionId>,

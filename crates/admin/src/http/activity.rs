@@ -1,4 +1,4 @@
-//! What a connection does, for the decision which ones are closed.
+//! Tracks the activity of a connection, to decide when it times out or is evicted.
 
 use std::io;
 use std::pin::Pin;
@@ -13,9 +13,9 @@ use tokio::time::Instant;
 
 pub(super) struct Activity {
     began: Instant,
-    /// When a byte last came or went, or a handler was done: milliseconds from the beginning.
+    /// Time of the last I/O or handler state change, in milliseconds since `began`.
     last_ms: AtomicU64,
-    /// Its client waits for a handler.
+    /// Set while the client waits for a handler.
     is_at_work: AtomicBool,
     given_up: Notify,
 }
@@ -36,28 +36,28 @@ impl Activity {
         self.last_ms.store(self.began.elapsed().as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// For how long it has been the client's turn, and nothing has moved; `None` while a handler is at work.
+    /// Returns the time spent waiting for the client without any I/O, or `None` while a handler is running.
     pub(super) fn quiet_for(&self) -> Option<Duration> {
         let last = Duration::from_millis(self.last_ms.load(Ordering::Relaxed));
         (!self.is_at_work.load(Ordering::Relaxed)).then(|| self.began.elapsed().saturating_sub(last))
     }
 
-    /// A handler is at work until the guard is dropped.
+    /// Marks a handler as running until the guard is dropped.
     pub(super) fn work(self: &Arc<Self>) -> impl Drop + use<> {
         Turn::new(self, true)
     }
 
-    /// A handler waits for the client until the guard is dropped.
+    /// Marks the handler as waiting for the client until the guard is dropped.
     pub(super) fn wait_for_client(self: &Arc<Self>) -> impl Drop + use<> {
         Turn::new(self, false)
     }
 
-    /// Asks for the end of the connection.
+    /// Requests that the connection be closed.
     pub(super) fn give_up(&self) {
         self.given_up.notify_one();
     }
 
-    /// Returns when the connection is to end: nothing has moved for `patience`, or somebody else needs its place.
+    /// Completes when the connection must close: it has been idle for `patience`, or it was evicted.
     pub(super) async fn is_over(&self, patience: Duration) {
         tokio::select! {
             () = self.given_up.notified() => {}
@@ -76,7 +76,7 @@ impl Activity {
     }
 }
 
-/// Says whether the handler or the client has the turn; the other one gets it back.
+/// Marks the connection as busy or as waiting for the client, and sets the opposite state when dropped.
 struct Turn {
     activity: Arc<Activity>,
     is_handlers: bool,
@@ -97,7 +97,7 @@ impl Drop for Turn {
     }
 }
 
-/// A stream that tells when something moves.
+/// A stream that records its I/O in an [`Activity`].
 pub(super) struct Watched<S> {
     pub(super) stream: S,
     pub(super) activity: Arc<Activity>,

@@ -1,4 +1,4 @@
-//! Checks the passwords of HTTP clients, and finds their addresses behind a proxy.
+//! Verifies the passwords of HTTP clients, and determines their addresses behind a proxy.
 
 use std::net::IpAddr;
 
@@ -9,26 +9,27 @@ use ostler_types::AuthId;
 
 use super::{Client, Guesses};
 
-/// More than any login needs.
+/// Upper bound on the steps of a SASL exchange. No mechanism needs this many.
 const MAX_SASL_STEPS: usize = 8;
 
 pub struct Authenticator {
-    /// As for connections to the client port.
+    /// The same settings as for the client ports.
     pub settings: AuthSettings,
-    /// `IPAuthenticationProvider.usexforwardedfor`: behind a proxy a client's address is what the proxy says.
+    /// `IPAuthenticationProvider.usexforwardedfor`: take the client's address from `X-Forwarded-For`.
     pub is_behind_proxy: bool,
     pub guesses: Guesses,
 }
 
 impl Authenticator {
-    /// The identities of a user whose `user:password` the JAAS file has. `None` if there is no such file, or if it has no passwords.
+    /// Checks `user:password` against the JAAS file and returns the user's identities. Returns `None` if no JAAS file
+    /// with passwords is configured.
     pub(crate) fn log_in(&self, credentials: &[u8]) -> Option<Result<Vec<AuthId>, Failure>> {
-        // Kerberos wants tickets, and may wait for the network.
+        // Kerberos needs tickets instead of passwords, and may block on the network.
         let sasl = self.settings.sasl.as_ref().filter(|sasl| !sasl.mechanism.may_wait())?;
         Some(log_in(sasl, credentials))
     }
 
-    /// Where a client is. The last address of the header is that which the proxy itself has seen.
+    /// Returns the client's address. The last entry of `X-Forwarded-For` is the address that the proxy itself saw.
     pub fn address(&self, headers: &HeaderMap, client: &Client) -> IpAddr {
         let forwarded = headers.get("x-forwarded-for").filter(|_| self.is_behind_proxy);
         let last = forwarded.and_then(|all| all.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
@@ -36,7 +37,7 @@ impl Authenticator {
     }
 }
 
-/// Logs `user:password` in as a client of the client port would.
+/// Runs both sides of a SASL exchange for `user:password`, as a login on the client port would.
 fn log_in(sasl: &SaslSettings, credentials: &[u8]) -> Result<Vec<AuthId>, Failure> {
     let text = std::str::from_utf8(credentials).ok().and_then(|text| text.split_once(':'));
     let (user, password) = text.ok_or(Failure::Malformed("USER:PASSWORD is expected"))?;

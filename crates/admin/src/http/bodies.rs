@@ -1,6 +1,6 @@
-//! The memory of bodies. That of a large reply stays in memory until its client has read it, that of a large request until it has come
-//! and is answered. So all replies together have a limit, and all requests. When it is reached, the oldest bodies whose clients are slow
-//! make room; while there is none, a large body is refused.
+//! Limits the memory used by HTTP bodies. A large response stays in memory until the client has read it, and a large
+//! request until it has been received and answered. Responses share one budget and requests another. When a budget is
+//! exhausted, the oldest bodies of slow clients are evicted. If that does not free enough, a new large body is refused.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -19,14 +19,14 @@ use super::Response;
 use super::activity::Activity;
 use super::response::{Body, BodyError, plain};
 
-/// Smaller bodies are not counted: there are not more of them than connections.
+/// Bodies up to this size are not counted: the connection limit bounds their number.
 const SMALL: usize = 64 << 10;
-/// A client has this long to read or to send a body before it may have to make room.
+/// Time that a client has to read or send a body before the body can be evicted.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Large bodies on their way, on all ports: those of replies, or those of requests.
+/// The memory budget for large in-flight bodies on all ports, either responses or requests.
 pub(super) struct Bodies {
-    /// Bytes that they may have together. One alone may have more.
+    /// Limit for the total bytes. A single body may exceed it if it is the only one.
     most: usize,
     grace: Duration,
     under_way: Mutex<UnderWay>,
@@ -34,7 +34,7 @@ pub(super) struct Bodies {
 
 #[derive(Default)]
 struct UnderWay {
-    /// Number of the last body. None comes twice.
+    /// Id of the most recent body. Ids are never reused.
     last: u64,
     bodies: BTreeMap<u64, Large>,
 }
@@ -46,7 +46,7 @@ struct Large {
 }
 
 impl Large {
-    /// Whether its client is slow. One that waits for an answer is not.
+    /// Whether the client is slow. A client that waits for a response is not.
     fn may_make_room(&self, grace: Duration) -> bool {
         self.since.elapsed() >= grace && self.activity.quiet_for().is_some()
     }
@@ -57,9 +57,10 @@ impl Bodies {
         Bodies { most, grace: GRACE, under_way: Mutex::default() }
     }
 
-    /// The reply, counted until it has been read; or a refusal in its place. `activity` is that of its connection.
+    /// Charges a response to the budget until the client has read it, or replaces it with a 503 error. `activity`
+    /// belongs to the response's connection.
     pub(super) fn count(self: &Arc<Self>, reply: Response, activity: &Arc<Activity>) -> Response {
-        // One that comes by and by has little in memory.
+        // A streamed body holds little memory.
         let Some(bytes) = reply.body().size_hint().exact().map(|bytes| bytes as usize) else { return reply };
         if bytes <= SMALL {
             return reply;
@@ -70,7 +71,8 @@ impl Bodies {
         }
     }
 
-    /// A place for the body of a request, if it needs one; or a refusal. `activity` is that of its connection.
+    /// Reserves memory for a large request body, or returns a 503 response. `activity` belongs to the request's
+    /// connection.
     pub(super) fn expect(
         self: &Arc<Self>,
         bytes: usize,
@@ -96,7 +98,7 @@ impl Bodies {
             if held + bytes <= self.most {
                 break;
             }
-            // With its connection its memory goes.
+            // Closing the connection frees the body.
             let oldest = bodies.remove(&number).expect("the id was taken from this map");
             held -= oldest.bytes;
             oldest.activity.give_up();
@@ -113,14 +115,14 @@ fn no_room(text: &'static str) -> Response {
     refusal
 }
 
-/// Of a body, until the last of its bytes is gone.
+/// A body's share of the budget, held until its last byte is dropped.
 pub(super) struct Place {
     bodies: Arc<Bodies>,
     number: u64,
 }
 
 impl Place {
-    /// The same bytes. They keep the place as long as somebody has a part of them.
+    /// Wraps `bytes` so that the reservation is held while any slice of them is alive.
     pub(super) fn keep(self: Arc<Self>, bytes: Bytes) -> Bytes {
         Bytes::from_owner(Kept { bytes, _place: self })
     }
@@ -132,7 +134,7 @@ impl Drop for Place {
     }
 }
 
-/// The body of a counted reply, in parts, so that the connection copies no more than one of them.
+/// A response body charged to the budget. It yields chunks, so that the connection copies at most one chunk.
 struct Counted {
     body: Body,
     part: Bytes,

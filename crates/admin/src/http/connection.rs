@@ -1,4 +1,4 @@
-//! One connection: its requests, one after the other, and its end.
+//! Serves the requests of one connection in sequence, and closes it gracefully.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -19,14 +19,14 @@ use super::response::plain;
 use super::server::Port;
 use super::{Client, Https, Request, Response};
 
-/// Bytes of a request's head, past which it is answered 431.
+/// Maximum size of a request head. A larger head gets status 431.
 const MAX_HEAD_BYTES: usize = 16 << 10;
-/// A client has this long to close a connection that the server has ended.
+/// Time that a client has to close the connection after the server has shut down its side.
 const LINGER: Duration = Duration::from_secs(1);
 
 type Answered = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
 
-/// Serves until the client closes or is too slow, or its place is needed.
+/// Serves a connection until the client closes it, or it times out or is evicted.
 pub(super) async fn serve(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, port: Arc<Port>) {
     let quiet = port.limits.quiet;
     tokio::select! {
@@ -37,13 +37,13 @@ pub(super) async fn serve(stream: TcpStream, peer: SocketAddr, activity: Arc<Act
     }
 }
 
-/// Shakes hands first with a client that speaks TLS.
+/// Performs the TLS handshake if the client starts one, then serves requests.
 async fn begin(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, port: Arc<Port>) {
     let https = match &port.https {
         Some(https) if Https::is_spoken(&stream).await => Some(https.clone()),
         Some(_) | None => None,
     };
-    // This fails only if the connection is gone.
+    // This fails only if the connection is already closed.
     let Ok(local) = stream.local_addr() else { return };
     let plain = Client { address: peer, local: local.ip(), is_encrypted: false, identities: Arc::default() };
     let stream = Watched { stream, activity: activity.clone() };
@@ -80,7 +80,7 @@ where
         .timer(TokioTimer::new())
         .header_read_timeout(limits.quiet)
         .keep_alive(limits.keeps_alive)
-        // A client may end its input with the request.
+        // A client may shut down its write side after sending the request.
         .half_close(true)
         .max_buf_size(MAX_HEAD_BYTES)
         .serve_connection(TokioIo::new(stream), service);
@@ -90,8 +90,8 @@ where
     close(connection.into_parts().io.into_inner()).await;
 }
 
-/// Ends the output and waits for the client to close. To close with unread input, such as a body that nobody wanted, would
-/// send a reset that can destroy the reply (design, "Graceful stop").
+/// Shuts down the write side and waits for the client to close. Closing with unread input, such as an ignored body,
+/// would send a TCP reset that can discard the response (design, "Graceful stop").
 async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
     let discard = async {
         stream.shutdown().await?;
@@ -99,6 +99,6 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S) {
         while stream.read(&mut rest).await? > 0 {}
         std::io::Result::Ok(())
     };
-    // A client that is gone needs no more.
+    // Errors and the timeout are ignored: the connection is closed either way.
     let _ = tokio::time::timeout(LINGER, discard).await;
 }

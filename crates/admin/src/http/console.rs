@@ -1,4 +1,4 @@
-//! The console: a web page whose files are in the program.
+//! Serves the web console, whose files are embedded in the binary.
 
 use hyper::header::{HeaderName, HeaderValue, LOCATION};
 use hyper::{Method, StatusCode};
@@ -15,7 +15,7 @@ pub(super) fn add(routes: &mut Routes) {
     routes.add(Method::GET, "/console/*", |request: Request| async move { file(&request) });
 }
 
-/// Relative, so that it is right behind a proxy too.
+/// Redirects to the console. The location is relative, so that it also works behind a proxy.
 fn way_to_the_page() -> Response {
     let mut response = plain(StatusCode::FOUND, "the console is at console/\n");
     response.headers_mut().insert(LOCATION, HeaderValue::from_static("console/"));

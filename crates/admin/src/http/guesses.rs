@@ -1,4 +1,4 @@
-//! Slows down clients that guess passwords, and tells the audit log of them.
+//! Throttles failed logins by address, and records them in the audit log.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use ostler_engine::{Audit, AuditEntry};
 use parking_lot::Mutex;
 
-/// Failures that cost nothing: people mistype.
+/// The failure count at which delays begin. Fewer failures are assumed to be typos.
 const FREE_FAILURES: u32 = 3;
-/// Longest pause after a failure.
+/// Maximum delay after a failure.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// A failure is forgotten after so long.
+/// An address's failures are discarded after this time without a new failure.
 const FORGET_AFTER: Duration = Duration::from_secs(15 * 60);
-/// Addresses whose failures are remembered.
+/// Maximum number of addresses tracked.
 const MOST_ADDRESSES: usize = 10_000;
 
 /// Failed logins by address.
@@ -33,7 +33,7 @@ struct Failures {
 }
 
 impl Failures {
-    /// When the next attempt may be made.
+    /// Returns the delay required after the last failure.
     fn pause(&self) -> Duration {
         match self.count.checked_sub(FREE_FAILURES) {
             None => Duration::ZERO,
@@ -47,7 +47,7 @@ impl Guesses {
         Guesses { audit, ..Guesses::default() }
     }
 
-    /// The seconds that an address must wait before it may try again, because it has failed too often.
+    /// Returns the seconds that a throttled address must wait before its next attempt.
     pub(crate) fn seconds_to_wait(&self, address: IpAddr, now: Instant) -> Option<u64> {
         let failures = self.failures.lock();
         let failed = failures.get(&network(address))?;
@@ -55,12 +55,12 @@ impl Guesses {
         (!left.is_zero()).then(|| left.as_secs() + 1)
     }
 
-    /// Somebody at this address has shown the password of a known user.
+    /// Clears the failures of an address after a known user has logged in from it.
     pub(crate) fn succeeded(&self, address: IpAddr) {
         self.failures.lock().remove(&network(address));
     }
 
-    /// Somebody at this address has failed to log in, for this reason.
+    /// Records a failed login from this address.
     pub(crate) fn failed(&self, address: IpAddr, now: Instant, reason: impl Display) {
         if let Some(audit) = &self.audit {
             audit.record(AuditEntry::of_stranger(address, format_args!("over HTTP: {reason}")));
@@ -76,7 +76,7 @@ impl Guesses {
     }
 }
 
-/// Removes the oldest entry if there is no place left.
+/// Removes the oldest entry if the map is full.
 pub(crate) fn make_room<K: Clone + Eq + Hash, V>(
     all: &mut HashMap<K, V>,
     most: usize,
@@ -89,7 +89,8 @@ pub(crate) fn make_room<K: Clone + Eq + Hash, V>(
     }
 }
 
-/// What counts as one address: a user of IPv6 has 2^64 of them.
+/// Returns the throttling key of an address. IPv6 addresses are grouped by /64, because one user controls a whole
+/// prefix.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(v6) => IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64)),

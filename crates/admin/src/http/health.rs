@@ -1,8 +1,8 @@
-//! Health for machines: `/livez`, `/readyz` (also `/ready`) and `/health`, which answer 200 or 503 with the reason.
+//! Health probes: `/livez`, `/readyz` (also `/ready`) and `/health`. They respond with 200, or with 503 and the reason.
 //!
-//! A server is *alive* while its threads turn over. That asks for no majority and no disk space, since a restart brings
-//! neither: a probe that asked for them would restart every server at once. It is *ready* when it serves sessions. It is
-//! *healthy* when nothing else is wrong either.
+//! A server is *alive* while its threads make progress. Liveness needs neither a quorum nor disk space: a restart
+//! restores neither, and a probe that required them would restart all servers at once. A server is *ready* when it
+//! serves sessions, and *healthy* when all other checks pass too.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
@@ -18,23 +18,24 @@ use serde::{Serialize, Serializer};
 use super::{Context, ContextSlot, Request, Response, Routes, reply};
 use crate::four_letter::Trouble;
 
-/// A thread that owes an answer for so long is stuck. Under the heaviest load it takes a second or two.
+/// A thread that has not answered a probe for this long is stuck. Under the heaviest load a reply takes one or two
+/// seconds.
 const STUCK: Duration = Duration::from_secs(30);
 
-/// Something that can be wrong, by the name with which `?exclude=` leaves it out.
+/// A health check. `?exclude=NAME` skips it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     /// No thread is stuck.
     Threads,
-    /// The data have been read, and the log is applied.
+    /// The data is loaded and the log is applied.
     Data,
-    /// The server is in touch with a majority, and as far as that.
+    /// The server is connected to a quorum and has caught up with it.
     Majority,
-    /// The server does not send its clients elsewhere for lack of disk space.
+    /// The server is not draining its clients for lack of disk space.
     Disk,
     /// The log can grow.
     Log,
-    /// There is memory for a larger tree, on all servers.
+    /// All servers have enough memory for the tree to grow.
     Memory,
     /// Snapshots can be written.
     Snapshots,
@@ -73,7 +74,7 @@ impl Check {
         }
     }
 
-    /// `None` if all is well, as far as this check goes.
+    /// Runs the check and returns the reason if it fails.
     fn fault(self, context: Option<&Context>, pulses: &Pulses) -> Option<String> {
         let Some(context) = context else {
             return (self == Check::Data).then(|| "the server is starting: loading its data".to_owned());
@@ -107,10 +108,10 @@ impl Check {
     }
 }
 
-/// The outcome of some checks.
+/// The outcome of a set of checks.
 struct Health {
     checks: Vec<(Check, Outcome)>,
-    /// Names that were to be excluded, and are none.
+    /// Names in `exclude` that match no check.
     unknown: Vec<String>,
 }
 
@@ -123,9 +124,9 @@ enum Outcome {
 #[derive(Serialize)]
 struct Told<'a> {
     status: &'static str,
-    /// What is wrong; empty if nothing is.
+    /// The reasons of the failed checks. Empty if all passed.
     reason: String,
-    /// `null` while no session is served.
+    /// `null` while the server is not serving.
     role: Option<String>,
     #[serde(serialize_with = "as_map")]
     checks: &'a [(Check, Outcome)],
@@ -176,12 +177,12 @@ impl Health {
     }
 }
 
-/// Whether the threads that decide and that serve clients turn over. Each is asked again when it has answered, so nobody
-/// waits here.
+/// Liveness probes of the core and I/O threads. A thread is probed again only after it has replied, so checking never
+/// blocks.
 #[derive(Default)]
 struct Pulses(Mutex<Vec<Pulse>>);
 
-/// The question that a thread was asked last, and when.
+/// The time and reply channel of the last probe sent to a thread.
 type Pulse = Option<(Instant, Receiver<()>)>;
 
 impl Pulses {
@@ -190,7 +191,7 @@ impl Pulses {
         pulses.resize_with(context.server.workers.len() + 1, || None);
         let (core, workers) = pulses.split_first_mut().expect("the first probe belongs to the core");
         let ask_core = |answer| {
-            // It ends with the server.
+            // Sending fails only during shutdown.
             let _ = context.server.core.send(CoreEvent::Pulse(answer));
         };
         let core = [("core".to_owned(), silence(core, ask_core))];
@@ -198,7 +199,7 @@ impl Pulses {
             workers.iter_mut().zip(&context.server.workers).enumerate().map(|(index, (pulse, worker))| {
                 (format!("io-{index}"), silence(pulse, |answer| worker.send(WorkerMessage::Pulse(answer))))
             });
-        // All of them are asked, whatever the first ones say.
+        // Probe all threads, even if an earlier one is stuck.
         let all: Vec<_> = core.into_iter().chain(workers).collect();
         let stuck = all.into_iter().find(|(_, silence)| *silence >= STUCK);
         stuck.map(|(name, silence)| {
@@ -207,7 +208,7 @@ impl Pulses {
     }
 }
 
-/// For how long a thread has owed an answer. One that owes none is asked.
+/// Returns how long a thread's probe has been pending. Sends a new probe if none is.
 fn silence(pulse: &mut Pulse, ask: impl FnOnce(SyncSender<()>)) -> Duration {
     if let Some((since, answer)) = pulse
         && answer.try_recv() == Err(TryRecvError::Empty)
@@ -278,7 +279,7 @@ mod tests {
         asked.pop().unwrap().send(()).unwrap();
         assert_eq!(silence(&mut pulse, |answer| asked.push(answer)), Duration::ZERO);
         assert_eq!(asked.len(), 1, "it has answered, and is asked again");
-        // One that has ended is not stuck.
+        // A thread that has exited is not stuck.
         asked.clear();
         assert_eq!(silence(&mut pulse, drop), Duration::ZERO);
         assert_eq!(silence(&mut pulse, drop), Duration::ZERO);

@@ -17,25 +17,26 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// How often the files are looked at. A change counts at the second look.
+/// Interval for polling the key and trust store files. A change takes effect at the second poll.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// In warnings about the end of a certificate.
+/// Names the audience of this certificate in expiry warnings.
 const SHOWN_TO: &str = "operators";
 
 pub struct Https {
-    /// What the next connection uses.
+    /// The TLS configuration for new connections.
     current: Mutex<Arc<ServerConfig>>,
     reloader: Mutex<Reloader<ServerConfig>>,
     /// `admin.forceHttps`: whether plain HTTP is refused.
     pub(super) is_forced: bool,
     /// `X509AuthenticationProvider.superUser`.
     super_user: Option<String>,
-    /// `None` if the client ports ask for no certificates.
+    /// `None` if the client ports do not request certificates.
     clients: Option<ClientCheck>,
     ends: Arc<CertificateEnds>,
 }
 
-/// The check that the client ports apply to certificates. The handshake of HTTPS uses another trust store, `ssl.quorum.*`.
+/// The certificate validation of the client ports. The HTTPS handshake itself uses a different trust store,
+/// `ssl.quorum.*`.
 struct ClientCheck {
     trust: Mutex<Arc<ClientTrust>>,
     reloader: Mutex<Reloader<ClientTrust>>,
@@ -65,7 +66,7 @@ impl ClientCheck {
 }
 
 impl Https {
-    /// `ends` is told of the certificates that operators are shown.
+    /// Loads the keys, and registers the certificates with `ends` for expiry warnings.
     pub fn load(
         config: &AdminTls,
         clients: Option<&ClientTls>,
@@ -87,12 +88,12 @@ impl Https {
         })
     }
 
-    /// Takes up new files for ever.
+    /// Reloads the key and trust stores whenever their files change. Never returns.
     pub(super) async fn watch(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
             let https = self.clone();
-            // It can only fail with the runtime.
+            // This fails only when the runtime shuts down.
             let _ = tokio::task::spawn_blocking(move || https.look()).await;
         }
     }
@@ -115,13 +116,14 @@ impl Https {
         self.ends.warn(SystemTime::now());
     }
 
-    /// Whether the client begins with a handshake.
+    /// Whether the client's first byte starts a TLS handshake.
     pub(super) async fn is_spoken(stream: &TcpStream) -> bool {
         let mut first = [0];
         stream.peek(&mut first).await.is_ok_and(|count| count > 0) && first[0] == FIRST_BYTE
     }
 
-    /// Shakes hands. Returns the stream, and the identities of the client's certificate, unless the client ports would refuse it.
+    /// Performs the TLS handshake. Returns the stream and the identities of the client's certificate, which are empty
+    /// if the client ports would reject it.
     pub(super) async fn accept<S>(
         &self,
         stream: S,

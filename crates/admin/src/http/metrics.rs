@@ -5,10 +5,10 @@ use hyper::{Method, StatusCode};
 use super::{Context, Request, Response, Routes, reply};
 use crate::metrics::prometheus;
 
-/// With figures of the process if `process`.
+/// Registers `/metrics`, including the process metrics if `process` is set.
 pub(super) fn add(routes: &mut Routes, process: bool) {
     routes.add_with_context(Method::GET, "/metrics", move |context, _: Request| async move {
-        // It waits for nobody, and so a scrape does not wait behind questions that do.
+        // This does not wait for other threads, so it runs inline and a scrape never queues behind blocking queries.
         exposition(&context, process)
     });
 }

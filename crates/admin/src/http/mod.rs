@@ -1,16 +1,16 @@
 //! HTTP for operators and their tools: the admin port, and the port of `metricsProvider.httpPort`.
 //!
 //! ```text
-//!  port --> places --> connection --request--> routes --> handler --questions that take long--> facts (ostler-ask)
-//!           (how many)  (limits)                             '--> response --> bodies (how much memory)
+//!  port --> connection slot --> connection --> routes --> handler --> response (charged to the body budget)
+//!                                                            '--blocking query--> thread pool (ostler-ask)
 //! ```
 //!
-//! Everything but those questions happens on one thread, `ostler-http`. So a handler must not wait for a lock that is held
-//! for long, for another thread or for the disk: `Context::run_blocking` does that elsewhere.
+//! Everything except blocking queries runs on one thread, `ostler-http`. A handler must therefore not wait for a
+//! long-held lock, another thread or the disk. Use `Context::run_blocking` for such work.
 //!
-//! To add a page, write a module with a function that takes [`Routes`], and call it in [`admin_routes`]. That function adds a
-//! handler for each method and path, as `metrics` does. A page that shows znodes, clients or settings must use
-//! [`Routes::add_guarded`].
+//! To add a page, write a module with a function that takes [`Routes`], and call it in [`admin_routes`]. That function
+//! adds a handler for each method and path, as `metrics` does. A page that shows znodes, clients or settings must use
+//! `Routes::add_guarded`.
 
 mod activity;
 pub mod api;
@@ -45,11 +45,11 @@ pub use server::{HttpServer, Limits};
 
 use ostler_config::AdminConfig;
 
-/// Connections to the admin port at a time. A browser opens six.
+/// Maximum concurrent connections to the admin port. A browser opens six.
 pub const ADMIN_CONNECTIONS: usize = 64;
-/// Connections to the port for metrics at a time.
+/// Maximum concurrent connections to the metrics port.
 pub const SCRAPERS: usize = 32;
-/// Prometheus itself gives up after 10 s by default.
+/// Limits of the metrics port. The timeout matches Prometheus's default scrape timeout.
 pub const SCRAPER_LIMITS: Limits =
     Limits { connections: SCRAPERS, quiet: Duration::from_secs(10), keeps_alive: false };
 
@@ -57,7 +57,7 @@ pub fn admin_limits(config: &AdminConfig) -> Limits {
     Limits { connections: ADMIN_CONNECTIONS, quiet: config.idle_timeout, keeps_alive: true }
 }
 
-/// What the admin port serves.
+/// Returns the routes of the admin port.
 pub fn admin_routes(config: &AdminConfig, context: ContextSlot) -> Routes {
     let mut routes = Routes::new(context.clone());
     commands::add(&mut routes, &context, config);
@@ -68,7 +68,7 @@ pub fn admin_routes(config: &AdminConfig, context: ContextSlot) -> Routes {
     routes
 }
 
-/// The routes of `metricsProvider.httpPort`: metrics, and with `process` also the figures of the process.
+/// Returns the routes of `metricsProvider.httpPort`. `process` adds the process metrics.
 pub fn metrics_routes(context: ContextSlot, process: bool) -> Routes {
     let mut routes = Routes::new(context);
     metrics::add(&mut routes, process);

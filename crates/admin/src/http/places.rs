@@ -1,5 +1,5 @@
-//! How many connections a port has. When all places are taken, the connection on which nothing has moved for longest makes
-//! room for a new one: whoever opens thousands keeps nobody out.
+//! Limits the connections of a port. At the limit, the connection that has been idle longest is evicted for a new one,
+//! so that a client that opens thousands of connections cannot lock others out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +10,7 @@ use tokio::sync::Notify;
 
 use super::activity::Activity;
 
-/// A client has this long to send its request before its place may be given away. A request follows at once on the opening
-/// of a connection.
+/// Minimum idle time before a connection can be evicted. Clients send their request immediately after connecting.
 const HEAD_START: Duration = Duration::from_millis(50);
 
 pub(super) struct Places {
@@ -26,7 +25,7 @@ struct Taken {
     by_number: BTreeMap<u64, Arc<Activity>>,
 }
 
-/// One connection's, until it is dropped.
+/// The slot of one connection, released when dropped.
 pub(super) struct Place {
     places: Arc<Places>,
     number: u64,
@@ -38,18 +37,18 @@ impl Places {
         Places { most, taken: Mutex::default(), freed: Notify::new() }
     }
 
-    /// Waits for a place.
+    /// Waits for a free slot.
     pub(super) async fn take(self: &Arc<Self>) -> Place {
         loop {
             if let Some(place) = self.try_take() {
                 return place;
             }
-            // Told, or when another connection may have become the quietest.
+            // Retry when a slot is released, or when another connection may have become evictable.
             let _ = tokio::time::timeout(HEAD_START, self.freed.notified()).await;
         }
     }
 
-    /// A place, if there is one. Otherwise a connection is asked to end, if there is one that may.
+    /// Takes a free slot if there is one. Otherwise evicts the longest idle connection, if any is eligible.
     fn try_take(self: &Arc<Self>) -> Option<Place> {
         let mut taken = self.taken.lock();
         if taken.by_number.len() >= self.most {

@@ -1,4 +1,4 @@
-//! A request, as handlers see it.
+//! The request type passed to handlers.
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use super::activity::Activity;
 use super::bodies::Bodies;
 use super::response::{Body, BodyError, Response, plain};
 
-/// A client has this long to send a body that somebody waits for.
+/// Timeout for receiving a request body, from the time that the handler starts to read it.
 const BODY_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The client, as far as the connection identifies it.
@@ -25,7 +25,7 @@ pub struct Client {
     /// The server's address on this connection.
     pub local: IpAddr,
     pub is_encrypted: bool,
-    /// What the client's certificate proves.
+    /// The identities proven by the client's certificate.
     pub identities: Arc<[AuthId]>,
 }
 
@@ -37,12 +37,12 @@ impl Client {
 }
 
 pub struct Request {
-    /// Method, address and headers.
+    /// Method, URI and headers.
     pub parts: Parts,
     pub client: Client,
     body: Body,
     activity: Arc<Activity>,
-    /// Those of all requests.
+    /// The memory budget shared by all request bodies.
     bodies: Arc<Bodies>,
 }
 
@@ -62,36 +62,36 @@ impl Request {
         &self.parts.method
     }
 
-    /// As it was sent, with `%` and two digits for some characters.
+    /// Returns the path as sent, without percent-decoding.
     pub fn path(&self) -> &str {
         self.parts.uri.path()
     }
 
-    /// The value of a parameter behind the `?`: the first, if it is repeated.
+    /// Returns the first value of a query parameter.
     pub(crate) fn parameter(&self, name: &str) -> Option<String> {
         self.parameters(name).next()
     }
 
-    /// Every value of a parameter, as in `?exclude=a&exclude=b`.
+    /// Returns all values of a query parameter, as in `?exclude=a&exclude=b`.
     pub(crate) fn parameters(&self, name: &str) -> impl Iterator<Item = String> {
         let query = self.parts.uri.query().unwrap_or_default();
         let all = form_urlencoded::parse(query.as_bytes());
         all.filter(move |(key, _)| key == name).map(|(_, value)| value.into_owned())
     }
 
-    /// The value of a header, unless it is missing or is not ASCII.
+    /// Returns the value of a header, unless it is missing or not ASCII.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.parts.headers.get(name)?.to_str().ok()
     }
 
-    /// The body, if it is no longer than `most` bytes.
+    /// Reads the body, up to `most` bytes.
     ///
     /// # Errors
-    /// The reply to a client whose body is too long, too slow or broken, or has no room beside others.
+    /// Returns the error response if the body is too large or malformed, times out, or exceeds the memory budget.
     pub async fn body(&mut self, most: usize) -> Result<Bytes, Response> {
         let expected = self.body.size_hint().exact().map_or(most, |bytes| most.min(bytes as usize));
         let place = self.bodies.expect(expected, &self.activity).map_err(|refusal| *refusal)?;
-        // Without the box the compiler cannot tell that a handler which awaits this can change threads.
+        // Without the box, the compiler cannot prove that a handler that awaits this future is `Send`.
         let whole: Pin<Box<dyn Future<Output = Result<Collected<Bytes>, BodyError>> + Send>> =
             Box::pin(Limited::new(std::mem::take(&mut self.body), most).collect());
         let _waiting = self.activity.wait_for_client();
@@ -114,7 +114,7 @@ impl Request {
 
 #[cfg(any(test, feature = "testing"))]
 impl Request {
-    /// One from this machine.
+    /// Builds a request from a loopback client.
     pub fn of_test(method: Method, uri: &str, headers: &[(&str, &str)], body: &'static str) -> Request {
         let mut request = hyper::Request::builder().method(method).uri(uri);
         for (name, value) in headers {

@@ -1,4 +1,4 @@
-//! Replies.
+//! Response types and constructors.
 
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
@@ -6,9 +6,9 @@ use hyper::StatusCode;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 
-/// Why a body ended early.
+/// The error that ends a body prematurely.
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
-/// Bytes that are there, or come by and by.
+/// A buffered or streamed body.
 pub(crate) type Body = UnsyncBoxBody<Bytes, BodyError>;
 pub(crate) type Response = hyper::Response<Body>;
 
@@ -19,7 +19,7 @@ pub(crate) fn reply(status: StatusCode, content_type: &'static str, body: impl I
     response
 }
 
-/// A refusal, in words for people.
+/// Builds a plain-text response.
 pub(super) fn plain(status: StatusCode, text: impl Into<Bytes>) -> Response {
     reply(status, "text/plain; charset=utf-8", text)
 }

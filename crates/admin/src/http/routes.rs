@@ -1,4 +1,4 @@
-//! From a method and a path to the handler that answers.
+//! Maps a method and a path to a handler.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -18,18 +18,18 @@ type Handler = Box<dyn Fn(Request) -> Answer + Send + Sync>;
 type Route = Vec<Entry>;
 
 struct Entry {
-    /// `None` is every method that has no entry of its own.
+    /// `None` matches every method that has no entry of its own.
     method: Option<Method>,
     handler: Handler,
     #[cfg(any(test, feature = "testing"))]
     need: Need,
 }
 
-/// What a port serves.
+/// The routing table of a port.
 pub struct Routes {
     context: ContextSlot,
     exact: BTreeMap<String, Route>,
-    /// By what their paths begin with.
+    /// Routes by path prefix.
     below: BTreeMap<String, Route>,
 }
 
@@ -38,11 +38,11 @@ impl Routes {
         Routes { context, exact: BTreeMap::new(), below: BTreeMap::new() }
     }
 
-    /// Adds a handler that every peer may use. It must show nothing of znodes, clients or settings.
+    /// Adds a handler that every peer may use. It must not expose znodes, clients or settings.
     ///
-    /// It is for `path`, of one method or of `None`, which is every other; `/a/*` is every path that begins with `/a/` and has no handler of its own.
-    /// HEAD needs none: it is answered as GET, without the
-    /// body.
+    /// A `method` of `None` matches all methods without their own handler. A `path` such as `/a/*` matches every path
+    /// that starts with `/a/` and has no more specific handler. HEAD needs no handler: it is answered as GET without
+    /// the body.
     pub(crate) fn add<A>(
         &mut self,
         method: impl Into<Option<Method>>,
@@ -60,8 +60,8 @@ impl Routes {
         self.route(path).push(entry);
     }
 
-    /// Adds a handler that runs only for requests that meet `need`. `refuse` formats the reply to the others; it gets no error
-    /// while the server reads its data.
+    /// Adds a handler that runs only for requests that meet `need`. `refuse` formats the response to other requests.
+    /// Its error argument is `None` while the server is still loading its data.
     pub(crate) fn add_guarded<A>(
         &mut self,
         method: Method,
@@ -99,7 +99,7 @@ impl Routes {
         }
     }
 
-    /// Every route: path or prefix, method, and the access that it requires.
+    /// Lists every route: path or prefix, method, and required access.
     #[cfg(any(test, feature = "testing"))]
     pub fn table(&self) -> impl Iterator<Item = (&str, Option<Method>, Need)> {
         let routes = self.exact.iter().chain(&self.below);
@@ -108,7 +108,8 @@ impl Routes {
         })
     }
 
-    /// Like [`add`](Self::add), for a handler that needs the server's data. Until they have been read, the answer is 503.
+    /// Like [`add`](Self::add), for a handler that needs the [`Context`]. Responds with 503 until the server has loaded
+    /// its data.
     pub(crate) fn add_with_context<A>(
         &mut self,
         method: impl Into<Option<Method>>,
@@ -137,14 +138,14 @@ impl Routes {
         };
         let headers = response.headers_mut();
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-        // What is served is true for a moment only, unless its handler knows better.
+        // Responses describe live state, so forbid caching unless the handler has set its own policy.
         headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
         response
     }
 
     fn handler(&self, request: &Request) -> Result<&Handler, Box<Response>> {
         let path = request.path();
-        // Of several beginnings the longest comes last.
+        // Of several matching prefixes, the longest sorts last.
         let below = || self.below.iter().rev().find(|(beginning, _)| path.starts_with(&**beginning));
         let route = self.exact.get(path).or_else(|| below().map(|(_, route)| route));
         let route = route.ok_or_else(|| Box::new(plain(StatusCode::NOT_FOUND, self.not_found())))?;
@@ -163,7 +164,7 @@ impl Routes {
         })
     }
 
-    /// With the places where something is.
+    /// Returns the body of a 404 response, which lists the top-level paths.
     fn not_found(&self) -> String {
         let is_nested =
             |path: &str| self.below.keys().any(|prefix| path != prefix && path.starts_with(prefix));

@@ -1,4 +1,4 @@
-//! The thread for HTTP, and the ports that it serves.
+//! The HTTP thread and the ports that it serves.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -15,45 +15,45 @@ use super::bodies::Bodies;
 use super::places::Places;
 use super::{Https, Routes, connection};
 
-/// After a failed accept: there are no file descriptors left.
+/// Delay after a failed accept, which usually means that file descriptors are exhausted.
 const BACK_OFF: Duration = Duration::from_millis(100);
 
-/// What clients of a port may take.
+/// Connection limits of a port.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections at a time; more wait in the kernel's queue.
+    /// Maximum concurrent connections. Further connections wait in the listen backlog.
     pub(crate) connections: usize,
-    /// A connection is closed when nothing has moved on it for so long, unless its client waits for an answer. The head of a
-    /// request may not take longer either.
+    /// Idle timeout of a connection, suspended while its client waits for a response. Also the timeout for reading a
+    /// request head.
     pub(crate) quiet: Duration,
-    /// Whether a connection takes more than one request.
+    /// Whether HTTP keep-alive is enabled.
     pub(crate) keeps_alive: bool,
 }
 
-/// A port, as each of its connections sees it.
+/// State shared by all connections of a port.
 pub(super) struct Port {
     pub(super) routes: Routes,
     pub(super) limits: Limits,
-    /// `None` if it takes plain HTTP alone.
+    /// `None` if the port accepts only plain HTTP.
     pub(super) https: Option<Arc<Https>>,
     places: Arc<Places>,
     pub(super) replies: Arc<Bodies>,
     pub(super) requests: Arc<Bodies>,
 }
 
-/// The thread. Dropped, it ends, and with it every connection.
+/// The HTTP thread. Dropping it stops the thread and closes all connections.
 pub struct HttpServer {
     runtime: Handle,
-    /// Nothing is ever sent: the other end hears that this one is gone.
+    /// Never used to send: dropping it stops the thread.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
-    /// Of all ports.
+    /// The memory budgets, shared by all ports.
     replies: Arc<Bodies>,
     requests: Arc<Bodies>,
 }
 
 impl HttpServer {
-    /// Its large replies may have so many bytes of memory together, and large requests as well.
+    /// Starts the thread. `bodies_bytes` is the memory budget for large responses, and separately for large requests.
     pub fn start(bodies_bytes: usize) -> std::io::Result<HttpServer> {
         let runtime = runtime::Builder::new_current_thread()
             .enable_io()
@@ -65,16 +65,16 @@ impl HttpServer {
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = std::thread::Builder::new().name("ostler-http".to_owned()).spawn(move || {
             side_task::isolate_thread();
-            // An error is how the end of the sender is told.
+            // Completes with an error when the sender is dropped.
             let _ = runtime.block_on(stopped);
-            // Questions that wait for other threads are given up.
+            // Do not wait for blocking queries that are still running.
             runtime.shutdown_background();
         })?;
         let [replies, requests] = [bodies_bytes; 2].map(|most| Arc::new(Bodies::within(most)));
         Ok(HttpServer { runtime: handle, stop: Some(stop), thread: Some(thread), replies, requests })
     }
 
-    /// Serves `routes` on `listeners` from now on.
+    /// Starts serving `routes` on `listeners`.
     pub fn serve(
         &self,
         listeners: Vec<std::net::TcpListener>,
@@ -125,14 +125,14 @@ async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
             }
         };
         let place = port.places.take().await;
-        // It matters for speed alone.
+        // `TCP_NODELAY` affects only latency, so a failure is ignored.
         let _ = stream.set_nodelay(true);
         let (port, activity) = (port.clone(), place.activity.clone());
         tokio::spawn(async move {
             connection::serve(stream, peer, activity, port).await;
             drop(place);
         });
-        // Of thousands that come at once each is heard before its place is needed.
+        // Yield, so that in a burst of connections each can read its request before it could be evicted.
         tokio::task::yield_now().await;
     }
 }
@@ -152,7 +152,7 @@ mod tests {
 
     const LIMITS: Limits = Limits { connections: 8, quiet: Duration::from_secs(60), keeps_alive: true };
     const HELLO: &str = "GET /hello HTTP/1.1\r\nHost: x\r\n\r\n";
-    /// More than sockets hold.
+    /// Larger than the socket buffers.
     const LARGE: usize = 64 << 20;
 
     fn serve(limits: Limits) -> (HttpServer, SocketAddr) {
@@ -197,7 +197,7 @@ mod tests {
         stream
     }
 
-    /// Reads a reply as long as its head says.
+    /// Reads one response, using its `Content-Length`.
     fn reply(stream: &mut TcpStream) -> String {
         let mut text = Vec::new();
         while !text.ends_with(b"\r\n\r\n") {
@@ -239,7 +239,8 @@ mod tests {
         let mut crowd: Vec<TcpStream> = Vec::new();
         for number in 0..1_000 {
             let mut stream = connect(address);
-            // Some ask for nothing, some for half, some for more than they read. Some are closed before that.
+            // Clients send nothing, half a request, or a request whose response they do not read. Some are evicted
+            // first.
             let _ = match number % 3 {
                 0 => Ok(()),
                 1 => stream.write_all(&HELLO.as_bytes()[..9]),
@@ -263,13 +264,13 @@ mod tests {
             });
         for stream in &mut slow {
             let mut rest = Vec::new();
-            // Closed or reset; a server that waited for more would never get here.
+            // The connection is closed or reset. This would block if the server waited for more input.
             let _ = stream.read_to_end(&mut rest);
             assert_eq!(rest, b"");
         }
         let mut reader = connect(address);
         reader.write_all(HELLO.replace("hello", "large").as_bytes()).unwrap();
-        // Nothing is read until the server has given up: then a part has come, and no more follows.
+        // Read nothing until the server has closed the connection. Only part of the response has arrived by then.
         let is_closed = || reader.write_all(b"x").is_err();
         let mut is_closed = is_closed;
         while !is_closed() {
@@ -286,7 +287,7 @@ mod tests {
         let large = HELLO.replace("hello", "large");
         let mut slow = connect(address);
         slow.write_all(large.as_bytes()).unwrap();
-        // It is on its way.
+        // Wait until the response is in flight.
         slow.peek(&mut [0]).unwrap();
         let refusal = ask(address, &large);
         assert!(refusal.starts_with("HTTP/1.1 503 ") && refusal.contains("retry-after: 1"), "{refusal:.200}");
@@ -307,7 +308,7 @@ mod tests {
             let _ = endless.write_all(format!("3e8\r\n{}\r\n", "x".repeat(1_000)).as_bytes());
         }
         assert!(reply(&mut endless).starts_with("HTTP/1.1 413 "));
-        // Nobody wants this one at all.
+        // The handler does not read this body at all.
         let unwanted =
             format!("PUT /hello HTTP/1.1\r\nContent-Length: 1000000\r\n\r\n{}", "x".repeat(1_000_000));
         assert!(ask(address, &unwanted).starts_with("HTTP/1.1 405 "));

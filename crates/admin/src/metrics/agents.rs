@@ -1,4 +1,5 @@
-//! What monitoring agents read in `ruok`, `stat` and `mntr`. Each function has the rules of one agent's source in short.
+//! Checks that monitoring agents can parse `ruok`, `stat` and `mntr`. Each parser summarizes the rules in one agent's
+//! source.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,7 +10,7 @@ use super::Metrics;
 use super::table::tests::of_nothing;
 use crate::four_letter::{self, ConnectionReport};
 
-/// The metrics of a server that leads two others.
+/// Returns the metrics of a leader with two followers.
 fn of_a_leader() -> Metrics {
     let mut metrics = of_nothing();
     metrics.sources.in_ensemble = true;
@@ -26,19 +27,19 @@ fn mntr(metrics: &Metrics) -> String {
     four_letter::mntr(&metrics.table())
 }
 
-/// Letters, digits and `_` at the beginning.
+/// Returns the leading run of letters, digits and `_`.
 fn name(text: &str) -> &str {
     text.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
 }
 
-/// Datadog's `zk` takes the lines of `stat` by their places. The first figures come after an empty line.
+/// Datadog's `zk` check reads the lines of `stat` by position. The statistics start after an empty line.
 fn datadog(stat: &str) -> Result<(Vec<f64>, String), String> {
     let mut lines = stat.lines();
     let version =
         lines.next().and_then(|line| line.strip_prefix("Zookeeper version: ")).ok_or("no version")?;
     let version =
         version.split('-').next().unwrap_or_default().split('.').map(|part| part.parse::<u32>().ok());
-    // Since then there is a line with the connections.
+    // The `Connections` line exists since this version.
     if version.collect::<Vec<_>>() < vec![Some(3), Some(4), Some(5)] {
         return Err("an old version".to_owned());
     }
@@ -60,7 +61,7 @@ fn datadog(stat: &str) -> Result<(Vec<f64>, String), String> {
     Ok((figures, mode))
 }
 
-/// Telegraf's `zookeeper`, in releases of many years, gives up the whole answer at a line that looks otherwise.
+/// Telegraf's `zookeeper` input, in many years of releases, discards the whole response if one line has another format.
 fn telegraf(mntr: &str) -> Result<BTreeMap<&str, &str>, String> {
     let field = |line| {
         let name = name(str::strip_prefix(line, "zk_")?);
@@ -71,7 +72,7 @@ fn telegraf(mntr: &str) -> Result<BTreeMap<&str, &str>, String> {
     mntr.lines().map(|line| field(line).ok_or_else(|| line.to_owned())).collect()
 }
 
-/// collectd's `zookeeper` reads 4 KiB, and takes a number as far as it goes.
+/// collectd's `zookeeper` plugin reads 4 KiB and parses the integer prefix of each value.
 fn collectd(mntr: &str) -> BTreeMap<&str, i64> {
     let begin = &mntr[..mntr.len().min(4096)];
     let whole = |value: &str| value.split('.').next().and_then(|digits| digits.parse().ok());
@@ -79,7 +80,7 @@ fn collectd(mntr: &str) -> BTreeMap<&str, i64> {
     fields.filter_map(|(key, value)| Some((key, whole(value)?))).collect()
 }
 
-/// OpenTelemetry's `zookeeperreceiver` takes whole numbers.
+/// OpenTelemetry's `zookeeperreceiver` accepts only integers.
 fn opentelemetry(mntr: &str) -> BTreeMap<&str, i64> {
     let fields = mntr.lines().filter_map(|line| line.split_once('\t'));
     fields.filter_map(|(key, value)| Some((key, value.parse().ok()?))).collect()

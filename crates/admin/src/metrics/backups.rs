@@ -1,4 +1,4 @@
-//! Figures of backups.
+//! Backup metrics.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The server's counters at one moment. Two of them make rates.
+//! Samples of the server's counters. Rates are computed from two samples.
 
 use ostler_engine::Millis;
 use ostler_platform::clock;
@@ -6,38 +6,38 @@ use ostler_types::Zxid;
 
 use super::Metrics;
 
-/// See the module's documentation.
+/// The server's counters at one instant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Beat {
     pub at: Millis,
     pub(crate) received: u64,
     pub(crate) sent: u64,
-    /// Requests answered, and the sum of the times that it took.
+    /// Number of requests answered, and the sum of their latencies.
     pub(crate) answered: u64,
     pub(crate) latency_total_ms: u64,
     pub(crate) connections: u64,
     pub(crate) zxid: Zxid,
 }
 
-/// What has happened between two beats.
+/// Rates between two samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Rates {
     pub(crate) received_per_s: f64,
     pub(crate) sent_per_s: f64,
     pub(crate) transactions_per_s: f64,
-    /// `None` if nothing was answered.
+    /// `None` if no request was answered.
     pub(crate) latency_avg_ms: Option<f64>,
 }
 
 impl Beat {
-    /// `None` if no time has passed, or if counters have been reset meanwhile.
+    /// Returns the rates since `before`, or `None` if no time has passed or the counters were reset in between.
     pub(crate) fn since(&self, before: &Beat) -> Option<Rates> {
         let seconds = self.at.checked_sub(before.at).filter(|&ms| ms > 0)? as f64 / 1_000.0;
         let (answered, latency) = (
             self.answered.checked_sub(before.answered)?,
             self.latency_total_ms.checked_sub(before.latency_total_ms)?,
         );
-        // The counter begins again with each leader.
+        // The zxid counter restarts with each leader.
         let transactions = self.zxid.since(before.zxid).unwrap_or(0);
         Some(Rates {
             received_per_s: self.received.checked_sub(before.received)? as f64 / seconds,
@@ -49,7 +49,7 @@ impl Beat {
 }
 
 impl Metrics {
-    /// Reads a few counters, and the state's position.
+    /// Samples the request counters and the last applied zxid.
     pub(crate) fn beat(&self) -> Beat {
         let zxid = self.sources.state.read().last_zxid();
         let latency = self.latency();
@@ -64,17 +64,17 @@ impl Metrics {
         }
     }
 
-    /// Watches of this server's clients, as `mntr` counts them.
+    /// Returns the number of watches of this server's clients, as `mntr` counts them.
     pub(crate) fn watches(&self) -> u64 {
         self.total(|stats| stats.watches.get())
     }
 
-    /// One of a hundred writes of the log takes this long or longer, milliseconds.
+    /// Returns the 99th percentile of recent log fsync times, in milliseconds.
     pub(crate) fn fsync_p99_ms(&self) -> Option<f64> {
         Some(self.sources.log.fsync.distribution().recent.p99).filter(|ms| ms.is_finite())
     }
 
-    /// When the server was started, Unix milliseconds.
+    /// Returns the server's start time in Unix milliseconds.
     pub(crate) fn started_ms(&self) -> i64 {
         self.started_unix_ms
     }

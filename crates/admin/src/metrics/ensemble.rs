@@ -1,4 +1,4 @@
-//! Rows about the ensemble and this server's part in it.
+//! Metrics about the ensemble and this server's role in it.
 
 use ostler_engine::{CoreStatus, Millis};
 use ostler_platform::clock;
@@ -7,16 +7,16 @@ use ostler_runtime::stats::{Metric, Mode, Value};
 
 use super::Metrics;
 
-/// A server this many entries behind counts as synced.
+/// A server that lags by at most this many log entries counts as synced.
 const SYNCED_ENTRIES: u64 = 1_024;
 
 impl Metrics {
-    /// The role of this server, alone or in its ensemble.
+    /// Returns `server_state` and, in an ensemble, `peer_state`.
     pub(super) fn states(&self) -> Vec<Metric> {
         let (mode, in_ensemble) = (self.mode(), self.in_ensemble());
         let state = match mode {
             Some(mode) => mode.to_string(),
-            // It may know of a leader and be out of touch with the majority.
+            // The server may know a leader and still have lost contact with the quorum.
             None if in_ensemble => "looking".to_owned(),
             None => Mode::Standalone.to_string(),
         };
@@ -41,7 +41,7 @@ impl Metrics {
         rows
     }
 
-    /// ZooKeeper's figures of leaders.
+    /// Returns the metrics that ZooKeeper reports only on the leader.
     pub(super) fn leader(&self, status: &CoreStatus) -> Vec<Metric> {
         let active: Vec<&PeerProgress> = status.peers.iter().filter(|peer| peer.active).collect();
         let (mut followers, mut non_voting, mut observers) = (0u64, 0u64, 0u64);
@@ -87,7 +87,7 @@ impl Metrics {
         ]
     }
 
-    /// How this server stands in its ensemble.
+    /// Returns the replication metrics of this server.
     pub(super) fn ensemble(&self, status: &CoreStatus) -> Vec<Metric> {
         let mut rows = Vec::new();
         if status.is_leader {

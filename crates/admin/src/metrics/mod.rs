@@ -1,15 +1,14 @@
-//! What the server measures: one table of [`Metric`]s, which the word `mntr` and the Prometheus endpoint print, each
-//! in its own form.
+//! The server's metrics: one table of [`Metric`]s, which `mntr` and the Prometheus endpoint each print in their own
+//! format.
 //!
 //! ```text
 //!  every thread --counts--> FrontendStats, LogStats, Gate, ... --read by--> Metrics::table
 //!                                                                         |        |
-//!                                                  words::mntr (reporter) <        > prometheus::text <- http
+//!                                            four_letter::mntr (reporter) <        > prometheus::text <- http
 //! ```
 //!
-//! A figure is a row in `table`: its name is ZooKeeper's, or begins with `ostler_`. What ZooKeeper measures and
-//! Ostler has no counterpart for (its request processors, its JVM, its caches) has no row, rather than one that is
-//! always 0.
+//! Each metric is a row in `table`. Its name is ZooKeeper's, or starts with `ostler_`. ZooKeeper metrics without a
+//! counterpart in Ostler (request processors, JVM, caches) are omitted rather than reported as a constant 0.
 
 #[cfg(test)]
 mod agents;

@@ -1,4 +1,4 @@
-//! What the server says about itself when something is wrong.
+//! Failures and warnings that the server reports about itself.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,20 +10,20 @@ use super::Metrics;
 use super::table::Sources;
 use crate::four_letter::Trouble;
 
-/// Sessions that were lost so long ago are no news any more, minutes.
+/// Time window in which expired sessions are reported, in minutes.
 const NEWS_MINUTES: i64 = 10;
-/// Fewer lost sessions are no reason to worry.
+/// Minimum number of expired sessions in that window for a report.
 const MANY: usize = 20;
-/// After fewer recent writes of the log nobody can speak of one in a hundred.
+/// Minimum number of recent log writes for a meaningful 99th percentile.
 const ENOUGH_WRITES: u64 = 100;
 const DAY: i64 = 86_400;
-/// For how long it is told that data was set aside.
+/// Duration of the warning after data was set aside.
 const SET_ASIDE_IS_NEWS: Duration = Duration::from_secs(DAY as u64);
-/// A disk that will be full before that is worth a warning.
+/// Warn if a disk is projected to fill up within this time.
 const SOON: Duration = Duration::from_secs(7 * 86_400);
 
 impl Metrics {
-    /// What keeps this server from doing all of its work, the worst first.
+    /// Returns the server's partial failures, most severe first.
     pub(crate) fn troubles(&self) -> impl Iterator<Item = Trouble> {
         let Sources { gate, snapshots, .. } = &self.sources;
         let memory = gate.memory();
@@ -43,7 +43,7 @@ impl Metrics {
         self.sources.lease.is_draining()
     }
 
-    /// The worst of the [troubles](Self::troubles).
+    /// Returns the most severe of the [troubles](Self::troubles).
     pub(crate) fn trouble(&self) -> Option<Trouble> {
         self.troubles().next()
     }
@@ -113,7 +113,7 @@ impl Metrics {
         })
     }
 
-    /// One server tells it for all.
+    /// Returns the notes about session expiry. Only the leader reports them, for the whole ensemble.
     fn news_of_sessions(&self) -> Vec<String> {
         let status = self.status();
         if !status.is_leader {
@@ -126,7 +126,7 @@ impl Metrics {
     }
 }
 
-/// A time as people say it.
+/// Formats a duration in minutes, hours or days.
 fn spoken(time: Duration) -> String {
     match time.as_secs() / 3_600 {
         0..=1 => format!("{} minutes", time.as_secs() / 60),

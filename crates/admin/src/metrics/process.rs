@@ -1,4 +1,4 @@
-//! Figures of the process, under the names that every Prometheus client library gives them.
+//! Process metrics, under the standard names of the Prometheus client libraries.
 
 use std::fs;
 
@@ -6,15 +6,15 @@ use ostler_runtime::stats::{Metric, Number, Value};
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
-/// Open descriptors of this process and their limit, where the system tells.
+/// Returns the number of open file descriptors and their limit, if the system reports them.
 pub(super) fn file_descriptors() -> Option<(u64, u64)> {
     let open = fs::read_dir("/proc/self/fd").ok()?.count() as u64;
     let limit = getrlimit(Resource::Nofile).current?;
     Some((open, limit))
 }
 
-/// The rows of `metricsProvider.exportJvmInfo`: what a ZooKeeper exports there and a program without a JVM has too.
-/// Figures that cannot be read are left out.
+/// Returns the metrics for `metricsProvider.exportJvmInfo`: those of ZooKeeper's that do not depend on a JVM. Metrics
+/// that cannot be read are omitted.
 pub(super) fn rows(started_unix_ms: i64) -> Vec<Metric> {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
@@ -44,7 +44,7 @@ pub(super) fn rows(started_unix_ms: i64) -> Vec<Metric> {
     rows
 }
 
-/// The number after `field` in a text whose lines look like `Name:   123 kB`.
+/// Parses the number after `field` in text with lines of the form `Name:   123 kB`.
 fn kib(text: &str, field: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(field))?;
     rest.split_whitespace().next()?.parse().ok()

@@ -1,4 +1,4 @@
-//! The table in Prometheus's text format.
+//! Encodes the metrics table in Prometheus's text format.
 
 use ostler_runtime::stats::{Distribution, Metric, Number, Value};
 use prometheus::proto::{
@@ -9,13 +9,13 @@ use prometheus::{Encoder, TextEncoder};
 /// MIME type of [`text`].
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The label that tells the members of a set apart, as in ZooKeeper.
+/// The label that distinguishes the series of a metric, as in ZooKeeper.
 const KEY: &str = "key";
 
-/// The rows, in their order, as a scraper reads them.
+/// Encodes the rows in the order given.
 ///
 /// # Errors
-/// A row that is none: the same name twice in a label, for instance. Never for the rows of this server.
+/// Fails if a row is invalid, for example with a duplicate label name. The server's own rows are always valid.
 pub fn text(rows: &[Metric]) -> Result<Vec<u8>, prometheus::Error> {
     let families: Vec<MetricFamily> =
         rows.iter().map(family).filter(|f| !f.get_metric().is_empty()).collect();

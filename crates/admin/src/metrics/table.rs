@@ -1,4 +1,4 @@
-//! The table: every figure of the server, in the order in which `mntr` prints them.
+//! The table of all server metrics, in the order in which `mntr` prints them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,60 +25,60 @@ use parking_lot::Mutex;
 use super::process::{self, file_descriptors};
 use crate::four_letter::{ServerReport, Summary, VERSION};
 
-/// The parts of the server that count.
+/// The counters and state from which the metrics are read.
 pub struct Sources {
     pub state: SharedState,
     pub frontends: Vec<Arc<FrontendStats>>,
     pub gate: Arc<Gate>,
     /// All zeros without TLS.
     pub tls: Arc<TlsStats>,
-    /// None without TLS.
+    /// Empty without TLS.
     pub certificates: Arc<CertificateEnds>,
     /// All zeros without an audit log.
     pub audit: Arc<AuditStats>,
     pub log: Arc<LogStats>,
     pub snapshots: Arc<SnapshotStats>,
-    /// Snapshots that other servers have got from this one.
+    /// Number of snapshots sent to other servers.
     pub snapshots_sent: Arc<AtomicU64>,
     pub space: Arc<DiskSpace>,
-    /// Data that could not be used at this start or an earlier one.
+    /// Unusable data that was set aside at this or an earlier start.
     pub set_aside: Option<SetAside>,
     /// None without `ostler.backup.to`.
     pub backups: Option<Arc<BackupStats>>,
     pub core: Arc<CoreStats>,
-    /// How this server stands in its ensemble.
+    /// This server's role and replication state.
     pub status: Arc<Mutex<CoreStatus>>,
     pub lease: Arc<Lease>,
     pub recorder: Arc<Recorder>,
-    /// `fsync.warningthresholdms`: a write of the log that takes so long is slow.
+    /// `fsync.warningthresholdms`: a log write that takes this long counts as slow.
     pub slow_fsync: Duration,
-    /// Whether it serves read-only sessions without a majority.
+    /// Whether the server serves read-only sessions without a quorum.
     pub read_only_mode: bool,
-    /// Whether its configuration has `server.N` lines.
+    /// Whether the configuration has `server.N` lines.
     pub in_ensemble: bool,
 }
 
-/// Every figure of the server, readable at any time and from any thread. Reading takes the state's read lock once,
-/// briefly, and otherwise waits for nobody.
+/// All metrics of the server, readable at any time from any thread. Reading briefly takes the state's read lock and
+/// does not wait for replies from other threads.
 pub struct Metrics {
     pub(super) sources: Sources,
-    /// When the server was started: elapsed time, and Unix time.
+    /// The server's start time, on the monotonic clock and in Unix time.
     started: Millis,
     pub(super) started_unix_ms: i64,
-    /// When it began to serve; [`NOT_YET`] before that.
+    /// The time at which the server started serving, or [`NOT_YET`].
     serving_since: AtomicU64,
-    /// How long the start took.
+    /// Duration of startup.
     startup: Series,
-    /// How long it took to read a snapshot at the start, if there was one.
+    /// Time to load the snapshot at startup, if there was one.
     startup_snapshot: Series,
 }
 
 const NOT_YET: Millis = Millis::MAX;
-/// Quotas read under one hold of the lock.
+/// Number of quotas read per acquisition of the state lock.
 const QUOTAS_AT_ONCE: usize = 256;
 
 impl Metrics {
-    /// The figures of a server that was started at `started`, elapsed time.
+    /// `started` is the server's start time on the monotonic clock.
     pub fn new(sources: Sources, started: Millis) -> Metrics {
         let started_unix_ms = clock::wall_ms() - clock::now().saturating_sub(started) as i64;
         let serving_since = AtomicU64::new(NOT_YET);
@@ -86,29 +86,29 @@ impl Metrics {
         Metrics { sources, started, started_unix_ms, serving_since, startup, startup_snapshot }
     }
 
-    /// The snapshot that the server began with was read in this time.
+    /// Records the time taken to load the snapshot at startup.
     pub fn snapshot_loaded(&self, took: Duration) {
         self.startup_snapshot.record(took);
     }
 
-    /// The server has begun to serve.
+    /// Records that the server has started serving.
     pub fn serving(&self) {
         let now = clock::now();
         self.startup.record(Duration::from_millis(now.saturating_sub(self.started)));
         self.serving_since.store(now, Ordering::Relaxed);
     }
 
-    /// How this server stands in its ensemble.
+    /// Returns this server's role and replication state.
     pub fn status(&self) -> CoreStatus {
         self.sources.status.lock().clone()
     }
 
-    /// The last log entry applied, and the last there is.
+    /// Returns the indexes of the last applied entry and the last entry in the log.
     pub fn applied_of(&self) -> (LogIndex, LogIndex) {
         (self.sources.state.read().applied_index(), self.sources.status.lock().last)
     }
 
-    /// Sets back what the word `srst` sets back: counters and summaries of what goes on, not of the start.
+    /// Resets the counters and summaries for `srst`. Startup metrics are kept.
     pub(crate) fn reset(&self) {
         let Sources { frontends, gate, tls, log, snapshots, core, .. } = &self.sources;
         frontends.iter().for_each(|stats| stats.reset());
@@ -120,13 +120,13 @@ impl Metrics {
         self.sources.backups.iter().for_each(|backups| backups.reset());
     }
 
-    /// Whether there are other servers, or have been when this one started.
+    /// Whether the membership has other servers, or the server was started as a member of an ensemble.
     pub(super) fn in_ensemble(&self) -> bool {
         let status = self.sources.status.lock();
         self.sources.in_ensemble || status.membership.voters.len() + status.membership.learners.len() > 1
     }
 
-    /// What this server is; `None` before its log is applied, and while it is out of touch with a majority.
+    /// Returns the server's role, or `None` until its log is applied and while it has no contact with a quorum.
     pub fn mode(&self) -> Option<Mode> {
         let Sources { status, lease, .. } = &self.sources;
         if !self.in_ensemble() {
@@ -148,21 +148,21 @@ impl Metrics {
         })
     }
 
-    /// The facts of `srvr`.
+    /// Returns the data for `srvr`.
     pub fn server(&self) -> ServerReport {
-        // The notes first: they need no lock on the state.
+        // Compute the notes first, before the state lock is held.
         ServerReport { notes: self.notes(), ..self.server_with(&self.sources.state.read()) }
     }
 
-    /// Figures of the process, which `mntr` leaves to [`table`](Self::table).
+    /// Returns the process metrics, which are not part of [`table`](Self::table) or `mntr`.
     pub fn process(&self) -> Vec<Metric> {
         process::rows(self.started_unix_ms)
     }
 
-    /// All rows. A new figure is one more here; `docs/manual/monitoring.md` lists our own.
+    /// Returns all metrics. Add new metrics here; `docs/manual/monitoring.md` lists those specific to Ostler.
     ///
-    /// collectd reads the first 4 KiB of `mntr` and wants the figures of ZooKeeper 3.4 there. Names with a znode's in
-    /// them, which some agents cannot read, come last.
+    /// collectd reads only the first 4 KiB of `mntr` and expects the metrics of ZooKeeper 3.4 there. Keys that contain
+    /// a znode name come last, because some agents cannot parse them.
     pub fn table(&self) -> Vec<Metric> {
         let (server, sessions, ephemerals, data_bytes) = {
             let state = self.sources.state.read();
@@ -249,7 +249,7 @@ impl Metrics {
         rows
     }
 
-    /// The last, the largest and the smallest reply; -1 before the first one.
+    /// Returns the sizes of the last, largest and smallest reply, or -1 before the first reply.
     fn reply_sizes(&self) -> [i64; 3] {
         let all = self.sources.frontends.iter().filter(|stats| stats.min_frame.get() > 0);
         let last = all.clone().max_by_key(|stats| stats.last_frame.1.get()).map(|s| s.last_frame.0.get());
@@ -508,8 +508,8 @@ impl Metrics {
         rows
     }
 
-    /// ZooKeeper's figures of quotas: sums over the quotas below each top-level znode. -1, which is no limit, is added
-    /// as there.
+    /// Returns ZooKeeper's quota metrics: sums over the quotas below each top-level znode. As in ZooKeeper, -1 (no
+    /// limit) is added like any other value.
     fn quotas(&self) -> impl Iterator<Item = Metric> + use<> {
         let mut sums: BTreeMap<String, [i64; 4]> = BTreeMap::new();
         let mut after = String::new();
@@ -571,7 +571,7 @@ impl Metrics {
         }
     }
 
-    /// Of all requests, milliseconds.
+    /// Returns the latency of all requests, in milliseconds.
     pub(super) fn latency(&self) -> Spread {
         let stats = self.sources.frontends.iter();
         Spread::of(stats.flat_map(|stats| [&stats.read_ms, &stats.write_ms]), clock::now())
@@ -600,7 +600,7 @@ impl ServerStatus for Metrics {
 pub(super) mod tests {
     use super::*;
 
-    /// The metrics of a server in which nothing has happened.
+    /// Returns the metrics of a server that has had no activity.
     pub(in crate::metrics) fn of_nothing() -> Metrics {
         let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
         let sources = Sources {
@@ -627,9 +627,9 @@ pub(super) mod tests {
         Metrics::new(sources, clock::now())
     }
 
-    /// The keys of a standalone Apache ZooKeeper 3.9.5 with its default metrics provider, recorded.
+    /// The keys recorded from a standalone Apache ZooKeeper 3.9.5 with its default metrics provider.
     const ZOOKEEPERS: &str = include_str!("../../../server/tests/zookeeper_mntr_keys.txt");
-    /// Keys of earlier releases of ZooKeeper that agents still ask for.
+    /// Keys of earlier ZooKeeper releases that agents still read.
     const EARLIER: [&str; 1] = ["zk_fsync_threshold_exceed_count"];
 
     #[test]

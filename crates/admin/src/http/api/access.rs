@@ -63,7 +63,7 @@ pub struct Policy {
     allows_anonymous: bool,
 }
 
-/// Identifies the sender of a request, and refuses it unless it meets `need`. This can wait for the state's lock.
+/// Identifies the sender of a request, and refuses the request unless it meets `need`. May block on the state lock.
 pub(crate) fn admit(need: Need, request: &Request, context: &Context) -> Result<Who> {
     let call = Call { parts: request.parts.clone(), client: request.client.clone(), body: Bytes::new() };
     let anonymous = Who::anonymous(&call, context);
@@ -145,7 +145,7 @@ impl Policy {
         match need {
             Need::Nothing | Need::Report(_) => Ok(()),
             Need::Restricted(_) if self.allows_anonymous || (is_near && who.is_direct) => Ok(()),
-            // A verified identity is not enough: any client can name itself in the ACL of a znode of its own.
+            // A verified identity is not enough: any client can add itself to the ACL of a znode that it creates.
             Need::Restricted(_) => require(auth.is_admin(&who.identities), Denial::NotWhitelisted),
             Need::Znodes if who.is_verified => Ok(()),
             Need::Znodes => {

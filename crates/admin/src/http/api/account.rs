@@ -1,4 +1,4 @@
-//! How a server is, by its own account.
+//! The status that each server reports about itself for the overview.
 
 use ostler_diagnosis::health::{Name, Notes, Server, Service};
 use ostler_engine::CoreStatus;
@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use super::pulse::rounded;
 use crate::http::Context;
 
-/// Facts that a server tells the others. The first ones are members' fields of `overview`.
+/// A server's status, as sent to its peers. The leading fields appear in the member entries of `overview`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub(super) struct Account {
     pub(super) server: i64,
-    /// `None` if it does not serve.
+    /// `None` if the server is not serving.
     pub(super) mode: Option<String>,
     pub(super) version: String,
     pub(super) up_since_ms: i64,
@@ -33,11 +33,11 @@ pub(super) struct Account {
     pub(super) watches: u64,
     /// The [notes](Notes), as lines of `srvr`.
     pub(super) notes: String,
-    /// Servers that it is in touch with.
+    /// Ids of the connected peers.
     pub(super) connected: Vec<i64>,
-    /// How far the other servers are, known to the leader.
+    /// Replication progress of the other servers. Only the leader reports it.
     pub(super) progress: Vec<(i64, String)>,
-    /// Sessions that are about to expire, known to the leader.
+    /// Number of sessions about to expire. Only the leader reports it.
     pub(super) about_to_expire: usize,
     pub(super) is_removed: bool,
     /// None without `ostler.backup.to`.
@@ -81,7 +81,7 @@ impl Account {
         Zxid(self.zxid)
     }
 
-    /// As health judges it.
+    /// Converts this status to the input of the health evaluation.
     pub(super) fn judged(&self, votes: bool) -> Server {
         let service = match self.mode.as_deref() {
             None if self.is_removed => {
@@ -96,7 +96,7 @@ impl Account {
     }
 }
 
-/// For people who wait for a server to join.
+/// Describes the replication progress of each peer, for operators who wait for a server to join.
 fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
     let state = context.server.state.read();
     let membership = state.membership();

@@ -1,5 +1,5 @@
-//! A session as any client has it, for changes that come over HTTP. So a change is checked, logged and answered on the one
-//! path that all changes take. The connection is a pair of sockets inside this process, which a worker serves like others.
+//! An in-process client session for writes that arrive over HTTP, so that they are validated, logged and answered on
+//! the same path as all other writes. The connection is a socket pair that a worker serves like any client connection.
 
 use std::io::{ErrorKind, Read, Write};
 use std::os::fd::OwnedFd;
@@ -15,25 +15,25 @@ use super::error::{ApiError, Result};
 use super::who::Who;
 use crate::handle::ServerHandle;
 
-/// Asked for; a server may grant more.
+/// The requested session timeout. The server may grant a longer one.
 const TIMEOUT_MS: i32 = 10_000;
-/// How long a server without a majority is waited for.
+/// Timeout for opening the session, which needs a quorum.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a change may take.
+/// Timeout for a write.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
-/// Pause between two heartbeats while an answer is awaited.
+/// Interval between pings while waiting for a reply.
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// Longest reply: that of a multi is the longest.
+/// Maximum size of a reply. Replies to a multi are the largest.
 const LONGEST: usize = 64 << 20;
 
-/// See the module's documentation. It ends when this is dropped.
+/// An in-process client session, closed when dropped.
 pub(super) struct Session {
     stream: UnixStream,
     xid: i32,
 }
 
 impl Session {
-    /// A new session with the identities of `who`.
+    /// Opens a session with the identities of `who`.
     pub(super) fn open(who: &Who, server: &ServerHandle) -> Result<Session> {
         let refused = |why: &str| ApiError::not_serving(format!("The server cannot accept writes: {why}."));
         let system = |error: std::io::Error| refused(&error.to_string());
@@ -75,13 +75,13 @@ impl Session {
         }
     }
 
-    /// Has a change of the znode at `path` made. Of a multi the results tell whether it was.
+    /// Executes a write to the znode at `path`. For a multi, the caller must check the per-operation results.
     pub(super) fn change(&mut self, request: &Request<'_>, path: &str) -> Result<Response> {
         let answer = self.call(request, Instant::now() + PATIENCE).map_err(ApiError::unknown)?;
         answer.map_err(|code| ApiError::refused(code, path))
     }
 
-    /// The answer to a request, or why there is none.
+    /// Sends a request and waits for its reply. The outer error is a transport failure, the inner error the server's.
     pub(super) fn call(
         &mut self,
         request: &Request<'_>,
@@ -93,7 +93,7 @@ impl Session {
         loop {
             let frame = self.frame(deadline)?;
             let (header, body) = ReplyHeader::decode(&frame).map_err(|error| broken(&error.to_string()))?;
-            // Answers to heartbeats come in between.
+            // Skip replies to pings.
             if header.xid != Xid(self.xid) {
                 continue;
             }
@@ -106,7 +106,7 @@ impl Session {
         }
     }
 
-    /// The next frame without its length. Sends heartbeats while there is none.
+    /// Reads the next frame, without its length prefix. Sends pings while waiting.
     fn frame(&mut self, deadline: Instant) -> std::io::Result<Vec<u8>> {
         let mut length = [0; 4];
         self.read(&mut length, deadline)?;
@@ -129,7 +129,7 @@ impl Session {
                 }
                 Ok(count) => into = &mut into[count..],
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                    // Before the session begins a server takes it as early input.
+                    // Safe during the handshake too: the server treats the ping as pipelined input.
                     self.send(&Request::Ping, Xid::PING)?;
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -148,7 +148,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // One that cannot be closed expires.
+        // If the close request cannot be sent, the session expires.
         let _ = self.send(&Request::CloseSession, Xid(self.xid + 1));
         let _ = self.stream.shutdown(std::net::Shutdown::Write);
     }

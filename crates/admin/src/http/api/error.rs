@@ -1,4 +1,4 @@
-//! Errors as clients see them: a status, a word for programs, and cause and remedy for people.
+//! API errors: an HTTP status, a machine-readable code, and a message and remedy for the user.
 
 use std::fmt::Display;
 
@@ -14,11 +14,11 @@ pub(super) type Result<T, E = ApiError> = std::result::Result<T, E>;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ApiError {
     pub status: StatusCode,
-    /// One of those in docs/reference/http-api.md, "Errors".
+    /// One of the codes in docs/reference/http-api.md, "Errors".
     pub(crate) code: &'static str,
     message: String,
     remedy: String,
-    /// What HTTP has a header for.
+    /// An extra response header, such as `Retry-After` or `Allow`.
     hint: Option<Box<(HeaderName, String)>>,
 }
 
@@ -32,19 +32,19 @@ impl ApiError {
         ApiError { status, code, message: message.into(), remedy: remedy.into(), hint: None }
     }
 
-    /// It may be better after so many seconds.
+    /// Adds a `Retry-After` header.
     pub(super) fn retry_after(self, seconds: u64) -> ApiError {
         ApiError { hint: Some(Box::new((RETRY_AFTER, seconds.to_string()))), ..self }
     }
 
-    /// The resource has these methods only.
+    /// The resource supports only `methods`.
     pub(super) fn bad_method(resource: &str, methods: &str) -> ApiError {
         let (message, remedy) = (format!("Method not allowed for {resource}."), format!("Use {methods}."));
         let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "bad_method", message, remedy);
         ApiError { hint: Some(Box::new((ALLOW, methods.to_owned()))), ..error }
     }
 
-    /// Something in the request is wrong.
+    /// The request is invalid.
     pub(super) fn bad_request(message: impl Display) -> ApiError {
         let remedy = "See docs/reference/http-api.md for the parameters of this request.";
         ApiError::new(StatusCode::BAD_REQUEST, "bad_request", message.to_string(), remedy)
@@ -64,14 +64,14 @@ impl ApiError {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_serving", why, remedy).retry_after(1)
     }
 
-    /// A change was sent, and nobody knows what came of it.
+    /// A write was sent, but its outcome is unknown.
     pub(super) fn unknown(why: impl Display) -> ApiError {
         let message = format!("The outcome of the change is unknown: {why}.");
         let remedy = "Check whether it was applied before you retry.";
         ApiError::new(StatusCode::GATEWAY_TIMEOUT, "unknown", message, remedy)
     }
 
-    /// The ensemble has refused a change of the znode at `path`.
+    /// Converts the error with which the ensemble rejected a write to the znode at `path`.
     pub(super) fn refused(error: ErrorCode, path: &str) -> ApiError {
         let conflict =
             |code, message: String, remedy: &str| ApiError::new(StatusCode::CONFLICT, code, message, remedy);
@@ -127,7 +127,7 @@ impl ApiError {
         }
     }
 
-    /// Cause and remedy as one text.
+    /// Returns the message and the remedy as one string.
     pub(crate) fn text(&self) -> String {
         format!("{} {}", self.message, self.remedy)
     }

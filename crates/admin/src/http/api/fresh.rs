@@ -1,18 +1,18 @@
-//! Values that many ask for again and again, made once for all of them.
+//! A time-limited cache for values that are expensive to compute and polled by many clients.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// A value may take this share of a core: it is kept for a hundred times as long as it took to make.
+/// A value is cached for this multiple of its computation time, which limits recomputation to 1% of a core.
 const SHARE: u32 = 100;
-/// But no longer than this, unless more was asked for.
+/// Upper limit for that lifetime, unless the cache's minimum lifetime is longer.
 const LONGEST: Duration = Duration::from_secs(10);
 
-/// See the module's documentation.
+/// A single cached value that is recomputed on demand after it expires.
 pub(super) struct Fresh<T> {
-    /// How long a value is kept at least.
+    /// Minimum lifetime of a value.
     least: Duration,
     made: Mutex<Option<Made<T>>>,
 }
@@ -27,7 +27,7 @@ impl<T> Fresh<T> {
         Fresh { least, made: Mutex::new(None) }
     }
 
-    /// The value, or a new one if it is too old. Others who ask meanwhile wait for that one.
+    /// Returns the cached value, recomputing it if it has expired. Concurrent callers wait for that computation.
     pub(super) fn get(&self, make: impl FnOnce() -> T) -> Arc<T> {
         let mut made = self.made.lock();
         let began = Instant::now();
@@ -43,7 +43,7 @@ impl<T> Fresh<T> {
         value
     }
 
-    /// Something has changed that the one who has changed it wants to see.
+    /// Discards the cached value, so that a client sees its own write in the next response.
     pub(super) fn forget(&self) {
         *self.made.lock() = None;
     }

@@ -1,8 +1,8 @@
-//! Tells requests of the server's own pages and of programs from those of other sites' pages.
+//! Protection against cross-site requests and DNS rebinding.
 //!
-//! A page of another site can send requests to every server that its reader's browser reaches, and a name of that site
-//! may even point to this machine. So a request that names a host which is not this server's has none of the rights that
-//! an address gives.
+//! A page on another site can send requests to any server that the user's browser reaches, and that site's DNS name may
+//! even resolve to this machine. A request whose `Host` is not a name of this server therefore gets none of the rights
+//! that its source address would grant.
 
 use hyper::header::{HOST, ORIGIN};
 use hyper::{HeaderMap, StatusCode};
@@ -14,7 +14,7 @@ use crate::handle::ServerHandle;
 const PROXIES: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
-/// Refuses requests that pages of other sites have sent.
+/// Rejects requests sent by pages of other sites.
 pub(super) fn refuse_foreign_pages(headers: &HeaderMap) -> Result<()> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let is_own_site = |site: &str| ["same-origin", "none"].contains(&site);
@@ -36,7 +36,7 @@ pub(super) fn is_proxied(headers: &HeaderMap) -> bool {
     PROXIES.iter().any(|name| headers.contains_key(*name))
 }
 
-/// Whether a request has come straight from the client that has the connection, and meant this server.
+/// Whether a request passed no proxy and its `Host` header names this server.
 pub(super) fn is_direct(headers: &HeaderMap, own_names: impl FnOnce() -> Vec<String>) -> bool {
     if is_proxied(headers) {
         return false;
@@ -44,13 +44,14 @@ pub(super) fn is_direct(headers: &HeaderMap, own_names: impl FnOnce() -> Vec<Str
     let mut hosts = headers.get_all(HOST).iter();
     let (Some(host), None) = (hosts.next(), hosts.next()) else { return false };
     let Some(host) = host.to_str().ok().and_then(host_of) else { return false };
-    // An address cannot be made to point elsewhere.
+    // An IP address is immune to DNS rebinding.
     let is_address = host.parse::<std::net::IpAddr>().is_ok();
     let is_local = host == "localhost" || host.ends_with(".localhost");
     is_address || is_local || own_names().iter().any(|name| name.eq_ignore_ascii_case(&host))
 }
 
-/// Names by which users reach this server: its machine's, and those in its configuration and its ensemble's.
+/// Returns the host names accepted for this server: the machine's name, and those in the configuration and the
+/// membership.
 pub(super) fn own_names(server: &ServerHandle) -> Vec<String> {
     let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let mut names = vec![machine.trim().to_owned()];
@@ -64,13 +65,13 @@ pub(super) fn own_names(server: &ServerHandle) -> Vec<String> {
     names
 }
 
-/// The host in `host`, `host:port`, `[v6]` or `[v6]:port`, in lower case.
+/// Extracts the host from `host`, `host:port`, `[v6]` or `[v6]:port`, in lower case.
 fn host_of(authority: &str) -> Option<String> {
     let host = match authority.strip_prefix('[') {
         Some(v6) => v6.split_once(']')?.0,
         None => authority.split(':').next()?,
     };
-    // A name may end with the dot of the root.
+    // A fully qualified name may end with a dot.
     let host = host.trim_end_matches('.');
     (!host.is_empty()).then(|| host.to_ascii_lowercase())
 }

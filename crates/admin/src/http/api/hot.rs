@@ -1,4 +1,4 @@
-//! Where the load comes from and where it goes: busy paths and clients, watched znodes, large subtrees.
+//! `/api/v1/hot`: the busiest paths and clients, the most watched znodes and the largest subtrees.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
@@ -18,10 +18,10 @@ use crate::four_letter::paths::{rate, sum};
 use crate::handle::last_operation;
 use crate::http::Context;
 
-/// What each server tells of each kind: more than are shown, because the others' are added.
+/// Number of entries per list that each server reports. It exceeds the number shown because the lists are merged.
 const TOLD: usize = 500;
 
-/// As it is shown. `ostler top --json` has the same names.
+/// Rounds the statistics for output. `ostler top --json` uses the same field names.
 fn shown(path: PathFacts) -> PathFacts {
     PathFacts {
         reads_per_s: rounded(path.reads_per_s),
@@ -48,7 +48,7 @@ pub(super) struct Watched {
     watchers: usize,
 }
 
-/// What one server tells.
+/// The load report of one server.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(super) struct Own {
     paths: Vec<PathFacts>,
@@ -56,12 +56,12 @@ pub(super) struct Own {
     watched: Vec<Watched>,
 }
 
-/// How many requests each session had sent at the last look.
+/// The time of the previous poll, and each session's request count at that time.
 #[derive(Default)]
 pub(super) struct Counts(Mutex<Option<(Instant, HashMap<SessionId, u64>)>>);
 
 impl Counts {
-    /// Requests per second of these connections since the last look, or since they were opened.
+    /// Returns each connection's requests per second since the previous poll, or since it was opened.
     fn rates(&self, connections: &[ConnectionFacts]) -> Vec<f64> {
         let now = Instant::now();
         let mut last = self.0.lock();
@@ -85,7 +85,7 @@ impl Counts {
 impl Own {
     pub(super) fn gather(context: &Context) -> Own {
         let mut paths = sum(context.server.ask_workers(WorkerMessage::Paths).into_iter().flatten());
-        // The slowest paths are listed too, however few their requests are.
+        // Include the slowest paths, however low their request rate.
         paths.sort_by(|a, b| rate(b).total_cmp(&rate(a)));
         let mut slow = paths.split_off(paths.len().min(TOLD / 2));
         slow.sort_by_key(|path| std::cmp::Reverse(path.latency_max_ms));
@@ -115,13 +115,13 @@ fn clients(context: &Context) -> Vec<BusyClient> {
     rates.into_iter().take(TOLD).map(client).collect()
 }
 
-/// The znodes that most clients of this server watch.
+/// Returns the znodes with the most watchers on this server.
 fn watched(context: &Context) -> Vec<Watched> {
     let mut sums: HashMap<String, usize> = HashMap::new();
     for worker in &context.server.workers {
         let (mut top, mut cursor): (Vec<(String, usize)>, _) = (Vec::new(), Some(0));
         while let Some(from) = cursor {
-            // Only what would be among the first is worth its text.
+            // Request only paths that would enter the top list, to avoid copying the others.
             let least = if top.len() < TOLD { 1 } else { top.last().map_or(1, |(_, watchers)| watchers + 1) };
             let Some((more, next)) =
                 context.server.ask_worker(worker, |answer| WorkerMessage::WatchedMost(from, least, answer))
@@ -148,7 +148,7 @@ fn most_watched(all: impl Iterator<Item = Watched>, most: usize) -> Vec<Watched>
     watched
 }
 
-/// What all servers tell.
+/// The merged load reports of all servers.
 pub(super) struct All {
     now_ms: i64,
     paths: Vec<PathFacts>,

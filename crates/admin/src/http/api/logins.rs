@@ -1,4 +1,4 @@
-//! The logged-in users, by cookie.
+//! Console logins, keyed by cookie token.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -8,17 +8,17 @@ use parking_lot::Mutex;
 
 use crate::http::make_room;
 
-/// A login ends after so long without a request.
+/// A login expires after this time without a request.
 const IDLE: Duration = Duration::from_secs(30 * 60);
-/// Logins at a time. The one that has not been used for longest makes room.
+/// Maximum number of logins. Beyond it the least recently used login is evicted.
 const MOST_LOGINS: usize = 1_000;
 
-/// Somebody who has shown a password.
+/// The result of a password login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Login {
-    /// Of the schemes `digest` and `sasl`, and `super` for the super user.
+    /// Identities with the schemes `digest` and `sasl`, and `super` for the super user.
     pub(super) identities: Vec<AuthId>,
-    /// Whether somebody has named this user and this password: in an access control list, or in the settings.
+    /// Whether an ACL or a setting names this user with this password.
     pub(super) is_known: bool,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Logins {
 }
 
 impl Logins {
-    /// Keeps a login and returns the secret by which it is found again.
+    /// Stores a login and returns its secret token.
     pub(super) fn begin(&self, login: Login, now: Instant) -> String {
         let mut secret = [0; 16];
         getrandom::fill(&mut secret).expect("the operating system provides random numbers");

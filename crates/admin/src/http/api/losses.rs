@@ -1,4 +1,4 @@
-//! Sessions that ended although nobody closed them: when, why, and how many together.
+//! `/api/v1/losses`: sessions that ended without being closed, with their times, causes and mass-loss events.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
@@ -14,18 +14,18 @@ use super::others::{NoAnswer, Question, Told, ask_all};
 use super::{Answer, Call, sessions};
 use crate::http::Context;
 
-/// What is shown unless something else is asked for.
+/// Default length of the time range.
 const DAY_MS: i64 = 24 * 3_600_000;
-/// Points of the timeline, at most.
+/// Maximum number of points in the timeline.
 const POINTS: i64 = 288;
-/// Lengths of a point: a minute, 5, 10, 30 minutes, hours, a day.
+/// Available bucket widths: 1, 5, 10 and 30 minutes, 1 and 6 hours, and a day.
 const STEPS_MS: [i64; 7] = [60_000, 300_000, 600_000, 1_800_000, 3_600_000, 21_600_000, 86_400_000];
-/// Groups in an answer.
+/// Maximum number of mass-loss events in a response.
 const MOST_EVENTS: usize = 50;
-/// A record may still change for so long: its client comes back, or the server that had it tells more.
+/// A record may still change for this long: the client may reconnect, or the owning server may report more detail.
 const FRESH_MS: i64 = 300_000;
 
-/// What this server knows of lost sessions. A record is read once, and again while it is young.
+/// Cache of the session losses recorded on this server. A record is re-read only while it may still change.
 #[derive(Default)]
 pub(super) struct Known(Mutex<HashMap<SessionId, Loss>>);
 
@@ -62,9 +62,9 @@ fn loss(session: SessionId, context: &Context) -> Option<Loss> {
     })
 }
 
-/// The losses that any server knows, each once.
+/// The losses reported by all servers, deduplicated.
 pub(super) struct All {
-    /// The oldest first.
+    /// Sorted by time, oldest first.
     losses: Vec<Loss>,
     no_answer: Vec<NoAnswer>,
 }
@@ -76,7 +76,7 @@ impl All {
         All { losses: merge(answers), no_answer }
     }
 
-    /// The losses between two moments. They are side by side.
+    /// Returns the losses in the inclusive time range.
     pub(super) fn between(&self, from_ms: i64, until_ms: i64) -> &[Loss] {
         let begin = self.losses.partition_point(|loss| loss.at_ms < from_ms);
         let end = self.losses.partition_point(|loss| loss.at_ms <= until_ms);
@@ -84,7 +84,8 @@ impl All {
     }
 }
 
-/// The server that had a session knows best how its connection ended; any server may have told its client.
+/// Deduplicates losses. The owning server's record wins because it shows how the connection ended, but the client may
+/// have reconnected to any server.
 fn merge(answers: Vec<(i64, Vec<Loss>)>) -> Vec<Loss> {
     let mut merged: HashMap<String, (bool, Loss)> = HashMap::new();
     for (server, losses) in answers {

@@ -1,4 +1,4 @@
-//! The servers of the ensemble, and changing them.
+//! `/api/v1/members`: the ensemble's membership, and reconfiguration.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,19 +23,19 @@ use super::{Answer, Call};
 use crate::http::Context;
 
 const CONFIG: &str = "/zookeeper/config";
-/// How long a request waits for the change that it has begun. Most refusals come at once.
+/// Time that a request waits for its reconfiguration before it returns 202. Most rejections arrive immediately.
 const AT_ONCE: Duration = Duration::from_secs(2);
-/// A new server may have to fetch much.
+/// Timeout for a reconfiguration. A new server may have to fetch a large snapshot.
 const LONGEST: Duration = Duration::from_secs(24 * 3_600);
 
-/// Changes that were begun over HTTP on this server.
+/// Tracks the reconfigurations started over HTTP on this server.
 #[derive(Clone, Default)]
 pub(super) struct Changes(Arc<Mutex<Past>>);
 
 #[derive(Default)]
 struct Past {
     last: Option<Ended>,
-    /// The change under way, and when it was first seen here.
+    /// The log index of the pending reconfiguration, and the time at which this server first saw it.
     seen: Option<(LogIndex, i64)>,
 }
 
@@ -63,12 +63,12 @@ struct Page<'a> {
 struct Shown<'a> {
     #[serde(flatten)]
     member: &'a Member,
-    /// What follows `server.N=`.
+    /// The server specification after `server.N=`.
     #[serde(skip_serializing_if = "Option::is_none")]
     line: Option<String>,
 }
 
-/// A change under way.
+/// A reconfiguration in progress.
 #[derive(Debug, PartialEq, Serialize)]
 struct Change {
     since_ms: i64,
@@ -77,7 +77,7 @@ struct Change {
     leaving: Vec<i64>,
 }
 
-/// Why `who` cannot change the members.
+/// Returns the reason why `who` cannot change the membership, if any.
 pub(super) fn why_not(who: &Who, context: &Context) -> Option<String> {
     let state = context.server.state.read();
     if state.membership().members.is_empty() {
@@ -99,7 +99,7 @@ pub(super) fn why_not(who: &Who, context: &Context) -> Option<String> {
     })
 }
 
-/// What is left to be done, as far as the leader tells.
+/// Describes the pending reconfiguration, with the progress that the leader reports.
 fn change(membership: &Membership, since_ms: i64, behind: impl Fn(i64) -> Option<String>) -> Option<Change> {
     let pending = membership.pending.as_ref()?;
     let ids = |ids: Vec<ServerId>| ids.into_iter().map(ServerId::get).collect::<Vec<i64>>();
@@ -122,7 +122,7 @@ fn change(membership: &Membership, since_ms: i64, behind: impl Fn(i64) -> Option
 }
 
 impl Changes {
-    /// When the change under way was first seen.
+    /// Returns the time at which the pending reconfiguration was first seen.
     fn since_ms(&self, begun: Option<LogIndex>) -> i64 {
         let (mut past, now_ms) = (self.0.lock(), clock::wall_ms());
         match (begun, past.seen) {
@@ -167,7 +167,7 @@ fn show(status: StatusCode, who: &Who, context: &Context) -> Result<Answer> {
     Answer::with_status(status, &page)
 }
 
-/// What `ostler reconfig` takes.
+/// The body of a reconfiguration request. The fields match the arguments of `ostler reconfig`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Wanted {
@@ -179,7 +179,7 @@ struct Wanted {
     version: Option<String>,
 }
 
-/// The members as a request for a change has them: joining, leaving, all.
+/// The lists of a reconfig request: joining servers, leaving servers and the complete membership.
 type Lists = (Option<String>, Option<String>, Option<String>);
 
 impl Wanted {
@@ -204,12 +204,13 @@ impl Wanted {
         }
     }
 
-    /// Whether a server joins that clients reach with TLS alone. ZooKeeper's protocol has a place for it only in a list of all members.
+    /// Whether a joining server has only a TLS client port. ZooKeeper's protocol allows that only in a complete member
+    /// list.
     fn needs_all_members(&self) -> bool {
         self.joining.iter().filter_map(|line| member(line)).any(|(_, spec)| spec.client.is_none())
     }
 
-    /// All members when these have left and joined.
+    /// Returns the complete member list after the requested servers have left and joined.
     fn all_members(&self, membership: &Membership) -> Result<String> {
         let now = membership.by_id(&membership.members).into_iter();
         let mut specs: BTreeMap<ServerId, ServerSpec> =
@@ -231,7 +232,7 @@ impl Wanted {
     }
 }
 
-/// Reads a server's line.
+/// Parses a `server.N=...` line.
 fn member(line: &str) -> Option<(ServerId, ServerSpec)> {
     let (id, spec) = line.strip_prefix("server.")?.split_once('=')?;
     Some((id.trim().parse().ok()?, ServerSpec::parse(spec.trim())?))
@@ -267,7 +268,7 @@ fn refused(code: ErrorCode) -> ApiError {
     }
 }
 
-/// Begins a change. Its end may come much later, and is told by `last_change`.
+/// Starts a reconfiguration. It may complete much later; `last_change` reports the outcome.
 pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let wanted: Wanted = call.body()?;
     let ((mut joining, mut leaving, mut members), mut config_id) = (wanted.lists()?, wanted.version()?);
@@ -283,7 +284,7 @@ pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
         let state = context.server.state.read();
         let membership = state.membership();
         (joining, leaving, members) = (None, None, Some(wanted.all_members(membership)?));
-        // If somebody else changes the members meanwhile, this list is wrong.
+        // Require the current version, because a concurrent reconfiguration would make this list stale.
         config_id = if config_id == -1 { membership.version.0 } else { config_id };
     }
     let mut session = Session::open(who, &context.server)?;
@@ -302,7 +303,7 @@ pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
             Err(error) => Some(ApiError::unknown(error)),
         };
         changes.ended(error.as_ref());
-        // The request that began the change may have ended.
+        // The HTTP request may already have returned.
         let _ = sender.send(error);
     };
     let isolated = move || ostler_platform::side_task::catch(work);

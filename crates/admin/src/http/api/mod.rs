@@ -1,13 +1,15 @@
-//! `/api/v1`: what the console and other programs see of an ensemble and change in it (docs/reference/http-api.md).
+//! `/api/v1`: the JSON API through which the console and other programs inspect and change an ensemble
+//! (docs/reference/http-api.md).
 //!
 //! ```text
-//!  request --> access (identities, rights) --> guard (no pages of other sites) --> a resource --> JSON
-//!                                                     reads: the state and the other threads
-//!                                                     changes: client, a session as any client has it
+//!  request --> access check --> cross-site check --> handler --> JSON
+//!                                                    reads: the state, the other threads and the peers
+//!                                                    writes: an in-process client session
 //! ```
 //!
-//! Answers may wait for other threads, so they are made on those of `Context::run_blocking`. No resource holds the state's lock for
-//! longer than it takes to look at some thousand znodes or some hundred sessions. `fresh` keeps what many ask for.
+//! Handlers may wait for other threads, so they run in `Context::run_blocking`. No handler holds the state lock for
+//! longer than it takes to visit a few thousand znodes or a few hundred sessions. Frequently polled results are cached
+//! in a `Fresh`.
 
 mod access;
 mod account;
@@ -56,7 +58,7 @@ use crate::http::{Client, Context, Request, Response, Routes, reply, starting};
 
 const ROOT: &str = "/api/v1/";
 const JSON: &str = "application/json";
-/// What a request needs besides the data of a znode.
+/// Allowance in a request body for everything except znode data.
 const SMALL_BODY: usize = 64 << 10;
 
 type Handler = fn(&Call, &Who, &Context) -> Result<Answer>;
@@ -68,7 +70,7 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("login", Method::POST, Need::Nothing, who::login),
     ("logout", Method::POST, Need::Nothing, who::logout),
     ("losses", Method::GET, Need::Admin, |call, _, context| losses::get(call, context)),
-    // The pods of the chart read this from each other without credentials.
+    // The Helm chart's pods read this from each other without credentials.
     ("members", Method::GET, Need::Nothing, members::get),
     ("members", Method::POST, Need::Znodes, members::set),
     ("overview", Method::GET, Need::Nothing, |call, _, context| overview::get(call, context)),
@@ -90,7 +92,7 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("znode/watchers", Method::GET, Need::Admin, |call, _, context| tree::watchers::get(call, context)),
 ];
 
-/// Adds the API to what a port serves.
+/// Registers the API's routes.
 pub(crate) fn add(routes: &mut Routes) {
     for rows in RESOURCES.chunk_by(|one, other| one.0 == other.0) {
         let path = format!("{ROOT}{}", rows[0].0);
@@ -117,7 +119,7 @@ fn resource(path: &str) -> &str {
 }
 
 async fn serve(handler: Handler, context: Arc<Context>, who: Who, mut request: Request) -> Response {
-    // In base64 a znode's data are longer by a third, and escaped text may be several times as long.
+    // Base64 expands znode data by a third, and JSON escaping can expand text several times.
     let most = context.server.config.requests.max_frame_bytes.get() as usize * 2 + SMALL_BODY;
     let body = request.body(most).await.map_err(|refusal| no_body(&refusal, most));
     let turn = context.api.turns.clone().acquire_owned().await.expect("the semaphore is never closed");
@@ -133,9 +135,9 @@ async fn serve(handler: Handler, context: Arc<Context>, who: Who, mut request: R
     context.run_blocking(work).await.map_or_else(|error| error.response(), |Answer(response)| response)
 }
 
-/// Lets this server ask the others of its ensemble, and answer them.
+/// Connects the API to the peer links, so that this server can query its peers and answer their queries.
 pub fn join(peers: &Arc<Peers>, context: &Arc<Context>) {
-    // It is told once.
+    // This function is called only once.
     let _ = context.server.peers.set(Arc::downgrade(peers));
     let context = Arc::downgrade(context);
     peers.answer_with(Arc::new(move |question: Bytes| {
@@ -163,11 +165,12 @@ fn no_body(refusal: &Response, most: usize) -> ApiError {
     }
 }
 
-/// What is kept between requests.
+/// State and caches that the API keeps between requests.
 pub struct Api {
-    /// Consoles may wait for servers that do not answer, and must not keep metrics and health checks waiting meanwhile.
+    /// Limits the API to half of the blocking queries, so that requests waiting for unreachable servers do not delay
+    /// metrics and health checks.
     turns: Arc<Semaphore>,
-    /// The last minutes in figures. Somebody must [run](Pulse::run) it.
+    /// Recent counter samples, collected by [`Pulse::run`].
     pub pulse: Pulse,
     logins: Logins,
     changes: members::Changes,
@@ -203,14 +206,14 @@ impl Default for Api {
     }
 }
 
-/// A request with its whole body.
+/// A request whose body has been read completely.
 pub(crate) struct Call {
     parts: Parts,
     client: Client,
     body: Bytes,
 }
 
-/// A reply that is no error.
+/// A successful response.
 pub(crate) struct Answer(Response);
 
 impl Answer {
@@ -235,18 +238,18 @@ impl Call {
         Query::parse(self.parts.uri.query().unwrap_or_default())
     }
 
-    /// The body as JSON.
+    /// Parses the body as JSON.
     fn body<T: DeserializeOwned>(&self) -> Result<T> {
         serde_json::from_slice(&self.body)
             .map_err(|error| ApiError::bad_request(format!("the body: {error}")))
     }
 
-    /// The `ID` in a path such as `sessions/ID`.
+    /// Returns the `ID` in a path such as `sessions/ID`.
     fn id(&self) -> &str {
         resource(self.parts.uri.path()).split_once('/').map_or("", |(_, id)| id)
     }
 
-    /// Changes need a type that no plain form of another site can have.
+    /// Requires a JSON content type, which a cross-site HTML form cannot send.
     fn must_be_json(&self) -> Result<()> {
         let given =
             self.parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! What the other servers of the ensemble know. Each answers for itself, and the one that is asked puts it together.
+//! Queries to the other servers of the ensemble. Each server reports its own data, and the server that received the
+//! HTTP request merges the replies.
 
 use std::time::Duration;
 
@@ -11,42 +12,42 @@ use super::pulse::History;
 use super::{hot, sessions, tree};
 use crate::http::Context;
 
-/// How long the others may take. A value that took so long is kept for some seconds.
+/// Timeout for a peer's reply. A result that took this long is cached for several seconds.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A question that servers answer each other. A server that does not know one says so.
+/// A query between servers. The variant names are part of the wire format. An unknown query gets the reply `null`.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Question {
     Account,
-    /// Its last minutes.
+    /// The server's recent metrics.
     History,
-    /// Its list of sessions.
+    /// The server's session list.
     Sessions,
-    /// Its record of one.
+    /// The server's record of one session.
     Session(String),
-    /// Sessions that it has lost.
+    /// The session losses that the server has recorded.
     Losses,
-    /// What its clients do most.
+    /// The server's busiest paths and clients.
     Hot,
-    /// The clients of the asked server that watch this path.
+    /// The server's clients that watch this path.
     Watchers(String),
 }
 
-/// A server that has not answered.
+/// A server that did not reply, with the error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct NoAnswer {
     pub(super) server: i64,
     pub(super) error: String,
 }
 
-/// What all servers say, this one first.
+/// The replies of all servers, this server's first.
 pub(super) struct Told<T> {
     pub(super) answers: Vec<T>,
     pub(super) no_answer: Vec<NoAnswer>,
 }
 
-/// Puts a question to all other servers at once, and adds this server's own answer.
+/// Sends a query to all other servers concurrently, and returns their replies after `own`.
 pub(super) fn ask_all<T: DeserializeOwned>(context: &Context, question: &Question, own: T) -> Told<T> {
     let mut told = Told { answers: vec![own], no_answer: Vec::new() };
     for (server, answer) in ask_others(context, question) {
@@ -60,7 +61,7 @@ pub(super) fn ask_all<T: DeserializeOwned>(context: &Context, question: &Questio
 
 const OLDER: &str = "its release does not support this request";
 
-/// The answer of this server to another one.
+/// Handles a query from another server and returns the encoded reply.
 pub fn answer(question: &[u8], context: &Context) -> Vec<u8> {
     let answer = match serde_json::from_slice(question) {
         Ok(Question::Account) => serde_json::to_vec(&Account::own(context)),
@@ -72,7 +73,7 @@ pub fn answer(question: &[u8], context: &Context) -> Vec<u8> {
         }
         Ok(Question::Hot) => serde_json::to_vec(&hot::Own::gather(context)),
         Ok(Question::Watchers(path)) => serde_json::to_vec(&tree::watchers::here(&path, context)),
-        // A newer server's question. What is no answer to it tells that.
+        // A query from a newer release. The sender treats a reply that it cannot parse as "unsupported".
         Err(_) => Ok(b"null".to_vec()),
     };
     answer.expect("replies always serialize")
@@ -85,7 +86,7 @@ fn ask_others(context: &Context, question: &Question) -> Vec<(i64, Result<Vec<u8
         let members = state.membership().by_id(&state.membership().members);
         members.keys().copied().filter(|&id| id != me).collect()
     };
-    // A server alone has no others.
+    // A standalone server has no peers.
     let Some(peers) = context.server.peers() else { return Vec::new() };
     let question = serde_json::to_vec(question).expect("queries always serialize");
     let asked: Vec<_> = others.into_iter().map(|id| (id, peers.ask(id, &question, PATIENCE))).collect();

@@ -1,4 +1,4 @@
-//! The ensemble at a glance.
+//! `/api/v1/overview`: health, members, links and totals of the ensemble.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::http::Context;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// A member with what is known of it now. `ostler members --json` has the same names.
+/// A member and its current state. `ostler members --json` uses the same field names.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct Member {
     pub(super) id: i64,
@@ -36,7 +36,7 @@ enum State {
         version: String,
         up_since_ms: i64,
     },
-    /// It is there and has told nothing: an older release.
+    /// Connected to a peer but did not report its status, for example because it runs an older release.
     Connected {
         reason: String,
     },
@@ -94,7 +94,7 @@ struct Totals {
     expired_last_hour: usize,
 }
 
-/// What is the same for everybody who asks.
+/// The overview response. It does not depend on the caller, so it can be cached.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Overview {
     now_ms: i64,
@@ -104,15 +104,15 @@ pub(super) struct Overview {
     links: Vec<Link>,
     rates: RatesShown,
     totals: Totals,
-    /// As the server knows it whose store has the newest changes.
+    /// The backup state from the server that reports the most recently archived changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     backup: Option<BackupState>,
-    /// How far members are that join, as the leader tells.
+    /// Replication progress of joining members, as reported by the leader.
     #[serde(skip)]
     pub(super) progress: BTreeMap<i64, String>,
 }
 
-/// A member as the configuration has it.
+/// A member as listed in the configuration.
 struct Configured {
     id: i64,
     role: String,
@@ -136,7 +136,7 @@ fn configured(context: &Context) -> Vec<Configured> {
     if !members.is_empty() {
         return members;
     }
-    // A server alone has no list of members.
+    // A standalone server has no member list.
     let address =
         context.server.client_port.or(context.server.secure_port).map(|port| format!("localhost:{port}"));
     vec![Configured { id: context.server.server_id(), role: "participant".to_owned(), votes: true, address }]
@@ -211,7 +211,7 @@ impl State {
             version,
             up_since_ms,
             zxid: account.zxid().to_string(),
-            // Of different leaders only the order is known.
+            // The lag is undefined between zxids of different leaders.
             lag: newest.since(account.zxid()).unwrap_or(0),
             connections: account.connections,
             outstanding: account.outstanding,
@@ -226,7 +226,7 @@ impl State {
     }
 }
 
-/// Between every two members, once, if one of them tells.
+/// Returns one link per pair of members, if at least one of the two has reported its status.
 fn links(members: &[Configured], accounts: &[Account]) -> Vec<Link> {
     let told = |id: i64| accounts.iter().find(|account| account.server == id);
     let hears = |one, other: i64| told(one).is_some_and(|account| account.connected.contains(&other));

@@ -1,4 +1,4 @@
-//! The last minutes of this server in figures, so that a page has a chart at once.
+//! `/api/v1/history`: the last ten minutes of metrics, so that the console can draw charts immediately.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -13,18 +13,18 @@ use super::{Answer, Call, Result};
 use crate::http::Context;
 use crate::metrics::{Beat, Metrics, Rates};
 
-/// Time between two looks.
+/// Interval between samples.
 const EVERY: Duration = Duration::from_secs(2);
-/// Looks that are kept: ten minutes.
+/// Number of samples kept: ten minutes.
 const KEPT: usize = 301;
-/// The present rates are means over this many of the last measurements.
+/// Number of recent intervals over which the current rates are averaged.
 const RECENT: usize = 3;
 
 #[derive(Default)]
 pub struct Pulse(Mutex<VecDeque<Beat>>);
 
 impl Pulse {
-    /// Looks now and then, until the other end of `stop` is gone.
+    /// Samples the counters periodically until the sender of `stop` is dropped.
     pub fn run(&self, metrics: &Metrics, stop: &Receiver<()>) {
         self.note(metrics.beat());
         while stop.recv_timeout(EVERY) == Err(RecvTimeoutError::Timeout) {
@@ -40,7 +40,7 @@ impl Pulse {
         beats.push_back(beat);
     }
 
-    /// Of the last seconds.
+    /// Returns the rates over the last few seconds.
     pub(super) fn rates(&self) -> Rates {
         let beats = self.0.lock();
         let (last, before) = (beats.back(), beats.iter().rev().take(RECENT + 1).next_back());
@@ -65,7 +65,7 @@ impl Pulse {
     }
 }
 
-/// To three decimals: nobody reads more, and the text is shorter.
+/// Rounds to three decimals, to keep the JSON short.
 pub(super) fn rounded(value: f64) -> f64 {
     (value * 1_000.0).round() / 1_000.0
 }
@@ -113,7 +113,7 @@ mod tests {
         for look in 0..KEPT as u64 + 10 {
             pulse.note(Beat { at: 2_000 * look, received: 20 * look, connections: look, ..Beat::default() });
         }
-        // After a reset of the counters there is no rate for once.
+        // A counter reset leaves one interval without a rate.
         pulse.note(Beat { at: 2_000 * (KEPT as u64 + 10), ..Beat::default() });
         let history = pulse.history(1);
         assert_eq!(history.received_per_s.len(), KEPT - 1);

@@ -1,4 +1,4 @@
-//! Parameters behind the `?`. Unknown parameters are refused: a misspelt one would otherwise be ignored.
+//! Query string parameters. Unknown parameters are rejected, so that a misspelled name is not silently ignored.
 
 use std::str::FromStr;
 
@@ -6,7 +6,7 @@ use ostler_types::ZnodePath;
 
 use super::error::{ApiError, Result};
 
-/// Rows of a page.
+/// Default number of rows per page.
 const LIMIT: usize = 100;
 const MOST: usize = 500;
 
@@ -33,7 +33,7 @@ impl Query {
         text.parse().map(Some).map_err(wrong)
     }
 
-    /// One of several words, the first of which is the default.
+    /// Parses a parameter that must be one of `words`. The first is the default.
     pub(super) fn word<T: Copy>(&mut self, name: &'static str, words: &[(&str, T)]) -> Result<T> {
         let Some(text) = self.text(name) else { return Ok(words[0].1) };
         words.iter().find(|(word, _)| *word == text).map(|&(_, value)| value).ok_or_else(|| {
@@ -42,7 +42,7 @@ impl Query {
         })
     }
 
-    /// The path of a znode, or `default`.
+    /// Parses the `path` parameter as a znode path, falling back to `default`.
     pub(super) fn path(&mut self, default: Option<&str>) -> Result<String> {
         let path = self.text("path").or_else(|| default.map(str::to_owned));
         let path = path.ok_or_else(|| ApiError::bad_request("the parameter path is missing: path=/"))?;
@@ -50,7 +50,7 @@ impl Query {
         Ok(path)
     }
 
-    /// How many rows are wanted.
+    /// Parses the `limit` parameter: the number of rows to return.
     pub(super) fn limit(&mut self) -> Result<usize> {
         match self.number("limit")? {
             Some(0) => Err(ApiError::bad_request("limit=0: expected at least 1")),
@@ -58,7 +58,7 @@ impl Query {
         }
     }
 
-    /// Refuses what nobody has asked for.
+    /// Rejects any parameter that the handler has not consumed.
     pub(super) fn finish(self) -> Result<()> {
         let Some((name, _)) = self.given.first() else { return Ok(()) };
         let message = match &self.known[..] {
@@ -70,7 +70,7 @@ impl Query {
     }
 }
 
-/// Refuses what cannot be the path of a znode.
+/// Checks that `path` is a valid znode path.
 pub(super) fn valid(path: &str) -> Result<()> {
     let told = |error| ApiError::bad_request(format!("{path:?} is not a valid znode path: {error}"));
     ZnodePath::parse(path).map(drop).map_err(told)

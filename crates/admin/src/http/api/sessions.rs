@@ -1,4 +1,5 @@
-//! The sessions of the ensemble: a list of all, filtered, sorted and cut into pages here, and one in full.
+//! `/api/v1/sessions`: the ensemble's sessions, filtered, sorted and paginated on this server, and the details of one
+//! session.
 
 use std::cmp::Ordering;
 use std::net::SocketAddr;
@@ -21,20 +22,20 @@ use super::who::Who;
 use super::{Answer, Call};
 use crate::http::Context;
 
-/// Sessions looked at under one hold of the locks.
+/// Number of sessions visited per lock acquisition.
 const AT_ONCE: usize = 250;
-/// Paths of ephemerals in the record of a live session.
+/// Maximum number of ephemeral paths listed for a live session.
 const PATHS: usize = 10;
 const RECORDS: &str = "/zookeeper/ostler/sessions";
 
-/// Every session that the servers know.
+/// The merged session lists of all servers.
 pub(super) struct All {
     now_ms: i64,
     sessions: Vec<Listed>,
     no_answer: Vec<NoAnswer>,
 }
 
-/// What this server knows of all sessions.
+/// The session list of one server.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Own(Vec<Listed>);
 
@@ -78,7 +79,7 @@ impl All {
     }
 }
 
-/// What is wanted of a list of sessions.
+/// Filter criteria for the session list.
 #[derive(Debug)]
 struct Filter {
     state: Option<State>,
@@ -150,7 +151,7 @@ enum Column {
     Ephemerals,
 }
 
-/// What rows are compared by. A row without it comes last, whatever the direction.
+/// A sort key. Rows without a key sort last in both directions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Number(i64),
@@ -172,7 +173,7 @@ impl Column {
     }
 }
 
-/// By a column, the newest first unless something else is asked for.
+/// Parses the `sort` parameter into a column and a descending flag. The default is newest first.
 fn order(query: &mut Query) -> Result<(Column, bool)> {
     let columns = [
         ("since", Column::Since),
@@ -234,13 +235,13 @@ pub(super) fn list(call: &Call, context: &Context) -> Result<Answer> {
     Answer::json(&Page { now_ms: all.now_ms, total, offset, sessions: page, no_answer: &all.no_answer })
 }
 
-/// Everything about one session.
+/// The response for a single session.
 #[derive(Serialize)]
 struct Story {
     life: Life,
     diagnosis: Diagnosis,
     events: Vec<Event>,
-    /// Ephemerals of a live session. The life of an ended one has them.
+    /// Number of ephemerals of a live session. For an ended session the count is in `life`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ephemerals: Option<usize>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -258,13 +259,13 @@ fn parse(id: &str) -> Result<SessionId> {
     parse_session(id).ok_or_else(wrong)
 }
 
-/// What this server has recorded of a session.
+/// Returns this server's record of a session.
 pub(super) fn record(session: SessionId, context: &Context) -> Option<Record> {
     let told = context.server.recorder.describe(session, &context.server.state.read(), clock::now())?;
     serde_json::from_slice(&told).ok()
 }
 
-/// The same for another server.
+/// Returns this server's record of a session as JSON, in reply to a peer's query.
 pub(super) fn record_of(session: &str, context: &Context) -> Option<serde_json::Value> {
     let told =
         context.server.recorder.describe(parse(session).ok()?, &context.server.state.read(), clock::now())?;
@@ -300,7 +301,7 @@ fn no_session(session: SessionId) -> ApiError {
     ApiError::new(StatusCode::NOT_FOUND, "no_session", message, remedy)
 }
 
-/// Ends a session, as `ostler session kill` does.
+/// Kills a session, like `ostler session kill`.
 pub(super) fn end(id: &str, who: &Who, context: &Context) -> Result<Answer> {
     let session = parse(id)?;
     let path = format!("{RECORDS}/{session}");
@@ -319,7 +320,7 @@ pub(super) fn end(id: &str, who: &Who, context: &Context) -> Result<Answer> {
     }
 }
 
-/// The cause of a session's end as this server's record alone tells it.
+/// Diagnoses why a session ended, using only this server's record.
 pub(super) fn cause(session: SessionId, record: Record) -> Option<(Life, Cause)> {
     let life = Life::of(session.to_string(), vec![record])?;
     let cause = diagnose(&life).cause;
@@ -367,7 +368,7 @@ mod tests {
         ] {
             assert_eq!(chosen(query).unwrap(), expected, "{query}");
         }
-        // The one that lacks what is sorted by comes last both ways.
+        // A row without the sort key comes last in both directions.
         for query in ["state=all&server=2&sort=cause", "state=all&server=2&sort=-cause"] {
             assert_eq!(chosen(query).unwrap().last().unwrap(), "0xa", "{query}");
         }

@@ -1,4 +1,4 @@
-//! The largest subtrees: where the znodes and the bytes are.
+//! Finds the largest subtrees by znode count and data size.
 
 use std::collections::HashMap;
 
@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use crate::handle::ServerHandle;
 
-/// Places looked at under one hold of the state's lock.
+/// Number of znode slots visited per acquisition of the state lock.
 const AT_ONCE: u32 = 4_096;
-/// A znode is left out if one of its children has so many hundredths of what it has: the child says more.
+/// A znode is omitted if one child holds this percentage of its subtree, because the child is more informative.
 const NEARLY_ALL_PERCENT: u64 = 90;
 const MOST: usize = 500;
 
@@ -45,7 +45,7 @@ impl Sum {
     }
 }
 
-/// A znode with children: its parent, and what it and its childless children have.
+/// An inner znode: its parent, and the totals of the znode and its leaf children.
 #[derive(Clone, Copy, Debug, Default)]
 struct Inner {
     parent: Option<u32>,
@@ -60,7 +60,7 @@ impl Sizes {
             next = server.state.read().survey(cursor, AT_ONCE, |znode| {
                 let own = Sum { znodes: 1, bytes: znode.data().unwrap_or_default().len() as u64 };
                 let parent = znode.parent().map(|parent| parent.place());
-                // A leaf counts for its parent: there are far more of them.
+                // Leaves far outnumber inner znodes, so add them to their parent instead of storing them.
                 if znode.children().len() > 0 {
                     let known = inner.entry(znode.place()).or_default();
                     known.parent = parent;
@@ -74,7 +74,7 @@ impl Sizes {
         let mut largest = largest(&inner);
         largest.truncate(MOST);
         let state = server.state.read();
-        // A znode may have gone meanwhile.
+        // A znode may have been deleted since the scan.
         let path = |place: u32| state.znode_at(place).map(|znode| znode.path());
         let subtree = |(place, Sum { znodes, bytes })| Some(Subtree { path: path(place)?, znodes, bytes });
         Sizes { at_ms: clock::wall_ms(), subtrees: largest.into_iter().filter_map(subtree).collect() }
@@ -85,13 +85,13 @@ impl Sizes {
     }
 }
 
-/// Each znode with children and what is in its subtree, the largest first.
+/// Returns the subtree totals of the inner znodes, largest first.
 fn largest(inner: &HashMap<u32, Inner>) -> Vec<(u32, Sum)> {
     let mut sums: HashMap<u32, Sum> = HashMap::with_capacity(inner.len());
     let mut largest_child: HashMap<u32, Sum> = HashMap::new();
     for (&place, Inner { own, .. }) in inner {
         let above = std::iter::successors(Some(place), |place| inner.get(place)?.parent);
-        // The tree may have changed during the survey, and a circle must not hold us up.
+        // Bound the walk: changes to the tree during the scan can produce a cycle of parents.
         above.take(inner.len()).for_each(|place| sums.entry(place).or_default().add(*own));
     }
     for (place, sum) in &sums {

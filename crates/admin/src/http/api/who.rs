@@ -1,4 +1,4 @@
-//! The identities behind a request, and their rights.
+//! Authenticates the sender of a request, and serves `whoami`, `login` and `logout`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Instant;
@@ -16,7 +16,7 @@ use super::logins::{Login, Logins};
 use super::{Answer, Call, guard};
 use crate::http::{Client, Context};
 
-/// Access control lists looked at under one hold of the lock.
+/// Number of ACLs scanned per acquisition of the state lock.
 const LISTS_AT_ONCE: u32 = 2_000;
 
 /// The sender of a request.
@@ -25,16 +25,16 @@ pub(crate) struct Who {
     pub(super) client: Client,
     /// The identities that a client of the ensemble would have.
     pub identities: Vec<AuthId>,
-    /// Whether the request names this server in `Host` and has passed no proxy. Only then it has an `ip` identity.
+    /// Whether the request names this server in `Host` and passed no proxy. Only a direct request has an `ip` identity.
     pub(super) is_direct: bool,
     pub(super) is_proxied: bool,
-    /// Whether it has a trusted certificate, or the password of a user that an ACL or a setting names.
+    /// Whether the sender has a trusted certificate, or the password of a user that an ACL or a setting names.
     pub(super) is_verified: bool,
     is_logged_in: bool,
 }
 
 impl Who {
-    /// The sender as far as its connection identifies it.
+    /// Identifies the sender from its connection alone.
     pub(super) fn anonymous(call: &Call, context: &Context) -> Who {
         let (headers, client) = (&call.parts.headers, &call.client);
         let is_direct = guard::is_direct(headers, || guard::own_names(&context.server));
@@ -49,7 +49,8 @@ impl Who {
         }
     }
 
-    /// Adds the login of the request. It is ignored for a peer that no client port accepts, which must not test passwords.
+    /// Adds the request's login. The login is ignored for a peer that no client port accepts, so that such a peer
+    /// cannot test passwords.
     pub(super) fn with_login(mut self, call: &Call, context: &Context) -> Result<Who> {
         if context.policy.check_connection(&self.client).is_ok()
             && let Some(login) = login_of(call, &context.api.logins, context)?
@@ -78,7 +79,7 @@ impl Who {
         context.policy.check(need, self, &context.authenticator.settings)
     }
 
-    /// 401 if a login may help, otherwise 403.
+    /// Returns an access error: 401 if a login may help, otherwise 403.
     pub(super) fn refusal(&self, why: &str) -> ApiError {
         if self.is_logged_in {
             return ApiError::not_allowed(why, "Log in as a different user.");
@@ -87,19 +88,19 @@ impl Who {
     }
 }
 
-/// The login that a request shows: a cookie, or a header with user and password.
+/// Returns the login given by the request's `Authorization` header or cookie.
 fn login_of(call: &Call, logins: &Logins, context: &Context) -> Result<Option<Login>> {
     if let Some(header) = call.parts.headers.get(AUTHORIZATION) {
         let expected = || {
             ApiError::bad_request("Authorization: expected `digest USER:PASSWORD` or `sasl USER:PASSWORD`")
         };
-        // Passwords may have any bytes, blanks included.
+        // Passwords may contain any bytes, including spaces.
         let mut parts = header.as_bytes().splitn(2, |&byte| byte == b' ');
         let scheme = parts.next().unwrap_or_default().to_ascii_lowercase();
         let (schemes, credentials) = match (&scheme[..], parts.next()) {
             (b"digest", Some(credentials)) => (Schemes { digest: true, sasl: false }, credentials),
             (b"sasl", Some(credentials)) => (Schemes { digest: false, sasl: true }, credentials),
-            // ZooKeeper's tools send these for identities that the connection has already.
+            // ZooKeeper's tools send these schemes for identities that the connection already has.
             (b"ip" | b"x509", _) => return Ok(None),
             _ => return Err(expected()),
         };
@@ -108,11 +109,11 @@ fn login_of(call: &Call, logins: &Logins, context: &Context) -> Result<Option<Lo
     Ok(token_of(call).and_then(|token| logins.find(&token, Instant::now())))
 }
 
-/// The schemes by which a password is checked.
+/// The schemes against which a password is checked.
 #[derive(Clone, Copy, Debug)]
 struct Schemes {
     digest: bool,
-    /// The users of the JAAS file.
+    /// Check against the users of the JAAS file.
     sasl: bool,
 }
 
@@ -136,7 +137,7 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
     }
     match judge(sasl, digest.map(|ids| (standing(&ids, context), ids))) {
         Ok(login) => {
-            // A new user says nothing about the passwords that were tried before.
+            // Only a known user resets the failure count: a login as a new user always succeeds.
             if login.is_known {
                 authenticator.guesses.succeeded(address);
             }
@@ -151,14 +152,14 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
     }
 }
 
-/// What the answers of both schemes are worth together, or why they are worth nothing.
+/// Combines the results of both schemes into a login, or returns the reason for the failure.
 fn judge(
     sasl: Option<Result<Vec<AuthId>, Failure>>,
     digest: Option<(Standing, Vec<AuthId>)>,
 ) -> Result<Login, String> {
     let known = |identities| Ok(Login { identities, is_known: true });
     match (sasl, digest) {
-        // An identity of the scheme `digest` that nobody knows would only put a hash of the password into new ACLs.
+        // Omit an unknown `digest` identity, which would only put a hash of the password into new ACLs.
         (Some(Ok(mut identities)), digest) => {
             identities.extend(
                 digest.filter(|(standing, _)| *standing == Standing::Known).into_iter().flat_map(|it| it.1),
@@ -170,7 +171,7 @@ fn judge(
             let user = identities.last().map(|id| user_of(&id.id)).unwrap_or_default();
             Err(format!("wrong password for user {user:?}, who is named in an ACL or a setting"))
         }
-        // Anybody may be a new user whom the JAAS file does not know either.
+        // A user that is not in the JAAS file either is accepted as a new, unverified digest user.
         (None | Some(Err(Failure::UnknownUser { .. })), Some((Standing::New, identities))) => {
             Ok(Login { identities, is_known: false })
         }
@@ -183,13 +184,13 @@ fn judge(
 enum Standing {
     /// An access control list or a setting names this user with this password.
     Known,
-    /// They name the user with other passwords only.
+    /// The user is named, but only with other passwords.
     WrongPassword,
-    /// Nobody names the user. Anybody may be a new one, as for every client.
+    /// No ACL or setting names the user. As on the client ports, any new user is accepted.
     New,
 }
 
-/// The user of an identity of the scheme `digest`. What follows is a hash of the password.
+/// Returns the user name of a `digest` identity, without the password hash.
 fn user_of(id: &str) -> &str {
     id.split(':').next().unwrap_or_default()
 }
@@ -223,7 +224,7 @@ fn standing(identities: &[AuthId], context: &Context) -> Standing {
     standing
 }
 
-/// The cookie's name has the port, because browsers send a host's cookies to all of its ports.
+/// The cookie name includes the port, because browsers send a host's cookies to all of its ports.
 fn cookie_name(call: &Call) -> String {
     let host = call.parts.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let port =
@@ -293,7 +294,7 @@ impl Who {
     }
 }
 
-/// The schemes by which users can log in here.
+/// Returns the login schemes that this server supports.
 fn schemes(context: &Context) -> Vec<&'static str> {
     let AuthSettings { digest_enabled, sasl, .. } = &context.authenticator.settings;
     let has_passwords = sasl.as_ref().is_some_and(|sasl| !sasl.mechanism.may_wait());

@@ -9,7 +9,7 @@ use super::reply::Ordered;
 use crate::four_letter::{ConnectionReport, LastOperation, SessionDeadline, Sessions, WatchTotals};
 use crate::handle::ServerHandle;
 
-/// One connection in short.
+/// Summary of one connection.
 #[derive(Serialize)]
 struct Connection {
     remote_socket_address: String,
@@ -21,7 +21,7 @@ struct Connection {
     session: Option<Session>,
 }
 
-/// The further fields of the full answer.
+/// The additional fields of the full response.
 #[derive(Serialize)]
 struct Session {
     session_id: i64,
@@ -43,7 +43,7 @@ pub(super) enum Detail {
     Full,
 }
 
-/// The connections of the plain ports, and those with TLS.
+/// The plaintext and TLS connections.
 #[derive(Serialize)]
 pub(super) struct Connections {
     connections: Vec<Connection>,
@@ -75,7 +75,7 @@ impl Connection {
 }
 
 impl Session {
-    /// Zeros before there is a session.
+    /// The fields have placeholder values until the connection has a session.
     fn new(report: &ConnectionReport) -> Session {
         let session = report.session.as_ref();
         let latency = session.map(|session| session.latency_ms).unwrap_or_default();
@@ -97,7 +97,7 @@ impl Session {
 
 #[derive(Serialize)]
 pub(super) struct Dump {
-    /// By Unix time in milliseconds. Only the leader knows them.
+    /// Keyed by Unix time in milliseconds. Empty except on the leader.
     expiry_time_to_session_ids: BTreeMap<u64, Vec<i64>>,
     session_id_to_ephemeral_paths: BTreeMap<i64, Vec<String>>,
 }

@@ -1,4 +1,4 @@
-//! Commands about the ensemble and this server's part in it.
+//! Commands about the ensemble and this server's role in it.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub(super) struct Leader {
     leader_ip: String,
 }
 
-/// `None` without an ensemble.
+/// Returns `None` on a standalone server.
 pub(super) fn leader(server: &ServerHandle) -> Option<Leader> {
     server.config.ensemble.as_ref().filter(|_| !server.config.is_standalone())?;
     let status = server.metrics.status();
@@ -29,7 +29,7 @@ pub(super) fn leader(server: &ServerHandle) -> Option<Leader> {
     })
 }
 
-/// The number and the addresses of a server.
+/// Returns the server id and addresses of a node.
 fn member(server: &ServerHandle, node: NodeId) -> Option<(i64, ServerSpec)> {
     let state = server.state.read();
     let membership = state.membership();
@@ -48,11 +48,11 @@ pub(super) struct Observers {
 struct Observer {
     remote_socket_address: String,
     sid: i64,
-    /// Log entries that it does not have yet.
+    /// Number of log entries that the observer is missing.
     lag: u64,
 }
 
-/// The connected observers, if this server leads.
+/// Returns the connected observers, if this server is the leader.
 pub(super) fn observers(server: &ServerHandle) -> Observers {
     let status = server.metrics.status();
     let active = status.peers.iter().filter(|peer| peer.active);
@@ -78,7 +78,7 @@ struct Voter {
     learner_type: String,
 }
 
-/// Nobody without an ensemble.
+/// Returns the voters. The view is empty on a standalone server.
 pub(super) fn voting_view(server: &ServerHandle) -> VotingView {
     let state = server.state.read();
     let membership = state.membership();

@@ -28,25 +28,25 @@ use crate::handle::ServerHandle;
 use crate::http::api::{ApiError, Need};
 
 struct Command {
-    /// The first is the one that replies have.
+    /// The primary name, which responses use, followed by the aliases.
     names: &'static [&'static str],
     need: Need,
-    /// Whether it runs while the server does not serve.
+    /// Whether the command is available while the server is not serving.
     is_idle: bool,
     work: Work,
 }
 
 #[derive(Clone, Copy)]
 enum Work {
-    /// Tells something, or resets it.
+    /// Reports or resets statistics or settings.
     Report(Report),
-    /// Streams a backup.
+    /// Streams a snapshot.
     Snapshot,
-    /// Refuses to take one back.
+    /// Always fails: a running server cannot restore a snapshot.
     Restore,
 }
 
-/// From the name of the command, and the value of the parameter `traceMask`.
+/// A command handler. Its arguments include the command's name and the `traceMask` parameter.
 type Report = fn(&ServerHandle, &str, Option<&str>) -> Response;
 
 const fn report(names: &'static [&'static str], need: Need, report: Report) -> Command {
@@ -57,7 +57,7 @@ const fn idle(names: &'static [&'static str], need: Need, report: Report) -> Com
     Command { names, need, is_idle: true, work: Work::Report(report) }
 }
 
-/// In the order of their names.
+/// All commands, sorted by name.
 static COMMANDS: [Command; 28] = [
     report(&["configuration", "conf", "config"], Need::Report(Some(Word::Conf)), |server, name, _| {
         answer(name, server::configuration(server))
@@ -191,7 +191,7 @@ impl Command {
     }
 }
 
-/// A link for each command.
+/// Returns an HTML page with a link to each command.
 fn list(below: &str) -> String {
     let link = |name: &str| format!("<a href=\"{below}{name}\">{name}</a>\n<br/>\n");
     COMMANDS.iter().map(|command| link(command.names[0])).collect()
@@ -216,7 +216,7 @@ async fn run(
         }
         Work::Restore => refuse(StatusCode::SERVICE_UNAVAILABLE, primary, snapshot::NO_RESTORE),
         Work::Snapshot => {
-            // The audit log names the address also for a request that has no `ip` identity.
+            // The audit log records the address even if the request has no `ip` identity.
             identities.retain(|id| id.scheme != "ip");
             identities
                 .insert(0, peer_id(context.authenticator.address(&request.parts.headers, &request.client)));
@@ -231,7 +231,7 @@ fn not_serving(name: &str) -> Response {
     refuse(StatusCode::OK, name, four_letter::NOT_SERVING.trim_end())
 }
 
-/// Formats a refusal. The commands that need a login in ZooKeeper too get its statuses and messages.
+/// Formats an access error. Commands that also need a login in ZooKeeper use ZooKeeper's statuses and messages.
 fn refusal(command: &Command, name: &str, request: &Request, error: Option<ApiError>) -> Response {
     let Some(error) = error else { return not_serving(name) };
     if command.need != Need::Super || error.status == StatusCode::TOO_MANY_REQUESTS {
@@ -239,7 +239,7 @@ fn refusal(command: &Command, name: &str, request: &Request, error: Option<ApiEr
     }
     let (status, text) = match request.parts.headers.get("authorization") {
         None => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
-        // For ZooKeeper every digest password authenticates.
+        // ZooKeeper authenticates any digest password, and fails only at authorization.
         Some(header)
             if ["bad_request", "login_failed"].contains(&error.code)
                 && !header.as_bytes().starts_with(b"digest ") =>
@@ -255,7 +255,7 @@ fn refuse_trace(request: &Request) -> Option<Response> {
     (request.method() == Method::TRACE).then(|| plain(StatusCode::FORBIDDEN, "TRACE is not allowed\n"))
 }
 
-/// ZooKeeper answers a page of its web server with status 500.
+/// Responds with 405. ZooKeeper returns an error page with status 500 here.
 fn wrong_method(command: &Command, request: &Request) -> Response {
     refuse_trace(request).unwrap_or_else(|| {
         let allowed = if command.method() == Method::POST { "POST" } else { "GET, HEAD" };

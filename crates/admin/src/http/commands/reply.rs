@@ -1,4 +1,5 @@
-//! Replies of commands, written as ZooKeeper's library for JSON writes them: tools look for `"command" : "ruok"`.
+//! Command responses, formatted like the output of ZooKeeper's JSON library (Jackson), because tools match on
+//! `"command" : "ruok"`.
 
 use std::io;
 
@@ -8,7 +9,7 @@ use serde_json::ser::Formatter;
 
 use crate::http::{Response, reply};
 
-/// The fields of a command's own, then its name and what is wrong.
+/// The command's own fields, followed by its name and error.
 #[derive(Serialize)]
 struct Reply<'a, T> {
     #[serde(flatten)]
@@ -17,7 +18,7 @@ struct Reply<'a, T> {
     error: Option<&'a str>,
 }
 
-/// A map with an order of its own.
+/// A map that is serialized in insertion order.
 pub(super) struct Ordered<V>(pub(super) Vec<(String, V)>);
 
 impl<V: Serialize> Serialize for Ordered<V> {
@@ -26,7 +27,7 @@ impl<V: Serialize> Serialize for Ordered<V> {
     }
 }
 
-/// No fields of its own.
+/// The fields of a command that returns no data.
 #[derive(Serialize)]
 pub(super) struct Nothing {}
 
@@ -34,7 +35,7 @@ pub(super) fn answer(command: &str, fields: impl Serialize) -> Response {
     write(StatusCode::OK, Reply { fields, command, error: None })
 }
 
-/// Mostly with status 200, as there.
+/// Formats an error response. As in ZooKeeper, most errors have status 200.
 pub(super) fn refuse(status: StatusCode, command: &str, error: &str) -> Response {
     write(status, Reply { fields: Nothing {}, command, error: Some(error) })
 }
@@ -46,11 +47,11 @@ fn write(status: StatusCode, reply_: impl Serialize) -> Response {
     reply(status, "application/json", text)
 }
 
-/// Fields on lines of their own, blanks on both sides of a colon, and lists on one line.
+/// Jackson's pretty printer: one field per line, spaces around colons, and arrays on one line.
 #[derive(Default)]
 struct Jackson {
     depth: usize,
-    /// Whether the innermost object or list has something in it.
+    /// Whether the innermost object or array is non-empty.
     is_filled: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Commands about this server: its settings, files and figures.
+//! Commands about this server: its settings, files and statistics.
 
 use ostler_config::ServerConfig;
 use ostler_engine::ProposalSizes;
@@ -52,7 +52,7 @@ pub(super) fn dirs(server: &ServerHandle) -> Dirs {
     Dirs { datadir_size: data.snapshot_bytes, logdir_size: data.log_bytes }
 }
 
-/// The lines of the word `envi`.
+/// Returns the output of `envi` as key-value pairs.
 pub(super) fn environment() -> Ordered<String> {
     let text = four_letter::envi(&Environment::of_this_process(), Memory::now());
     let pairs = text.lines().filter_map(|line| line.split_once('='));
@@ -68,7 +68,8 @@ pub(super) fn initial_configuration(server: &ServerHandle) -> InitialConfigurati
     InitialConfiguration { initial_configuration: server.config.given.clone() }
 }
 
-/// The settings in use under the names of ZooKeeper's system properties, and Java's names for facts of the process.
+/// Returns the effective settings under the names of ZooKeeper's system properties, and Java's standard properties for
+/// the process.
 pub(super) fn system_properties(server: &ServerHandle) -> Ordered<String> {
     let settings = ostler_config::shown(&server.config).into_iter().filter_map(|(name, value)| {
         let value = match value {
@@ -112,7 +113,7 @@ pub(super) fn last_snapshot(server: &ServerHandle) -> LastSnapshot {
     LastSnapshot { zxid: format!("{zxid:x}"), timestamp: created_ms / 1_000 }
 }
 
-/// The lines of the word `mntr`.
+/// Returns the output of `mntr` as key-value pairs.
 pub(super) fn monitor(server: &ServerHandle) -> Ordered<Value> {
     let text = four_letter::mntr(&server.metrics.table());
     let pairs = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
@@ -134,7 +135,7 @@ pub(super) struct ServerStats {
     node_count: u64,
 }
 
-/// -1 if there was none.
+/// Buffer sizes. Each is -1 if nothing has been recorded.
 #[derive(Serialize)]
 struct Sizes {
     last_buffer_size: i64,
@@ -162,7 +163,7 @@ pub(super) fn server_stats(server: &ServerHandle) -> ServerStats {
     }
 }
 
-/// With the names that a library for Java gives to the getters of a class.
+/// Returns the statistics under the names that Jackson derives from ZooKeeper's Java getters.
 fn figures(server: &ServerHandle, report: &ServerReport) -> Ordered<Value> {
     let Ordered(monitor) = monitor(server);
     let figure = |name: &str| {

@@ -1,4 +1,4 @@
-//! The command `snapshot`: a backup of this server's data, as `ostler snapshot save` makes it, for the super user.
+//! The `snapshot` command: streams a backup of this server's data to the super user, like `ostler snapshot save`.
 
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
@@ -20,20 +20,21 @@ use super::reply::{Nothing, answer, refuse};
 use crate::http::response::BodyError;
 use crate::http::{Context, Response, reply as page};
 
-/// The members of an ensemble have one log: data that one of them alone took back would be lost, or split the ensemble.
+/// The error of `restore`. All members share one log, so data restored on a single member would be lost or would split
+/// the ensemble.
 pub(super) const NO_RESTORE: &str = "a running server cannot restore a snapshot: create a data directory with `ostler snapshot \
                                      restore FILE --into DIR`, and start a server on it";
-/// Parts on their way to the client.
+/// Number of snapshot parts buffered for the client.
 const PARTS: usize = 2;
 
-/// Whether and how often there is one.
+/// Settings and rate limit of the `snapshot` command.
 pub(super) struct Snapshots {
     is_enabled: bool,
     interval: Duration,
     last: Mutex<Option<Instant>>,
 }
 
-/// What the archive tells of a snapshot.
+/// Snapshot metadata, as reported by the snapshot download thread.
 #[derive(Deserialize)]
 struct Description {
     index: u64,
@@ -85,7 +86,7 @@ impl Snapshots {
         }
     }
 
-    /// Takes the one turn of this interval, or tells when the next one is.
+    /// Applies the rate limit of one snapshot per interval. The error is the time until the next snapshot is allowed.
     fn take_turn(&self) -> Result<(), Duration> {
         let mut last = self.last.lock();
         let wait = last.map_or(Duration::ZERO, |last| self.interval.saturating_sub(last.elapsed()));
@@ -97,7 +98,7 @@ impl Snapshots {
     }
 }
 
-/// Has a snapshot written.
+/// Requests a new snapshot and returns its metadata.
 async fn describe(archive: &Sender<ArchiveEvent>) -> Option<Description> {
     serde_json::from_slice(&ask(archive, SnapshotRead::New).await.ok()?).ok()
 }
@@ -130,7 +131,7 @@ fn respond(
                             return;
                         }
                     }
-                    // The client sees that the body is too short.
+                    // The client detects the error from the truncated body.
                     Err(error) => {
                         return sender
                             .abort(format!("failed to read part of the snapshot: {error:?}").into());
@@ -144,7 +145,7 @@ fn respond(
 
 async fn ask(archive: &Sender<ArchiveEvent>, read: SnapshotRead) -> Result<Vec<u8>, ErrorCode> {
     let (sender, answer) = oneshot::channel();
-    // It ends with the server, and then nobody answers.
+    // Sending fails only during shutdown, and the dropped sender then yields an error below.
     let _ = archive.send(ArchiveEvent::Asked(Asker::Operator(sender), read));
     answer.await.unwrap_or(Err(ErrorCode::ThrottledOp))
 }

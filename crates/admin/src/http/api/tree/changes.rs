@@ -1,4 +1,4 @@
-//! Creating, setting and deleting znodes, as the client of the one who asks would.
+//! Creates, updates and deletes znodes through a client session with the caller's identities.
 
 use std::time::{Duration, Instant};
 
@@ -20,17 +20,17 @@ use super::subtree::{self, Subtree};
 use super::znode::AclShown;
 use crate::http::Context;
 
-/// Znodes deleted in one transaction, and bytes of their paths.
+/// Limits for one delete transaction: the number of znodes, and the total bytes of their paths.
 const BATCH: usize = 1_000;
 const BATCH_BYTES: usize = 256 << 10;
-/// Time for a recursive deletion. The next request goes on.
+/// Time budget for a recursive delete. The client repeats the request to continue.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Room for what a request has besides data.
+/// Allowance for the fields of a request other than the data.
 const OTHER_FIELDS: usize = 4 << 10;
-/// Stands for "every version" on the wire.
+/// The version that matches any version on the wire.
 const ANY_VERSION: i32 = -1;
 
-/// The data of a znode in a request. `None` is null.
+/// Decodes the znode data of a request. `None` is null data.
 fn bytes(text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>> {
     match (text, base64) {
         (Some(_), Some(_)) => Err(ApiError::bad_request("text and base64 are mutually exclusive")),
@@ -87,7 +87,7 @@ impl New {
     }
 }
 
-/// Refuses data that no client could send either.
+/// Rejects data that exceeds the request size limit of the client ports.
 fn must_fit(data: Option<&[u8]>, context: &Context) -> Result<()> {
     let most = context.server.config.requests.max_frame_bytes.get() as usize;
     if data.unwrap_or_default().len() + OTHER_FIELDS <= most {
@@ -109,7 +109,7 @@ fn entry(entry: &AclShown) -> Result<AclEntry<'_>> {
 
 pub(in super::super) fn create(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let new: New = call.body()?;
-    // A sequential znode may be nothing but its number.
+    // The name of a sequential znode may consist of the sequence number alone.
     if !new.sequential || !new.path.ends_with('/') {
         valid(&new.path)?;
     }
@@ -132,14 +132,14 @@ pub(in super::super) fn create(call: &Call, who: &Who, context: &Context) -> Res
 #[serde(deny_unknown_fields)]
 struct NewData {
     path: String,
-    /// Null makes the data null. A request without data is a mistake.
+    /// An explicit null sets the data to null. Omitting both `text` and `base64` is an error.
     #[serde(default, deserialize_with = "given")]
     text: Option<Option<String>>,
     base64: Option<String>,
     version: Option<i32>,
 }
 
-/// Tells null from a field that is not there.
+/// Distinguishes an explicit null from a missing field.
 fn given<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
     Option::deserialize(field).map(Some)
 }
@@ -213,7 +213,7 @@ pub(in super::super) fn delete(call: &Call, who: &Who, context: &Context) -> Res
     }
 }
 
-/// Deletes `top` and what is below it, in transactions of many znodes.
+/// Deletes `top` and its descendants in batched transactions.
 fn delete_all(top: &str, who: &Who, context: &Context) -> Result<Answer> {
     if top == "/" {
         return Err(ApiError::bad_request("/ cannot be deleted: delete its children instead"));
@@ -223,7 +223,7 @@ fn delete_all(top: &str, who: &Who, context: &Context) -> Result<Answer> {
     let began = Instant::now();
     let (mut deleted, mut is_complete) = (0, found.is_complete());
     for batch in batches(found.removable()) {
-        // Each request deletes something, or repeating it would be of no use.
+        // Always delete at least one batch, so that repeating the request makes progress.
         if deleted > 0 && began.elapsed() > PATIENCE {
             is_complete = false;
             break;
@@ -233,7 +233,7 @@ fn delete_all(top: &str, who: &Who, context: &Context) -> Result<Answer> {
     Answer::json(&json!({ "deleted": deleted, "is_complete": is_complete }))
 }
 
-/// All of them at once, or one by one if some have gone meanwhile.
+/// Deletes a batch in one multi, or znode by znode if some were deleted concurrently. Returns the number deleted.
 fn delete_batch(session: &mut Session, batch: &[&str]) -> Result<usize> {
     let all = batch.iter().map(|&path| WriteOp::Delete { path: path.into(), version: ANY_VERSION });
     let request = Request::Multi(all.collect());

@@ -1,4 +1,4 @@
-//! The children of a znode, sorted by name, page by page.
+//! Lists the children of a znode, sorted by name and paginated.
 
 use std::collections::BinaryHeap;
 
@@ -13,29 +13,30 @@ use super::super::{Answer, Call};
 use super::{Kind, child, readable, settled};
 use crate::http::Context;
 
-/// How often a list is begun again because the znode has lost children meanwhile. After that it is made in one step.
+/// Number of listing attempts. Concurrent deletes restart a listing; the last attempt runs under a single lock
+/// acquisition.
 const BEGINNINGS: u32 = 5;
 
-/// The first names of some children.
+/// One page of child names.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Names {
     /// Sorted.
     pub(super) names: Vec<String>,
-    /// How many have the prefix.
+    /// Number of children that match the prefix.
     pub(super) total: usize,
     pub(super) has_more: bool,
 }
 
-/// Which children are wanted.
+/// Selects a page of children.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Wanted<'w> {
     pub(super) prefix: &'w str,
-    /// Names behind this one.
+    /// Only names that sort after this name are returned.
     pub(super) after: &'w str,
     pub(super) most: usize,
 }
 
-/// Finds names in one pass over the children, however many there are, and keeps no more than are wanted.
+/// Collects a page of names in one pass over the children. Memory use is bounded by the page size.
 pub(super) fn names(context: &Context, who: &Who, path: &str, wanted: Wanted<'_>) -> Result<Names> {
     let (mut cursor, mut beginnings) = (ListingCursor::default(), 1);
     let (mut first, mut total) = (BinaryHeap::new(), 0);
@@ -49,7 +50,7 @@ pub(super) fn names(context: &Context, who: &Who, path: &str, wanted: Wanted<'_>
             }
             total += 1;
             let is_wanted = name > wanted.after || wanted.after.is_empty();
-            // One more than wanted tells that there are more.
+            // Keep one extra name to detect whether another page follows.
             let has_room =
                 first.len() <= wanted.most || first.peek().is_some_and(|last: &String| name < &**last);
             if is_wanted && has_room {
@@ -86,7 +87,7 @@ struct Page<'a> {
 #[derive(Serialize)]
 struct Child {
     name: String,
-    /// Absent if it may not be read.
+    /// Absent if the caller may not read the child.
     #[serde(flatten)]
     facts: Option<ChildFacts>,
 }
@@ -122,7 +123,7 @@ pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result
     let Names { names, total, has_more } = names(context, who, &path, wanted)?;
     let next = names.last().filter(|_| has_more).cloned();
     let state = context.server.state.read();
-    // What has gone meanwhile is left out.
+    // Skip children that were deleted after the listing.
     let shown = |name: String| {
         let znode = state.lookup(&child(&path, &name))?;
         Some(Child { facts: ChildFacts::of(&state, &znode, who), name })

@@ -1,4 +1,4 @@
-//! Znodes: reading them as this server has them, and changing them as a client would.
+//! Znode resources. Reads use this server's local state, and writes go through a client session.
 
 pub(super) mod changes;
 pub(super) mod children;
@@ -18,7 +18,7 @@ use super::error::{ApiError, Result};
 use super::who::Who;
 use crate::http::Context;
 
-/// A command that is applied in steps is complete after a fraction of this.
+/// Maximum wait for an incrementally applied command, which normally completes in a fraction of this time.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
 
 /// The kind of a znode.
@@ -42,12 +42,12 @@ impl Kind {
     }
 }
 
-/// The path of a child.
+/// Joins a parent path and a child name.
 fn child(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
 }
 
-/// The state, when `path` shows no command that is half applied.
+/// Locks the state for reading, after waiting until no partially applied command is visible at `path`.
 fn settled<'f>(context: &'f Context, path: &str) -> RwLockReadGuard<'f, State> {
     let began = Instant::now();
     loop {
@@ -60,7 +60,7 @@ fn settled<'f>(context: &'f Context, path: &str) -> RwLockReadGuard<'f, State> {
     }
 }
 
-/// The znode at `path`, if `who` may read it.
+/// Returns the znode at `path` if `who` may read it.
 fn readable<'s>(state: &'s State, path: &str, who: &Who) -> Result<ZnodeRef<'s>> {
     let znode = state.lookup(path).ok_or_else(|| ApiError::no_node(path))?;
     if !state.is_allowed(&znode, Perms::READ, &who.identities) {

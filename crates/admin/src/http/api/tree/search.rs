@@ -12,11 +12,11 @@ use super::super::{Answer, Call};
 use super::{Kind, readable};
 use crate::http::Context;
 
-/// Places looked at under one hold of the state's lock.
+/// Number of znode slots visited per acquisition of the state lock.
 const AT_ONCE: u32 = 4_096;
-/// Bytes of data looked at under one hold.
+/// Bytes of data searched per acquisition of the state lock.
 const BYTES_AT_ONCE: usize = 256 << 10;
-/// Time for one request. The next one goes on.
+/// Time budget for one request. The next request continues from the returned cursor.
 const PATIENCE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl Search {
             && began.elapsed() < PATIENCE
         {
             let state = context.server.state.read();
-            // It may have gone meanwhile.
+            // The root of the search may have been deleted since the last batch.
             let Some(top) = state.lookup(&self.top) else { return page };
             let mut bytes = 0;
             next = state.survey(cursor, AT_ONCE, |znode| {
@@ -122,7 +122,7 @@ fn is_listable(state: &State, znode: &ZnodeRef<'_>, top: &ZnodeRef<'_>, who: &Wh
     path.all(|znode| state.is_allowed(&znode, Perms::READ, &who.identities))
 }
 
-/// Whatever the case of ASCII letters.
+/// Substring search that ignores ASCII case.
 fn contains(text: &[u8], part: &[u8]) -> bool {
     let Some(&first) = part.first() else { return true };
     let first = [first.to_ascii_lowercase(), first.to_ascii_uppercase()];

@@ -1,4 +1,4 @@
-//! A znode and everything below it: what a recursive deletion takes along.
+//! Walks a subtree, to preview or perform a recursive delete.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -12,20 +12,20 @@ use super::children::{self, Names, Wanted};
 use super::{child, owner, readable, settled};
 use crate::http::Context;
 
-/// Znodes that one request visits.
+/// Maximum number of znodes that one request visits.
 pub(super) const MOST: usize = 100_000;
-/// Examples in an answer.
+/// Maximum number of example paths and sessions in a response.
 const EXAMPLES: usize = 10;
 
-/// What a walk has found.
+/// The result of walking a subtree.
 #[derive(Debug, Default)]
 pub(super) struct Subtree {
-    /// Each znode before those below it.
+    /// Visited paths in pre-order: each znode precedes its descendants.
     pub(super) paths: Vec<String>,
     bytes: u64,
     ephemerals: u64,
     sessions: BTreeSet<SessionId>,
-    /// Members of `paths` with znodes below them that were not visited. They cannot be deleted yet.
+    /// Entries of `paths` with unvisited descendants. They cannot be deleted yet.
     unfinished: HashSet<String>,
 }
 
@@ -49,7 +49,7 @@ impl Subtree {
                         znode.children().len() > 0
                     }
                     Err(refusal) if path == top => return Err(refusal),
-                    // It has gone meanwhile, or nobody knows what is below it.
+                    // Skip a znode that was deleted concurrently. Treat an unreadable znode as a leaf.
                     Err(_) if state.lookup(&path).is_none() => continue,
                     Err(_) => false,
                 }
@@ -73,7 +73,7 @@ impl Subtree {
         Ok(found)
     }
 
-    /// A child of `path` was not visited. So neither `path` nor what is above it can go yet.
+    /// Records that a child of `path` was not visited, so neither `path` nor its ancestors can be deleted yet.
     fn is_unfinished(&mut self, mut path: &str) {
         while self.unfinished.insert(path.to_owned()) && path != "/" {
             path = &path[..path.rfind('/').unwrap_or(0).max(1)];
@@ -84,7 +84,7 @@ impl Subtree {
         self.unfinished.is_empty()
     }
 
-    /// What can be deleted, in an order in which it can.
+    /// Returns the paths that can be deleted, children before their parents.
     pub(super) fn removable(&self) -> impl Iterator<Item = &str> {
         self.paths.iter().rev().map(String::as_str).filter(|path| !self.unfinished.contains(*path))
     }

@@ -9,12 +9,12 @@ use super::super::others::{NoAnswer, Question, Told, ask_all};
 use super::super::{Answer, Call};
 use crate::http::Context;
 
-/// A session that hears of changes.
+/// A session that watches the znode.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(in super::super) struct Watcher {
     session: String,
     server: i64,
-    /// What it watches: the znode, or one above it.
+    /// The watched path: the znode itself or an ancestor.
     path: String,
     kinds: Vec<String>,
 }
@@ -27,7 +27,7 @@ struct Page<'a> {
     no_answer: Vec<NoAnswer>,
 }
 
-/// The watchers that are connected to this server.
+/// Returns the watchers that are connected to this server.
 pub(in super::super) fn here(path: &str, context: &Context) -> Vec<Watcher> {
     let server = context.server.server_id();
     let watcher = |WatchFacts { path, session, modes }| Watcher {

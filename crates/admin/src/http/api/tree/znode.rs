@@ -1,4 +1,4 @@
-//! One znode.
+//! Reads a single znode.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -14,7 +14,7 @@ use super::super::{Answer, Call};
 use super::{Kind, readable, settled};
 use crate::http::{Context, reply};
 
-/// Bytes of data that are shown unless more are asked for.
+/// Default limit for the bytes of data in a response.
 const SHOWN: usize = 64 << 10;
 
 #[derive(Serialize)]
@@ -32,10 +32,10 @@ struct Znode {
     may: Vec<&'static str>,
 }
 
-/// The data of a znode, or their beginning.
+/// The data of a znode, possibly truncated.
 #[derive(Debug, PartialEq, Serialize)]
 struct Data {
-    /// All there are.
+    /// Size of the complete data.
     bytes: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<String>,
@@ -51,7 +51,7 @@ impl Data {
         let is_cut = shown.len() < data.len();
         let text = match std::str::from_utf8(shown) {
             Ok(text) => Some(text),
-            // The cut may be in the middle of a character.
+            // Truncation may have split a UTF-8 character.
             Err(error) if is_cut && error.error_len().is_none() => {
                 std::str::from_utf8(&shown[..error.valid_up_to()]).ok()
             }
@@ -148,13 +148,13 @@ fn may_read_quota(state: &State, quota: &Quota<'_>, who: &Who) -> bool {
     })
 }
 
-/// What `who` may do with a znode.
+/// Returns the names of the operations that `who` may perform on a znode.
 fn may(state: &State, znode: &ZnodeRef<'_>, who: &Who) -> Vec<&'static str> {
     let allows = |znode: &ZnodeRef<'_>, perm| state.is_allowed(znode, perm, &who.identities);
     let mut may: Vec<&'static str> = Vec::new();
     let rights = [(Perms::READ, "read"), (Perms::WRITE, "write"), (Perms::CREATE, "create")];
     may.extend(rights.iter().filter(|(perm, _)| allows(znode, *perm)).map(|(_, name)| *name));
-    // The right to delete a znode is that of its parent.
+    // The parent's ACL controls deletion.
     may.extend(znode.parent().is_some_and(|parent| allows(&parent, Perms::DELETE)).then_some("delete"));
     may.extend(allows(znode, Perms::ADMIN).then_some("admin"));
     may
@@ -185,7 +185,7 @@ pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result
     Answer::json(&shown)
 }
 
-/// The data as a file. A browser saves it and never shows it: it could be a page.
+/// Returns the data as a file download. Browsers must not render it, because it could be HTML.
 pub(in super::super) fn download(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let mut query = call.query();
     let path = query.path(None)?;

@@ -29,7 +29,7 @@ use crate::four_letter::{
 use crate::metrics::Metrics;
 
 /// Timeout for a thread's reply to a query. After it the report omits that thread's data.
-const PATIENCE: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// ZooKeeper's initial trace mask.
 pub const TRACE_MASK: i64 = 306;
 
@@ -58,7 +58,7 @@ pub struct ServerHandle {
 impl ServerHandle {
     /// Resets the connection statistics (`crst`).
     pub(crate) fn reset_connections(&self) {
-        self.ask_workers(WorkerMessage::ResetConnections);
+        self.query_workers(WorkerMessage::ResetConnections);
     }
 
     /// Resets the server statistics (`srst`).
@@ -69,28 +69,28 @@ impl ServerHandle {
     }
 
     /// Sends a query to all workers concurrently and collects the replies.
-    pub(crate) fn ask_workers<T>(&self, question: impl Fn(SyncSender<T>) -> WorkerMessage) -> Vec<T> {
-        let asked: Vec<_> = self
+    pub(crate) fn query_workers<T>(&self, query: impl Fn(SyncSender<T>) -> WorkerMessage) -> Vec<T> {
+        let pending: Vec<_> = self
             .workers
             .iter()
             .map(|worker| {
-                let (sender, answer) = sync_channel(1);
-                worker.send(question(sender));
-                answer
+                let (sender, reply) = sync_channel(1);
+                worker.send(query(sender));
+                reply
             })
             .collect();
-        asked.into_iter().filter_map(|answer| answer.recv_timeout(PATIENCE).ok()).collect()
+        pending.into_iter().filter_map(|reply| reply.recv_timeout(QUERY_TIMEOUT).ok()).collect()
     }
 
     /// Sends a query to one worker. Returns `None` on timeout.
-    pub(crate) fn ask_worker<T>(
+    pub(crate) fn query_worker<T>(
         &self,
         worker: &WorkerHandle,
-        question: impl FnOnce(SyncSender<T>) -> WorkerMessage,
+        query: impl FnOnce(SyncSender<T>) -> WorkerMessage,
     ) -> Option<T> {
-        let (sender, answer) = sync_channel(1);
-        worker.send(question(sender));
-        answer.recv_timeout(PATIENCE).ok()
+        let (sender, reply) = sync_channel(1);
+        worker.send(query(sender));
+        reply.recv_timeout(QUERY_TIMEOUT).ok()
     }
 
     /// Returns the links to the other servers.
@@ -103,12 +103,12 @@ impl ServerHandle {
         self.recorder.server().get()
     }
 
-    fn facts(&self) -> Vec<ConnectionFacts> {
-        self.ask_workers(WorkerMessage::Connections).into_iter().flatten().collect()
+    fn connection_facts(&self) -> Vec<ConnectionFacts> {
+        self.query_workers(WorkerMessage::Connections).into_iter().flatten().collect()
     }
 
     pub(crate) fn watches(&self) -> impl Iterator<Item = WatchFacts> {
-        self.ask_workers(WorkerMessage::Watches).into_iter().flatten()
+        self.query_workers(WorkerMessage::Watches).into_iter().flatten()
     }
 
     /// Returns the data watches, sorted. ZooKeeper's reports list no other kind.
@@ -121,7 +121,7 @@ impl ServerHandle {
 
     /// Returns the addresses of the clients that use TLS.
     pub(crate) fn encrypted_peers(&self) -> BTreeSet<SocketAddr> {
-        self.ask_workers(WorkerMessage::Encrypted).into_iter().flatten().collect()
+        self.query_workers(WorkerMessage::Encrypted).into_iter().flatten().collect()
     }
 
     /// Returns the newest readable snapshot, if any.
@@ -142,7 +142,7 @@ impl ServerHandle {
 
     pub(crate) fn connections(&self) -> Vec<ConnectionReport> {
         let (now, wall_ms) = (clock::now(), clock::wall_ms());
-        self.facts().iter().map(|facts| connection_report(facts, now, wall_ms)).collect()
+        self.connection_facts().iter().map(|facts| connection_report(facts, now, wall_ms)).collect()
     }
 
     pub(crate) fn digests(&self) -> Vec<DigestReport> {
@@ -163,7 +163,7 @@ impl ServerHandle {
             }
         };
         let connections = self
-            .facts()
+            .connection_facts()
             .iter()
             .map(|facts| ConnectionDeadline {
                 expires_unix_ms: connection_deadline(facts, now, wall_ms),
@@ -180,9 +180,9 @@ impl ServerHandle {
 
     /// Returns the expiry times of sessions. Only the leader tracks them.
     fn deadlines(&self, wall_ms: u64) -> Vec<SessionDeadline> {
-        let (sender, answer) = sync_channel(1);
+        let (sender, reply) = sync_channel(1);
         let deadlines = match self.core.send(CoreEvent::Deadlines(sender)) {
-            Ok(()) => answer.recv_timeout(PATIENCE).unwrap_or_default(),
+            Ok(()) => reply.recv_timeout(QUERY_TIMEOUT).unwrap_or_default(),
             Err(_) => Vec::new(),
         };
         let dated = |(from_now, session)| SessionDeadline { expires_unix_ms: wall_ms + from_now, session };

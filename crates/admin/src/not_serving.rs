@@ -18,9 +18,9 @@ use ostler_runtime::client_io::tls::{Encryption, Keys, Reading};
 use crate::four_letter::{self, Environment, Memory};
 
 /// Interval for polling the listeners and connections.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for a peer to send its request and to close after the response.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size of the read buffer, large enough for the longest TLS handshake message.
 const SCRATCH_BYTES: usize = 128 << 10;
 
@@ -32,15 +32,15 @@ pub struct TurnAway {
 }
 
 /// A connection accepted before the server is ready.
-struct Visitor {
+struct EarlyConnection {
     stream: TcpStream,
     /// `None` unless the peer has started a TLS handshake.
     encryption: Option<Encryption>,
     /// Whether the connection arrived on the TLS-only port.
     must_encrypt: bool,
-    said: Vec<u8>,
+    input: Vec<u8>,
     is_answered: bool,
-    until: Instant,
+    deadline: Instant,
 }
 
 impl TurnAway {
@@ -53,25 +53,25 @@ impl TurnAway {
     ) -> std::io::Result<TurnAway> {
         let (waits_for, stop) = (WaitsFor::default(), Arc::new(AtomicBool::new(false)));
         // Connections beyond this limit are closed immediately.
-        let most = for_visitors();
+        let max_connections = connection_limit();
         let thread = side_task::spawn("turn-away", {
             let (waits_for, stop) = (waits_for.clone(), stop.clone());
             move || {
-                let (mut visitors, mut scratch) = (Vec::new(), vec![0; SCRATCH_BYTES]);
+                let (mut connections, mut scratch) = (Vec::new(), vec![0; SCRATCH_BYTES]);
                 while !stop.load(Ordering::Relaxed) {
                     for (port, must_encrypt) in &ports {
                         while let Ok((stream, _)) = port.accept() {
-                            if visitors.len() < most && stream.set_nonblocking(true).is_ok() {
-                                visitors.push(Visitor::new(stream, *must_encrypt));
+                            if connections.len() < max_connections && stream.set_nonblocking(true).is_ok() {
+                                connections.push(EarlyConnection::new(stream, *must_encrypt));
                             }
                         }
                     }
                     let answer = |word| answer(word, whitelist, &waits_for.lock());
-                    visitors.retain_mut(|visitor| {
-                        let is_heard = visitor.hear(&mut scratch, keys.as_deref());
-                        is_heard.is_some() && visitor.goes_on(answer)
+                    connections.retain_mut(|connection| {
+                        let progress = connection.read_word(&mut scratch, keys.as_deref());
+                        progress.is_some() && connection.respond(answer)
                     });
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(POLL_INTERVAL);
                 }
             }
         })?;
@@ -94,18 +94,25 @@ impl Drop for TurnAway {
     }
 }
 
-impl Visitor {
-    fn new(stream: TcpStream, must_encrypt: bool) -> Visitor {
-        let until = Instant::now() + PATIENCE;
-        Visitor { stream, encryption: None, must_encrypt, said: Vec::new(), is_answered: false, until }
+impl EarlyConnection {
+    fn new(stream: TcpStream, must_encrypt: bool) -> EarlyConnection {
+        let deadline = Instant::now() + CONNECTION_TIMEOUT;
+        EarlyConnection {
+            stream,
+            encryption: None,
+            must_encrypt,
+            input: Vec::new(),
+            is_answered: false,
+            deadline,
+        }
     }
 
     /// Reads until four bytes have arrived or no input is available. Returns `None` if the connection should be closed.
-    fn hear(&mut self, scratch: &mut [u8], keys: Option<&Keys>) -> Option<()> {
+    fn read_word(&mut self, scratch: &mut [u8], keys: Option<&Keys>) -> Option<()> {
         while self.read(scratch, keys)? {
-            if self.said.len() >= 4 {
+            if self.input.len() >= 4 {
                 // Further input is ignored.
-                self.said.truncate(8);
+                self.input.truncate(8);
                 break;
             }
         }
@@ -115,13 +122,13 @@ impl Visitor {
     /// Reads once. Returns whether any input was available.
     fn read(&mut self, scratch: &mut [u8], keys: Option<&Keys>) -> Option<bool> {
         if let Some(encryption) = &mut self.encryption {
-            let reading = encryption.read(&mut self.stream, scratch, &mut self.said).ok()?;
+            let reading = encryption.read(&mut self.stream, scratch, &mut self.input).ok()?;
             encryption.flush(&mut self.stream).ok()?;
             return match reading {
                 Reading::Nothing => Some(false),
                 Reading::All | Reading::Part => Some(true),
                 // A client that half-closes after a four-letter word still expects a response.
-                Reading::End => (!self.is_answered && self.said.len() >= 4).then_some(true),
+                Reading::End => (!self.is_answered && self.input.len() >= 4).then_some(true),
             };
         }
         let length = match self.stream.read(scratch) {
@@ -132,37 +139,37 @@ impl Visitor {
             Err(_) => return None,
         };
         let bytes = &mut scratch[..length];
-        if self.said.is_empty() && bytes[0] == ostler_platform::tls::FIRST_BYTE {
+        if self.input.is_empty() && bytes[0] == ostler_platform::tls::FIRST_BYTE {
             let mut encryption = Encryption::new(keys?.current()).ok()?;
-            encryption.open(bytes, &mut self.said).ok()?;
+            encryption.open(bytes, &mut self.input).ok()?;
             encryption.flush(&mut self.stream).ok()?;
             self.encryption = Some(encryption);
         } else if self.must_encrypt {
             return None;
         } else {
-            self.said.extend_from_slice(bytes);
+            self.input.extend_from_slice(bytes);
         }
         Some(true)
     }
 
     /// Sends the response once a word has arrived. Returns whether to keep the connection. The peer must close first,
     /// because closing with unread input would send a TCP reset that can discard the response.
-    fn goes_on(&mut self, answer: impl FnOnce(Word) -> String) -> bool {
-        if let Some(first) = self.said.first_chunk()
+    fn respond(&mut self, answer: impl FnOnce(Word) -> String) -> bool {
+        if let Some(first) = self.input.first_chunk()
             && !self.is_answered
         {
             // A regular client starts with the length of its request, which is not a word.
             let Some(word) = Word::from_bytes(*first) else { return false };
-            if self.say(answer(word).as_bytes()).is_err() {
+            if self.send(answer(word).as_bytes()).is_err() {
                 return false;
             }
             self.is_answered = true;
         }
-        Instant::now() < self.until
+        Instant::now() < self.deadline
     }
 
     /// Sends the response and shuts down the write side. The text is short enough to fit the socket buffer.
-    fn say(&mut self, text: &[u8]) -> std::io::Result<()> {
+    fn send(&mut self, text: &[u8]) -> std::io::Result<()> {
         match &mut self.encryption {
             Some(encryption) => {
                 encryption.say(&mut self.stream, text)?;
@@ -187,17 +194,17 @@ fn answer(word: Word, whitelist: Whitelist, waits_for: &str) -> String {
 }
 
 /// Maximum number of connections kept while the server is not ready.
-const VISITORS: usize = 1_000;
+const MAX_CONNECTIONS: usize = 1_000;
 
 /// Returns the connection limit, reduced if the process has a low file descriptor limit.
-fn for_visitors() -> usize {
-    ostler_platform::open_files::limit().map_or(VISITORS, visitors)
+fn connection_limit() -> usize {
+    ostler_platform::open_files::limit().map_or(MAX_CONNECTIONS, limit_for_descriptors)
 }
 
 /// Uses at most a quarter of the descriptors, so that a burst of reconnecting clients cannot prevent the server from
 /// opening its files.
-fn visitors(limit: u64) -> usize {
-    usize::try_from(limit / 4).unwrap_or(usize::MAX).min(VISITORS)
+fn limit_for_descriptors(limit: u64) -> usize {
+    usize::try_from(limit / 4).unwrap_or(usize::MAX).min(MAX_CONNECTIONS)
 }
 
 #[cfg(test)]
@@ -206,24 +213,27 @@ mod tests {
 
     #[test]
     fn early_clients_leave_descriptors_for_startup() {
-        assert_eq!([64, 1_024, 1 << 20, u64::MAX].map(visitors), [16, 256, VISITORS, VISITORS]);
+        assert_eq!(
+            [64, 1_024, 1 << 20, u64::MAX].map(limit_for_descriptors),
+            [16, 256, MAX_CONNECTIONS, MAX_CONNECTIONS]
+        );
     }
 
     /// Sends the bytes, optionally half-closes the connection, and returns the response.
-    fn hears(port: std::net::SocketAddr, said: &[u8], hangs_up: bool) -> String {
+    fn exchange(port: std::net::SocketAddr, input: &[u8], hangs_up: bool) -> String {
         let mut stream = TcpStream::connect(port).unwrap();
-        stream.write_all(said).unwrap();
+        stream.write_all(input).unwrap();
         if hangs_up {
             stream.shutdown(Shutdown::Write).unwrap();
         }
-        let mut heard = String::new();
+        let mut response = String::new();
         // A reset counts as an empty response.
-        let _ = stream.read_to_string(&mut heard);
-        heard
+        let _ = stream.read_to_string(&mut response);
+        response
     }
 
     #[test]
-    fn words_are_answered_and_clients_hung_up_on() {
+    fn words_are_answered_and_clients_are_disconnected() {
         let port = TcpListener::bind("127.0.0.1:0").unwrap();
         port.set_nonblocking(true).unwrap();
         let address = port.local_addr().unwrap();
@@ -233,16 +243,16 @@ mod tests {
             None,
         )
         .unwrap();
-        assert_eq!(hears(address, b"srvr", false), four_letter::NOT_SERVING);
+        assert_eq!(exchange(address, b"srvr", false), four_letter::NOT_SERVING);
         *turned_away.waits_for().lock() = "server 3 is missing".to_owned();
         for hangs_up in [false, true] {
-            assert_eq!(hears(address, b"ruok", hangs_up), "imok");
-            assert_eq!(hears(address, b"ruok\n", hangs_up), "imok");
-            let srvr = hears(address, b"srvr", hangs_up);
+            assert_eq!(exchange(address, b"ruok", hangs_up), "imok");
+            assert_eq!(exchange(address, b"ruok\n", hangs_up), "imok");
+            let srvr = exchange(address, b"srvr", hangs_up);
             assert_eq!(srvr, format!("{}Reason: server 3 is missing\n", four_letter::NOT_SERVING));
         }
-        assert_eq!(hears(address, b"stat", false), four_letter::NOT_SERVING);
-        assert_eq!(hears(address, b"mntr", false), four_letter::not_whitelisted(Word::Mntr));
-        assert_eq!(hears(address, b"\0\0\0\x2d\0\0\0\0", false), "", "a client's handshake");
+        assert_eq!(exchange(address, b"stat", false), four_letter::NOT_SERVING);
+        assert_eq!(exchange(address, b"mntr", false), four_letter::not_whitelisted(Word::Mntr));
+        assert_eq!(exchange(address, b"\0\0\0\x2d\0\0\0\0", false), "", "a client's handshake");
     }
 }

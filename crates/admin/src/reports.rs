@@ -67,7 +67,7 @@ impl Reporter {
             Word::Hash => four_letter::hash(&server.digests()),
             Word::Isro => four_letter::isro(server.metrics.mode()).to_owned(),
             Word::Mntr => four_letter::mntr(&server.metrics.table()),
-            Word::Path => four_letter::path(server.ask_workers(WorkerMessage::Paths).into_iter().flatten()),
+            Word::Path => four_letter::path(server.query_workers(WorkerMessage::Paths).into_iter().flatten()),
             Word::Ruok => four_letter::IMOK.to_owned(),
             Word::Srst => four_letter::SERVER_STATS_RESET.to_owned(),
             Word::Srvr => four_letter::srvr(&server.metrics.server()),

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn a_summary_knows_least_greatest_and_average() {
+    fn a_summary_has_minimum_maximum_and_average() {
         let mut summary = Summary::default();
         assert_eq!(summary.average(), 0.0);
         for number in [3, 1, 4] {

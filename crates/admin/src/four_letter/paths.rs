@@ -6,7 +6,7 @@ use std::fmt::Write;
 use ostler_engine::PathFacts;
 
 /// Limit on the number of busiest paths, and separately on the number of slowest paths.
-const MOST: usize = 100;
+const MAX_PATHS: usize = 100;
 
 /// Formats the response to `path`: a header, then one tab-separated line per path, busiest first. `all` may contain a
 /// path more than once.
@@ -14,9 +14,9 @@ pub fn path(all: impl IntoIterator<Item = PathFacts>) -> String {
     let mut paths = sum(all);
     // Break ties by path, so that the output is stable.
     paths.sort_by(|a, b| b.latency_max_ms.cmp(&a.latency_max_ms).then_with(|| a.path.cmp(&b.path)));
-    let mut rest = paths.split_off(MOST.min(paths.len()));
+    let mut rest = paths.split_off(MAX_PATHS.min(paths.len()));
     rest.sort_by(busier);
-    rest.truncate(MOST);
+    rest.truncate(MAX_PATHS);
     paths.append(&mut rest);
     paths.sort_by(busier);
     let mut out = "reads_per_s\twrites_per_s\tavg_latency_ms\tmax_latency_ms\tpath\n".to_owned();
@@ -77,7 +77,7 @@ mod tests {
         );
         let busy = (0..500).map(|number| facts(&format!("/busy/{number}"), 100.0 + f64::from(number), 1));
         let text = path(busy.chain([facts("/slow", 0.0, 99)]));
-        assert_eq!(text.lines().count(), 1 + 2 * MOST);
+        assert_eq!(text.lines().count(), 1 + 2 * MAX_PATHS);
         assert!(text.lines().nth(1).unwrap().ends_with("/busy/499"));
         assert!(text.ends_with("\t99\t/slow\n"));
     }

@@ -99,7 +99,7 @@ pub struct DigestReport {
 pub fn srvr(server: &ServerReport) -> String {
     let mut out = String::new();
     write_head(&mut out, server);
-    write_figures(&mut out, server);
+    write_statistics(&mut out, server);
     out
 }
 
@@ -112,7 +112,7 @@ pub fn stat(server: &ServerReport, connections: &[ConnectionReport]) -> String {
         write_connection(&mut out, connection, Detail::Brief);
     }
     out.push('\n');
-    write_figures(&mut out, server);
+    write_statistics(&mut out, server);
     out
 }
 
@@ -140,7 +140,7 @@ fn write_head(out: &mut String, server: &ServerReport) {
     }
 }
 
-fn write_figures(out: &mut String, server: &ServerReport) {
+fn write_statistics(out: &mut String, server: &ServerReport) {
     let ServerReport { mode, latency_ms, received, sent, connections, outstanding, zxid, nodes, .. } = server;
     let average = java_double(latency_ms.average());
     let _ = writeln!(out, "Latency min/avg/max: {}/{average}/{}", latency_ms.min, latency_ms.max);
@@ -183,17 +183,17 @@ pub(super) mod tests {
         }
     }
 
-    const FIGURES: &str = "Latency min/avg/max: 0/0.6186/10\nReceived: 315\nSent: 317\nConnections: 3\n\
+    const STATISTICS: &str = "Latency min/avg/max: 0/0.6186/10\nReceived: 315\nSent: 317\nConnections: 3\n\
                            Outstanding: 0\nZxid: 0x132\nMode: standalone\nNode count: 9\n";
 
     #[test]
     fn srvr_is_zookeepers() {
-        assert_eq!(srvr(&report()), format!("Zookeeper version: {VERSION}\n{FIGURES}"));
+        assert_eq!(srvr(&report()), format!("Zookeeper version: {VERSION}\n{STATISTICS}"));
         assert!(VERSION.starts_with("3.9.5-ostler-"));
     }
 
     #[test]
-    fn a_leader_tells_the_sizes_of_its_proposals() {
+    fn a_leader_reports_proposal_sizes() {
         let leader = ServerReport { mode: Mode::Leader, ..report() };
         assert!(srvr(&leader).ends_with("Node count: 9\nProposal sizes last/min/max: -1/-1/-1\n"));
         let sizes = Some(ProposalSizes { last: 48, min: 32, max: 64 });
@@ -202,11 +202,11 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_is_wrong_has_the_last_lines_and_they_are_there_only_then() {
+    fn problems_are_appended_as_the_last_lines() {
         let trouble = |trouble: Trouble| Some(trouble.to_string());
         let notes = Notes { trouble: trouble(Trouble::Log(Obstacle::Full)), ..Notes::default() };
         let expected = "Trouble: writes are refused: the disk of dataLogDir is full; free some space\n";
-        assert!(srvr(&ServerReport { notes, ..report() }).ends_with(&format!("{FIGURES}{expected}")));
+        assert!(srvr(&ServerReport { notes, ..report() }).ends_with(&format!("{STATISTICS}{expected}")));
         let room = Room { limit: 64 << 20, used: 57 << 20, whose: Whose::Container };
         let memory = trouble(Trouble::Memory(room)).unwrap();
         let expected = "creates are refused: 57 of 64 MiB of memory are in use; delete znodes, or raise the limit of the container";
@@ -216,7 +216,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_read_only_server_says_so_twice() {
+    fn read_only_mode_is_reported_twice() {
         let text = srvr(&ServerReport { mode: Mode::ReadOnly, ..report() });
         assert_eq!(text.lines().nth(1), Some("READ-ONLY mode; serving only read-only clients"));
         assert!(text.contains("\nMode: read-only\n"));
@@ -225,12 +225,12 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn stat_lists_clients_before_the_figures() {
+    fn stat_lists_clients_before_the_statistics() {
         assert_eq!(
             stat(&report(), &[fresh(), working()]),
             format!(
                 "Zookeeper version: {VERSION}\nClients:\n /127.0.0.1:43200[0](queued=0,recved=1,sent=0)\n \
-                 /127.0.0.1:43164[1](queued=0,recved=309,sent=311)\n\n{FIGURES}"
+                 /127.0.0.1:43164[1](queued=0,recved=309,sent=311)\n\n{STATISTICS}"
             )
         );
     }

@@ -16,8 +16,8 @@ pub(super) struct Activity {
     /// Time of the last I/O or handler state change, in milliseconds since `began`.
     last_ms: AtomicU64,
     /// Set while the client waits for a handler.
-    is_at_work: AtomicBool,
-    given_up: Notify,
+    is_busy: AtomicBool,
+    evicted: Notify,
 }
 
 impl Default for Activity {
@@ -25,8 +25,8 @@ impl Default for Activity {
         Activity {
             began: Instant::now(),
             last_ms: AtomicU64::new(0),
-            is_at_work: AtomicBool::new(false),
-            given_up: Notify::new(),
+            is_busy: AtomicBool::new(false),
+            evicted: Notify::new(),
         }
     }
 }
@@ -37,37 +37,37 @@ impl Activity {
     }
 
     /// Returns the time spent waiting for the client without any I/O, or `None` while a handler is running.
-    pub(super) fn quiet_for(&self) -> Option<Duration> {
+    pub(super) fn idle_time(&self) -> Option<Duration> {
         let last = Duration::from_millis(self.last_ms.load(Ordering::Relaxed));
-        (!self.is_at_work.load(Ordering::Relaxed)).then(|| self.began.elapsed().saturating_sub(last))
+        (!self.is_busy.load(Ordering::Relaxed)).then(|| self.began.elapsed().saturating_sub(last))
     }
 
     /// Marks a handler as running until the guard is dropped.
     pub(super) fn work(self: &Arc<Self>) -> impl Drop + use<> {
-        Turn::new(self, true)
+        BusyGuard::new(self, true)
     }
 
     /// Marks the handler as waiting for the client until the guard is dropped.
     pub(super) fn wait_for_client(self: &Arc<Self>) -> impl Drop + use<> {
-        Turn::new(self, false)
+        BusyGuard::new(self, false)
     }
 
     /// Requests that the connection be closed.
-    pub(super) fn give_up(&self) {
-        self.given_up.notify_one();
+    pub(super) fn evict(&self) {
+        self.evicted.notify_one();
     }
 
-    /// Completes when the connection must close: it has been idle for `patience`, or it was evicted.
-    pub(super) async fn is_over(&self, patience: Duration) {
+    /// Completes when the connection must close: it has been idle for `timeout`, or it was evicted.
+    pub(super) async fn wait_for_close(&self, timeout: Duration) {
         tokio::select! {
-            () = self.given_up.notified() => {}
-            () = self.is_quiet_for(patience) => {}
+            () = self.evicted.notified() => {}
+            () = self.wait_for_idle(timeout) => {}
         }
     }
 
-    async fn is_quiet_for(&self, patience: Duration) {
+    async fn wait_for_idle(&self, timeout: Duration) {
         loop {
-            let left = patience.saturating_sub(self.quiet_for().unwrap_or_default());
+            let left = timeout.saturating_sub(self.idle_time().unwrap_or_default());
             if left.is_zero() {
                 return;
             }
@@ -77,33 +77,33 @@ impl Activity {
 }
 
 /// Marks the connection as busy or as waiting for the client, and sets the opposite state when dropped.
-struct Turn {
+struct BusyGuard {
     activity: Arc<Activity>,
-    is_handlers: bool,
+    is_busy: bool,
 }
 
-impl Turn {
-    fn new(activity: &Arc<Activity>, is_handlers: bool) -> Turn {
+impl BusyGuard {
+    fn new(activity: &Arc<Activity>, is_busy: bool) -> BusyGuard {
         activity.touch();
-        activity.is_at_work.store(is_handlers, Ordering::Relaxed);
-        Turn { activity: activity.clone(), is_handlers }
+        activity.is_busy.store(is_busy, Ordering::Relaxed);
+        BusyGuard { activity: activity.clone(), is_busy }
     }
 }
 
-impl Drop for Turn {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         self.activity.touch();
-        self.activity.is_at_work.store(!self.is_handlers, Ordering::Relaxed);
+        self.activity.is_busy.store(!self.is_busy, Ordering::Relaxed);
     }
 }
 
 /// A stream that records its I/O in an [`Activity`].
-pub(super) struct Watched<S> {
+pub(super) struct TrackedStream<S> {
     pub(super) stream: S,
     pub(super) activity: Arc<Activity>,
 }
 
-impl<S> Watched<S> {
+impl<S> TrackedStream<S> {
     fn sent(&self, sent: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(1..)) = sent {
             self.activity.touch();
@@ -112,7 +112,7 @@ impl<S> Watched<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for TrackedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -127,7 +127,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -7,7 +7,7 @@ use ostler_engine::{AuthSettings, SaslSettings};
 use ostler_sasl::{ClientSession, ClientStep, Credentials, Failure, ServerSession, Step};
 use ostler_types::AuthId;
 
-use super::{Client, Guesses};
+use super::{Client, LoginThrottle};
 
 /// Upper bound on the steps of a SASL exchange. No mechanism needs this many.
 const MAX_SASL_STEPS: usize = 8;
@@ -17,7 +17,7 @@ pub struct Authenticator {
     pub settings: AuthSettings,
     /// `IPAuthenticationProvider.usexforwardedfor`: take the client's address from `X-Forwarded-For`.
     pub is_behind_proxy: bool,
-    pub guesses: Guesses,
+    pub login_throttle: LoginThrottle,
 }
 
 impl Authenticator {
@@ -74,7 +74,7 @@ mod tests {
     use crate::http::Request;
 
     #[test]
-    fn users_of_the_jaas_file_prove_what_they_prove_on_the_client_port() {
+    fn jaas_users_get_the_same_identities_as_on_the_client_port() {
         let file =
             "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"secret\"; };";
         let file = JaasFile::parse(file, &|_| None).unwrap();
@@ -82,7 +82,8 @@ mod tests {
             Mechanism::of_server(file.section("Server").unwrap(), &ServerSettings::default()).unwrap();
         let sasl = SaslSettings { mechanism, super_users: vec!["bob".to_owned()], keeps_failed: false };
         let settings = AuthSettings { sasl: Some(sasl), ..AuthSettings::default() };
-        let authenticator = Authenticator { settings, is_behind_proxy: false, guesses: Guesses::default() };
+        let authenticator =
+            Authenticator { settings, is_behind_proxy: false, login_throttle: LoginThrottle::default() };
         let log_in = |credentials: &str| authenticator.log_in(credentials.as_bytes()).unwrap().ok();
         assert_eq!(log_in("bob:secret").unwrap(), [AuthId::new("super", ""), AuthId::new("sasl", "bob")]);
         for refused in ["bob:wrong", "bob", "eve:secret"] {
@@ -91,10 +92,10 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_is_believed_only_if_there_is_one() {
+    fn x_forwarded_for_is_trusted_only_behind_a_proxy() {
         let address = |is_behind_proxy, header| {
-            let (settings, guesses) = (AuthSettings::default(), Guesses::default());
-            let authenticator = Authenticator { settings, is_behind_proxy, guesses };
+            let (settings, login_throttle) = (AuthSettings::default(), LoginThrottle::default());
+            let authenticator = Authenticator { settings, is_behind_proxy, login_throttle };
             let request = Request::of_test(Method::GET, "/", &[("x-forwarded-for", header)], "");
             authenticator.address(&request.parts.headers, &request.client).to_string()
         };

@@ -14,7 +14,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::activity::{Activity, Watched};
+use super::activity::{Activity, TrackedStream};
 use super::response::plain;
 use super::server::Port;
 use super::{Client, Https, Request, Response};
@@ -24,29 +24,29 @@ const MAX_HEAD_BYTES: usize = 16 << 10;
 /// Time that a client has to close the connection after the server has shut down its side.
 const LINGER: Duration = Duration::from_secs(1);
 
-type Answered = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
 
 /// Serves a connection until the client closes it, or it times out or is evicted.
 pub(super) async fn serve(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, port: Arc<Port>) {
-    let quiet = port.limits.quiet;
+    let idle_timeout = port.limits.idle_timeout;
     tokio::select! {
-        () = begin(stream, peer, activity.clone(), port) => {}
-        () = activity.is_over(quiet) => {
+        () = negotiate(stream, peer, activity.clone(), port) => {}
+        () = activity.wait_for_close(idle_timeout) => {
             tracing::debug!(%peer, "closed an idle HTTP connection");
         }
     }
 }
 
 /// Performs the TLS handshake if the client starts one, then serves requests.
-async fn begin(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, port: Arc<Port>) {
+async fn negotiate(stream: TcpStream, peer: SocketAddr, activity: Arc<Activity>, port: Arc<Port>) {
     let https = match &port.https {
-        Some(https) if Https::is_spoken(&stream).await => Some(https.clone()),
+        Some(https) if Https::starts_handshake(&stream).await => Some(https.clone()),
         Some(_) | None => None,
     };
     // This fails only if the connection is already closed.
     let Ok(local) = stream.local_addr() else { return };
     let plain = Client { address: peer, local: local.ip(), is_encrypted: false, identities: Arc::default() };
-    let stream = Watched { stream, activity: activity.clone() };
+    let stream = TrackedStream { stream, activity: activity.clone() };
     let Some(https) = https else { return serve_requests(stream, plain, activity, port).await };
     match https.accept(stream, peer.ip()).await {
         Ok((stream, identities)) => {
@@ -62,7 +62,7 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
     let (peer, limits) = (client.address, port.limits);
-    let service = service_fn(move |request: hyper::Request<Incoming>| -> Answered {
+    let service = service_fn(move |request: hyper::Request<Incoming>| -> ResponseFuture {
         let request = Request::new(request, client.clone(), activity.clone(), port.requests.clone());
         let (port, activity, work) = (port.clone(), activity.clone(), activity.work());
         Box::pin(async move {
@@ -78,8 +78,8 @@ where
     });
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(limits.quiet)
-        .keep_alive(limits.keeps_alive)
+        .header_read_timeout(limits.idle_timeout)
+        .keep_alive(limits.keep_alive)
         // A client may shut down its write side after sending the request.
         .half_close(true)
         .max_buf_size(MAX_HEAD_BYTES)

@@ -10,13 +10,13 @@ const ROOT: &str = "/console/";
 
 pub(super) fn add(routes: &mut Routes) {
     for path in ["/", "/console"] {
-        routes.add(Method::GET, path, |_| async { way_to_the_page() });
+        routes.add(Method::GET, path, |_| async { redirect() });
     }
     routes.add(Method::GET, "/console/*", |request: Request| async move { file(&request) });
 }
 
 /// Redirects to the console. The location is relative, so that it also works behind a proxy.
-fn way_to_the_page() -> Response {
+fn redirect() -> Response {
     let mut response = plain(StatusCode::FOUND, "the console is at console/\n");
     response.headers_mut().insert(LOCATION, HeaderValue::from_static("console/"));
     response
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_address_of_the_port_leads_to_the_page() {
+    async fn the_root_redirects_to_the_console() {
         for path in ["/", "/console"] {
             let (status, headers, _) = get(path, &[]).await;
             assert_eq!((status, &headers[LOCATION]), (302, &HeaderValue::from_static("console/")), "{path}");

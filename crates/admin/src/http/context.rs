@@ -7,7 +7,7 @@ use ostler_engine::{Audit, AuthSettings};
 use tokio::sync::Semaphore;
 
 use super::api::{Api, Policy};
-use super::{Authenticator, Guesses};
+use super::{Authenticator, LoginThrottle};
 use crate::handle::ServerHandle;
 
 /// Maximum number of blocking queries that run concurrently. Further queries wait.
@@ -37,7 +37,11 @@ impl Context {
         Context {
             server,
             api: Api::default(),
-            authenticator: Authenticator { settings, is_behind_proxy, guesses: Guesses::new(audit.clone()) },
+            authenticator: Authenticator {
+                settings,
+                is_behind_proxy,
+                login_throttle: LoginThrottle::new(audit.clone()),
+            },
             policy,
             audit,
             query_permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
@@ -46,7 +50,7 @@ impl Context {
 
     /// Samples the server's counters for `/api/v1/history` until the sender of `stop` is dropped.
     pub fn record_history(&self, stop: &Receiver<()>) {
-        self.api.pulse.run(&self.server.metrics, stop);
+        self.api.sampler.run(&self.server.metrics, stop);
     }
 
     /// Runs `query` on the blocking thread pool, so that it does not stall the HTTP thread.

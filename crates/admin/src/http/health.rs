@@ -20,7 +20,7 @@ use crate::four_letter::Trouble;
 
 /// A thread that has not answered a probe for this long is stuck. Under the heaviest load a reply takes one or two
 /// seconds.
-const STUCK: Duration = Duration::from_secs(30);
+const STUCK_AFTER: Duration = Duration::from_secs(30);
 
 /// A health check. `?exclude=NAME` skips it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,14 +46,14 @@ const READY: &[Check] = &[Check::Data, Check::Majority, Check::Disk];
 const HEALTHY: &[Check] =
     &[Check::Threads, Check::Data, Check::Majority, Check::Disk, Check::Log, Check::Memory, Check::Snapshots];
 
-pub(super) fn add(routes: &mut Routes, late: &ContextSlot) {
-    let pulses = Arc::new(Pulses::default());
+pub(super) fn add(routes: &mut Routes, slot: &ContextSlot) {
+    let probes = Arc::new(ThreadProbes::default());
     for (path, checks) in [("/livez", ALIVE), ("/readyz", READY), ("/ready", READY), ("/health", HEALTHY)] {
-        let (late, pulses) = (late.clone(), pulses.clone());
+        let (slot, probes) = (slot.clone(), probes.clone());
         routes.add(Method::GET, path, move |request: Request| {
-            let context = late.get().map(|context| &**context);
+            let context = slot.get().map(|context| &**context);
             let excluded: Vec<String> = request.parameters("exclude").collect();
-            let health = Health::of(checks, &excluded, |check| check.fault(context, &pulses));
+            let health = Health::of(checks, &excluded, |check| check.fault(context, &probes));
             let mode = context.and_then(|context| context.server.metrics.mode());
             let response = health.response(mode);
             async { response }
@@ -75,7 +75,7 @@ impl Check {
     }
 
     /// Runs the check and returns the reason if it fails.
-    fn fault(self, context: Option<&Context>, pulses: &Pulses) -> Option<String> {
+    fn fault(self, context: Option<&Context>, probes: &ThreadProbes) -> Option<String> {
         let Some(context) = context else {
             return (self == Check::Data).then(|| "the server is starting: loading its data".to_owned());
         };
@@ -83,7 +83,7 @@ impl Check {
             context.server.metrics.troubles().find(is_meant).map(|trouble| trouble.to_string())
         };
         match self {
-            Check::Threads => pulses.fault(context),
+            Check::Threads => probes.fault(context),
             Check::Data => (!context.server.metrics.status().serving).then(|| {
                 let (applied, last) = context.server.metrics.applied_of();
                 format!("the server is starting: {applied} of {last} log entries are applied")
@@ -122,7 +122,7 @@ enum Outcome {
 }
 
 #[derive(Serialize)]
-struct Told<'a> {
+struct HealthResponse<'a> {
     status: &'static str,
     /// The reasons of the failed checks. Empty if all passed.
     reason: String,
@@ -171,8 +171,9 @@ impl Health {
             (StatusCode::SERVICE_UNAVAILABLE, "fail")
         };
         let role = mode.map(|mode| mode.to_string());
-        let told = Told { status, reason, role, checks: &self.checks, unknown_checks: &self.unknown };
-        let text = serde_json::to_string(&told).expect("the response always serializes") + "\n";
+        let body =
+            HealthResponse { status, reason, role, checks: &self.checks, unknown_checks: &self.unknown };
+        let text = serde_json::to_string(&body).expect("the response always serializes") + "\n";
         reply(code, "application/json", text)
     }
 }
@@ -180,44 +181,47 @@ impl Health {
 /// Liveness probes of the core and I/O threads. A thread is probed again only after it has replied, so checking never
 /// blocks.
 #[derive(Default)]
-struct Pulses(Mutex<Vec<Pulse>>);
+struct ThreadProbes(Mutex<Vec<Probe>>);
 
 /// The time and reply channel of the last probe sent to a thread.
-type Pulse = Option<(Instant, Receiver<()>)>;
+type Probe = Option<(Instant, Receiver<()>)>;
 
-impl Pulses {
+impl ThreadProbes {
     fn fault(&self, context: &Context) -> Option<String> {
-        let mut pulses = self.0.lock();
-        pulses.resize_with(context.server.workers.len() + 1, || None);
-        let (core, workers) = pulses.split_first_mut().expect("the first probe belongs to the core");
+        let mut probes = self.0.lock();
+        probes.resize_with(context.server.workers.len() + 1, || None);
+        let (core, workers) = probes.split_first_mut().expect("the first probe belongs to the core");
         let ask_core = |answer| {
             // Sending fails only during shutdown.
             let _ = context.server.core.send(CoreEvent::Pulse(answer));
         };
-        let core = [("core".to_owned(), silence(core, ask_core))];
+        let core = [("core".to_owned(), pending_time(core, ask_core))];
         let workers =
-            workers.iter_mut().zip(&context.server.workers).enumerate().map(|(index, (pulse, worker))| {
-                (format!("io-{index}"), silence(pulse, |answer| worker.send(WorkerMessage::Pulse(answer))))
+            workers.iter_mut().zip(&context.server.workers).enumerate().map(|(index, (probe, worker))| {
+                (
+                    format!("io-{index}"),
+                    pending_time(probe, |answer| worker.send(WorkerMessage::Pulse(answer))),
+                )
             });
         // Probe all threads, even if an earlier one is stuck.
         let all: Vec<_> = core.into_iter().chain(workers).collect();
-        let stuck = all.into_iter().find(|(_, silence)| *silence >= STUCK);
-        stuck.map(|(name, silence)| {
-            format!("the thread ostler-{name} has not responded for {} s", silence.as_secs())
+        let stuck = all.into_iter().find(|(_, pending_time)| *pending_time >= STUCK_AFTER);
+        stuck.map(|(name, pending_time)| {
+            format!("the thread ostler-{name} has not responded for {} s", pending_time.as_secs())
         })
     }
 }
 
 /// Returns how long a thread's probe has been pending. Sends a new probe if none is.
-fn silence(pulse: &mut Pulse, ask: impl FnOnce(SyncSender<()>)) -> Duration {
-    if let Some((since, answer)) = pulse
+fn pending_time(probe: &mut Probe, ask: impl FnOnce(SyncSender<()>)) -> Duration {
+    if let Some((since, answer)) = probe
         && answer.try_recv() == Err(TryRecvError::Empty)
     {
         return since.elapsed();
     }
     let (sender, answer) = sync_channel(1);
     ask(sender);
-    *pulse = Some((Instant::now(), answer));
+    *probe = Some((Instant::now(), answer));
     Duration::ZERO
 }
 
@@ -227,7 +231,7 @@ mod tests {
 
     use super::*;
 
-    async fn told(health: &Health) -> (u16, String) {
+    async fn body(health: &Health) -> (u16, String) {
         let response = health.response(None);
         let status = response.status().as_u16();
         let body = response.into_body().collect().await.unwrap().to_bytes();
@@ -238,7 +242,7 @@ mod tests {
     async fn one_fault_is_enough_unless_it_is_excluded() {
         let fault = |check| (check == Check::Majority).then(|| "alone".to_owned());
         assert_eq!(
-            told(&Health::of(READY, &[], fault)).await,
+            body(&Health::of(READY, &[], fault)).await,
             (
                 503,
                 "{\"status\":\"fail\",\"reason\":\"alone\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"alone\",\"disk\":\"ok\"}}\n"
@@ -247,7 +251,7 @@ mod tests {
         );
         let excluded = ["majority", "mistyped"].map(str::to_owned);
         assert_eq!(
-            told(&Health::of(READY, &excluded, fault)).await,
+            body(&Health::of(READY, &excluded, fault)).await,
             (
                 200,
                 "{\"status\":\"ok\",\"reason\":\"\",\"role\":null,\"checks\":{\"data\":\"ok\",\"majority\":\"excluded\",\"disk\":\"ok\"},\
@@ -259,9 +263,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_that_reads_its_data_is_alive_and_not_ready() {
-        let late = ContextSlot::default();
-        let mut routes = Routes::new(late.clone());
-        add(&mut routes, &late);
+        let slot = ContextSlot::default();
+        let mut routes = Routes::new(slot.clone());
+        add(&mut routes, &slot);
         for (path, status) in
             [("/livez", 200), ("/readyz", 503), ("/health", 503), ("/health?exclude=data", 200)]
         {
@@ -271,17 +275,17 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_owes_one_answer_at_a_time() {
-        let (mut pulse, mut asked) = (None, Vec::new());
-        assert_eq!(silence(&mut pulse, |answer| asked.push(answer)), Duration::ZERO);
-        while silence(&mut pulse, |answer| asked.push(answer)) < Duration::from_millis(2) {}
+    fn a_thread_has_one_pending_probe_at_a_time() {
+        let (mut probe, mut asked) = (None, Vec::new());
+        assert_eq!(pending_time(&mut probe, |answer| asked.push(answer)), Duration::ZERO);
+        while pending_time(&mut probe, |answer| asked.push(answer)) < Duration::from_millis(2) {}
         assert_eq!(asked.len(), 1);
         asked.pop().unwrap().send(()).unwrap();
-        assert_eq!(silence(&mut pulse, |answer| asked.push(answer)), Duration::ZERO);
+        assert_eq!(pending_time(&mut probe, |answer| asked.push(answer)), Duration::ZERO);
         assert_eq!(asked.len(), 1, "it has answered, and is asked again");
         // A thread that has exited is not stuck.
         asked.clear();
-        assert_eq!(silence(&mut pulse, drop), Duration::ZERO);
-        assert_eq!(silence(&mut pulse, drop), Duration::ZERO);
+        assert_eq!(pending_time(&mut probe, drop), Duration::ZERO);
+        assert_eq!(pending_time(&mut probe, drop), Duration::ZERO);
     }
 }

@@ -18,7 +18,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 /// Interval for polling the key and trust store files. A change takes effect at the second poll.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// Names the audience of this certificate in expiry warnings.
 const SHOWN_TO: &str = "operators";
 
@@ -91,14 +91,14 @@ impl Https {
     /// Reloads the key and trust stores whenever their files change. Never returns.
     pub(super) async fn watch(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             let https = self.clone();
             // This fails only when the runtime shuts down.
-            let _ = tokio::task::spawn_blocking(move || https.look()).await;
+            let _ = tokio::task::spawn_blocking(move || https.reload()).await;
         }
     }
 
-    fn look(&self) {
+    fn reload(&self) {
         match self.reloader.lock().check() {
             Some(Ok(loaded)) => {
                 tell(&loaded, "new HTTPS connections use the new key and trust stores");
@@ -117,7 +117,7 @@ impl Https {
     }
 
     /// Whether the client's first byte starts a TLS handshake.
-    pub(super) async fn is_spoken(stream: &TcpStream) -> bool {
+    pub(super) async fn starts_handshake(stream: &TcpStream) -> bool {
         let mut first = [0];
         stream.peek(&mut first).await.is_ok_and(|count| count > 0) && first[0] == FIRST_BYTE
     }

@@ -15,16 +15,16 @@
 mod activity;
 pub mod api;
 mod authenticator;
-mod bodies;
+mod body_budget;
 mod commands;
 mod connection;
+mod connection_slots;
 mod console;
 mod context;
-mod guesses;
 mod health;
 mod https;
+mod login_throttle;
 mod metrics;
-mod places;
 mod request;
 mod response;
 mod routes;
@@ -34,9 +34,9 @@ use std::time::Duration;
 
 use authenticator::Authenticator;
 pub use context::{Context, ContextSlot};
-use guesses::Guesses;
-pub(crate) use guesses::make_room;
 pub use https::Https;
+use login_throttle::LoginThrottle;
+pub(crate) use login_throttle::evict_oldest;
 pub use request::{Client, Request};
 pub(crate) use response::{Response, reply};
 pub use routes::Routes;
@@ -51,10 +51,10 @@ pub const ADMIN_CONNECTIONS: usize = 64;
 pub const SCRAPERS: usize = 32;
 /// Limits of the metrics port. The timeout matches Prometheus's default scrape timeout.
 pub const SCRAPER_LIMITS: Limits =
-    Limits { connections: SCRAPERS, quiet: Duration::from_secs(10), keeps_alive: false };
+    Limits { connections: SCRAPERS, idle_timeout: Duration::from_secs(10), keep_alive: false };
 
 pub fn admin_limits(config: &AdminConfig) -> Limits {
-    Limits { connections: ADMIN_CONNECTIONS, quiet: config.idle_timeout, keeps_alive: true }
+    Limits { connections: ADMIN_CONNECTIONS, idle_timeout: config.idle_timeout, keep_alive: true }
 }
 
 /// Returns the routes of the admin port.

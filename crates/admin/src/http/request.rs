@@ -12,11 +12,11 @@ use hyper::{Method, StatusCode};
 use ostler_types::AuthId;
 
 use super::activity::Activity;
-use super::bodies::Bodies;
+use super::body_budget::BodyBudget;
 use super::response::{Body, BodyError, Response, plain};
 
 /// Timeout for receiving a request body, from the time that the handler starts to read it.
-const BODY_PATIENCE: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The client, as far as the connection identifies it.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub struct Request {
     body: Body,
     activity: Arc<Activity>,
     /// The memory budget shared by all request bodies.
-    bodies: Arc<Bodies>,
+    bodies: Arc<BodyBudget>,
 }
 
 impl Request {
@@ -51,7 +51,7 @@ impl Request {
         request: hyper::Request<Incoming>,
         client: Client,
         activity: Arc<Activity>,
-        bodies: Arc<Bodies>,
+        bodies: Arc<BodyBudget>,
     ) -> Request {
         let (parts, body) = request.into_parts();
         let body = body.map_err(BodyError::from).boxed_unsync();
@@ -84,24 +84,24 @@ impl Request {
         self.parts.headers.get(name)?.to_str().ok()
     }
 
-    /// Reads the body, up to `most` bytes.
+    /// Reads the body, up to `limit` bytes.
     ///
     /// # Errors
     /// Returns the error response if the body is too large or malformed, times out, or exceeds the memory budget.
-    pub async fn body(&mut self, most: usize) -> Result<Bytes, Response> {
-        let expected = self.body.size_hint().exact().map_or(most, |bytes| most.min(bytes as usize));
-        let place = self.bodies.expect(expected, &self.activity).map_err(|refusal| *refusal)?;
+    pub async fn body(&mut self, limit: usize) -> Result<Bytes, Response> {
+        let expected = self.body.size_hint().exact().map_or(limit, |bytes| limit.min(bytes as usize));
+        let reservation = self.bodies.expect(expected, &self.activity).map_err(|refusal| *refusal)?;
         // Without the box, the compiler cannot prove that a handler that awaits this future is `Send`.
         let whole: Pin<Box<dyn Future<Output = Result<Collected<Bytes>, BodyError>> + Send>> =
-            Box::pin(Limited::new(std::mem::take(&mut self.body), most).collect());
+            Box::pin(Limited::new(std::mem::take(&mut self.body), limit).collect());
         let _waiting = self.activity.wait_for_client();
-        match tokio::time::timeout(BODY_PATIENCE, whole).await {
-            Ok(Ok(whole)) => Ok(match place {
-                Some(place) => place.keep(whole.to_bytes()),
+        match tokio::time::timeout(BODY_TIMEOUT, whole).await {
+            Ok(Ok(whole)) => Ok(match reservation {
+                Some(reservation) => reservation.keep(whole.to_bytes()),
                 None => whole.to_bytes(),
             }),
             Ok(Err(error)) if error.is::<LengthLimitError>() => {
-                let text = format!("request body too large: the limit is {most} bytes\n");
+                let text = format!("request body too large: the limit is {limit} bytes\n");
                 Err(plain(StatusCode::PAYLOAD_TOO_LARGE, text))
             }
             Ok(Err(error)) => {
@@ -132,7 +132,7 @@ impl Request {
             client,
             body: super::response::whole(body),
             activity: Arc::default(),
-            bodies: Arc::new(Bodies::within(64 << 20)),
+            bodies: Arc::new(BodyBudget::within(64 << 20)),
         }
     }
 }

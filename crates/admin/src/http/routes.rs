@@ -9,10 +9,10 @@ use hyper::{Method, StatusCode};
 
 use super::response::plain;
 use super::{Context, ContextSlot, Request, Response};
-use crate::http::api::{ApiError, Need, Who, admit};
+use crate::http::api::{ApiError, Caller, Need, admit};
 
-type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
-type Handler = Box<dyn Fn(Request) -> Answer + Send + Sync>;
+type ResponseFuture = Pin<Box<dyn Future<Output = Response> + Send>>;
+type Handler = Box<dyn Fn(Request) -> ResponseFuture + Send + Sync>;
 
 /// The handlers of a path.
 type Route = Vec<Entry>;
@@ -30,12 +30,12 @@ pub struct Routes {
     context: ContextSlot,
     exact: BTreeMap<String, Route>,
     /// Routes by path prefix.
-    below: BTreeMap<String, Route>,
+    by_prefix: BTreeMap<String, Route>,
 }
 
 impl Routes {
     pub fn new(context: ContextSlot) -> Routes {
-        Routes { context, exact: BTreeMap::new(), below: BTreeMap::new() }
+        Routes { context, exact: BTreeMap::new(), by_prefix: BTreeMap::new() }
     }
 
     /// Adds a handler that every peer may use. It must not expose znodes, clients or settings.
@@ -68,17 +68,17 @@ impl Routes {
         path: &str,
         need: Need,
         refuse: impl Fn(&Request, Option<ApiError>) -> Response + Copy + Send + Sync + 'static,
-        handler: impl Fn(Arc<Context>, Who, Request) -> A + Send + Sync + 'static,
+        handler: impl Fn(Arc<Context>, Caller, Request) -> A + Send + Sync + 'static,
     ) where
         A: Future<Output = Response> + Send + 'static,
     {
-        let (late, handler) = (self.context.clone(), Arc::new(handler));
-        let guarded = move |request: Request| -> Answer {
-            let (context, handler) = (late.get().cloned(), handler.clone());
+        let (slot, handler) = (self.context.clone(), Arc::new(handler));
+        let guarded = move |request: Request| -> ResponseFuture {
+            let (context, handler) = (slot.get().cloned(), handler.clone());
             Box::pin(async move {
                 let Some(context) = context else { return refuse(&request, None) };
                 match context.run_blocking(move |context| (admit(need, &request, context), request)).await {
-                    (Ok(who), request) => handler(context, who, request).await,
+                    (Ok(caller), request) => handler(context, caller, request).await,
                     (Err(error), request) => refuse(&request, Some(error)),
                 }
             })
@@ -94,7 +94,7 @@ impl Routes {
 
     fn route(&mut self, path: &str) -> &mut Route {
         match path.strip_suffix('*') {
-            Some(beginning) => self.below.entry(beginning.to_owned()).or_default(),
+            Some(prefix) => self.by_prefix.entry(prefix.to_owned()).or_default(),
             None => self.exact.entry(path.to_owned()).or_default(),
         }
     }
@@ -102,7 +102,7 @@ impl Routes {
     /// Lists every route: path or prefix, method, and required access.
     #[cfg(any(test, feature = "testing"))]
     pub fn table(&self) -> impl Iterator<Item = (&str, Option<Method>, Need)> {
-        let routes = self.exact.iter().chain(&self.below);
+        let routes = self.exact.iter().chain(&self.by_prefix);
         routes.flat_map(|(path, route)| {
             route.iter().map(move |entry| (&**path, entry.method.clone(), entry.need))
         })
@@ -118,9 +118,9 @@ impl Routes {
     ) where
         A: Future<Output = Response> + Send + 'static,
     {
-        let late = self.context.clone();
+        let slot = self.context.clone();
         self.add(method, path, move |request| {
-            let answer = late.get().map(|context| handler(context.clone(), request));
+            let answer = slot.get().map(|context| handler(context.clone(), request));
             async move {
                 match answer {
                     Some(answer) => answer.await,
@@ -146,8 +146,8 @@ impl Routes {
     fn handler(&self, request: &Request) -> Result<&Handler, Box<Response>> {
         let path = request.path();
         // Of several matching prefixes, the longest sorts last.
-        let below = || self.below.iter().rev().find(|(beginning, _)| path.starts_with(&**beginning));
-        let route = self.exact.get(path).or_else(|| below().map(|(_, route)| route));
+        let by_prefix = || self.by_prefix.iter().rev().find(|(prefix, _)| path.starts_with(&**prefix));
+        let route = self.exact.get(path).or_else(|| by_prefix().map(|(_, route)| route));
         let route = route.ok_or_else(|| Box::new(plain(StatusCode::NOT_FOUND, self.not_found())))?;
         let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
         let find =
@@ -167,10 +167,10 @@ impl Routes {
     /// Returns the body of a 404 response, which lists the top-level paths.
     fn not_found(&self) -> String {
         let is_nested =
-            |path: &str| self.below.keys().any(|prefix| path != prefix && path.starts_with(prefix));
-        let paths = self.exact.keys().chain(self.below.keys()).map(String::as_str);
-        let places: Vec<&str> = paths.filter(|path| !is_nested(path)).collect();
-        format!("not found; this port serves content at {}\n", places.join(", "))
+            |path: &str| self.by_prefix.keys().any(|prefix| path != prefix && path.starts_with(prefix));
+        let paths = self.exact.keys().chain(self.by_prefix.keys()).map(String::as_str);
+        let paths: Vec<&str> = paths.filter(|path| !is_nested(path)).collect();
+        format!("not found; this port serves content at {}\n", paths.join(", "))
     }
 }
 

@@ -11,12 +11,12 @@ use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 
-use super::bodies::Bodies;
-use super::places::Places;
+use super::body_budget::BodyBudget;
+use super::connection_slots::ConnectionSlots;
 use super::{Https, Routes, connection};
 
 /// Delay after a failed accept, which usually means that file descriptors are exhausted.
-const BACK_OFF: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Connection limits of a port.
 #[derive(Clone, Copy, Debug)]
@@ -25,9 +25,9 @@ pub struct Limits {
     pub(crate) connections: usize,
     /// Idle timeout of a connection, suspended while its client waits for a response. Also the timeout for reading a
     /// request head.
-    pub(crate) quiet: Duration,
+    pub(crate) idle_timeout: Duration,
     /// Whether HTTP keep-alive is enabled.
-    pub(crate) keeps_alive: bool,
+    pub(crate) keep_alive: bool,
 }
 
 /// State shared by all connections of a port.
@@ -36,9 +36,9 @@ pub(super) struct Port {
     pub(super) limits: Limits,
     /// `None` if the port accepts only plain HTTP.
     pub(super) https: Option<Arc<Https>>,
-    places: Arc<Places>,
-    pub(super) replies: Arc<Bodies>,
-    pub(super) requests: Arc<Bodies>,
+    slots: Arc<ConnectionSlots>,
+    pub(super) replies: Arc<BodyBudget>,
+    pub(super) requests: Arc<BodyBudget>,
 }
 
 /// The HTTP thread. Dropping it stops the thread and closes all connections.
@@ -48,8 +48,8 @@ pub struct HttpServer {
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
     /// The memory budgets, shared by all ports.
-    replies: Arc<Bodies>,
-    requests: Arc<Bodies>,
+    replies: Arc<BodyBudget>,
+    requests: Arc<BodyBudget>,
 }
 
 impl HttpServer {
@@ -70,7 +70,7 @@ impl HttpServer {
             // Do not wait for blocking queries that are still running.
             runtime.shutdown_background();
         })?;
-        let [replies, requests] = [bodies_bytes; 2].map(|most| Arc::new(Bodies::within(most)));
+        let [replies, requests] = [bodies_bytes; 2].map(|limit| Arc::new(BodyBudget::within(limit)));
         Ok(HttpServer { runtime: handle, stop: Some(stop), thread: Some(thread), replies, requests })
     }
 
@@ -87,9 +87,9 @@ impl HttpServer {
         if let Some(https) = &https {
             self.runtime.spawn(https.clone().watch());
         }
-        let places = Arc::new(Places::new(limits.connections));
+        let slots = Arc::new(ConnectionSlots::new(limits.connections));
         let (replies, requests) = (self.replies.clone(), self.requests.clone());
-        let port = Arc::new(Port { routes, limits, https, places, replies, requests });
+        let port = Arc::new(Port { routes, limits, https, slots, replies, requests });
         for listener in listeners {
             let (listener, port) = (Arc::new(listener), port.clone());
             self.runtime.spawn(async move {
@@ -120,17 +120,17 @@ async fn accept(listener: Arc<TcpListener>, port: Arc<Port>) {
                 if let Some(text) = log_rate_limit::due(Line::warning("cannot accept an HTTP connection")) {
                     tracing::warn!(%error, "{text}; {}", Obstacle::of(&error).remedy());
                 }
-                tokio::time::sleep(BACK_OFF).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
-        let place = port.places.take().await;
+        let slot = port.slots.take().await;
         // `TCP_NODELAY` affects only latency, so a failure is ignored.
         let _ = stream.set_nodelay(true);
-        let (port, activity) = (port.clone(), place.activity.clone());
+        let (port, activity) = (port.clone(), slot.activity.clone());
         tokio::spawn(async move {
             connection::serve(stream, peer, activity, port).await;
-            drop(place);
+            drop(slot);
         });
         // Yield, so that in a burst of connections each can read its request before it could be evicted.
         tokio::task::yield_now().await;
@@ -150,7 +150,7 @@ mod tests {
     use crate::http::response::plain;
     use crate::http::{ContextSlot, Request};
 
-    const LIMITS: Limits = Limits { connections: 8, quiet: Duration::from_secs(60), keeps_alive: true };
+    const LIMITS: Limits = Limits { connections: 8, idle_timeout: Duration::from_secs(60), keep_alive: true };
     const HELLO: &str = "GET /hello HTTP/1.1\r\nHost: x\r\n\r\n";
     /// Larger than the socket buffers.
     const LARGE: usize = 64 << 20;
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_takes_many_requests_and_a_handler_that_waits_holds_up_its_own_client_alone() {
+    fn connections_are_kept_alive_and_a_slow_handler_delays_only_its_client() {
         let (_server, address) = serve(LIMITS);
         let mut waiting = connect(address);
         waiting.write_all(HELLO.replace("hello", "wait").as_bytes()).unwrap();
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn thousands_of_connections_keep_nobody_out() {
+    fn thousands_of_connections_do_not_lock_out_clients() {
         let (_server, address) = serve(LIMITS);
         let mut crowd: Vec<TcpStream> = Vec::new();
         for number in 0..1_000 {
@@ -254,8 +254,8 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_too_slow_is_closed() {
-        let (_server, address) = serve(Limits { quiet: Duration::from_millis(50), ..LIMITS });
+    fn slow_clients_are_disconnected() {
+        let (_server, address) = serve(Limits { idle_timeout: Duration::from_millis(50), ..LIMITS });
         let mut slow =
             ["", "GET /hello HTT", "POST /body HTTP/1.1\r\nContent-Length: 5\r\n\r\nab"].map(|request| {
                 let mut stream = connect(address);
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_that_nobody_reads_leave_no_memory_for_more_and_small_ones_still_come() {
+    fn unread_responses_exhaust_the_budget_only_for_large_responses() {
         let (_server, address) = serve(LIMITS);
         let large = HELLO.replace("hello", "large");
         let mut slow = connect(address);
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_without_end_gets_a_reply_and_the_end() {
+    fn an_endless_body_gets_a_response_and_is_disconnected() {
         let (_server, address) = serve(LIMITS);
         let head = "POST /body HTTP/1.1\r\nHost: x\r\n";
         assert!(ask(address, &format!("{head}Content-Length: 5\r\n\r\nabcde")).ends_with("abcde"));
@@ -315,8 +315,8 @@ mod tests {
     }
 
     #[test]
-    fn whoever_ends_its_input_with_the_request_is_answered() {
-        let (_server, address) = serve(Limits { keeps_alive: false, ..LIMITS });
+    fn a_half_closed_client_gets_its_response() {
+        let (_server, address) = serve(Limits { keep_alive: false, ..LIMITS });
         for _ in 0..100 {
             let mut client = connect(address);
             client.write_all(b"GET /hello HTTP/1.0\r\n\r\n").unwrap();

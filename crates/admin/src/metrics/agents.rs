@@ -7,12 +7,12 @@ use std::net::SocketAddr;
 use ostler_types::NodeId;
 
 use super::Metrics;
-use super::table::tests::of_nothing;
+use super::table::tests::idle_metrics;
 use crate::four_letter::{self, ConnectionReport};
 
 /// Returns the metrics of a leader with two followers.
-fn of_a_leader() -> Metrics {
-    let mut metrics = of_nothing();
+fn leader_metrics() -> Metrics {
+    let mut metrics = idle_metrics();
     metrics.sources.in_ensemble = true;
     metrics.serving();
     let mut status = metrics.status();
@@ -102,7 +102,7 @@ const ON_EVERY_SERVER: [&str; 11] = [
 const ON_LEADERS: [&str; 3] = ["zk_followers", "zk_synced_followers", "zk_pending_syncs"];
 
 #[test]
-fn datadog_finds_its_figures() {
+fn datadog_finds_its_metrics() {
     assert_eq!(four_letter::IMOK, "imok");
     let peer: SocketAddr = "[::1]:2000".parse().unwrap();
     let connection = ConnectionReport {
@@ -114,7 +114,7 @@ fn datadog_finds_its_figures() {
         sent: 2,
         session: None,
     };
-    for (metrics, mode) in [(of_nothing(), "standalone"), (of_a_leader(), "leader")] {
+    for (metrics, mode) in [(idle_metrics(), "standalone"), (leader_metrics(), "leader")] {
         metrics.sources.frontends[0].received.set(7);
         metrics.sources.frontends[0].connections.set(2);
         for connections in [vec![], vec![connection; 2]] {
@@ -129,7 +129,7 @@ fn datadog_finds_its_figures() {
 
 #[test]
 fn telegraf_can_read_every_line() {
-    for metrics in [of_nothing(), of_a_leader()] {
+    for metrics in [idle_metrics(), leader_metrics()] {
         let text = mntr(&metrics);
         let fields = telegraf(&text).unwrap();
         assert!(fields["znode_count"].parse::<i64>().is_ok() && fields.contains_key("server_state"));
@@ -138,8 +138,8 @@ fn telegraf_can_read_every_line() {
 }
 
 #[test]
-fn collectd_and_opentelemetry_find_their_figures() {
-    for (metrics, more) in [(of_nothing(), &[][..]), (of_a_leader(), &ON_LEADERS)] {
+fn collectd_and_opentelemetry_find_their_metrics() {
+    for (metrics, more) in [(idle_metrics(), &[][..]), (leader_metrics(), &ON_LEADERS)] {
         let text = mntr(&metrics);
         let (begin, whole) = (collectd(&text), opentelemetry(&text));
         assert!(begin.contains_key("zk_avg_latency"));

@@ -13,14 +13,14 @@
 #[cfg(test)]
 mod agents;
 mod backups;
-mod beat;
+mod counter_sample;
 mod ensemble;
 mod notes;
 mod process;
 pub mod prometheus;
 mod table;
 
-pub(crate) use beat::{Beat, Rates};
+pub(crate) use counter_sample::{CounterSample, Rates};
 pub use table::{Metrics, Sources};
 
 pub use ostler_runtime::stats::{Distribution, Metric, Number, Quantiles, Value};

@@ -11,16 +11,16 @@ use super::table::Sources;
 use crate::four_letter::Trouble;
 
 /// Time window in which expired sessions are reported, in minutes.
-const NEWS_MINUTES: i64 = 10;
+const RECENT_MINUTES: i64 = 10;
 /// Minimum number of expired sessions in that window for a report.
-const MANY: usize = 20;
+const MIN_LOST_SESSIONS: usize = 20;
 /// Minimum number of recent log writes for a meaningful 99th percentile.
-const ENOUGH_WRITES: u64 = 100;
+const MIN_FSYNC_SAMPLES: u64 = 100;
 const DAY: i64 = 86_400;
 /// Duration of the warning after data was set aside.
-const SET_ASIDE_IS_NEWS: Duration = Duration::from_secs(DAY as u64);
+const SET_ASIDE_WARNING_PERIOD: Duration = Duration::from_secs(DAY as u64);
 /// Warn if a disk is projected to fill up within this time.
-const SOON: Duration = Duration::from_secs(7 * 86_400);
+const DISK_FULL_HORIZON: Duration = Duration::from_secs(7 * 86_400);
 
 impl Metrics {
     /// Returns the server's partial failures, most severe first.
@@ -50,7 +50,8 @@ impl Metrics {
 
     pub(crate) fn notes(&self) -> Notes {
         let certificate = self.sources.certificates.seconds_left_if_few(SystemTime::now());
-        let set_aside = self.sources.set_aside.as_ref().filter(|aside| aside.age() < SET_ASIDE_IS_NEWS);
+        let set_aside =
+            self.sources.set_aside.as_ref().filter(|aside| aside.age() < SET_ASIDE_WARNING_PERIOD);
         let set_aside = set_aside.map(|aside| {
             format!(
                 "the data of this server could not be used and was fetched again from the other servers; \
@@ -70,7 +71,7 @@ impl Metrics {
         Notes {
             trouble: self.trouble().map(|trouble| trouble.to_string()),
             warnings: warnings.collect(),
-            sessions: self.news_of_sessions(),
+            sessions: self.session_notes(),
             members: self.is_membership_changing().then(|| MEMBERS_CHANGE.to_owned()),
         }
     }
@@ -82,7 +83,8 @@ impl Metrics {
     fn slow_log(&self) -> Option<String> {
         let Sources { log, slow_fsync, .. } = &self.sources;
         let ms = log.fsync.distribution().recent.p99;
-        let is_slow = log.fsync.recent_count() >= ENOUGH_WRITES && ms >= slow_fsync.as_secs_f64() * 1_000.0;
+        let is_slow =
+            log.fsync.recent_count() >= MIN_FSYNC_SAMPLES && ms >= slow_fsync.as_secs_f64() * 1_000.0;
         is_slow.then(|| {
             format!(
                 "log writes are slow: the 99th percentile is {ms:.0} ms; check for other load on the disk of \
@@ -94,9 +96,9 @@ impl Metrics {
     fn low_memory(&self) -> Option<String> {
         let memory = self.sources.gate.memory();
         let room = memory.room().filter(|_| memory.supply() == Supply::Low)?;
-        let most = room.limit.saturating_sub(room.reserve()) >> 20;
+        let threshold = room.limit.saturating_sub(room.reserve()) >> 20;
         Some(format!(
-            "{room} of memory are in use, and creates will be refused at {most} MiB; delete znodes, or \
+            "{room} of memory are in use, and creates will be refused at {threshold} MiB; delete znodes, or \
              raise {}",
             room.whose
         ))
@@ -104,30 +106,30 @@ impl Metrics {
 
     fn full_disk(&self) -> Option<String> {
         let (directory, time) = self.sources.space.full_first()?;
-        (time < SOON).then(|| {
+        (time < DISK_FULL_HORIZON).then(|| {
             format!(
                 "the disk of {directory} will be full in about {}; free space, enlarge it, or set autopurge.purgeInterval if old \
                  snapshots fill it",
-                spoken(time)
+                format_duration(time)
             )
         })
     }
 
     /// Returns the notes about session expiry. Only the leader reports them, for the whole ensemble.
-    fn news_of_sessions(&self) -> Vec<String> {
+    fn session_notes(&self) -> Vec<String> {
         let status = self.status();
         if !status.is_leader {
             return Vec::new();
         }
         let expiring = status.expiry.is_alarm_up.then(|| about_to_expire(status.expiry.about_to_expire));
-        let gone = self.sources.recorder.expired_since(clock::wall_ms() - NEWS_MINUTES * 60_000);
-        let gone = (gone >= MANY).then(|| lost(gone, NEWS_MINUTES));
+        let gone = self.sources.recorder.expired_since(clock::wall_ms() - RECENT_MINUTES * 60_000);
+        let gone = (gone >= MIN_LOST_SESSIONS).then(|| lost(gone, RECENT_MINUTES));
         expiring.into_iter().chain(gone).collect()
     }
 }
 
 /// Formats a duration in minutes, hours or days.
-fn spoken(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     match time.as_secs() / 3_600 {
         0..=1 => format!("{} minutes", time.as_secs() / 60),
         hours @ 2..=47 => format!("{hours} hours"),
@@ -146,21 +148,21 @@ fn certificate_note(seconds_left: i64) -> String {
 mod tests {
     use ostler_datadir::lost_data::SetAside;
 
-    use super::super::table::tests::of_nothing;
+    use super::super::table::tests::idle_metrics;
     use super::*;
 
     #[test]
-    fn a_server_says_what_is_wrong_and_nothing_otherwise() {
-        let metrics = of_nothing();
+    fn notes_are_empty_unless_there_is_a_problem() {
+        let metrics = idle_metrics();
         assert_eq!(metrics.notes(), Notes::default());
-        (0..ENOUGH_WRITES).for_each(|_| metrics.sources.log.fsync.record(Duration::from_secs(3)));
-        let told = metrics.notes().to_string();
-        assert!(told.starts_with("Warning: log writes are slow: the 99th percentile is 3"), "{told}");
+        (0..MIN_FSYNC_SAMPLES).for_each(|_| metrics.sources.log.fsync.record(Duration::from_secs(3)));
+        let text = metrics.notes().to_string();
+        assert!(text.starts_with("Warning: log writes are slow: the 99th percentile is 3"), "{text}");
     }
 
     #[test]
-    fn data_that_was_set_aside_is_news_for_a_day() {
-        let mut metrics = of_nothing();
+    fn data_that_was_set_aside_is_reported_for_a_day() {
+        let mut metrics = idle_metrics();
         for (ago, warnings) in [(DAY as u64 - 60, 1), (DAY as u64 + 60, 0)] {
             let at = SystemTime::now() - Duration::from_secs(ago);
             metrics.sources.set_aside = Some(SetAside { dir: "/data/ostler.damaged-x".into(), at });
@@ -173,16 +175,16 @@ mod tests {
     }
 
     #[test]
-    fn times_are_spoken_as_people_say_them() {
-        let spoken = |minutes: u64| spoken(Duration::from_secs(minutes * 60));
+    fn durations_use_minutes_hours_or_days() {
+        let format_duration = |minutes: u64| format_duration(Duration::from_secs(minutes * 60));
         assert_eq!(
-            [5, 119, 120, 47 * 60, 75 * 60].map(spoken),
+            [5, 119, 120, 47 * 60, 75 * 60].map(format_duration),
             ["5 minutes", "119 minutes", "2 hours", "47 hours", "3 days"]
         );
     }
 
     #[test]
-    fn a_certificate_that_ends_soon_is_warned_of() {
+    fn an_expiring_certificate_causes_a_warning() {
         assert_eq!(
             certificate_note(12 * DAY + 7),
             "a certificate of this server expires in 12 days; renew it"

@@ -75,7 +75,7 @@ pub struct Metrics {
 
 const NOT_YET: Millis = Millis::MAX;
 /// Number of quotas read per acquisition of the state lock.
-const QUOTAS_AT_ONCE: usize = 256;
+const QUOTAS_PER_LOCK: usize = 256;
 
 impl Metrics {
     /// `started` is the server's start time on the monotonic clock.
@@ -241,7 +241,7 @@ impl Metrics {
         ]);
         rows.extend(self.counters());
         rows.extend(self.summaries());
-        rows.extend(self.ours());
+        rows.extend(self.ostler_metrics());
         if let Some(status) = &status {
             rows.extend(self.ensemble(status));
         }
@@ -391,7 +391,7 @@ impl Metrics {
         ]
     }
 
-    fn ours(&self) -> Vec<Metric> {
+    fn ostler_metrics(&self) -> Vec<Metric> {
         let Sources { state, gate, log, audit, certificates, space, core, .. } = &self.sources;
         let counts = core.counts();
         let ends = self.sources.frontends.iter().flat_map(|stats| stats.closed_by_reason());
@@ -516,7 +516,7 @@ impl Metrics {
         loop {
             let state = self.sources.state.read();
             let mut last = None;
-            for quota in state.quotas_after(&after).take(QUOTAS_AT_ONCE) {
+            for quota in state.quotas_after(&after).take(QUOTAS_PER_LOCK) {
                 let Quota { subtree, count_limit, byte_limit, count, bytes } = quota;
                 let sums = sums.entry(top_level(subtree).to_owned()).or_default();
                 for (sum, more) in sums.iter_mut().zip([count_limit, byte_limit, count, bytes]) {
@@ -601,7 +601,7 @@ pub(super) mod tests {
     use super::*;
 
     /// Returns the metrics of a server that has had no activity.
-    pub(in crate::metrics) fn of_nothing() -> Metrics {
+    pub(in crate::metrics) fn idle_metrics() -> Metrics {
         let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
         let sources = Sources {
             state: Arc::new(parking_lot::RwLock::new(State::with_index_seed(1))),
@@ -633,8 +633,8 @@ pub(super) mod tests {
     const EARLIER: [&str; 1] = ["zk_fsync_threshold_exceed_count"];
 
     #[test]
-    fn every_key_is_zookeepers_or_says_that_it_is_ours() {
-        let metrics = of_nothing();
+    fn every_key_is_zookeepers_or_has_the_ostler_prefix() {
+        let metrics = idle_metrics();
         let text = crate::four_letter::mntr(&metrics.table());
         assert!(text.starts_with(&format!(
             "zk_version\t{VERSION}\nzk_server_state\tstandalone\nzk_avg_latency\t0.0\n"
@@ -651,16 +651,16 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_server_alone_says_what_it_is_once_it_serves() {
-        let metrics = of_nothing();
+    fn a_standalone_server_has_a_mode_once_it_serves() {
+        let metrics = idle_metrics();
         assert!(metrics.mode().is_none(), "a client would be turned away");
         metrics.sources.status.lock().serving = true;
         assert!(matches!(metrics.mode(), Some(Mode::Standalone)));
     }
 
     #[test]
-    fn srst_sets_back_what_counts_and_nothing_else() {
-        let metrics = of_nothing();
+    fn srst_resets_only_counters_and_summaries() {
+        let metrics = idle_metrics();
         metrics.serving();
         let Sources { frontends, gate, log, snapshots, .. } = &metrics.sources;
         frontends[0].received.add(3);

@@ -15,8 +15,8 @@ use ostler_tls::ClientAuth;
 use ostler_types::AuthId;
 
 use super::Call;
+use super::caller::Caller;
 use super::error::{ApiError, Result};
-use super::who::Who;
 use crate::http::{Client, Context, Request};
 
 /// The access that a route requires. All but `Nothing` require that a client port would accept the peer.
@@ -64,21 +64,21 @@ pub struct Policy {
 }
 
 /// Identifies the sender of a request, and refuses the request unless it meets `need`. May block on the state lock.
-pub(crate) fn admit(need: Need, request: &Request, context: &Context) -> Result<Who> {
+pub(crate) fn admit(need: Need, request: &Request, context: &Context) -> Result<Caller> {
     let call = Call { parts: request.parts.clone(), client: request.client.clone(), body: Bytes::new() };
-    let anonymous = Who::anonymous(&call, context);
+    let anonymous = Caller::anonymous(&call, context);
     // As in ZooKeeper, commands ignore credentials that they do not need. These may be meant for a proxy.
     if matches!(need, Need::Report(_) | Need::Restricted(_)) && anonymous.check(need, context).is_ok() {
         return Ok(anonymous);
     }
-    let who = anonymous.with_login(&call, context)?;
-    let Err(denial) = who.check(need, context) else { return Ok(who) };
+    let caller = anonymous.with_login(&call, context)?;
+    let Err(denial) = caller.check(need, context) else { return Ok(caller) };
     if let Some(audit) = context.audit.as_ref().filter(|_| need == Need::Super) {
         let reason = format!("over HTTP: {} needs the super user", request.path());
         let address = context.authenticator.address(&call.parts.headers, &call.client);
         audit.record(AuditEntry::of_stranger(address, reason));
     }
-    Err(denial.error(&who, context))
+    Err(denial.error(&caller, context))
 }
 
 impl Policy {
@@ -129,32 +129,32 @@ impl Policy {
         }
     }
 
-    pub(super) fn check(&self, need: Need, who: &Who, auth: &AuthSettings) -> Result<(), Denial> {
+    pub(super) fn check(&self, need: Need, caller: &Caller, auth: &AuthSettings) -> Result<(), Denial> {
         if need == Need::Nothing {
             return Ok(());
         }
-        self.check_connection(&who.client)?;
+        self.check_connection(&caller.client)?;
         // Client ports answer four-letter words without a login.
         if matches!(need, Need::Report(Some(word)) | Need::Restricted(word) if self.words.allows(word)) {
             return Ok(());
         }
         let require = |is_met: bool, denial| if is_met { Ok(()) } else { Err(denial) };
         let is_required = |id: &AuthId| auth.required.contains(&id.scheme);
-        require(auth.required.is_empty() || who.identities.iter().any(is_required), Denial::WrongScheme)?;
-        let is_near = self.allows_anonymous || (who.client.is_local() && !who.is_proxied);
+        require(auth.required.is_empty() || caller.identities.iter().any(is_required), Denial::WrongScheme)?;
+        let is_near = self.allows_anonymous || (caller.client.is_local() && !caller.is_proxied);
         match need {
             Need::Nothing | Need::Report(_) => Ok(()),
-            Need::Restricted(_) if self.allows_anonymous || (is_near && who.is_direct) => Ok(()),
+            Need::Restricted(_) if self.allows_anonymous || (is_near && caller.is_direct) => Ok(()),
             // A verified identity is not enough: any client can add itself to the ACL of a znode that it creates.
-            Need::Restricted(_) => require(auth.is_admin(&who.identities), Denial::NotWhitelisted),
-            Need::Znodes if who.is_verified => Ok(()),
+            Need::Restricted(_) => require(auth.is_admin(&caller.identities), Denial::NotWhitelisted),
+            Need::Znodes if caller.is_verified => Ok(()),
             Need::Znodes => {
-                let is_open = auth.required.is_empty() && reaches(&who.client, &self.plain);
-                require(is_open && who.is_direct, Denial::Unverified)?;
+                let is_open = auth.required.is_empty() && reaches(&caller.client, &self.plain);
+                require(is_open && caller.is_direct, Denial::Unverified)?;
                 require(is_near, Denial::Remote)
             }
-            Need::Admin => require(auth.is_admin(&who.identities), Denial::NotAdmin),
-            Need::Super => require(who.is_super(), Denial::NotSuper),
+            Need::Admin => require(auth.is_admin(&caller.identities), Denial::NotAdmin),
+            Need::Super => require(caller.is_super(), Denial::NotSuper),
         }
     }
 }
@@ -168,7 +168,7 @@ fn reaches(client: &Client, bound: &[IpAddr]) -> bool {
 }
 
 impl Denial {
-    pub(super) fn error(self, who: &Who, context: &Context) -> ApiError {
+    pub(super) fn error(self, caller: &Caller, context: &Context) -> ApiError {
         match self {
             Denial::Unreachable => ApiError::not_allowed(
                 "Permission denied: no client port listens on this address, so it serves only health \
@@ -182,25 +182,25 @@ impl Denial {
             ),
             Denial::WrongScheme => {
                 let schemes = context.authenticator.settings.required.join(" or ");
-                who.refusal(&format!("Permission denied: this server requires authentication by {schemes}."))
+                caller
+                    .refusal(&format!("Permission denied: this server requires authentication by {schemes}."))
             }
-            Denial::Unverified => who.refusal(
+            Denial::Unverified => caller.refusal(
                 "Permission denied: this request needs a certificate, or a user that an ACL or a setting \
                  names. Either the client ports require TLS or a login, or the request used a proxy or an \
                  unknown host name.",
             ),
-            Denial::Remote => who.refusal(
+            Denial::Remote => caller.refusal(
                 "Permission denied: remote access to znodes needs a certificate, or a user that an ACL or \
                  a setting names. Set ostler.http.anonymousZnodes=true to allow anonymous access.",
             ),
-            Denial::NotWhitelisted => who.refusal(
+            Denial::NotWhitelisted => caller.refusal(
                 "Permission denied: except on localhost, this command needs the super user, a user in \
                  ostler.admins, or its word in 4lw.commands.whitelist.",
             ),
-            Denial::NotAdmin => {
-                who.refusal("Permission denied: log in as the super user, or add your user to ostler.admins.")
-            }
-            Denial::NotSuper => who.refusal("Permission denied: only the super user may do this."),
+            Denial::NotAdmin => caller
+                .refusal("Permission denied: log in as the super user, or add your user to ostler.admins."),
+            Denial::NotSuper => caller.refusal("Permission denied: only the super user may do this."),
         }
     }
 }

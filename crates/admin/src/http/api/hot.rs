@@ -10,19 +10,19 @@ use ostler_types::SessionId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::others::{NoAnswer, Question, Told, ask_all};
-use super::pulse::rounded;
-use super::sizes::Sizes;
-use super::{Answer, Call, Result};
+use super::history::rounded;
+use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
+use super::subtree_sizes::Sizes;
+use super::{ApiResponse, Call, Result};
 use crate::four_letter::paths::{rate, sum};
 use crate::handle::last_operation;
 use crate::http::Context;
 
 /// Number of entries per list that each server reports. It exceeds the number shown because the lists are merged.
-const TOLD: usize = 500;
+const REPORTED: usize = 500;
 
 /// Rounds the statistics for output. `ostler top --json` uses the same field names.
-fn shown(path: PathFacts) -> PathFacts {
+fn round_rates(path: PathFacts) -> PathFacts {
     PathFacts {
         reads_per_s: rounded(path.reads_per_s),
         writes_per_s: rounded(path.writes_per_s),
@@ -50,7 +50,7 @@ pub(super) struct Watched {
 
 /// The load report of one server.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub(super) struct Own {
+pub(super) struct ServerLoad {
     paths: Vec<PathFacts>,
     clients: Vec<BusyClient>,
     watched: Vec<Watched>,
@@ -58,9 +58,9 @@ pub(super) struct Own {
 
 /// The time of the previous poll, and each session's request count at that time.
 #[derive(Default)]
-pub(super) struct Counts(Mutex<Option<(Instant, HashMap<SessionId, u64>)>>);
+pub(super) struct RequestCounts(Mutex<Option<(Instant, HashMap<SessionId, u64>)>>);
 
-impl Counts {
+impl RequestCounts {
     /// Returns each connection's requests per second since the previous poll, or since it was opened.
     fn rates(&self, connections: &[ConnectionFacts]) -> Vec<f64> {
         let now = Instant::now();
@@ -82,15 +82,15 @@ impl Counts {
     }
 }
 
-impl Own {
-    pub(super) fn gather(context: &Context) -> Own {
-        let mut paths = sum(context.server.ask_workers(WorkerMessage::Paths).into_iter().flatten());
+impl ServerLoad {
+    pub(super) fn gather(context: &Context) -> ServerLoad {
+        let mut paths = sum(context.server.query_workers(WorkerMessage::Paths).into_iter().flatten());
         // Include the slowest paths, however low their request rate.
         paths.sort_by(|a, b| rate(b).total_cmp(&rate(a)));
-        let mut slow = paths.split_off(paths.len().min(TOLD / 2));
+        let mut slow = paths.split_off(paths.len().min(REPORTED / 2));
         slow.sort_by_key(|path| std::cmp::Reverse(path.latency_max_ms));
-        paths.extend(slow.into_iter().take(TOLD / 2));
-        Own {
+        paths.extend(slow.into_iter().take(REPORTED / 2));
+        ServerLoad {
             paths,
             clients: clients(context),
             watched: context.api.watched.get(|| watched(context)).to_vec(),
@@ -99,8 +99,9 @@ impl Own {
 }
 
 fn clients(context: &Context) -> Vec<BusyClient> {
-    let told = context.server.ask_workers(WorkerMessage::Connections).into_iter().flatten();
-    let connections: Vec<ConnectionFacts> = told.filter(|told| told.session != SessionId::NONE).collect();
+    let reported = context.server.query_workers(WorkerMessage::Connections).into_iter().flatten();
+    let connections: Vec<ConnectionFacts> =
+        reported.filter(|reported| reported.session != SessionId::NONE).collect();
     let mut rates: Vec<(f64, &ConnectionFacts)> =
         context.api.counts.rates(&connections).into_iter().zip(&connections).collect();
     rates.sort_by(|(one, _), (other, _)| other.total_cmp(one));
@@ -112,7 +113,7 @@ fn clients(context: &Context) -> Vec<BusyClient> {
         queued: connection.outstanding,
         last_operation: connection.last_op.map(|op| last_operation(op).to_string()).unwrap_or_default(),
     };
-    rates.into_iter().take(TOLD).map(client).collect()
+    rates.into_iter().take(REPORTED).map(client).collect()
 }
 
 /// Returns the znodes with the most watchers on this server.
@@ -122,34 +123,35 @@ fn watched(context: &Context) -> Vec<Watched> {
         let (mut top, mut cursor): (Vec<(String, usize)>, _) = (Vec::new(), Some(0));
         while let Some(from) = cursor {
             // Request only paths that would enter the top list, to avoid copying the others.
-            let least = if top.len() < TOLD { 1 } else { top.last().map_or(1, |(_, watchers)| watchers + 1) };
+            let least =
+                if top.len() < REPORTED { 1 } else { top.last().map_or(1, |(_, watchers)| watchers + 1) };
             let Some((more, next)) =
-                context.server.ask_worker(worker, |answer| WorkerMessage::WatchedMost(from, least, answer))
+                context.server.query_worker(worker, |answer| WorkerMessage::WatchedMost(from, least, answer))
             else {
                 break;
             };
             top.extend(more);
             top.sort_by_key(|(_, watchers)| std::cmp::Reverse(*watchers));
-            top.truncate(TOLD);
+            top.truncate(REPORTED);
             cursor = next;
         }
         top.into_iter().for_each(|(path, watchers)| *sums.entry(path).or_default() += watchers);
     }
-    most_watched(sums.into_iter().map(|(path, watchers)| Watched { path, watchers }), TOLD)
+    most_watched(sums.into_iter().map(|(path, watchers)| Watched { path, watchers }), REPORTED)
 }
 
-fn most_watched(all: impl Iterator<Item = Watched>, most: usize) -> Vec<Watched> {
+fn most_watched(all: impl Iterator<Item = Watched>, limit: usize) -> Vec<Watched> {
     let mut sums: BTreeMap<String, usize> = BTreeMap::new();
     all.for_each(|watched| *sums.entry(watched.path).or_default() += watched.watchers);
     let mut watched: Vec<Watched> =
         sums.into_iter().map(|(path, watchers)| Watched { path, watchers }).collect();
     watched.sort_by_key(|watched| std::cmp::Reverse(watched.watchers));
-    watched.truncate(most);
+    watched.truncate(limit);
     watched
 }
 
 /// The merged load reports of all servers.
-pub(super) struct All {
+pub(super) struct EnsembleLoad {
     now_ms: i64,
     paths: Vec<PathFacts>,
     clients: Vec<BusyClient>,
@@ -157,9 +159,9 @@ pub(super) struct All {
     no_answer: Vec<NoAnswer>,
 }
 
-impl All {
-    fn gather(context: &Context) -> All {
-        let Told { answers, no_answer } = ask_all(context, &Question::Hot, Own::gather(context));
+impl EnsembleLoad {
+    fn gather(context: &Context) -> EnsembleLoad {
+        let Replies { answers, no_answer } = query_all(context, &PeerQuery::Hot, ServerLoad::gather(context));
         let (mut paths, mut clients, mut watched) = (Vec::new(), Vec::new(), Vec::new());
         for answer in answers {
             paths.extend(answer.paths);
@@ -167,14 +169,14 @@ impl All {
             watched.extend(answer.watched);
         }
         clients.sort_by(|one, other| other.received_per_s.total_cmp(&one.received_per_s));
-        let watched = most_watched(watched.into_iter(), TOLD);
-        All { now_ms: clock::wall_ms(), paths: sum(paths), clients, watched, no_answer }
+        let watched = most_watched(watched.into_iter(), REPORTED);
+        EnsembleLoad { now_ms: clock::wall_ms(), paths: sum(paths), clients, watched, no_answer }
     }
 
-    fn top(&self, most: usize, by: impl Fn(&PathFacts) -> f64) -> Vec<PathFacts> {
+    fn top(&self, limit: usize, by: impl Fn(&PathFacts) -> f64) -> Vec<PathFacts> {
         let mut paths: Vec<&PathFacts> = self.paths.iter().filter(|path| by(path) > 0.0).collect();
         paths.sort_by(|a, b| by(b).total_cmp(&by(a)).then_with(|| a.path.cmp(&b.path)));
-        paths.into_iter().take(most).cloned().map(shown).collect()
+        paths.into_iter().take(limit).cloned().map(round_rates).collect()
     }
 }
 
@@ -189,19 +191,19 @@ struct Page<'a> {
     no_answer: &'a [NoAnswer],
 }
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<Answer> {
+pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
-    let most = query.limit()?;
+    let limit = query.limit()?;
     query.finish()?;
-    let all = context.api.hot.get(|| All::gather(context));
+    let all = context.api.hot.get(|| EnsembleLoad::gather(context));
     let sizes = context.api.sizes.get(|| Sizes::measure(&context.server));
-    Answer::json(&Page {
+    ApiResponse::json(&Page {
         now_ms: all.now_ms,
-        busiest_paths: all.top(most, rate),
-        slowest_paths: all.top(most, |path| path.latency_max_ms as f64),
-        busiest_clients: all.clients.iter().take(most).collect(),
-        most_watched: all.watched.iter().take(most).collect(),
-        largest_subtrees: sizes.first(most),
+        busiest_paths: all.top(limit, rate),
+        slowest_paths: all.top(limit, |path| path.latency_max_ms as f64),
+        busiest_clients: all.clients.iter().take(limit).collect(),
+        most_watched: all.watched.iter().take(limit).collect(),
+        largest_subtrees: sizes.first(limit),
         no_answer: &all.no_answer,
     })
 }
@@ -211,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_path_of_several_servers_is_one() {
+    fn equal_paths_of_several_servers_are_merged() {
         let path = |path: &str, reads_per_s, latency_avg_ms, latency_max_ms| PathFacts {
             path: path.to_owned(),
             reads_per_s,
@@ -222,7 +224,7 @@ mod tests {
         let all = [path("/a", 3.0, 1.0, 5), path("/b", 2.0, 0.0, 0), path("/a", 1.0, 5.0, 2)];
         let paths = sum(all);
         assert_eq!(paths, [path("/a", 4.0, 2.0, 5), path("/b", 2.0, 0.0, 0)]);
-        let all = All { now_ms: 0, paths, clients: vec![], watched: vec![], no_answer: vec![] };
+        let all = EnsembleLoad { now_ms: 0, paths, clients: vec![], watched: vec![], no_answer: vec![] };
         assert_eq!(all.top(1, rate)[0].path, "/a");
         assert_eq!(
             all.top(9, |path| path.latency_max_ms as f64).len(),

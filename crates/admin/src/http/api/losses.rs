@@ -10,32 +10,32 @@ use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::error::{ApiError, Result};
-use super::others::{NoAnswer, Question, Told, ask_all};
-use super::{Answer, Call, sessions};
+use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
+use super::{ApiResponse, Call, sessions};
 use crate::http::Context;
 
 /// Default length of the time range.
 const DAY_MS: i64 = 24 * 3_600_000;
 /// Maximum number of points in the timeline.
-const POINTS: i64 = 288;
+const MAX_POINTS: i64 = 288;
 /// Available bucket widths: 1, 5, 10 and 30 minutes, 1 and 6 hours, and a day.
 const STEPS_MS: [i64; 7] = [60_000, 300_000, 600_000, 1_800_000, 3_600_000, 21_600_000, 86_400_000];
 /// Maximum number of mass-loss events in a response.
-const MOST_EVENTS: usize = 50;
+const MAX_EVENTS: usize = 50;
 /// A record may still change for this long: the client may reconnect, or the owning server may report more detail.
-const FRESH_MS: i64 = 300_000;
+const MUTABLE_MS: i64 = 300_000;
 
 /// Cache of the session losses recorded on this server. A record is re-read only while it may still change.
 #[derive(Default)]
-pub(super) struct Known(Mutex<HashMap<SessionId, Loss>>);
+pub(super) struct LossCache(Mutex<HashMap<SessionId, Loss>>);
 
-impl Known {
-    pub(super) fn look(&self, context: &Context) -> Vec<Loss> {
+impl LossCache {
+    pub(super) fn refresh(&self, context: &Context) -> Vec<Loss> {
         let [_, lost] = context.server.recorder.past();
         let now_ms = clock::wall_ms();
         let mut known = self.0.lock();
         let still: HashSet<SessionId> = lost.iter().copied().collect();
-        known.retain(|session, loss| still.contains(session) && now_ms - loss.at_ms > FRESH_MS);
+        known.retain(|session, loss| still.contains(session) && now_ms - loss.at_ms > MUTABLE_MS);
         for session in lost {
             if !known.contains_key(&session)
                 && let Some(loss) = loss(session, context)
@@ -63,17 +63,17 @@ fn loss(session: SessionId, context: &Context) -> Option<Loss> {
 }
 
 /// The losses reported by all servers, deduplicated.
-pub(super) struct All {
+pub(super) struct EnsembleLosses {
     /// Sorted by time, oldest first.
     losses: Vec<Loss>,
     no_answer: Vec<NoAnswer>,
 }
 
-impl All {
-    pub(super) fn gather(context: &Context) -> All {
-        let own = (context.server.server_id(), context.api.lost.look(context));
-        let Told { answers, no_answer } = ask_all(context, &Question::Losses, own);
-        All { losses: merge(answers), no_answer }
+impl EnsembleLosses {
+    pub(super) fn gather(context: &Context) -> EnsembleLosses {
+        let own = (context.server.server_id(), context.api.lost.refresh(context));
+        let Replies { answers, no_answer } = query_all(context, &PeerQuery::Losses, own);
+        EnsembleLosses { losses: merge(answers), no_answer }
     }
 
     /// Returns the losses in the inclusive time range.
@@ -92,10 +92,10 @@ fn merge(answers: Vec<(i64, Vec<Loss>)>) -> Vec<Loss> {
         for loss in losses {
             let is_owner = loss.server == server;
             match merged.get_mut(&loss.session) {
-                Some((knows, known)) => {
+                Some((is_from_owner, known)) => {
                     let has_returned = known.has_returned || loss.has_returned;
-                    if is_owner && !*knows {
-                        (*knows, *known) = (true, loss);
+                    if is_owner && !*is_from_owner {
+                        (*is_from_owner, *known) = (true, loss);
                     }
                     known.has_returned = has_returned;
                 }
@@ -138,7 +138,7 @@ fn points(losses: &[Loss], every_ms: i64) -> Vec<Point> {
     points.into_iter().map(|(at_ms, causes)| Point { at_ms, causes }).collect()
 }
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<Answer> {
+pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let now_ms = clock::wall_ms();
     let until_ms = query.number("until_ms")?.unwrap_or(now_ms);
@@ -147,20 +147,20 @@ pub(super) fn get(call: &Call, context: &Context) -> Result<Answer> {
     if from_ms >= until_ms {
         return Err(ApiError::bad_request("from_ms must be before until_ms"));
     }
-    let all = context.api.losses.get(|| All::gather(context));
+    let all = context.api.losses.get(|| EnsembleLosses::gather(context));
     let losses = all.between(from_ms, until_ms);
-    let length = until_ms.saturating_sub(from_ms) / POINTS;
+    let length = until_ms.saturating_sub(from_ms) / MAX_POINTS;
     let every_ms = STEPS_MS.into_iter().find(|&step| step >= length).unwrap_or(STEPS_MS[6]);
     let mut events = mass_losses(losses, now_ms);
-    if events.len() > MOST_EVENTS {
+    if events.len() > MAX_EVENTS {
         events.sort_by_key(|event| std::cmp::Reverse(event.sessions));
-        events.truncate(MOST_EVENTS);
+        events.truncate(MAX_EVENTS);
         events.sort_by_key(|event| std::cmp::Reverse(event.until_ms));
     }
     let kept_ms = context.server.config.sessions.records.ended_for.as_millis() as i64;
     let is_full = all.losses.len() >= context.server.config.sessions.records.ended / 2;
     let oldest_ms = all.losses.first().filter(|_| is_full).map(|loss| loss.at_ms);
-    Answer::json(&Timeline {
+    ApiResponse::json(&Timeline {
         from_ms,
         until_ms,
         every_ms,
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_that_had_a_session_knows_its_cause() {
+    fn the_owning_server_determines_the_cause() {
         let silent = loss("0x1", 2, 5, Cause::ClientSilent, false);
         let stopped = loss("0x1", 2, 5, Cause::ServerStopped, true);
         let other = loss("0x2", 3, 1, Cause::Unknown, false);

@@ -15,32 +15,32 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::access::Need;
-use super::client::Session;
+use super::caller::Caller;
 use super::error::{ApiError, Result};
+use super::local_session::Session;
 use super::overview::{Member, Overview};
-use super::who::Who;
-use super::{Answer, Call};
+use super::{ApiResponse, Call};
 use crate::http::Context;
 
 const CONFIG: &str = "/zookeeper/config";
 /// Time that a request waits for its reconfiguration before it returns 202. Most rejections arrive immediately.
-const AT_ONCE: Duration = Duration::from_secs(2);
+const RESPONSE_WAIT: Duration = Duration::from_secs(2);
 /// Timeout for a reconfiguration. A new server may have to fetch a large snapshot.
-const LONGEST: Duration = Duration::from_secs(24 * 3_600);
+const RECONFIG_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 /// Tracks the reconfigurations started over HTTP on this server.
 #[derive(Clone, Default)]
-pub(super) struct Changes(Arc<Mutex<Past>>);
+pub(super) struct Reconfigurations(Arc<Mutex<ReconfigState>>);
 
 #[derive(Default)]
-struct Past {
-    last: Option<Ended>,
+struct ReconfigState {
+    last: Option<ReconfigOutcome>,
     /// The log index of the pending reconfiguration, and the time at which this server first saw it.
     seen: Option<(LogIndex, i64)>,
 }
 
 #[derive(Clone, Debug, Serialize)]
-struct Ended {
+struct ReconfigOutcome {
     ended_ms: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<serde_json::Value>,
@@ -49,18 +49,18 @@ struct Ended {
 #[derive(Serialize)]
 struct Page<'a> {
     version: String,
-    members: Vec<Shown<'a>>,
+    members: Vec<MemberJson<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     change: Option<Change>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    last_change: Option<Ended>,
+    last_change: Option<ReconfigOutcome>,
     may_change: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     why_not: Option<String>,
 }
 
 #[derive(Serialize)]
-struct Shown<'a> {
+struct MemberJson<'a> {
     #[serde(flatten)]
     member: &'a Member,
     /// The server specification after `server.N=`.
@@ -77,8 +77,8 @@ struct Change {
     leaving: Vec<i64>,
 }
 
-/// Returns the reason why `who` cannot change the membership, if any.
-pub(super) fn why_not(who: &Who, context: &Context) -> Option<String> {
+/// Returns the reason why `caller` cannot change the membership, if any.
+pub(super) fn why_not(caller: &Caller, context: &Context) -> Option<String> {
     let state = context.server.state.read();
     if state.membership().members.is_empty() {
         let text = "The server is standalone: its configuration has no server.N lines, or a single one and \
@@ -88,10 +88,10 @@ pub(super) fn why_not(who: &Who, context: &Context) -> Option<String> {
     if !state.settings().reconfig_enabled {
         return Some("Set reconfigEnabled=true in the configuration of every server.".to_owned());
     }
-    let may_write = who.check(Need::Znodes, context).is_ok()
+    let may_write = caller.check(Need::Znodes, context).is_ok()
         && state
             .lookup(CONFIG)
-            .is_some_and(|config| state.is_allowed(&config, Perms::WRITE, &who.identities));
+            .is_some_and(|config| state.is_allowed(&config, Perms::WRITE, &caller.identities));
     (!may_write).then(|| {
         format!(
             "Permission denied: changing the membership needs the super user or write access to {CONFIG}."
@@ -121,14 +121,14 @@ fn change(membership: &Membership, since_ms: i64, behind: impl Fn(i64) -> Option
     Some(Change { since_ms, text, joining, leaving })
 }
 
-impl Changes {
+impl Reconfigurations {
     /// Returns the time at which the pending reconfiguration was first seen.
     fn since_ms(&self, begun: Option<LogIndex>) -> i64 {
-        let (mut past, now_ms) = (self.0.lock(), clock::wall_ms());
-        match (begun, past.seen) {
+        let (mut state, now_ms) = (self.0.lock(), clock::wall_ms());
+        match (begun, state.seen) {
             (Some(begun), Some((seen, since_ms))) if seen == begun => since_ms,
             (begun, _) => {
-                past.seen = begun.map(|begun| (begun, now_ms));
+                state.seen = begun.map(|begun| (begun, now_ms));
                 now_ms
             }
         }
@@ -136,18 +136,18 @@ impl Changes {
 
     fn ended(&self, error: Option<&ApiError>) {
         let error = error.map(ApiError::json);
-        self.0.lock().last = Some(Ended { ended_ms: clock::wall_ms(), error });
+        self.0.lock().last = Some(ReconfigOutcome { ended_ms: clock::wall_ms(), error });
     }
 }
 
-pub(super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
+pub(super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
-    show(StatusCode::OK, who, context)
+    show(StatusCode::OK, caller, context)
 }
 
-fn show(status: StatusCode, who: &Who, context: &Context) -> Result<Answer> {
+fn show(status: StatusCode, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     let overview = context.api.overview.get(|| Overview::gather(context));
-    let why_not = why_not(who, context);
+    let why_not = why_not(caller, context);
     let last_change = context.api.changes.0.lock().last.clone();
     let state = context.server.state.read();
     let membership = state.membership();
@@ -158,19 +158,19 @@ fn show(status: StatusCode, who: &Who, context: &Context) -> Result<Answer> {
     };
     let page = Page {
         version: format!("{:x}", membership.version.0),
-        members: overview.members.iter().map(|member| Shown { member, line: line(member.id) }).collect(),
+        members: overview.members.iter().map(|member| MemberJson { member, line: line(member.id) }).collect(),
         change: change(membership, since_ms, |id| overview.progress.get(&id).cloned()),
         last_change,
         may_change: why_not.is_none(),
         why_not,
     };
-    Answer::with_status(status, &page)
+    ApiResponse::with_status(status, &page)
 }
 
 /// The body of a reconfiguration request. The fields match the arguments of `ostler reconfig`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct ReconfigBody {
     #[serde(default)]
     joining: Vec<String>,
     #[serde(default)]
@@ -180,10 +180,10 @@ struct Wanted {
 }
 
 /// The lists of a reconfig request: joining servers, leaving servers and the complete membership.
-type Lists = (Option<String>, Option<String>, Option<String>);
+type ReconfigLists = (Option<String>, Option<String>, Option<String>);
 
-impl Wanted {
-    fn lists(&self) -> Result<Lists> {
+impl ReconfigBody {
+    fn lists(&self) -> Result<ReconfigLists> {
         let list = |items: Vec<String>| (!items.is_empty()).then(|| items.join(","));
         let lines = self.joining.iter().chain(self.members.iter().flatten());
         if let Some(line) = lines.clone().find(|line| !line.starts_with("server.") || line.contains(',')) {
@@ -269,13 +269,13 @@ fn refused(code: ErrorCode) -> ApiError {
 }
 
 /// Starts a reconfiguration. It may complete much later; `last_change` reports the outcome.
-pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
-    let wanted: Wanted = call.body()?;
-    let ((mut joining, mut leaving, mut members), mut config_id) = (wanted.lists()?, wanted.version()?);
-    if let Some(why) = why_not(who, context) {
-        return Err(who.refusal(&why));
+pub(super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+    let body: ReconfigBody = call.body()?;
+    let ((mut joining, mut leaving, mut members), mut config_id) = (body.lists()?, body.version()?);
+    if let Some(why) = why_not(caller, context) {
+        return Err(caller.refusal(&why));
     }
-    if wanted.needs_all_members() {
+    if body.needs_all_members() {
         if context.server.secure_port.is_none() {
             let text = "a joining server has no client port: add ;CLIENTPORT to its line. The port is \
              optional only if clients connect with TLS (secureClientPort)";
@@ -283,11 +283,11 @@ pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
         }
         let state = context.server.state.read();
         let membership = state.membership();
-        (joining, leaving, members) = (None, None, Some(wanted.all_members(membership)?));
+        (joining, leaving, members) = (None, None, Some(body.all_members(membership)?));
         // Require the current version, because a concurrent reconfiguration would make this list stale.
         config_id = if config_id == -1 { membership.version.0 } else { config_id };
     }
-    let mut session = Session::open(who, &context.server)?;
+    let mut session = Session::open(caller, &context.server)?;
     let changes = context.api.changes.clone();
     let (sender, end) = channel();
     let work = move || {
@@ -297,7 +297,7 @@ pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
             new_members: members.as_deref().map(Into::into),
             config_id,
         };
-        let error = match session.call(&request, Instant::now() + LONGEST) {
+        let error = match session.call(&request, Instant::now() + RECONFIG_TIMEOUT) {
             Ok(Ok(_)) => None,
             Ok(Err(code)) => Some(refused(code)),
             Err(error) => Some(ApiError::unknown(error)),
@@ -309,13 +309,13 @@ pub(super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
     let isolated = move || ostler_platform::side_task::catch(work);
     let spawned = std::thread::Builder::new().name("ostler-reconfig".to_owned()).spawn(isolated);
     spawned.map_err(|error| ApiError::not_serving(format!("Failed to start the change: {error}.")))?;
-    let ended = end.recv_timeout(AT_ONCE);
-    context.api.overview.forget();
+    let ended = end.recv_timeout(RESPONSE_WAIT);
+    context.api.overview.invalidate();
     match ended {
         Ok(Some(error)) => Err(error),
-        Ok(None) => show(StatusCode::OK, who, context),
+        Ok(None) => show(StatusCode::OK, caller, context),
         Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
-            show(StatusCode::ACCEPTED, who, context)
+            show(StatusCode::ACCEPTED, caller, context)
         }
     }
 }
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_tells_who_comes_and_who_goes() {
+    fn a_change_lists_joining_and_leaving_servers() {
         let id = WriteId { session: SessionId(1), generation: Generation(1), sequence: Sequence(1) };
         let target = members(&[(1, "a"), (3, "other"), (4, "d"), (5, "e")]);
         let membership = Membership {
@@ -357,9 +357,10 @@ mod tests {
     }
 
     #[test]
-    fn a_request_names_a_difference_or_everybody() {
-        let lists =
-            |json: &str| serde_json::from_str::<Wanted>(json).unwrap().lists().map_err(|error| error.code);
+    fn a_request_is_incremental_or_lists_all_members() {
+        let lists = |json: &str| {
+            serde_json::from_str::<ReconfigBody>(json).unwrap().lists().map_err(|error| error.code)
+        };
         let line = "server.4=d:1:2;3";
         assert_eq!(
             lists(&format!(r#"{{"joining": ["{line}"], "leaving": [1, 2]}}"#)),
@@ -370,7 +371,7 @@ mod tests {
             assert_eq!(lists(wrong), Err("bad_request"), "{wrong}");
         }
         let version = |text: &str| {
-            Wanted { version: Some(text.into()), ..serde_json::from_str("{}").unwrap() }.version()
+            ReconfigBody { version: Some(text.into()), ..serde_json::from_str("{}").unwrap() }.version()
         };
         assert_eq!(version("1000000ab"), Ok(0x1_0000_00ab));
         assert!(version("x").is_err());
@@ -379,13 +380,13 @@ mod tests {
     #[test]
     fn a_server_without_a_client_port_joins_with_a_list_of_all() {
         let membership = Membership { members: members(&[(1, "a"), (2, "b")]), ..Membership::default() };
-        let wanted = |json: &str| serde_json::from_str::<Wanted>(json).unwrap();
-        let with_tls = wanted(r#"{"joining": ["server.3=c:1:2:observer"], "leaving": [1]}"#);
+        let body = |json: &str| serde_json::from_str::<ReconfigBody>(json).unwrap();
+        let with_tls = body(r#"{"joining": ["server.3=c:1:2:observer"], "leaving": [1]}"#);
         assert!(with_tls.needs_all_members());
         let all = "server.2=b:1:2:participant;0.0.0.0:3,server.3=c:1:2:observer";
         assert_eq!(with_tls.all_members(&membership).unwrap(), all);
-        assert!(!wanted(r#"{"joining": ["server.3=c:1:2;3"]}"#).needs_all_members());
-        let wrong = wanted(r#"{"joining": ["server.3=c:1:2", "server.4=d"]}"#);
+        assert!(!body(r#"{"joining": ["server.3=c:1:2;3"]}"#).needs_all_members());
+        let wrong = body(r#"{"joining": ["server.3=c:1:2", "server.4=d"]}"#);
         assert_eq!(wrong.all_members(&membership).unwrap_err().code, "bad_request");
     }
 }

@@ -9,26 +9,26 @@
 //!
 //! Handlers may wait for other threads, so they run in `Context::run_blocking`. No handler holds the state lock for
 //! longer than it takes to visit a few thousand znodes or a few hundred sessions. Frequently polled results are cached
-//! in a `Fresh`.
+//! in a `Cached`.
 
 mod access;
-mod account;
-mod client;
+mod cache;
+mod caller;
+mod cross_site;
 mod error;
-mod fresh;
-mod guard;
+mod history;
 mod hot;
+mod local_session;
 mod logins;
 mod losses;
+mod member_status;
 mod members;
-mod others;
 mod overview;
-mod pulse;
+mod peer_query;
 mod query;
 mod sessions;
-mod sizes;
+mod subtree_sizes;
 mod tree;
-mod who;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -44,13 +44,13 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::access::admit;
 pub use self::access::{Need, Policy};
+use self::cache::Cached;
+pub(crate) use self::caller::Caller;
 pub(crate) use self::error::ApiError;
 use self::error::Result;
-use self::fresh::Fresh;
+use self::history::Sampler;
 use self::logins::Logins;
-use self::pulse::Pulse;
 use self::query::Query;
-pub(crate) use self::who::Who;
 use ostler_peers::Peers;
 
 use crate::http::context::MAX_BLOCKING_QUERIES;
@@ -59,16 +59,16 @@ use crate::http::{Client, Context, Request, Response, Routes, reply, starting};
 const ROOT: &str = "/api/v1/";
 const JSON: &str = "application/json";
 /// Allowance in a request body for everything except znode data.
-const SMALL_BODY: usize = 64 << 10;
+const BODY_OVERHEAD: usize = 64 << 10;
 
-type Handler = fn(&Call, &Who, &Context) -> Result<Answer>;
+type Handler = fn(&Call, &Caller, &Context) -> Result<ApiResponse>;
 
 /// Every resource below [`ROOT`], with the access that it requires. The rows of one resource are adjacent.
 static RESOURCES: &[(&str, Method, Need, Handler)] = &[
-    ("history", Method::GET, Need::Nothing, |call, _, context| pulse::get(call, context)),
+    ("history", Method::GET, Need::Nothing, |call, _, context| history::get(call, context)),
     ("hot", Method::GET, Need::Admin, |call, _, context| hot::get(call, context)),
-    ("login", Method::POST, Need::Nothing, who::login),
-    ("logout", Method::POST, Need::Nothing, who::logout),
+    ("login", Method::POST, Need::Nothing, caller::login),
+    ("logout", Method::POST, Need::Nothing, caller::logout),
     ("losses", Method::GET, Need::Admin, |call, _, context| losses::get(call, context)),
     // The Helm chart's pods read this from each other without credentials.
     ("members", Method::GET, Need::Nothing, members::get),
@@ -76,11 +76,13 @@ static RESOURCES: &[(&str, Method, Need, Handler)] = &[
     ("overview", Method::GET, Need::Nothing, |call, _, context| overview::get(call, context)),
     ("search", Method::GET, Need::Znodes, tree::search::get),
     ("sessions", Method::GET, Need::Admin, |call, _, context| sessions::list(call, context)),
-    ("sessions/*", Method::GET, Need::Admin, |call, who, context| {
-        sessions::explain(call.id(), call, who, context)
+    ("sessions/*", Method::GET, Need::Admin, |call, caller, context| {
+        sessions::explain(call.id(), call, caller, context)
     }),
-    ("sessions/*", Method::DELETE, Need::Super, |call, who, context| sessions::end(call.id(), who, context)),
-    ("whoami", Method::GET, Need::Nothing, who::whoami),
+    ("sessions/*", Method::DELETE, Need::Super, |call, caller, context| {
+        sessions::end(call.id(), caller, context)
+    }),
+    ("whoami", Method::GET, Need::Nothing, caller::whoami),
     ("znode", Method::GET, Need::Znodes, tree::znode::get),
     ("znode", Method::POST, Need::Znodes, tree::changes::create),
     ("znode", Method::PUT, Need::Znodes, tree::changes::set),
@@ -99,7 +101,7 @@ pub(crate) fn add(routes: &mut Routes) {
         for &(_, ref method, need, handler) in rows {
             let refuse =
                 |_: &Request, error: Option<ApiError>| error.map_or_else(starting, |error| error.response());
-            let handler = move |context, who, request| serve(handler, context, who, request);
+            let handler = move |context, caller, request| serve(handler, context, caller, request);
             routes.add_guarded(method.clone(), &path, need, refuse, handler);
         }
         let methods = rows.iter().map(|row| row.1.as_str()).collect::<Vec<_>>().join(", ");
@@ -118,21 +120,21 @@ fn resource(path: &str) -> &str {
     path.strip_prefix(ROOT).unwrap_or_default()
 }
 
-async fn serve(handler: Handler, context: Arc<Context>, who: Who, mut request: Request) -> Response {
+async fn serve(handler: Handler, context: Arc<Context>, caller: Caller, mut request: Request) -> Response {
     // Base64 expands znode data by a third, and JSON escaping can expand text several times.
-    let most = context.server.config.requests.max_frame_bytes.get() as usize * 2 + SMALL_BODY;
-    let body = request.body(most).await.map_err(|refusal| no_body(&refusal, most));
-    let turn = context.api.turns.clone().acquire_owned().await.expect("the semaphore is never closed");
+    let limit = context.server.config.requests.max_frame_bytes.get() as usize * 2 + BODY_OVERHEAD;
+    let body = request.body(limit).await.map_err(|refusal| body_error(&refusal, limit));
+    let permit = context.api.permits.clone().acquire_owned().await.expect("the semaphore is never closed");
     let work = move |context: &Context| {
-        let (_turn, Request { parts, client, .. }) = (turn, request);
+        let (_permit, Request { parts, client, .. }) = (permit, request);
         let call = Call { parts, client, body: body? };
-        guard::refuse_foreign_pages(&call.parts.headers)?;
+        cross_site::reject_cross_site(&call.parts.headers)?;
         if ![Method::GET, Method::HEAD].contains(&call.parts.method) {
-            call.must_be_json()?;
+            call.require_json()?;
         }
-        handler(&call, &who, context)
+        handler(&call, &caller, context)
     };
-    context.run_blocking(work).await.map_or_else(|error| error.response(), |Answer(response)| response)
+    context.run_blocking(work).await.map_or_else(|error| error.response(), |ApiResponse(response)| response)
 }
 
 /// Connects the API to the peer links, so that this server can query its peers and answer their queries.
@@ -141,16 +143,16 @@ pub fn join(peers: &Arc<Peers>, context: &Arc<Context>) {
     let _ = context.server.peers.set(Arc::downgrade(peers));
     let context = Arc::downgrade(context);
     peers.answer_with(Arc::new(move |question: Bytes| {
-        context.upgrade().map(|context| others::answer(&question, &context)).unwrap_or_default()
+        context.upgrade().map(|context| peer_query::answer(&question, &context)).unwrap_or_default()
     }));
 }
 
-fn no_body(refusal: &Response, most: usize) -> ApiError {
+fn body_error(refusal: &Response, limit: usize) -> ApiError {
     match refusal.status() {
         StatusCode::PAYLOAD_TOO_LARGE => ApiError::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "too_large",
-            format!("The request body exceeds {most} bytes."),
+            format!("The request body exceeds {limit} bytes."),
             "Split the data, or raise jute.maxbuffer on all servers and clients.",
         ),
         StatusCode::SERVICE_UNAVAILABLE => {
@@ -169,39 +171,39 @@ fn no_body(refusal: &Response, most: usize) -> ApiError {
 pub struct Api {
     /// Limits the API to half of the blocking queries, so that requests waiting for unreachable servers do not delay
     /// metrics and health checks.
-    turns: Arc<Semaphore>,
-    /// Recent counter samples, collected by [`Pulse::run`].
-    pub pulse: Pulse,
+    permits: Arc<Semaphore>,
+    /// Recent counter samples, collected by [`Sampler::run`].
+    pub sampler: Sampler,
     logins: Logins,
-    changes: members::Changes,
-    lost: losses::Known,
-    counts: hot::Counts,
-    overview: Fresh<overview::Overview>,
-    history: Fresh<pulse::Histories>,
-    sessions: Fresh<sessions::All>,
-    losses: Fresh<losses::All>,
-    hot: Fresh<hot::All>,
-    watched: Fresh<Vec<hot::Watched>>,
-    sizes: Fresh<sizes::Sizes>,
+    changes: members::Reconfigurations,
+    lost: losses::LossCache,
+    counts: hot::RequestCounts,
+    overview: Cached<overview::Overview>,
+    history: Cached<history::Histories>,
+    sessions: Cached<sessions::EnsembleSessions>,
+    losses: Cached<losses::EnsembleLosses>,
+    hot: Cached<hot::EnsembleLoad>,
+    watched: Cached<Vec<hot::Watched>>,
+    sizes: Cached<subtree_sizes::Sizes>,
 }
 
 impl Default for Api {
     fn default() -> Api {
         let seconds = Duration::from_secs;
         Api {
-            turns: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES / 2)),
-            pulse: Pulse::default(),
+            permits: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES / 2)),
+            sampler: Sampler::default(),
             logins: Logins::default(),
-            changes: members::Changes::default(),
-            lost: losses::Known::default(),
-            counts: hot::Counts::default(),
-            overview: Fresh::new(seconds(1)),
-            history: Fresh::new(seconds(2)),
-            sessions: Fresh::new(seconds(1)),
-            losses: Fresh::new(seconds(2)),
-            hot: Fresh::new(seconds(2)),
-            watched: Fresh::new(seconds(30)),
-            sizes: Fresh::new(seconds(60)),
+            changes: members::Reconfigurations::default(),
+            lost: losses::LossCache::default(),
+            counts: hot::RequestCounts::default(),
+            overview: Cached::new(seconds(1)),
+            history: Cached::new(seconds(2)),
+            sessions: Cached::new(seconds(1)),
+            losses: Cached::new(seconds(2)),
+            hot: Cached::new(seconds(2)),
+            watched: Cached::new(seconds(30)),
+            sizes: Cached::new(seconds(60)),
         }
     }
 }
@@ -214,19 +216,19 @@ pub(crate) struct Call {
 }
 
 /// A successful response.
-pub(crate) struct Answer(Response);
+pub(crate) struct ApiResponse(Response);
 
-impl Answer {
-    fn json(value: &impl Serialize) -> Result<Answer> {
-        Answer::with_status(StatusCode::OK, value)
+impl ApiResponse {
+    fn json(value: &impl Serialize) -> Result<ApiResponse> {
+        ApiResponse::with_status(StatusCode::OK, value)
     }
 
-    fn with_status(status: StatusCode, value: &impl Serialize) -> Result<Answer> {
+    fn with_status(status: StatusCode, value: &impl Serialize) -> Result<ApiResponse> {
         let body = serde_json::to_vec(value).expect("responses always serialize");
-        Ok(Answer(reply(status, JSON, body)))
+        Ok(ApiResponse(reply(status, JSON, body)))
     }
 
-    fn with_cookie(mut self, cookie: String) -> Answer {
+    fn with_cookie(mut self, cookie: String) -> ApiResponse {
         let cookie = HeaderValue::from_str(&cookie).expect("a cookie is a valid header value");
         self.0.headers_mut().append(SET_COOKIE, cookie);
         self
@@ -250,7 +252,7 @@ impl Call {
     }
 
     /// Requires a JSON content type, which a cross-site HTML form cannot send.
-    fn must_be_json(&self) -> Result<()> {
+    fn require_json(&self) -> Result<()> {
         let given =
             self.parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let media_type = given.split(';').next().unwrap_or_default().trim();

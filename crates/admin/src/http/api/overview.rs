@@ -8,10 +8,10 @@ use ostler_runtime::backups::BackupState;
 use ostler_types::Zxid;
 use serde::Serialize;
 
-use super::account::Account;
-use super::others::{Question, Told, ask_all};
-use super::pulse::rounded;
-use super::{Answer, Call, Result};
+use super::history::rounded;
+use super::member_status::MemberStatus;
+use super::peer_query::{PeerQuery, Replies, query_all};
+use super::{ApiResponse, Call, Result};
 use crate::http::Context;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -30,7 +30,7 @@ pub(super) struct Member {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 enum State {
-    Serving(Figures),
+    Serving(ServingStats),
     NotServing {
         reason: String,
         version: String,
@@ -46,7 +46,7 @@ enum State {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
-struct Figures {
+struct ServingStats {
     mode: String,
     version: String,
     up_since_ms: i64,
@@ -74,7 +74,7 @@ struct Link {
 }
 
 #[derive(Clone, Debug, Serialize)]
-struct RatesShown {
+struct EnsembleRates {
     received_per_s: f64,
     sent_per_s: f64,
     transactions_per_s: f64,
@@ -102,7 +102,7 @@ pub(super) struct Overview {
     health: Health,
     pub(super) members: Vec<Member>,
     links: Vec<Link>,
-    rates: RatesShown,
+    rates: EnsembleRates,
     totals: Totals,
     /// The backup state from the server that reports the most recently archived changes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -113,17 +113,17 @@ pub(super) struct Overview {
 }
 
 /// A member as listed in the configuration.
-struct Configured {
+struct ConfiguredMember {
     id: i64,
     role: String,
     votes: bool,
     address: Option<String>,
 }
 
-fn configured(context: &Context) -> Vec<Configured> {
+fn configured(context: &Context) -> Vec<ConfiguredMember> {
     let state = context.server.state.read();
     let members = state.membership().by_id(&state.membership().members);
-    let member = |(id, member): (ostler_types::ServerId, &ostler_tree::Member)| Configured {
+    let member = |(id, member): (ostler_types::ServerId, &ostler_tree::Member)| ConfiguredMember {
         id: id.get(),
         role: member.spec.role.to_string(),
         votes: member.spec.votes(),
@@ -132,32 +132,38 @@ fn configured(context: &Context) -> Vec<Configured> {
             false => format!("{host}:{port}"),
         }),
     };
-    let members: Vec<Configured> = members.into_iter().map(member).collect();
+    let members: Vec<ConfiguredMember> = members.into_iter().map(member).collect();
     if !members.is_empty() {
         return members;
     }
     // A standalone server has no member list.
     let address =
         context.server.client_port.or(context.server.secure_port).map(|port| format!("localhost:{port}"));
-    vec![Configured { id: context.server.server_id(), role: "participant".to_owned(), votes: true, address }]
+    vec![ConfiguredMember {
+        id: context.server.server_id(),
+        role: "participant".to_owned(),
+        votes: true,
+        address,
+    }]
 }
 
 impl Overview {
     pub(super) fn gather(context: &Context) -> Overview {
-        let Told { answers, no_answer } = ask_all(context, &Question::Account, Account::own(context));
+        let Replies { answers, no_answer } =
+            query_all(context, &PeerQuery::Account, MemberStatus::own(context));
         let errors: BTreeMap<i64, String> =
             no_answer.into_iter().map(|silent| (silent.server, silent.error)).collect();
         let members = configured(context);
-        let accounts: BTreeMap<i64, &Account> =
-            answers.iter().map(|account| (account.server, account)).collect();
-        let is_heard = |id: i64| answers.iter().any(|account| account.connected.contains(&id));
+        let statuses: BTreeMap<i64, &MemberStatus> =
+            answers.iter().map(|status| (status.server, status)).collect();
+        let has_link = |id: i64| answers.iter().any(|status| status.connected.contains(&id));
         let error = |id: i64| errors.get(&id).cloned().unwrap_or_else(|| "it is not connected".to_owned());
-        let judged = |&Configured { id, votes, .. }: &Configured| match accounts.get(&id) {
-            Some(account) => account.judged(votes),
+        let health_input = |&ConfiguredMember { id, votes, .. }: &ConfiguredMember| match statuses.get(&id) {
+            Some(status) => status.health_input(votes),
             None => health::Server {
                 name: Name::Number(id),
                 votes,
-                service: match is_heard(id) {
+                service: match has_link(id) {
                     true => Service::Untold { why: error(id) },
                     false => Service::Silent,
                 },
@@ -165,27 +171,31 @@ impl Overview {
                 notes: Notes::default(),
             },
         };
-        let judged: Vec<health::Server> = members.iter().map(judged).collect();
-        let newest = answers.iter().map(Account::zxid).max().unwrap_or_default();
+        let health_input: Vec<health::Server> = members.iter().map(health_input).collect();
+        let newest = answers.iter().map(MemberStatus::zxid).max().unwrap_or_default();
         Overview {
             now_ms: clock::wall_ms(),
             server: context.server.server_id(),
-            health: Health::of(&judged, Scope::Ensemble, &format!("server {}", context.server.server_id())),
+            health: Health::of(
+                &health_input,
+                Scope::Ensemble,
+                &format!("server {}", context.server.server_id()),
+            ),
             links: links(&members, &answers),
             rates: rates(&answers),
             totals: totals(context, &answers),
             backup: answers
                 .iter()
-                .filter_map(|account| account.backup.clone())
+                .filter_map(|status| status.backup.clone())
                 .max_by_key(|state| state.archived_ms),
-            progress: answers.iter().flat_map(|account| account.progress.iter().cloned()).collect(),
+            progress: answers.iter().flat_map(|status| status.progress.iter().cloned()).collect(),
             members: members
                 .into_iter()
-                .map(|Configured { id, role, address, .. }| {
-                    let state = match accounts.get(&id) {
-                        Some(account) => State::told(account, newest),
+                .map(|ConfiguredMember { id, role, address, .. }| {
+                    let state = match statuses.get(&id) {
+                        Some(status) => State::from_status(status, newest),
                         None => {
-                            if is_heard(id) {
+                            if has_link(id) {
                                 State::Connected { reason: error(id) }
                             } else {
                                 State::Unreachable { error: error(id) }
@@ -200,63 +210,64 @@ impl Overview {
 }
 
 impl State {
-    fn told(account: &Account, newest: Zxid) -> State {
-        let Account { version, up_since_ms, .. } = account.clone();
-        let Some(mode) = account.mode.clone() else {
+    fn from_status(status: &MemberStatus, newest: Zxid) -> State {
+        let MemberStatus { version, up_since_ms, .. } = status.clone();
+        let Some(mode) = status.mode.clone() else {
             let reason = health::NOT_READY.to_owned();
             return State::NotServing { reason, version, up_since_ms };
         };
-        State::Serving(Figures {
+        State::Serving(ServingStats {
             mode,
             version,
             up_since_ms,
-            zxid: account.zxid().to_string(),
+            zxid: status.zxid().to_string(),
             // The lag is undefined between zxids of different leaders.
-            lag: newest.since(account.zxid()).unwrap_or(0),
-            connections: account.connections,
-            outstanding: account.outstanding,
-            received_per_s: account.received_per_s,
-            sent_per_s: account.sent_per_s,
-            latency_avg_ms: account.latency_avg_ms,
-            latency_max_ms: account.latency_max_ms,
-            memory_used_bytes: account.memory_used_bytes,
-            memory_limit_bytes: account.memory_limit_bytes,
-            trouble: Notes::read(&account.notes).trouble,
+            lag: newest.since(status.zxid()).unwrap_or(0),
+            connections: status.connections,
+            outstanding: status.outstanding,
+            received_per_s: status.received_per_s,
+            sent_per_s: status.sent_per_s,
+            latency_avg_ms: status.latency_avg_ms,
+            latency_max_ms: status.latency_max_ms,
+            memory_used_bytes: status.memory_used_bytes,
+            memory_limit_bytes: status.memory_limit_bytes,
+            trouble: Notes::read(&status.notes).trouble,
         })
     }
 }
 
 /// Returns one link per pair of members, if at least one of the two has reported its status.
-fn links(members: &[Configured], accounts: &[Account]) -> Vec<Link> {
-    let told = |id: i64| accounts.iter().find(|account| account.server == id);
-    let hears = |one, other: i64| told(one).is_some_and(|account| account.connected.contains(&other));
+fn links(members: &[ConfiguredMember], statuses: &[MemberStatus]) -> Vec<Link> {
+    let status_of = |id: i64| statuses.iter().find(|status| status.server == id);
+    let is_connected =
+        |one, other: i64| status_of(one).is_some_and(|status| status.connected.contains(&other));
     let mut links = Vec::new();
     for (at, one) in members.iter().enumerate() {
         for other in &members[at + 1..] {
             let (from, to) = (one.id, other.id);
-            if told(from).is_some() || told(to).is_some() {
-                links.push(Link { from, to, connected: hears(from, to) || hears(to, from) });
+            if status_of(from).is_some() || status_of(to).is_some() {
+                links.push(Link { from, to, connected: is_connected(from, to) || is_connected(to, from) });
             }
         }
     }
     links
 }
 
-fn rates(accounts: &[Account]) -> RatesShown {
-    let sum = |of: fn(&Account) -> f64| accounts.iter().map(of).sum::<f64>();
-    let received = sum(|account| account.received_per_s);
-    let weighted = sum(|account| account.latency_avg_ms * account.received_per_s);
-    let most = |of: fn(&Account) -> Option<f64>| accounts.iter().filter_map(of).reduce(f64::max);
-    RatesShown {
+fn rates(statuses: &[MemberStatus]) -> EnsembleRates {
+    let sum = |of: fn(&MemberStatus) -> f64| statuses.iter().map(of).sum::<f64>();
+    let received = sum(|status| status.received_per_s);
+    let weighted = sum(|status| status.latency_avg_ms * status.received_per_s);
+    let max = |of: fn(&MemberStatus) -> Option<f64>| statuses.iter().filter_map(of).reduce(f64::max);
+    EnsembleRates {
         received_per_s: rounded(received),
-        sent_per_s: rounded(sum(|account| account.sent_per_s)),
-        transactions_per_s: most(|account| Some(account.transactions_per_s)).unwrap_or(0.0),
+        sent_per_s: rounded(sum(|status| status.sent_per_s)),
+        transactions_per_s: max(|status| Some(status.transactions_per_s)).unwrap_or(0.0),
         latency_avg_ms: rounded(if received > 0.0 { weighted / received } else { 0.0 }),
-        fsync_p99_ms: most(|account| account.fsync_p99_ms),
+        fsync_p99_ms: max(|status| status.fsync_p99_ms),
     }
 }
 
-fn totals(context: &Context, accounts: &[Account]) -> Totals {
+fn totals(context: &Context, statuses: &[MemberStatus]) -> Totals {
     let since_ms = clock::wall_ms() - HOUR_MS;
     let state = context.server.state.read();
     Totals {
@@ -264,15 +275,15 @@ fn totals(context: &Context, accounts: &[Account]) -> Totals {
         data_bytes: state.approximate_data_size(),
         sessions: state.sessions().len(),
         ephemerals: state.ephemeral_count(),
-        watches: accounts.iter().map(|account| account.watches).sum(),
-        about_to_expire: accounts.iter().map(|account| account.about_to_expire).sum(),
+        watches: statuses.iter().map(|status| status.watches).sum(),
+        about_to_expire: statuses.iter().map(|status| status.about_to_expire).sum(),
         expired_last_hour: context.server.recorder.expired_since(since_ms),
     }
 }
 
-pub(super) fn get(call: &Call, context: &Context) -> Result<Answer> {
+pub(super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
-    Answer::json(&*context.api.overview.get(|| Overview::gather(context)))
+    ApiResponse::json(&*context.api.overview.get(|| Overview::gather(context)))
 }
 
 #[cfg(test)]
@@ -282,17 +293,17 @@ mod tests {
     #[test]
     fn links_are_known_from_either_end() {
         let members =
-            [1, 2, 3, 4].map(|id| Configured { id, role: String::new(), votes: true, address: None });
-        let account = |server, connected: &[i64]| Account {
+            [1, 2, 3, 4].map(|id| ConfiguredMember { id, role: String::new(), votes: true, address: None });
+        let status = |server, connected: &[i64]| MemberStatus {
             server,
             connected: connected.to_vec(),
-            ..Account::default()
+            ..MemberStatus::default()
         };
-        let accounts = [account(1, &[2]), account(2, &[1, 3])];
+        let statuses = [status(1, &[2]), status(2, &[1, 3])];
         let link = |from, to, connected| Link { from, to, connected };
         let expected = [(1, 2, true), (1, 3, false), (1, 4, false), (2, 3, true), (2, 4, false)];
         assert_eq!(
-            links(&members, &accounts),
+            links(&members, &statuses),
             expected.map(|(from, to, connected)| link(from, to, connected))
         );
     }

@@ -7,8 +7,8 @@ use ostler_types::ZnodePath;
 use super::error::{ApiError, Result};
 
 /// Default number of rows per page.
-const LIMIT: usize = 100;
-const MOST: usize = 500;
+const DEFAULT_LIMIT: usize = 100;
+const MAX_LIMIT: usize = 500;
 
 pub(super) struct Query {
     given: Vec<(String, String)>,
@@ -54,7 +54,7 @@ impl Query {
     pub(super) fn limit(&mut self) -> Result<usize> {
         match self.number("limit")? {
             Some(0) => Err(ApiError::bad_request("limit=0: expected at least 1")),
-            limit => Ok(limit.unwrap_or(LIMIT).min(MOST)),
+            limit => Ok(limit.unwrap_or(DEFAULT_LIMIT).min(MAX_LIMIT)),
         }
     }
 
@@ -72,8 +72,8 @@ impl Query {
 
 /// Checks that `path` is a valid znode path.
 pub(super) fn valid(path: &str) -> Result<()> {
-    let told = |error| ApiError::bad_request(format!("{path:?} is not a valid znode path: {error}"));
-    ZnodePath::parse(path).map(drop).map_err(told)
+    let invalid = |error| ApiError::bad_request(format!("{path:?} is not a valid znode path: {error}"));
+    ZnodePath::parse(path).map(drop).map_err(invalid)
 }
 
 #[cfg(test)]
@@ -81,10 +81,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_are_known_and_right_or_refused() {
+    fn unknown_and_invalid_parameters_are_rejected() {
         let mut query = Query::parse("path=%2Fa%3Fb+c%26%C3%A9&limit=5000&in=data");
         assert_eq!(query.path(None).unwrap(), "/a?b c&é");
-        assert_eq!(query.limit().unwrap(), MOST);
+        assert_eq!(query.limit().unwrap(), MAX_LIMIT);
         assert_eq!(query.word("in", &[("names", 1), ("data", 2)]).unwrap(), 2);
         assert_eq!(query.number::<i64>("from_ms").unwrap(), None);
         query.finish().unwrap();

@@ -14,22 +14,22 @@ use ostler_wire::Request;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::client::Session;
+use super::caller::Caller;
 use super::error::{ApiError, Result};
-use super::others::{NoAnswer, Question, Told, ask_all};
+use super::local_session::Session;
+use super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
 use super::query::Query;
-use super::who::Who;
-use super::{Answer, Call};
+use super::{ApiResponse, Call};
 use crate::http::Context;
 
 /// Number of sessions visited per lock acquisition.
-const AT_ONCE: usize = 250;
+const SESSIONS_PER_LOCK: usize = 250;
 /// Maximum number of ephemeral paths listed for a live session.
-const PATHS: usize = 10;
+const MAX_EPHEMERAL_PATHS: usize = 10;
 const RECORDS: &str = "/zookeeper/ostler/sessions";
 
 /// The merged session lists of all servers.
-pub(super) struct All {
+pub(super) struct EnsembleSessions {
     now_ms: i64,
     sessions: Vec<Listed>,
     no_answer: Vec<NoAnswer>,
@@ -37,22 +37,27 @@ pub(super) struct All {
 
 /// The session list of one server.
 #[derive(Debug, Deserialize, Serialize)]
-pub(super) struct Own(Vec<Listed>);
+pub(super) struct ServerSessions(Vec<Listed>);
 
-impl Own {
-    pub(super) fn gather(context: &Context) -> Own {
+impl ServerSessions {
+    pub(super) fn gather(context: &Context) -> ServerSessions {
         let mut sessions = Vec::new();
         let mut add = |listed: ListedSession<'_>| sessions.push(owned(&listed));
         let mut next = Some(SessionId(i64::MIN));
         while let Some(first) = next {
-            next = context.server.recorder.live(&context.server.state.read(), first, AT_ONCE, &mut add);
+            next = context.server.recorder.live(
+                &context.server.state.read(),
+                first,
+                SESSIONS_PER_LOCK,
+                &mut add,
+            );
         }
         for past in context.server.recorder.past() {
-            for part in past.chunks(AT_ONCE) {
+            for part in past.chunks(SESSIONS_PER_LOCK) {
                 context.server.recorder.ended_among(&context.server.state.read(), part, &mut add);
             }
         }
-        Own(sessions)
+        ServerSessions(sessions)
     }
 }
 
@@ -71,11 +76,12 @@ fn owned(listed: &ListedSession<'_>) -> Listed {
     }
 }
 
-impl All {
-    fn gather(context: &Context) -> All {
-        let Told { answers, no_answer } = ask_all(context, &Question::Sessions, Own::gather(context));
-        let sessions = merge(answers.into_iter().flat_map(|Own(sessions)| sessions));
-        All { now_ms: clock::wall_ms(), sessions, no_answer }
+impl EnsembleSessions {
+    fn gather(context: &Context) -> EnsembleSessions {
+        let Replies { answers, no_answer } =
+            query_all(context, &PeerQuery::Sessions, ServerSessions::gather(context));
+        let sessions = merge(answers.into_iter().flat_map(|ServerSessions(sessions)| sessions));
+        EnsembleSessions { now_ms: clock::wall_ms(), sessions, no_answer }
     }
 }
 
@@ -117,7 +123,7 @@ impl Filter {
         })
     }
 
-    fn takes(&self, listed: &Listed) -> bool {
+    fn matches(&self, listed: &Listed) -> bool {
         let is_address = |network: Network| {
             let peer: Option<SocketAddr> = listed.peer.as_ref().and_then(|peer| peer.parse().ok());
             peer.is_some_and(|peer| network.has(peer.ip()))
@@ -221,23 +227,23 @@ struct Page<'a> {
     no_answer: &'a [NoAnswer],
 }
 
-pub(super) fn list(call: &Call, context: &Context) -> Result<Answer> {
+pub(super) fn list(call: &Call, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let filter = Filter::read(&mut query)?;
     let order = order(&mut query)?;
-    let (most, offset) = (query.limit()?, query.number("offset")?.unwrap_or(0));
+    let (limit, offset) = (query.limit()?, query.number("offset")?.unwrap_or(0));
     query.finish()?;
-    let all = context.api.sessions.get(|| All::gather(context));
-    let mut rows: Vec<&Listed> = all.sessions.iter().filter(|listed| filter.takes(listed)).collect();
+    let all = context.api.sessions.get(|| EnsembleSessions::gather(context));
+    let mut rows: Vec<&Listed> = all.sessions.iter().filter(|listed| filter.matches(listed)).collect();
     sort(&mut rows, order);
     let total = rows.len();
-    let page = &rows[offset.min(total)..offset.saturating_add(most).min(total)];
-    Answer::json(&Page { now_ms: all.now_ms, total, offset, sessions: page, no_answer: &all.no_answer })
+    let page = &rows[offset.min(total)..offset.saturating_add(limit).min(total)];
+    ApiResponse::json(&Page { now_ms: all.now_ms, total, offset, sessions: page, no_answer: &all.no_answer })
 }
 
 /// The response for a single session.
 #[derive(Serialize)]
-struct Story {
+struct SessionDetail {
     life: Life,
     diagnosis: Diagnosis,
     events: Vec<Event>,
@@ -261,37 +267,45 @@ fn parse(id: &str) -> Result<SessionId> {
 
 /// Returns this server's record of a session.
 pub(super) fn record(session: SessionId, context: &Context) -> Option<Record> {
-    let told = context.server.recorder.describe(session, &context.server.state.read(), clock::now())?;
-    serde_json::from_slice(&told).ok()
+    let json = context.server.recorder.describe(session, &context.server.state.read(), clock::now())?;
+    serde_json::from_slice(&json).ok()
 }
 
 /// Returns this server's record of a session as JSON, in reply to a peer's query.
 pub(super) fn record_of(session: &str, context: &Context) -> Option<serde_json::Value> {
-    let told =
+    let json =
         context.server.recorder.describe(parse(session).ok()?, &context.server.state.read(), clock::now())?;
-    serde_json::from_slice(&told).ok()
+    serde_json::from_slice(&json).ok()
 }
 
-pub(super) fn explain(id: &str, call: &Call, who: &Who, context: &Context) -> Result<Answer> {
+pub(super) fn explain(id: &str, call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     call.query().finish()?;
     let session = parse(id)?;
-    let Told { answers, no_answer } =
-        ask_all(context, &Question::Session(session.to_string()), record(session, context));
+    let Replies { answers, no_answer } =
+        query_all(context, &PeerQuery::Session(session.to_string()), record(session, context));
     let records: Vec<Record> = answers.into_iter().flatten().collect();
     let life = Life::of(session.to_string(), records).ok_or_else(|| no_session(session))?;
     let (ephemerals, ephemeral_paths) = match life.state {
         State::Live => {
             let mut paths = context.server.state.read().ephemerals_of(session);
             let count = paths.len();
-            paths.truncate(PATHS);
+            paths.truncate(MAX_EPHEMERAL_PATHS);
             (Some(count), paths)
         }
         State::Ended => (None, Vec::new()),
     };
     let diagnosis = diagnose(&life);
-    let may_end = who.is_super() && life.state == State::Live;
+    let may_end = caller.is_super() && life.state == State::Live;
     let events = timeline(&life);
-    Answer::json(&Story { life, diagnosis, events, ephemerals, ephemeral_paths, may_end, no_answer })
+    ApiResponse::json(&SessionDetail {
+        life,
+        diagnosis,
+        events,
+        ephemerals,
+        ephemeral_paths,
+        may_end,
+        no_answer,
+    })
 }
 
 fn no_session(session: SessionId) -> ApiError {
@@ -302,11 +316,11 @@ fn no_session(session: SessionId) -> ApiError {
 }
 
 /// Kills a session, like `ostler session kill`.
-pub(super) fn end(id: &str, who: &Who, context: &Context) -> Result<Answer> {
+pub(super) fn end(id: &str, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     let session = parse(id)?;
     let path = format!("{RECORDS}/{session}");
     let request = Request::Delete { path: (&*path).into(), version: -1 };
-    match Session::open(who, &context.server)?.change(&request, &path) {
+    match Session::open(caller, &context.server)?.change(&request, &path) {
         Err(error) if error.code == "no_node" => {
             let remedy = "Check its record: it may have ended already.";
             let message = format!("Live session {session} not found.");
@@ -314,8 +328,8 @@ pub(super) fn end(id: &str, who: &Who, context: &Context) -> Result<Answer> {
         }
         ended => {
             ended?;
-            context.api.sessions.forget();
-            Answer::json(&json!({ "ended": session.to_string() }))
+            context.api.sessions.invalidate();
+            ApiResponse::json(&json!({ "ended": session.to_string() }))
         }
     }
 }
@@ -342,18 +356,18 @@ mod tests {
         .unwrap()
     }
 
-    fn chosen(text: &str) -> Result<Vec<String>> {
+    fn filtered(text: &str) -> Result<Vec<String>> {
         let all: Vec<Listed> = (1..=16).map(listed).collect();
         let mut query = Query::parse(text);
         let (filter, order) = (Filter::read(&mut query)?, order(&mut query)?);
         query.finish()?;
-        let mut rows: Vec<&Listed> = all.iter().filter(|listed| filter.takes(listed)).collect();
+        let mut rows: Vec<&Listed> = all.iter().filter(|listed| filter.matches(listed)).collect();
         sort(&mut rows, order);
         Ok(rows.into_iter().map(|row| row.session.clone()).collect())
     }
 
     #[test]
-    fn sessions_are_chosen_and_sorted() {
+    fn sessions_are_filtered_and_sorted() {
         for (query, expected) in [
             ("", &["0x2", "0x4", "0x6", "0x8", "0xa", "0xc", "0xe", "0x10"][..]),
             ("state=ended&until_ms=1003", &["0x3", "0x1"]),
@@ -366,16 +380,16 @@ mod tests {
             ("state=all&cause=expired,killed&server=1&sort=peer", &["0x3", "0x9", "0xf"]),
             ("cause=closed", &[]),
         ] {
-            assert_eq!(chosen(query).unwrap(), expected, "{query}");
+            assert_eq!(filtered(query).unwrap(), expected, "{query}");
         }
         // A row without the sort key comes last in both directions.
         for query in ["state=all&server=2&sort=cause", "state=all&server=2&sort=-cause"] {
-            assert_eq!(chosen(query).unwrap().last().unwrap(), "0xa", "{query}");
+            assert_eq!(filtered(query).unwrap().last().unwrap(), "0xa", "{query}");
         }
         for wrong in
             ["state=dead", "cause=x", "network=10.0.0.0/33", "network=x", "sort=x", "server=x", "x=1"]
         {
-            assert_eq!(chosen(wrong).unwrap_err().code, "bad_request", "{wrong}");
+            assert_eq!(filtered(wrong).unwrap_err().code, "bad_request", "{wrong}");
         }
     }
 

@@ -19,7 +19,7 @@ use ostler_runtime::stats::Mode;
 use ostler_types::AuthId;
 
 use self::clients::{Connections, Detail};
-use self::reply::{Nothing, Ordered, answer, refuse};
+use self::reply::{NoFields, Ordered, answer, refuse};
 use self::snapshot::Snapshots;
 use super::response::plain;
 use super::{Context, ContextSlot, Request, Response, Routes, reply as page};
@@ -32,7 +32,7 @@ struct Command {
     names: &'static [&'static str],
     need: Need,
     /// Whether the command is available while the server is not serving.
-    is_idle: bool,
+    is_always_available: bool,
     work: Work,
 }
 
@@ -50,11 +50,11 @@ enum Work {
 type Report = fn(&ServerHandle, &str, Option<&str>) -> Response;
 
 const fn report(names: &'static [&'static str], need: Need, report: Report) -> Command {
-    Command { names, need, is_idle: false, work: Work::Report(report) }
+    Command { names, need, is_always_available: false, work: Work::Report(report) }
 }
 
-const fn idle(names: &'static [&'static str], need: Need, report: Report) -> Command {
-    Command { names, need, is_idle: true, work: Work::Report(report) }
+const fn always_available(names: &'static [&'static str], need: Need, report: Report) -> Command {
+    Command { names, need, is_always_available: true, work: Work::Report(report) }
 }
 
 /// All commands, sorted by name.
@@ -64,17 +64,19 @@ static COMMANDS: [Command; 28] = [
     }),
     report(&["connection_stat_reset", "crst"], Need::Restricted(Word::Crst), |server, name, _| {
         server.reset_connections();
-        answer(name, Nothing {})
+        answer(name, NoFields {})
     }),
     report(&["connections", "cons"], Need::Restricted(Word::Cons), |server, name, _| {
         answer(name, Connections::of(server, Detail::Full))
     }),
     report(&["dirs"], Need::Report(Some(Word::Dirs)), |server, name, _| answer(name, server::dirs(server))),
     report(&["dump"], Need::Restricted(Word::Dump), |server, name, _| answer(name, clients::dump(server))),
-    idle(&["environment", "env", "envi"], Need::Report(Some(Word::Envi)), |_, name, _| {
+    always_available(&["environment", "env", "envi"], Need::Report(Some(Word::Envi)), |_, name, _| {
         answer(name, server::environment())
     }),
-    idle(&["get_trace_mask", "gtmk"], Need::Nothing, |server, name, _| answer(name, trace_mask(server))),
+    always_available(&["get_trace_mask", "gtmk"], Need::Nothing, |server, name, _| {
+        answer(name, trace_mask(server))
+    }),
     report(&["hash"], Need::Report(Some(Word::Hash)), |server, name, _| answer(name, server::hash(server))),
     report(&["initial_configuration", "icfg"], Need::Report(None), |server, name, _| {
         answer(name, server::initial_configuration(server))
@@ -90,19 +92,26 @@ static COMMANDS: [Command; 28] = [
         Some(leader) => answer(name, leader),
         None => refuse(StatusCode::OK, name, "server is not initialized"),
     }),
-    idle(&["monitor", "mntr"], Need::Nothing, |server, name, _| answer(name, server::monitor(server))),
+    always_available(&["monitor", "mntr"], Need::Nothing, |server, name, _| {
+        answer(name, server::monitor(server))
+    }),
     report(&["observer_connection_stat_reset", "orst"], Need::Report(None), |_, name, _| {
-        answer(name, Nothing {})
+        answer(name, NoFields {})
     }),
     report(&["observers", "obsr"], Need::Nothing, |server, name, _| {
         answer(name, ensemble::observers(server))
     }),
-    Command { names: &["restore", "rest"], need: Need::Super, is_idle: false, work: Work::Restore },
-    report(&["ruok"], Need::Nothing, |_, name, _| answer(name, Nothing {})),
+    Command {
+        names: &["restore", "rest"],
+        need: Need::Super,
+        is_always_available: false,
+        work: Work::Restore,
+    },
+    report(&["ruok"], Need::Nothing, |_, name, _| answer(name, NoFields {})),
     report(&["server_stats", "srvr"], Need::Nothing, |server, name, _| {
         answer(name, server::server_stats(server))
     }),
-    idle(&["set_trace_mask", "stmk"], Need::Restricted(Word::Stmk), |server, name, mask| {
+    always_available(&["set_trace_mask", "stmk"], Need::Restricted(Word::Stmk), |server, name, mask| {
         match mask.map(str::parse) {
             Some(Ok(mask)) => {
                 server.trace_mask.store(mask, Ordering::Relaxed);
@@ -113,15 +122,20 @@ static COMMANDS: [Command; 28] = [
             }
         }
     }),
-    Command { names: &["snapshot", "snap"], need: Need::Super, is_idle: false, work: Work::Snapshot },
+    Command {
+        names: &["snapshot", "snap"],
+        need: Need::Super,
+        is_always_available: false,
+        work: Work::Snapshot,
+    },
     report(&["stat_reset", "srst"], Need::Restricted(Word::Srst), |server, name, _| {
         server.reset_server();
-        answer(name, Nothing {})
+        answer(name, NoFields {})
     }),
     report(&["stats", "stat"], Need::Report(Some(Word::Stat)), |server, name, _| {
         answer(name, server::stats(server))
     }),
-    idle(&["system_properties", "sysp"], Need::Report(None), |server, name, _| {
+    always_available(&["system_properties", "sysp"], Need::Report(None), |server, name, _| {
         answer(name, server::system_properties(server))
     }),
     report(&["voting_view"], Need::Nothing, |server, name, _| answer(name, ensemble::voting_view(server))),
@@ -134,14 +148,16 @@ static COMMANDS: [Command; 28] = [
     report(&["watches_by_path", "wchp"], Need::Restricted(Word::Wchp), |server, name, _| {
         answer(name, clients::watches_by_path(server))
     }),
-    idle(&["zabstate"], Need::Nothing, |server, name, _| answer(name, ensemble::zabstate(server))),
+    always_available(&["zabstate"], Need::Nothing, |server, name, _| {
+        answer(name, ensemble::zabstate(server))
+    }),
 ];
 
 fn trace_mask(server: &ServerHandle) -> Ordered<i64> {
     Ordered(vec![("tracemask".to_owned(), server.trace_mask.load(Ordering::Relaxed))])
 }
 
-pub(super) fn add(routes: &mut Routes, late: &ContextSlot, config: &AdminConfig) {
+pub(super) fn add(routes: &mut Routes, slot: &ContextSlot, config: &AdminConfig) {
     let url = &config.command_url;
     let below = format!("{}/", url.trim_end_matches('/'));
     for path in [url.as_str(), &below] {
@@ -157,9 +173,9 @@ pub(super) fn add(routes: &mut Routes, late: &ContextSlot, config: &AdminConfig)
             let (path, snapshots) = (format!("{below}{name}"), snapshots.clone());
             routes.add(None, &path, |request| ready(wrong_method(command, &request)));
             if command.need == Need::Nothing {
-                let late = late.clone();
+                let slot = slot.clone();
                 routes.add(command.method(), &path, move |request| {
-                    run(command, name, late.get().cloned(), snapshots.clone(), Vec::new(), request)
+                    run(command, name, slot.get().cloned(), snapshots.clone(), Vec::new(), request)
                 });
             } else {
                 let refuse = move |request: &Request, error| refusal(command, name, request, error);
@@ -168,8 +184,8 @@ pub(super) fn add(routes: &mut Routes, late: &ContextSlot, config: &AdminConfig)
                     &path,
                     command.need,
                     refuse,
-                    move |context, who, request| {
-                        run(command, name, Some(context), snapshots.clone(), who.identities, request)
+                    move |context, caller, request| {
+                        run(command, name, Some(context), snapshots.clone(), caller.identities, request)
                     },
                 );
             }
@@ -206,7 +222,8 @@ async fn run(
     mut identities: Vec<AuthId>,
     request: Request,
 ) -> Response {
-    let is_serving = |context: &Arc<Context>| command.is_idle || context.server.metrics.mode().is_some();
+    let is_serving =
+        |context: &Arc<Context>| command.is_always_available || context.server.metrics.mode().is_some();
     let Some(context) = context.filter(is_serving) else { return not_serving(name) };
     let primary = command.names[0];
     match command.work {

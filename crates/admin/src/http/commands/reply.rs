@@ -29,7 +29,7 @@ impl<V: Serialize> Serialize for Ordered<V> {
 
 /// The fields of a command that returns no data.
 #[derive(Serialize)]
-pub(super) struct Nothing {}
+pub(super) struct NoFields {}
 
 pub(super) fn answer(command: &str, fields: impl Serialize) -> Response {
     write(StatusCode::OK, Reply { fields, command, error: None })
@@ -37,7 +37,7 @@ pub(super) fn answer(command: &str, fields: impl Serialize) -> Response {
 
 /// Formats an error response. As in ZooKeeper, most errors have status 200.
 pub(super) fn refuse(status: StatusCode, command: &str, error: &str) -> Response {
-    write(status, Reply { fields: Nothing {}, command, error: Some(error) })
+    write(status, Reply { fields: NoFields {}, command, error: Some(error) })
 }
 
 fn write(status: StatusCode, reply_: impl Serialize) -> Response {
@@ -116,7 +116,7 @@ mod tests {
 
     #[tokio::test]
     async fn replies_look_as_in_zookeeper() {
-        let ruok = text(answer("ruok", Nothing {})).await;
+        let ruok = text(answer("ruok", NoFields {})).await;
         assert_eq!(ruok, "{\n  \"command\" : \"ruok\",\n  \"error\" : null\n}");
         let fields = Ordered(vec![
             ("z".to_owned(), json!([])),

@@ -33,7 +33,7 @@ pub(super) fn configuration(server: &ServerHandle) -> Configuration {
         data_dir: data.snapshot_dir.display().to_string(),
         data_log_dir: data.log_dir.display().to_string(),
         tick_time: sessions.tick_ms.get(),
-        max_client_cnxns: listen.max_connections_per_address.map_or(0, |most| most.get()),
+        max_client_cnxns: listen.max_connections_per_address.map_or(0, |limit| limit.get()),
         min_session_timeout: sessions.timeouts.min_ms(),
         max_session_timeout: sessions.timeouts.max_ms(),
         server_id: ensemble.as_ref().map_or(0, |ensemble| ensemble.server_id.get()),
@@ -156,7 +156,7 @@ pub(super) fn server_stats(server: &ServerHandle) -> ServerStats {
     ServerStats {
         version: VERSION,
         read_only: report.mode == Mode::ReadOnly,
-        server_stats: figures(server, &report),
+        server_stats: statistics(server, &report),
         client_response: Sizes::new(None),
         proposal_stats: (report.mode == Mode::Leader).then(|| Sizes::new(report.proposal_sizes)),
         node_count: report.nodes,
@@ -164,9 +164,9 @@ pub(super) fn server_stats(server: &ServerHandle) -> ServerStats {
 }
 
 /// Returns the statistics under the names that Jackson derives from ZooKeeper's Java getters.
-fn figures(server: &ServerHandle, report: &ServerReport) -> Ordered<Value> {
+fn statistics(server: &ServerHandle, report: &ServerReport) -> Ordered<Value> {
     let Ordered(monitor) = monitor(server);
-    let figure = |name: &str| {
+    let metric = |name: &str| {
         let found = monitor.iter().find(|(known, _)| known == name);
         found.map_or(Value::from(0), |(_, value)| value.clone())
     };
@@ -175,7 +175,7 @@ fn figures(server: &ServerHandle, report: &ServerReport) -> Ordered<Value> {
     let all = [
         ("packets_sent", json!(report.sent)),
         ("packets_received", json!(report.received)),
-        ("fsync_threshold_exceed_count", figure("ostler_fsync_threshold_exceed_count")),
+        ("fsync_threshold_exceed_count", metric("ostler_fsync_threshold_exceed_count")),
         ("client_response_stats", json!(Sizes::new(None))),
         ("server_state", json!(report.mode.to_string())),
         ("min_latency", json!(latency.min)),
@@ -186,9 +186,9 @@ fn figures(server: &ServerHandle, report: &ServerReport) -> Ordered<Value> {
         ("data_dir_size", json!(data.snapshot_bytes)),
         ("log_dir_size", json!(data.log_bytes)),
         ("num_alive_client_connections", json!(report.connections)),
-        ("uptime", figure("uptime")),
+        ("uptime", metric("uptime")),
         ("provider_null", json!(false)),
-        ("auth_failed_count", figure("auth_failed_count")),
+        ("auth_failed_count", metric("auth_failed_count")),
         ("non_mtlslocal_conn_count", json!(0)),
         ("non_mtlsremote_conn_count", json!(0)),
     ];

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::oneshot;
 
-use super::reply::{Nothing, answer, refuse};
+use super::reply::{NoFields, answer, refuse};
 use crate::http::response::BodyError;
 use crate::http::{Context, Response, reply as page};
 
@@ -25,7 +25,7 @@ use crate::http::{Context, Response, reply as page};
 pub(super) const NO_RESTORE: &str = "a running server cannot restore a snapshot: create a data directory with `ostler snapshot \
                                      restore FILE --into DIR`, and start a server on it";
 /// Number of snapshot parts buffered for the client.
-const PARTS: usize = 2;
+const BUFFERED_PARTS: usize = 2;
 
 /// Settings and rate limit of the `snapshot` command.
 pub(super) struct Snapshots {
@@ -64,7 +64,7 @@ impl Snapshots {
             let error = "admin.snapshot.enabled is false; `ostler snapshot save` makes a backup";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, command, error);
         }
-        if let Err(wait) = self.take_turn() {
+        if let Err(wait) = self.check_rate_limit() {
             let seconds = wait.as_secs() + 1;
             let error = format!(
                 "too soon after the last snapshot: try again in {seconds} s (admin.rateLimiterIntervalInMS)"
@@ -87,7 +87,7 @@ impl Snapshots {
     }
 
     /// Applies the rate limit of one snapshot per interval. The error is the time until the next snapshot is allowed.
-    fn take_turn(&self) -> Result<(), Duration> {
+    fn check_rate_limit(&self) -> Result<(), Duration> {
         let mut last = self.last.lock();
         let wait = last.map_or(Duration::ZERO, |last| self.interval.saturating_sub(last.elapsed()));
         if !wait.is_zero() {
@@ -111,7 +111,7 @@ fn respond(
 ) -> Response {
     let mut response = match is_streamed {
         true => page(StatusCode::OK, "application/octet-stream", Bytes::new()),
-        false => answer(command, Nothing {}),
+        false => answer(command, NoFields {}),
     };
     let headers = response.headers_mut();
     let zxid = HeaderValue::from_str(&description.zxid).expect("a zxid is a valid header value");
@@ -119,7 +119,7 @@ fn respond(
     headers.insert("snapshot_size", HeaderValue::from(description.bytes));
     if is_streamed {
         headers.insert(CONTENT_LENGTH, HeaderValue::from(description.bytes));
-        let (mut sender, body) = Channel::<Bytes, BodyError>::new(PARTS);
+        let (mut sender, body) = Channel::<Bytes, BodyError>::new(BUFFERED_PARTS);
         *response.body_mut() = body.boxed_unsync();
         let name = SnapshotName { index: LogIndex(description.index), created_ms: description.created_ms };
         let (archive, parts) = (archive.clone(), description.bytes.div_ceil(description.part_bytes));
@@ -155,12 +155,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_one_turn_in_an_interval() {
+    fn one_snapshot_is_allowed_per_interval() {
         let snapshots = |interval| Snapshots { is_enabled: true, interval, last: Mutex::default() };
         let slow = snapshots(Duration::from_secs(3_600));
-        assert_eq!(slow.take_turn(), Ok(()));
-        assert!(slow.take_turn().is_err_and(|wait| wait > Duration::from_secs(3_000)));
+        assert_eq!(slow.check_rate_limit(), Ok(()));
+        assert!(slow.check_rate_limit().is_err_and(|wait| wait > Duration::from_secs(3_000)));
         let quick = snapshots(Duration::ZERO);
-        assert_eq!([quick.take_turn(), quick.take_turn()], [Ok(()); 2]);
+        assert_eq!([quick.check_rate_limit(), quick.check_rate_limit()], [Ok(()); 2]);
     }
 }

@@ -11,22 +11,22 @@ use ostler_wire::{AclEntry, Create, CreateForm, Request, Response};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
-use super::super::client::Session;
+use super::super::caller::Caller;
 use super::super::error::{ApiError, Result};
+use super::super::local_session::Session;
 use super::super::query::valid;
-use super::super::who::Who;
-use super::super::{Answer, Call};
+use super::super::{ApiResponse, Call};
 use super::subtree::{self, Subtree};
-use super::znode::AclShown;
+use super::znode::AclJson;
 use crate::http::Context;
 
 /// Limits for one delete transaction: the number of znodes, and the total bytes of their paths.
 const BATCH: usize = 1_000;
 const BATCH_BYTES: usize = 256 << 10;
 /// Time budget for a recursive delete. The client repeats the request to continue.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIME_BUDGET: Duration = Duration::from_secs(10);
 /// Allowance for the fields of a request other than the data.
-const OTHER_FIELDS: usize = 4 << 10;
+const REQUEST_OVERHEAD: usize = 4 << 10;
 /// The version that matches any version on the wire.
 const ANY_VERSION: i32 = -1;
 
@@ -45,7 +45,7 @@ fn bytes(text: Option<String>, base64: Option<String>) -> Result<Option<Vec<u8>>
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
-enum NewKind {
+enum CreateKind {
     #[default]
     Persistent,
     Container,
@@ -54,33 +54,35 @@ enum NewKind {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct New {
+struct CreateBody {
     path: String,
     text: Option<String>,
     base64: Option<String>,
     #[serde(default)]
-    kind: NewKind,
+    kind: CreateKind,
     ttl_ms: Option<i64>,
     #[serde(default)]
     sequential: bool,
-    acl: Option<Vec<AclShown>>,
+    acl: Option<Vec<AclJson>>,
 }
 
-impl New {
+impl CreateBody {
     fn mode(&self) -> Result<(CreateForm, CreateMode)> {
         match (self.kind, self.ttl_ms, self.sequential) {
-            (NewKind::Persistent, None, false) => Ok((CreateForm::Create, CreateMode::Persistent)),
-            (NewKind::Persistent, None, true) => Ok((CreateForm::Create, CreateMode::PersistentSequential)),
-            (NewKind::Container, None, false) => Ok((CreateForm::Container, CreateMode::Container)),
-            (NewKind::Ttl, Some(ttl_ms), false) => {
+            (CreateKind::Persistent, None, false) => Ok((CreateForm::Create, CreateMode::Persistent)),
+            (CreateKind::Persistent, None, true) => {
+                Ok((CreateForm::Create, CreateMode::PersistentSequential))
+            }
+            (CreateKind::Container, None, false) => Ok((CreateForm::Container, CreateMode::Container)),
+            (CreateKind::Ttl, Some(ttl_ms), false) => {
                 Ok((CreateForm::Ttl(ttl_ms), CreateMode::PersistentWithTtl))
             }
-            (NewKind::Ttl, Some(ttl_ms), true) => {
+            (CreateKind::Ttl, Some(ttl_ms), true) => {
                 Ok((CreateForm::Ttl(ttl_ms), CreateMode::PersistentSequentialWithTtl))
             }
-            (NewKind::Ttl, None, _) => Err(ApiError::bad_request("the kind ttl needs ttl_ms")),
+            (CreateKind::Ttl, None, _) => Err(ApiError::bad_request("the kind ttl needs ttl_ms")),
             (_, Some(_), _) => Err(ApiError::bad_request("ttl_ms needs the kind ttl")),
-            (NewKind::Container, None, true) => {
+            (CreateKind::Container, None, true) => {
                 Err(ApiError::bad_request("a container cannot be sequential"))
             }
         }
@@ -88,27 +90,27 @@ impl New {
 }
 
 /// Rejects data that exceeds the request size limit of the client ports.
-fn must_fit(data: Option<&[u8]>, context: &Context) -> Result<()> {
-    let most = context.server.config.requests.max_frame_bytes.get() as usize;
-    if data.unwrap_or_default().len() + OTHER_FIELDS <= most {
+fn check_size(data: Option<&[u8]>, context: &Context) -> Result<()> {
+    let limit = context.server.config.requests.max_frame_bytes.get() as usize;
+    if data.unwrap_or_default().len() + REQUEST_OVERHEAD <= limit {
         return Ok(());
     }
-    let message = format!("Data too large: the limit for a znode is about {most} bytes (jute.maxbuffer).");
+    let message = format!("Data too large: the limit for a znode is about {limit} bytes (jute.maxbuffer).");
     let remedy = "Split the data, or raise jute.maxbuffer on all servers and clients.";
     Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message, remedy))
 }
 
-fn entries(acl: &[AclShown]) -> Result<Vec<AclEntry<'_>>> {
+fn entries(acl: &[AclJson]) -> Result<Vec<AclEntry<'_>>> {
     acl.iter().map(entry).collect()
 }
 
-fn entry(entry: &AclShown) -> Result<AclEntry<'_>> {
-    let AclShown { scheme, id, .. } = entry;
+fn entry(entry: &AclJson) -> Result<AclEntry<'_>> {
+    let AclJson { scheme, id, .. } = entry;
     Ok(AclEntry { perms: entry.perms()?, scheme: Some(scheme.into()), id: Some(id.into()) })
 }
 
-pub(in super::super) fn create(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
-    let new: New = call.body()?;
+pub(in super::super) fn create(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+    let new: CreateBody = call.body()?;
     // The name of a sequential znode may consist of the sequence number alone.
     if !new.sequential || !new.path.ends_with('/') {
         valid(&new.path)?;
@@ -116,21 +118,21 @@ pub(in super::super) fn create(call: &Call, who: &Who, context: &Context) -> Res
     let (form, mode) = new.mode()?;
     let flags = mode as i32;
     let data = bytes(new.text, new.base64)?;
-    must_fit(data.as_deref(), context)?;
-    let open = [AclShown { scheme: "world".into(), id: "anyone".into(), perms: "cdrwa".into() }];
+    check_size(data.as_deref(), context)?;
+    let open = [AclJson { scheme: "world".into(), id: "anyone".into(), perms: "cdrwa".into() }];
     let acl = Some(entries(new.acl.as_deref().unwrap_or(&open))?);
     let request =
         Request::Create(Create { form, path: (&*new.path).into(), data: data.as_deref(), acl, flags });
-    let path = match Session::open(who, &context.server)?.change(&request, &new.path)? {
+    let path = match Session::open(caller, &context.server)?.change(&request, &new.path)? {
         Response::Path { path } | Response::PathAndStat { path, .. } => path,
         _ => new.path.clone(),
     };
-    Answer::with_status(StatusCode::CREATED, &json!({ "path": path }))
+    ApiResponse::with_status(StatusCode::CREATED, &json!({ "path": path }))
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NewData {
+struct SetDataBody {
     path: String,
     /// An explicit null sets the data to null. Omitting both `text` and `base64` is an error.
     #[serde(default, deserialize_with = "given")]
@@ -150,8 +152,8 @@ struct Changed<'a> {
     version: i32,
 }
 
-pub(in super::super) fn set(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
-    let NewData { path, text, base64, version } = call.body()?;
+pub(in super::super) fn set(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+    let SetDataBody { path, text, base64, version } = call.body()?;
     valid(&path)?;
     if text.is_none() && base64.is_none() {
         return Err(ApiError::bad_request(
@@ -159,78 +161,78 @@ pub(in super::super) fn set(call: &Call, who: &Who, context: &Context) -> Result
         ));
     }
     let data = bytes(text.flatten(), base64)?;
-    must_fit(data.as_deref(), context)?;
+    check_size(data.as_deref(), context)?;
     let version = version.unwrap_or(ANY_VERSION);
     let request = Request::SetData { path: (&*path).into(), data: data.as_deref(), version };
-    let version = match Session::open(who, &context.server)?.change(&request, &path)? {
+    let version = match Session::open(caller, &context.server)?.change(&request, &path)? {
         Response::Stat { stat } => stat.version,
         _ => version,
     };
-    Answer::json(&Changed { path: &path, version })
+    ApiResponse::json(&Changed { path: &path, version })
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct NewAcl {
+struct SetAclBody {
     path: String,
-    acl: Vec<AclShown>,
+    acl: Vec<AclJson>,
     version: Option<i32>,
 }
 
-pub(in super::super) fn set_acl(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
-    let NewAcl { path, acl, version } = call.body()?;
+pub(in super::super) fn set_acl(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+    let SetAclBody { path, acl, version } = call.body()?;
     valid(&path)?;
     let version = version.unwrap_or(ANY_VERSION);
     let request = Request::SetAcl { path: (&*path).into(), acl: Some(entries(&acl)?), version };
-    let version = match Session::open(who, &context.server)?.change(&request, &path)? {
+    let version = match Session::open(caller, &context.server)?.change(&request, &path)? {
         Response::Stat { stat } => stat.aversion,
         _ => version,
     };
-    Answer::json(&Changed { path: &path, version })
+    ApiResponse::json(&Changed { path: &path, version })
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Deletion {
+struct DeleteBody {
     path: String,
     version: Option<i32>,
     #[serde(default)]
     recursive: bool,
 }
 
-pub(in super::super) fn delete(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
-    let Deletion { path, version, recursive } = call.body()?;
+pub(in super::super) fn delete(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+    let DeleteBody { path, version, recursive } = call.body()?;
     valid(&path)?;
     match (recursive, version) {
         (true, Some(_)) => Err(ApiError::bad_request("recursive and version are mutually exclusive")),
-        (true, None) => delete_all(&path, who, context),
+        (true, None) => delete_all(&path, caller, context),
         (false, version) => {
             let version = version.unwrap_or(ANY_VERSION);
-            Session::open(who, &context.server)?
+            Session::open(caller, &context.server)?
                 .change(&Request::Delete { path: (&*path).into(), version }, &path)?;
-            Answer::json(&json!({ "deleted": 1, "is_complete": true }))
+            ApiResponse::json(&json!({ "deleted": 1, "is_complete": true }))
         }
     }
 }
 
 /// Deletes `top` and its descendants in batched transactions.
-fn delete_all(top: &str, who: &Who, context: &Context) -> Result<Answer> {
+fn delete_all(top: &str, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     if top == "/" {
         return Err(ApiError::bad_request("/ cannot be deleted: delete its children instead"));
     }
-    let found = Subtree::walk(context, who, top, subtree::MOST)?;
-    let mut session = Session::open(who, &context.server)?;
+    let found = Subtree::walk(context, caller, top, subtree::MAX_ZNODES)?;
+    let mut session = Session::open(caller, &context.server)?;
     let began = Instant::now();
     let (mut deleted, mut is_complete) = (0, found.is_complete());
     for batch in batches(found.removable()) {
         // Always delete at least one batch, so that repeating the request makes progress.
-        if deleted > 0 && began.elapsed() > PATIENCE {
+        if deleted > 0 && began.elapsed() > TIME_BUDGET {
             is_complete = false;
             break;
         }
         deleted += delete_batch(&mut session, &batch)?;
     }
-    Answer::json(&json!({ "deleted": deleted, "is_complete": is_complete }))
+    ApiResponse::json(&json!({ "deleted": deleted, "is_complete": is_complete }))
 }
 
 /// Deletes a batch in one multi, or znode by znode if some were deleted concurrently. Returns the number deleted.

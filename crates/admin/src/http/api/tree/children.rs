@@ -7,15 +7,15 @@ use ostler_tree::{Listed, ListingCursor, State, ZnodeRef};
 use ostler_types::Perms;
 use serde::Serialize;
 
+use super::super::caller::Caller;
 use super::super::error::Result;
-use super::super::who::Who;
-use super::super::{Answer, Call};
+use super::super::{ApiResponse, Call};
 use super::{Kind, child, readable, settled};
 use crate::http::Context;
 
 /// Number of listing attempts. Concurrent deletes restart a listing; the last attempt runs under a single lock
 /// acquisition.
-const BEGINNINGS: u32 = 5;
+const MAX_ATTEMPTS: u32 = 5;
 
 /// One page of child names.
 #[derive(Debug, Default, PartialEq)]
@@ -29,33 +29,38 @@ pub(super) struct Names {
 
 /// Selects a page of children.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Wanted<'w> {
+pub(super) struct Selection<'w> {
     pub(super) prefix: &'w str,
     /// Only names that sort after this name are returned.
     pub(super) after: &'w str,
-    pub(super) most: usize,
+    pub(super) limit: usize,
 }
 
 /// Collects a page of names in one pass over the children. Memory use is bounded by the page size.
-pub(super) fn names(context: &Context, who: &Who, path: &str, wanted: Wanted<'_>) -> Result<Names> {
-    let (mut cursor, mut beginnings) = (ListingCursor::default(), 1);
+pub(super) fn names(
+    context: &Context,
+    caller: &Caller,
+    path: &str,
+    selection: Selection<'_>,
+) -> Result<Names> {
+    let (mut cursor, mut attempts) = (ListingCursor::default(), 1);
     let (mut first, mut total) = (BinaryHeap::new(), 0);
     loop {
         let state = settled(context, path);
-        let znode = readable(&state, path, who)?;
-        let at_once = if beginnings < BEGINNINGS { CHILDREN_AT_ONCE } else { usize::MAX };
+        let znode = readable(&state, path, caller)?;
+        let at_once = if attempts < MAX_ATTEMPTS { CHILDREN_AT_ONCE } else { usize::MAX };
         let listed = znode.list_children(&mut cursor, at_once, |name| {
-            if !name.starts_with(wanted.prefix) {
+            if !name.starts_with(selection.prefix) {
                 return;
             }
             total += 1;
-            let is_wanted = name > wanted.after || wanted.after.is_empty();
+            let is_wanted = name > selection.after || selection.after.is_empty();
             // Keep one extra name to detect whether another page follows.
-            let has_room =
-                first.len() <= wanted.most || first.peek().is_some_and(|last: &String| name < &**last);
-            if is_wanted && has_room {
+            let fits =
+                first.len() <= selection.limit || first.peek().is_some_and(|last: &String| name < &**last);
+            if is_wanted && fits {
                 first.push(name.to_owned());
-                if first.len() > wanted.most + 1 {
+                if first.len() > selection.limit + 1 {
                     first.pop();
                 }
             }
@@ -64,14 +69,14 @@ pub(super) fn names(context: &Context, who: &Who, path: &str, wanted: Wanted<'_>
             Listed::More => {}
             Listed::All => break,
             Listed::Outdated => {
-                (total, beginnings) = (0, beginnings + 1);
+                (total, attempts) = (0, attempts + 1);
                 first.clear();
             }
         }
     }
     let mut names = first.into_sorted_vec();
-    let has_more = names.len() > wanted.most;
-    names.truncate(wanted.most);
+    let has_more = names.len() > selection.limit;
+    names.truncate(selection.limit);
     Ok(Names { names, total, has_more })
 }
 
@@ -89,11 +94,11 @@ struct Child {
     name: String,
     /// Absent if the caller may not read the child.
     #[serde(flatten)]
-    facts: Option<ChildFacts>,
+    summary: Option<ChildSummary>,
 }
 
 #[derive(Serialize)]
-struct ChildFacts {
+struct ChildSummary {
     #[serde(flatten)]
     kind: Kind,
     bytes: i32,
@@ -101,11 +106,11 @@ struct ChildFacts {
     mtime_ms: i64,
 }
 
-impl ChildFacts {
-    fn of(state: &State, znode: &ZnodeRef<'_>, who: &Who) -> Option<ChildFacts> {
-        let stat = state.is_allowed(znode, Perms::READ, &who.identities).then(|| znode.stat())?;
+impl ChildSummary {
+    fn of(state: &State, znode: &ZnodeRef<'_>, caller: &Caller) -> Option<ChildSummary> {
+        let stat = state.is_allowed(znode, Perms::READ, &caller.identities).then(|| znode.stat())?;
         let kind = Kind::of(znode);
-        Some(ChildFacts {
+        Some(ChildSummary {
             kind,
             bytes: stat.data_length,
             num_children: stat.num_children,
@@ -114,21 +119,21 @@ impl ChildFacts {
     }
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
-    let (path, most) = (query.path(None)?, query.limit()?);
+    let (path, limit) = (query.path(None)?, query.limit()?);
     let [prefix, after] = ["prefix", "after"].map(|name| query.text(name).unwrap_or_default());
     query.finish()?;
-    let wanted = Wanted { prefix: &prefix, after: &after, most };
-    let Names { names, total, has_more } = names(context, who, &path, wanted)?;
+    let selection = Selection { prefix: &prefix, after: &after, limit };
+    let Names { names, total, has_more } = names(context, caller, &path, selection)?;
     let next = names.last().filter(|_| has_more).cloned();
     let state = context.server.state.read();
     // Skip children that were deleted after the listing.
     let shown = |name: String| {
         let znode = state.lookup(&child(&path, &name))?;
-        Some(Child { facts: ChildFacts::of(&state, &znode, who), name })
+        Some(Child { summary: ChildSummary::of(&state, &znode, caller), name })
     };
     let children = names.into_iter().filter_map(shown).collect();
     drop(state);
-    Answer::json(&Page { path: &path, total, children, next })
+    ApiResponse::json(&Page { path: &path, total, children, next })
 }

@@ -14,12 +14,12 @@ use ostler_types::{Perms, SessionId};
 use parking_lot::RwLockReadGuard;
 use serde::Serialize;
 
+use super::caller::Caller;
 use super::error::{ApiError, Result};
-use super::who::Who;
 use crate::http::Context;
 
 /// Maximum wait for an incrementally applied command, which normally completes in a fraction of this time.
-const SETTLED_AFTER: Duration = Duration::from_secs(2);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The kind of a znode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -52,7 +52,7 @@ fn settled<'f>(context: &'f Context, path: &str) -> RwLockReadGuard<'f, State> {
     let began = Instant::now();
     loop {
         let state = context.server.state.read();
-        if state.is_settled_at(path) || began.elapsed() > SETTLED_AFTER {
+        if state.is_settled_at(path) || began.elapsed() > SETTLE_TIMEOUT {
             return state;
         }
         drop(state);
@@ -60,11 +60,11 @@ fn settled<'f>(context: &'f Context, path: &str) -> RwLockReadGuard<'f, State> {
     }
 }
 
-/// Returns the znode at `path` if `who` may read it.
-fn readable<'s>(state: &'s State, path: &str, who: &Who) -> Result<ZnodeRef<'s>> {
+/// Returns the znode at `path` if `caller` may read it.
+fn readable<'s>(state: &'s State, path: &str, caller: &Caller) -> Result<ZnodeRef<'s>> {
     let znode = state.lookup(path).ok_or_else(|| ApiError::no_node(path))?;
-    if !state.is_allowed(&znode, Perms::READ, &who.identities) {
-        return Err(who.refusal(&format!("Permission denied: the ACL of {path} does not allow reading.")));
+    if !state.is_allowed(&znode, Perms::READ, &caller.identities) {
+        return Err(caller.refusal(&format!("Permission denied: the ACL of {path} does not allow reading.")));
     }
     Ok(znode)
 }

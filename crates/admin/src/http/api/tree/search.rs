@@ -6,21 +6,21 @@ use ostler_tree::{State, SurveyCursor, ZnodeRef};
 use ostler_types::Perms;
 use serde::Serialize;
 
+use super::super::caller::Caller;
 use super::super::error::{ApiError, Result};
-use super::super::who::Who;
-use super::super::{Answer, Call};
+use super::super::{ApiResponse, Call};
 use super::{Kind, readable};
 use crate::http::Context;
 
 /// Number of znode slots visited per acquisition of the state lock.
-const AT_ONCE: u32 = 4_096;
+const SLOTS_PER_LOCK: u32 = 4_096;
 /// Bytes of data searched per acquisition of the state lock.
-const BYTES_AT_ONCE: usize = 256 << 10;
+const BYTES_PER_LOCK: usize = 256 << 10;
 /// Time budget for one request. The next request continues from the returned cursor.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIME_BUDGET: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Where {
+enum SearchScope {
     Names,
     Data,
     All,
@@ -44,49 +44,49 @@ struct Found {
     bytes: usize,
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
-    let (top, most) = (query.path(Some("/"))?, query.limit()?);
+    let (top, limit) = (query.path(Some("/"))?, query.limit()?);
     let text = query.text("text").filter(|text| !text.is_empty());
-    let places = [("names", Where::Names), ("data", Where::Data), ("all", Where::All)];
+    let places = [("names", SearchScope::Names), ("data", SearchScope::Data), ("all", SearchScope::All)];
     let place = query.word("in", &places)?;
     let after = query.number("after")?.unwrap_or(0);
     query.finish()?;
     let text = text
         .ok_or_else(|| ApiError::bad_request("the parameter text is missing: specify the search string"))?;
-    readable(&context.server.state.read(), &top, who)?;
-    let search = Search { top, text: text.into_bytes(), place, most };
-    Answer::json(&search.run(context, who, SurveyCursor::at(after)))
+    readable(&context.server.state.read(), &top, caller)?;
+    let search = Search { top, text: text.into_bytes(), place, limit };
+    ApiResponse::json(&search.run(context, caller, SurveyCursor::at(after)))
 }
 
 struct Search {
     top: String,
     text: Vec<u8>,
-    place: Where,
-    most: usize,
+    place: SearchScope,
+    limit: usize,
 }
 
 impl Search {
-    fn run(&self, context: &Context, who: &Who, cursor: SurveyCursor) -> Page {
+    fn run(&self, context: &Context, caller: &Caller, cursor: SurveyCursor) -> Page {
         let began = Instant::now();
         let mut page = Page { found: Vec::new(), visited: 0, next: None };
         let mut next = Some(cursor);
         while let Some(cursor) = next
-            && page.found.len() < self.most
-            && began.elapsed() < PATIENCE
+            && page.found.len() < self.limit
+            && began.elapsed() < TIME_BUDGET
         {
             let state = context.server.state.read();
             // The root of the search may have been deleted since the last batch.
             let Some(top) = state.lookup(&self.top) else { return page };
             let mut bytes = 0;
-            next = state.survey(cursor, AT_ONCE, |znode| {
+            next = state.survey(cursor, SLOTS_PER_LOCK, |znode| {
                 page.visited += 1;
-                if self.place != Where::Names {
+                if self.place != SearchScope::Names {
                     bytes += znode.data().unwrap_or_default().len();
                 }
                 if let Some(place) = self.matches(&znode)
                     && znode.is_in(&top)
-                    && is_listable(&state, &znode, &top, who)
+                    && is_listable(&state, &znode, &top, caller)
                 {
                     let (path, kind) = (znode.path(), Kind::of(&znode));
                     page.found.push(Found {
@@ -96,7 +96,7 @@ impl Search {
                         bytes: znode.data().unwrap_or_default().len(),
                     });
                 }
-                page.found.len() < self.most && bytes < BYTES_AT_ONCE
+                page.found.len() < self.limit && bytes < BYTES_PER_LOCK
             });
         }
         page.next = next.map(|cursor| cursor.place().to_string());
@@ -107,19 +107,19 @@ impl Search {
         let is_name = || contains(znode.name().as_bytes(), &self.text);
         let is_data = || contains(znode.data().unwrap_or_default(), &self.text);
         match self.place {
-            Where::Names | Where::All if is_name() => Some("names"),
-            Where::Data | Where::All if is_data() => Some("data"),
-            Where::Names | Where::Data | Where::All => None,
+            SearchScope::Names | SearchScope::All if is_name() => Some("names"),
+            SearchScope::Data | SearchScope::All if is_data() => Some("data"),
+            SearchScope::Names | SearchScope::Data | SearchScope::All => None,
         }
     }
 }
 
 /// Whether a client could find and read `znode` by listing children from `top` down.
-fn is_listable(state: &State, znode: &ZnodeRef<'_>, top: &ZnodeRef<'_>, who: &Who) -> bool {
+fn is_listable(state: &State, znode: &ZnodeRef<'_>, top: &ZnodeRef<'_>, caller: &Caller) -> bool {
     let below_top = std::iter::successors(Some(*znode), ZnodeRef::parent).count()
         - std::iter::successors(top.parent(), ZnodeRef::parent).count();
     let mut path = std::iter::successors(Some(*znode), ZnodeRef::parent).take(below_top);
-    path.all(|znode| state.is_allowed(&znode, Perms::READ, &who.identities))
+    path.all(|znode| state.is_allowed(&znode, Perms::READ, &caller.identities))
 }
 
 /// Substring search that ignores ASCII case.
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_is_found_wherever_it_is() {
+    fn a_substring_is_found_at_any_position() {
         for (text, part, expected) in [
             ("Config", "con", true),
             ("Config", "FIG", true),

@@ -5,15 +5,15 @@ use std::collections::{BTreeSet, HashSet};
 use ostler_types::SessionId;
 use serde::Serialize;
 
+use super::super::caller::Caller;
 use super::super::error::Result;
-use super::super::who::Who;
-use super::super::{Answer, Call};
-use super::children::{self, Names, Wanted};
+use super::super::{ApiResponse, Call};
+use super::children::{self, Names, Selection};
 use super::{child, owner, readable, settled};
 use crate::http::Context;
 
 /// Maximum number of znodes that one request visits.
-pub(super) const MOST: usize = 100_000;
+pub(super) const MAX_ZNODES: usize = 100_000;
 /// Maximum number of example paths and sessions in a response.
 const EXAMPLES: usize = 10;
 
@@ -30,18 +30,18 @@ pub(super) struct Subtree {
 }
 
 impl Subtree {
-    /// Visits at most `most` znodes.
-    pub(super) fn walk(context: &Context, who: &Who, top: &str, most: usize) -> Result<Subtree> {
+    /// Visits at most `limit` znodes.
+    pub(super) fn walk(context: &Context, caller: &Caller, top: &str, limit: usize) -> Result<Subtree> {
         let mut found = Subtree::default();
         let mut left = vec![top.to_owned()];
         while let Some(path) = left.pop() {
-            if found.paths.len() == most {
+            if found.paths.len() == limit {
                 left.push(path);
                 break;
             }
             let is_parent = {
                 let state = settled(context, &path);
-                match readable(&state, &path, who) {
+                match readable(&state, &path, caller) {
                     Ok(znode) => {
                         found.bytes += znode.data().unwrap_or_default().len() as u64;
                         found.ephemerals += u64::from(owner(&znode).is_some());
@@ -55,26 +55,27 @@ impl Subtree {
                 }
             };
             if is_parent {
-                let room = most.saturating_sub(found.paths.len() + left.len()).max(1);
-                let wanted = Wanted { most: room, ..Wanted::default() };
-                let Ok(Names { names, has_more, .. }) = children::names(context, who, &path, wanted) else {
+                let remaining = limit.saturating_sub(found.paths.len() + left.len()).max(1);
+                let selection = Selection { limit: remaining, ..Selection::default() };
+                let Ok(Names { names, has_more, .. }) = children::names(context, caller, &path, selection)
+                else {
                     continue;
                 };
                 left.extend(names.iter().rev().map(|name| child(&path, name)));
                 if has_more {
-                    found.is_unfinished(&path);
+                    found.mark_unfinished(&path);
                 }
             }
             found.paths.push(path);
         }
         for path in &left {
-            found.is_unfinished(&path[..path.rfind('/').unwrap_or(0).max(1)]);
+            found.mark_unfinished(&path[..path.rfind('/').unwrap_or(0).max(1)]);
         }
         Ok(found)
     }
 
     /// Records that a child of `path` was not visited, so neither `path` nor its ancestors can be deleted yet.
-    fn is_unfinished(&mut self, mut path: &str) {
+    fn mark_unfinished(&mut self, mut path: &str) {
         while self.unfinished.insert(path.to_owned()) && path != "/" {
             path = &path[..path.rfind('/').unwrap_or(0).max(1)];
         }
@@ -101,12 +102,12 @@ struct Preview<'a> {
     is_complete: bool,
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let path = query.path(None)?;
     query.finish()?;
-    let found = Subtree::walk(context, who, &path, MOST)?;
-    Answer::json(&Preview {
+    let found = Subtree::walk(context, caller, &path, MAX_ZNODES)?;
+    ApiResponse::json(&Preview {
         path: &path,
         znodes: found.paths.len(),
         bytes: found.bytes,

@@ -5,8 +5,8 @@ use ostler_runtime::client_io::worker::WorkerMessage;
 use serde::{Deserialize, Serialize};
 
 use super::super::error::Result;
-use super::super::others::{NoAnswer, Question, Told, ask_all};
-use super::super::{Answer, Call};
+use super::super::peer_query::{NoAnswer, PeerQuery, Replies, query_all};
+use super::super::{ApiResponse, Call};
 use crate::http::Context;
 
 /// A session that watches the znode.
@@ -28,7 +28,7 @@ struct Page<'a> {
 }
 
 /// Returns the watchers that are connected to this server.
-pub(in super::super) fn here(path: &str, context: &Context) -> Vec<Watcher> {
+pub(in super::super) fn local(path: &str, context: &Context) -> Vec<Watcher> {
     let server = context.server.server_id();
     let watcher = |WatchFacts { path, session, modes }| Watcher {
         session: session.to_string(),
@@ -36,19 +36,19 @@ pub(in super::super) fn here(path: &str, context: &Context) -> Vec<Watcher> {
         path,
         kinds: modes.to_string().split(',').map(str::to_owned).collect(),
     };
-    let told = context.server.ask_workers(|answer| WorkerMessage::WatchersOf(path.to_owned(), answer));
-    told.into_iter().flatten().map(watcher).collect()
+    let replies = context.server.query_workers(|answer| WorkerMessage::WatchersOf(path.to_owned(), answer));
+    replies.into_iter().flatten().map(watcher).collect()
 }
 
-pub(in super::super) fn get(call: &Call, context: &Context) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
-    let (path, most) = (query.path(None)?, query.limit()?);
+    let (path, limit) = (query.path(None)?, query.limit()?);
     query.finish()?;
-    let Told { answers, no_answer } =
-        ask_all(context, &Question::Watchers(path.clone()), here(&path, context));
+    let Replies { answers, no_answer } =
+        query_all(context, &PeerQuery::Watchers(path.clone()), local(&path, context));
     let mut watchers: Vec<Watcher> = answers.into_iter().flatten().collect();
     watchers.sort();
     let total = watchers.len();
-    watchers.truncate(most);
-    Answer::json(&Page { path: &path, total, watchers, no_answer })
+    watchers.truncate(limit);
+    ApiResponse::json(&Page { path: &path, total, watchers, no_answer })
 }

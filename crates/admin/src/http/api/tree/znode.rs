@@ -8,14 +8,14 @@ use ostler_tree::{Quota, State, ZnodeRef};
 use ostler_types::{Acl, Perms, Stat};
 use serde::{Deserialize, Serialize};
 
+use super::super::caller::Caller;
 use super::super::error::{ApiError, Result};
-use super::super::who::Who;
-use super::super::{Answer, Call};
+use super::super::{ApiResponse, Call};
 use super::{Kind, readable, settled};
 use crate::http::{Context, reply};
 
 /// Default limit for the bytes of data in a response.
-const SHOWN: usize = 64 << 10;
+const DEFAULT_DATA_LIMIT: usize = 64 << 10;
 
 #[derive(Serialize)]
 struct Znode {
@@ -25,10 +25,10 @@ struct Znode {
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<Data>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    stat: Option<StatShown>,
-    acl: Vec<AclShown>,
+    stat: Option<StatJson>,
+    acl: Vec<AclJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    quota: Option<QuotaShown>,
+    quota: Option<QuotaJson>,
     may: Vec<&'static str>,
 }
 
@@ -46,8 +46,8 @@ struct Data {
 }
 
 impl Data {
-    fn of(data: &[u8], most: usize) -> Data {
-        let shown = &data[..data.len().min(most)];
+    fn of(data: &[u8], limit: usize) -> Data {
+        let shown = &data[..data.len().min(limit)];
         let is_cut = shown.len() < data.len();
         let text = match std::str::from_utf8(shown) {
             Ok(text) => Some(text),
@@ -63,7 +63,7 @@ impl Data {
 }
 
 #[derive(Serialize)]
-struct StatShown {
+struct StatJson {
     czxid: String,
     mzxid: String,
     pzxid: String,
@@ -76,9 +76,9 @@ struct StatShown {
     num_children: i32,
 }
 
-impl From<Stat> for StatShown {
-    fn from(stat: Stat) -> StatShown {
-        StatShown {
+impl From<Stat> for StatJson {
+    fn from(stat: Stat) -> StatJson {
+        StatJson {
             czxid: stat.czxid.to_string(),
             mzxid: stat.mzxid.to_string(),
             pzxid: stat.pzxid.to_string(),
@@ -96,7 +96,7 @@ impl From<Stat> for StatShown {
 /// An entry of an access control list.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct AclShown {
+pub(super) struct AclJson {
     pub(super) scheme: String,
     /// Empty for the scheme `auth`.
     #[serde(default)]
@@ -105,9 +105,9 @@ pub(super) struct AclShown {
     pub(super) perms: String,
 }
 
-impl AclShown {
-    fn of(entry: &Acl) -> AclShown {
-        AclShown { scheme: entry.id.scheme.clone(), id: entry.id.id.clone(), perms: entry.perms.letters() }
+impl AclJson {
+    fn of(entry: &Acl) -> AclJson {
+        AclJson { scheme: entry.id.scheme.clone(), id: entry.id.id.clone(), perms: entry.perms.letters() }
     }
 
     pub(super) fn perms(&self) -> Result<Perms> {
@@ -117,7 +117,7 @@ impl AclShown {
 }
 
 #[derive(Serialize)]
-struct QuotaShown {
+struct QuotaJson {
     path: String,
     count: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,10 +127,10 @@ struct QuotaShown {
     byte_limit: Option<i64>,
 }
 
-impl QuotaShown {
-    fn of(quota: Quota<'_>) -> QuotaShown {
+impl QuotaJson {
+    fn of(quota: Quota<'_>) -> QuotaJson {
         let limit = |limit: i64| (limit >= 0).then_some(limit);
-        QuotaShown {
+        QuotaJson {
             path: quota.subtree.to_owned(),
             count: quota.count,
             count_limit: limit(quota.count_limit),
@@ -141,16 +141,16 @@ impl QuotaShown {
 }
 
 /// Clients read a quota from two znodes, which have ACLs of their own.
-fn may_read_quota(state: &State, quota: &Quota<'_>, who: &Who) -> bool {
+fn may_read_quota(state: &State, quota: &Quota<'_>, caller: &Caller) -> bool {
     ["zookeeper_limits", "zookeeper_stats"].iter().all(|name| {
         let znode = state.lookup(&format!("/zookeeper/quota{}/{name}", quota.subtree));
-        znode.is_none_or(|znode| state.is_allowed(&znode, Perms::READ, &who.identities))
+        znode.is_none_or(|znode| state.is_allowed(&znode, Perms::READ, &caller.identities))
     })
 }
 
-/// Returns the names of the operations that `who` may perform on a znode.
-fn may(state: &State, znode: &ZnodeRef<'_>, who: &Who) -> Vec<&'static str> {
-    let allows = |znode: &ZnodeRef<'_>, perm| state.is_allowed(znode, perm, &who.identities);
+/// Returns the names of the operations that `caller` may perform on a znode.
+fn may(state: &State, znode: &ZnodeRef<'_>, caller: &Caller) -> Vec<&'static str> {
+    let allows = |znode: &ZnodeRef<'_>, perm| state.is_allowed(znode, perm, &caller.identities);
     let mut may: Vec<&'static str> = Vec::new();
     let rights = [(Perms::READ, "read"), (Perms::WRITE, "write"), (Perms::CREATE, "create")];
     may.extend(rights.iter().filter(|(perm, _)| allows(znode, *perm)).map(|(_, name)| *name));
@@ -160,44 +160,44 @@ fn may(state: &State, znode: &ZnodeRef<'_>, who: &Who) -> Vec<&'static str> {
     may
 }
 
-pub(in super::super) fn get(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
+pub(in super::super) fn get(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
-    let (path, most) = (query.path(None)?, query.number("most_bytes")?.unwrap_or(SHOWN));
+    let (path, limit) = (query.path(None)?, query.number("most_bytes")?.unwrap_or(DEFAULT_DATA_LIMIT));
     query.finish()?;
     let state = settled(context, &path);
     let znode = state.lookup(&path).ok_or_else(|| ApiError::no_node(&path))?;
-    let may = may(&state, &znode, who);
+    let may = may(&state, &znode, caller);
     if !may.contains(&"read") && !may.contains(&"admin") {
-        readable(&state, &path, who)?;
+        readable(&state, &path, caller)?;
     }
     let is_readable = may.contains(&"read");
-    let data = znode.data().filter(|_| is_readable).map(|data| Data::of(data, most));
+    let data = znode.data().filter(|_| is_readable).map(|data| Data::of(data, limit));
     let shown = Znode {
         kind: Kind::of(&znode),
         data,
         stat: is_readable.then(|| znode.stat().into()),
-        acl: state.acl_shown_to(&znode, &who.identities).iter().map(AclShown::of).collect(),
-        quota: state.quota_of(&path).filter(|quota| may_read_quota(&state, quota, who)).map(QuotaShown::of),
+        acl: state.acl_shown_to(&znode, &caller.identities).iter().map(AclJson::of).collect(),
+        quota: state.quota_of(&path).filter(|quota| may_read_quota(&state, quota, caller)).map(QuotaJson::of),
         may,
         path: path.clone(),
     };
     drop(state);
-    Answer::json(&shown)
+    ApiResponse::json(&shown)
 }
 
 /// Returns the data as a file download. Browsers must not render it, because it could be HTML.
-pub(in super::super) fn download(call: &Call, who: &Who, context: &Context) -> Result<Answer> {
+pub(in super::super) fn download(call: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
     let mut query = call.query();
     let path = query.path(None)?;
     query.finish()?;
     let state = settled(context, &path);
-    let data = readable(&state, &path, who)?.data().unwrap_or_default().to_vec();
+    let data = readable(&state, &path, caller)?.data().unwrap_or_default().to_vec();
     drop(state);
     let mut response = reply(StatusCode::OK, "application/octet-stream", data);
     let headers = response.headers_mut();
     headers.insert(CONTENT_DISPOSITION, HeaderValue::from_static("attachment; filename=\"znode\""));
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox; default-src 'none'"));
-    Ok(Answer(response))
+    Ok(ApiResponse(response))
 }
 
 #[cfg(test)]
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_are_text_if_they_can_be() {
+    fn valid_utf8_is_returned_as_text() {
         let whole = |data: &[u8]| Data::of(data, 100);
         assert_eq!(whole("é<".as_bytes()).text.as_deref(), Some("é<"));
         assert_eq!(whole(b"\xff\0").base64.as_deref(), Some("/wA="));
@@ -218,8 +218,8 @@ mod tests {
     #[test]
     fn permissions_are_letters() {
         let entry = Acl::new(Perms::READ | Perms::ADMIN, "ip", "10.0.0.0/8");
-        let shown = AclShown::of(&entry);
+        let shown = AclJson::of(&entry);
         assert_eq!((shown.perms.as_str(), shown.perms().unwrap()), ("ra", entry.perms));
-        assert!(AclShown { perms: "rx".into(), ..shown }.perms().is_err());
+        assert!(AclJson { perms: "rx".into(), ..shown }.perms().is_err());
     }
 }

@@ -11,20 +11,20 @@ use ostler_runtime::limits::admission::Door;
 use ostler_types::{ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request, Response};
 
+use super::caller::Caller;
 use super::error::{ApiError, Result};
-use super::who::Who;
 use crate::handle::ServerHandle;
 
 /// The requested session timeout. The server may grant a longer one.
-const TIMEOUT_MS: i32 = 10_000;
+const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Timeout for opening the session, which needs a quorum.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a write.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval between pings while waiting for a reply.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum size of a reply. Replies to a multi are the largest.
-const LONGEST: usize = 64 << 20;
+const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// An in-process client session, closed when dropped.
 pub(super) struct Session {
@@ -33,25 +33,25 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Opens a session with the identities of `who`.
-    pub(super) fn open(who: &Who, server: &ServerHandle) -> Result<Session> {
+    /// Opens a session with the identities of `caller`.
+    pub(super) fn open(caller: &Caller, server: &ServerHandle) -> Result<Session> {
         let refused = |why: &str| ApiError::not_serving(format!("The server cannot accept writes: {why}."));
         let system = |error: std::io::Error| refused(&error.to_string());
         let (ours, theirs) = UnixStream::pair().map_err(system)?;
         theirs.set_nonblocking(true).map_err(system)?;
-        ours.set_write_timeout(Some(PATIENCE)).map_err(system)?;
+        ours.set_write_timeout(Some(WRITE_TIMEOUT)).map_err(system)?;
         let place = server
             .gate
-            .admit(Door::Http, who.address().ip())
+            .admit(Door::Http, caller.address().ip())
             .map_err(|_| refused("it has too many connections"))?;
         let mut dealer = Dealer::new(server.workers.clone());
         dealer.give(Arrival {
             stream: OwnedFd::from(theirs).into(),
-            peer: who.address(),
+            peer: caller.address(),
             place,
             is_linearizable: false,
             secured: None,
-            identities: who.identities.clone(),
+            identities: caller.identities.clone(),
         });
         dealer.wake();
         let mut session = Session { stream: ours, xid: 0 };
@@ -59,14 +59,14 @@ impl Session {
         ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid(0),
-            timeout_ms: TIMEOUT_MS,
+            timeout_ms: SESSION_TIMEOUT_MS,
             session: SessionId::NONE,
             password: Some(&[0; 16]),
             read_only: Some(false),
         }
         .encode(&mut request);
         session.stream.write_all(&request).map_err(system)?;
-        let deadline = Instant::now() + CONNECT_PATIENCE;
+        let deadline = Instant::now() + CONNECT_TIMEOUT;
         let no_majority = |_| refused("it cannot reach a quorum, or too many sessions are being opened");
         let answer = session.frame(deadline).map_err(no_majority)?;
         match ConnectResponse::decode(&answer) {
@@ -77,7 +77,7 @@ impl Session {
 
     /// Executes a write to the znode at `path`. For a multi, the caller must check the per-operation results.
     pub(super) fn change(&mut self, request: &Request<'_>, path: &str) -> Result<Response> {
-        let answer = self.call(request, Instant::now() + PATIENCE).map_err(ApiError::unknown)?;
+        let answer = self.call(request, Instant::now() + WRITE_TIMEOUT).map_err(ApiError::unknown)?;
         answer.map_err(|code| ApiError::refused(code, path))
     }
 
@@ -110,7 +110,8 @@ impl Session {
     fn frame(&mut self, deadline: Instant) -> std::io::Result<Vec<u8>> {
         let mut length = [0; 4];
         self.read(&mut length, deadline)?;
-        let length = usize::try_from(i32::from_be_bytes(length)).ok().filter(|&length| length <= LONGEST);
+        let length =
+            usize::try_from(i32::from_be_bytes(length)).ok().filter(|&length| length <= MAX_REPLY_BYTES);
         let mut frame = vec![0; length.ok_or(ErrorKind::InvalidData)?];
         self.read(&mut frame, deadline)?;
         Ok(frame)
@@ -122,7 +123,7 @@ impl Session {
             if left.is_zero() {
                 return Err(std::io::Error::new(ErrorKind::TimedOut, "timed out waiting for the server"));
             }
-            self.stream.set_read_timeout(Some(left.min(HEARTBEAT)))?;
+            self.stream.set_read_timeout(Some(left.min(PING_INTERVAL)))?;
             match self.stream.read(into) {
                 Ok(0) => {
                     return Err(std::io::Error::new(ErrorKind::UnexpectedEof, "the connection was closed"));

@@ -15,7 +15,7 @@ const PROXIES: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// Rejects requests sent by pages of other sites.
-pub(super) fn refuse_foreign_pages(headers: &HeaderMap) -> Result<()> {
+pub(super) fn reject_cross_site(headers: &HeaderMap) -> Result<()> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let is_own_site = |site: &str| ["same-origin", "none"].contains(&site);
     let is_own_origin = |origin: &str| {
@@ -104,7 +104,7 @@ mod tests {
         ] {
             let mut all = headers(&[("host", "zk1:8080")]);
             all.extend(headers(more));
-            assert_eq!(refuse_foreign_pages(&all).is_ok(), is_taken, "{more:?}");
+            assert_eq!(reject_cross_site(&all).is_ok(), is_taken, "{more:?}");
         }
     }
 

@@ -7,13 +7,13 @@ use ostler_runtime::backups::BackupState;
 use ostler_types::{ServerId, Zxid};
 use serde::{Deserialize, Serialize};
 
-use super::pulse::rounded;
+use super::history::rounded;
 use crate::http::Context;
 
 /// A server's status, as sent to its peers. The leading fields appear in the member entries of `overview`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
-pub(super) struct Account {
+pub(super) struct MemberStatus {
     pub(super) server: i64,
     /// `None` if the server is not serving.
     pub(super) mode: Option<String>,
@@ -44,14 +44,14 @@ pub(super) struct Account {
     pub(super) backup: Option<BackupState>,
 }
 
-impl Account {
-    pub(super) fn own(context: &Context) -> Account {
+impl MemberStatus {
+    pub(super) fn own(context: &Context) -> MemberStatus {
         let metrics = &context.server.metrics;
-        let (status, rates) = (metrics.status(), context.api.pulse.rates());
+        let (status, rates) = (metrics.status(), context.api.sampler.rates());
         let report = metrics.server();
         let room = context.server.gate.memory().room();
         let connected = context.server.peers().map(|peers| peers.connected()).unwrap_or_default();
-        Account {
+        MemberStatus {
             server: context.server.server_id(),
             mode: metrics.mode().map(|mode| mode.to_string()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -82,7 +82,7 @@ impl Account {
     }
 
     /// Converts this status to the input of the health evaluation.
-    pub(super) fn judged(&self, votes: bool) -> Server {
+    pub(super) fn health_input(&self, votes: bool) -> Server {
         let service = match self.mode.as_deref() {
             None if self.is_removed => {
                 Service::No { reason: Some("it has been removed from the ensemble".into()) }
@@ -100,7 +100,7 @@ impl Account {
 fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
     let state = context.server.state.read();
     let membership = state.membership();
-    let told = |peer: &PeerProgress| {
+    let describe = |peer: &PeerProgress| {
         let id = membership.id_of(membership.server_of(peer.node)?).get();
         let behind = status.last.0.saturating_sub(peer.matched.0);
         let text = match (peer.active, peer.in_snapshot) {
@@ -110,5 +110,5 @@ fn progress(status: &CoreStatus, context: &Context) -> Vec<(i64, String)> {
         };
         Some((id, text))
     };
-    status.peers.iter().filter_map(told).collect()
+    status.peers.iter().filter_map(describe).collect()
 }

@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 use super::access::{Denial, Need};
 use super::error::{ApiError, Result};
 use super::logins::{Login, Logins};
-use super::{Answer, Call, guard};
+use super::{ApiResponse, Call, cross_site};
 use crate::http::{Client, Context};
 
 /// Number of ACLs scanned per acquisition of the state lock.
-const LISTS_AT_ONCE: u32 = 2_000;
+const ACLS_PER_LOCK: u32 = 2_000;
 
 /// The sender of a request.
 #[derive(Clone, Debug)]
-pub(crate) struct Who {
+pub(crate) struct Caller {
     pub(super) client: Client,
     /// The identities that a client of the ensemble would have.
     pub identities: Vec<AuthId>,
@@ -33,17 +33,17 @@ pub(crate) struct Who {
     is_logged_in: bool,
 }
 
-impl Who {
+impl Caller {
     /// Identifies the sender from its connection alone.
-    pub(super) fn anonymous(call: &Call, context: &Context) -> Who {
+    pub(super) fn anonymous(call: &Call, context: &Context) -> Caller {
         let (headers, client) = (&call.parts.headers, &call.client);
-        let is_direct = guard::is_direct(headers, || guard::own_names(&context.server));
+        let is_direct = cross_site::is_direct(headers, || cross_site::own_names(&context.server));
         let address = address_identity(client.address.ip()).filter(|_| is_direct);
-        Who {
+        Caller {
             client: client.clone(),
             identities: address.into_iter().chain(client.identities.iter().cloned()).collect(),
             is_direct,
-            is_proxied: guard::is_proxied(headers),
+            is_proxied: cross_site::is_proxied(headers),
             is_verified: !client.identities.is_empty(),
             is_logged_in: false,
         }
@@ -51,7 +51,7 @@ impl Who {
 
     /// Adds the request's login. The login is ignored for a peer that no client port accepts, so that such a peer
     /// cannot test passwords.
-    pub(super) fn with_login(mut self, call: &Call, context: &Context) -> Result<Who> {
+    pub(super) fn with_login(mut self, call: &Call, context: &Context) -> Result<Caller> {
         if context.policy.check_connection(&self.client).is_ok()
             && let Some(login) = login_of(call, &context.api.logins, context)?
         {
@@ -121,7 +121,7 @@ struct Schemes {
 fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) -> Result<Login> {
     let (authenticator, now) = (&context.authenticator, Instant::now());
     let address = authenticator.address(&call.parts.headers, &call.client);
-    if let Some(seconds) = authenticator.guesses.seconds_to_wait(address, now) {
+    if let Some(seconds) = authenticator.login_throttle.seconds_to_wait(address, now) {
         let message = "Too many failed logins from this address.";
         let remedy = format!("Wait {seconds} s, then try again.");
         let error = ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too_many", message, remedy);
@@ -135,16 +135,16 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
              ostler.jaasFile).";
         return Err(ApiError::not_allowed(message, "Use a certificate, or enable password logins."));
     }
-    match judge(sasl, digest.map(|ids| (standing(&ids, context), ids))) {
+    match combine_results(sasl, digest.map(|ids| (digest_match(&ids, context), ids))) {
         Ok(login) => {
             // Only a known user resets the failure count: a login as a new user always succeeds.
             if login.is_known {
-                authenticator.guesses.succeeded(address);
+                authenticator.login_throttle.succeeded(address);
             }
             Ok(login)
         }
         Err(reason) => {
-            authenticator.guesses.failed(address, now, reason);
+            authenticator.login_throttle.failed(address, now, reason);
             let message = "Login failed: wrong password or unknown user.";
             let remedy = "Check the user name and password.";
             Err(ApiError::new(StatusCode::UNAUTHORIZED, "login_failed", message, remedy))
@@ -153,26 +153,29 @@ fn log_in(credentials: &[u8], schemes: Schemes, call: &Call, context: &Context) 
 }
 
 /// Combines the results of both schemes into a login, or returns the reason for the failure.
-fn judge(
+fn combine_results(
     sasl: Option<Result<Vec<AuthId>, Failure>>,
-    digest: Option<(Standing, Vec<AuthId>)>,
+    digest: Option<(DigestMatch, Vec<AuthId>)>,
 ) -> Result<Login, String> {
     let known = |identities| Ok(Login { identities, is_known: true });
     match (sasl, digest) {
         // Omit an unknown `digest` identity, which would only put a hash of the password into new ACLs.
         (Some(Ok(mut identities)), digest) => {
             identities.extend(
-                digest.filter(|(standing, _)| *standing == Standing::Known).into_iter().flat_map(|it| it.1),
+                digest
+                    .filter(|(digest_match, _)| *digest_match == DigestMatch::Known)
+                    .into_iter()
+                    .flat_map(|it| it.1),
             );
             known(identities)
         }
-        (_, Some((Standing::Known, identities))) => known(identities),
-        (_, Some((Standing::WrongPassword, identities))) => {
+        (_, Some((DigestMatch::Known, identities))) => known(identities),
+        (_, Some((DigestMatch::WrongPassword, identities))) => {
             let user = identities.last().map(|id| user_of(&id.id)).unwrap_or_default();
             Err(format!("wrong password for user {user:?}, who is named in an ACL or a setting"))
         }
         // A user that is not in the JAAS file either is accepted as a new, unverified digest user.
-        (None | Some(Err(Failure::UnknownUser { .. })), Some((Standing::New, identities))) => {
+        (None | Some(Err(Failure::UnknownUser { .. })), Some((DigestMatch::New, identities))) => {
             Ok(Login { identities, is_known: false })
         }
         (Some(Err(failure)), _) => Err(failure.to_string()),
@@ -181,7 +184,7 @@ fn judge(
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum DigestMatch {
     /// An access control list or a setting names this user with this password.
     Known,
     /// The user is named, but only with other passwords.
@@ -195,33 +198,33 @@ fn user_of(id: &str) -> &str {
     id.split(':').next().unwrap_or_default()
 }
 
-fn standing(identities: &[AuthId], context: &Context) -> Standing {
+fn digest_match(identities: &[AuthId], context: &Context) -> DigestMatch {
     let settings = &context.authenticator.settings;
     let mine: Vec<&str> = identities.iter().filter(|id| id.scheme == "digest").map(|id| &*id.id).collect();
     let name = mine.first().map(|id| user_of(id)).unwrap_or_default();
-    let look = |standing: Standing, other: &str| {
-        if standing == Standing::Known || mine.contains(&other) {
-            Standing::Known
+    let compare = |digest_match: DigestMatch, other: &str| {
+        if digest_match == DigestMatch::Known || mine.contains(&other) {
+            DigestMatch::Known
         } else if user_of(other) == name {
-            Standing::WrongPassword
+            DigestMatch::WrongPassword
         } else {
-            standing
+            digest_match
         }
     };
     let admins = settings.admins.iter().filter(|entry| entry.id.scheme == "digest").map(|entry| &entry.id.id);
     let named = settings.super_digest.iter().chain(admins);
-    let mut standing = named.fold(Standing::New, |standing, id| look(standing, id));
+    let mut digest_match = named.fold(DigestMatch::New, |digest_match, id| compare(digest_match, id));
     let mut cursor = Some(0);
     while let Some(from) = cursor
-        && standing != Standing::Known
+        && digest_match != DigestMatch::Known
     {
         cursor = context
             .server
             .state
             .read()
-            .digest_users(from, LISTS_AT_ONCE, |id| standing = look(standing, &id.id));
+            .digest_users(from, ACLS_PER_LOCK, |id| digest_match = compare(digest_match, &id.id));
     }
-    standing
+    digest_match
 }
 
 /// The cookie name includes the port, because browsers send a host's cookies to all of its ports.
@@ -246,7 +249,7 @@ fn cookie(call: &Call, token: &str, more: &str) -> String {
 }
 
 #[derive(Serialize)]
-struct Portrait {
+struct WhoAmI {
     server: i64,
     identities: Vec<Identity>,
     is_logged_in: bool,
@@ -268,8 +271,8 @@ struct Rights {
     change_members: bool,
 }
 
-impl Who {
-    fn portrait(&self, context: &Context) -> Portrait {
+impl Caller {
+    fn describe(&self, context: &Context) -> WhoAmI {
         let shown = |id: &AuthId| Identity {
             scheme: id.scheme.clone(),
             id: match &*id.scheme {
@@ -279,7 +282,7 @@ impl Who {
         };
         let mut identities: Vec<Identity> = self.identities.iter().map(shown).collect();
         identities.dedup_by(|one, other| (&one.scheme, &one.id) == (&other.scheme, &other.id));
-        Portrait {
+        WhoAmI {
             server: context.server.server_id(),
             identities,
             is_logged_in: self.is_logged_in,
@@ -304,8 +307,8 @@ fn schemes(context: &Context) -> Vec<&'static str> {
         .collect()
 }
 
-pub(super) fn whoami(_: &Call, who: &Who, context: &Context) -> Result<Answer> {
-    Answer::json(&who.portrait(context))
+pub(super) fn whoami(_: &Call, caller: &Caller, context: &Context) -> Result<ApiResponse> {
+    ApiResponse::json(&caller.describe(context))
 }
 
 #[derive(Deserialize)]
@@ -315,9 +318,9 @@ struct Credentials {
     password: String,
 }
 
-pub(super) fn login(call: &Call, _: &Who, context: &Context) -> Result<Answer> {
-    let (logins, mut who) = (&context.api.logins, Who::anonymous(call, context));
-    context.policy.check_connection(&call.client).map_err(|denial| denial.error(&who, context))?;
+pub(super) fn login(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
+    let (logins, mut caller) = (&context.api.logins, Caller::anonymous(call, context));
+    context.policy.check_connection(&call.client).map_err(|denial| denial.error(&caller, context))?;
     let Credentials { user, password } = call.body()?;
     if user.is_empty() || user.contains(':') {
         return Err(ApiError::bad_request("user: expected a name without a colon"));
@@ -328,14 +331,14 @@ pub(super) fn login(call: &Call, _: &Who, context: &Context) -> Result<Answer> {
         logins.end(&old);
     }
     let token = logins.begin(login.clone(), Instant::now());
-    who.add(login);
-    Ok(Answer::json(&who.portrait(context))?.with_cookie(cookie(call, &token, "")))
+    caller.add(login);
+    Ok(ApiResponse::json(&caller.describe(context))?.with_cookie(cookie(call, &token, "")))
 }
 
-pub(super) fn logout(call: &Call, _: &Who, context: &Context) -> Result<Answer> {
+pub(super) fn logout(call: &Call, _: &Caller, context: &Context) -> Result<ApiResponse> {
     if let Some(token) = token_of(call) {
         context.api.logins.end(&token);
     }
-    let who = Who::anonymous(call, context);
-    Ok(Answer::json(&who.portrait(context))?.with_cookie(cookie(call, "", "; Max-Age=0")))
+    let caller = Caller::anonymous(call, context);
+    Ok(ApiResponse::json(&caller.describe(context))?.with_cookie(cookie(call, "", "; Max-Age=0")))
 }

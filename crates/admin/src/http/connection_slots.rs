@@ -11,65 +11,66 @@ use tokio::sync::Notify;
 use super::activity::Activity;
 
 /// Minimum idle time before a connection can be evicted. Clients send their request immediately after connecting.
-const HEAD_START: Duration = Duration::from_millis(50);
+const MIN_IDLE: Duration = Duration::from_millis(50);
 
-pub(super) struct Places {
-    most: usize,
-    taken: Mutex<Taken>,
+pub(super) struct ConnectionSlots {
+    limit: usize,
+    taken: Mutex<Occupied>,
     freed: Notify,
 }
 
 #[derive(Default)]
-struct Taken {
+struct Occupied {
     last: u64,
     by_number: BTreeMap<u64, Arc<Activity>>,
 }
 
 /// The slot of one connection, released when dropped.
-pub(super) struct Place {
-    places: Arc<Places>,
+pub(super) struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
     number: u64,
     pub(super) activity: Arc<Activity>,
 }
 
-impl Places {
-    pub(super) fn new(most: usize) -> Places {
-        Places { most, taken: Mutex::default(), freed: Notify::new() }
+impl ConnectionSlots {
+    pub(super) fn new(limit: usize) -> ConnectionSlots {
+        ConnectionSlots { limit, taken: Mutex::default(), freed: Notify::new() }
     }
 
     /// Waits for a free slot.
-    pub(super) async fn take(self: &Arc<Self>) -> Place {
+    pub(super) async fn take(self: &Arc<Self>) -> ConnectionSlot {
         loop {
-            if let Some(place) = self.try_take() {
-                return place;
+            if let Some(slot) = self.try_take() {
+                return slot;
             }
             // Retry when a slot is released, or when another connection may have become evictable.
-            let _ = tokio::time::timeout(HEAD_START, self.freed.notified()).await;
+            let _ = tokio::time::timeout(MIN_IDLE, self.freed.notified()).await;
         }
     }
 
     /// Takes a free slot if there is one. Otherwise evicts the longest idle connection, if any is eligible.
-    fn try_take(self: &Arc<Self>) -> Option<Place> {
+    fn try_take(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let mut taken = self.taken.lock();
-        if taken.by_number.len() >= self.most {
+        if taken.by_number.len() >= self.limit {
             let waiting =
-                taken.by_number.values().filter_map(|activity| Some((activity.quiet_for()?, activity)));
-            let quietest = waiting.max_by_key(|(quiet, _)| *quiet).filter(|(quiet, _)| *quiet >= HEAD_START);
-            if let Some((_, activity)) = quietest {
-                activity.give_up();
+                taken.by_number.values().filter_map(|activity| Some((activity.idle_time()?, activity)));
+            let longest_idle =
+                waiting.max_by_key(|(quiet, _)| *quiet).filter(|(quiet, _)| *quiet >= MIN_IDLE);
+            if let Some((_, activity)) = longest_idle {
+                activity.evict();
             }
             return None;
         }
         taken.last += 1;
         let (number, activity) = (taken.last, Arc::<Activity>::default());
         taken.by_number.insert(number, activity.clone());
-        Some(Place { places: self.clone(), number, activity })
+        Some(ConnectionSlot { slots: self.clone(), number, activity })
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.places.taken.lock().by_number.remove(&self.number);
-        self.places.freed.notify_one();
+        self.slots.taken.lock().by_number.remove(&self.number);
+        self.slots.freed.notify_one();
     }
 }

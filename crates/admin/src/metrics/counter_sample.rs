@@ -8,7 +8,7 @@ use super::Metrics;
 
 /// The server's counters at one instant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Beat {
+pub(crate) struct CounterSample {
     pub at: Millis,
     pub(crate) received: u64,
     pub(crate) sent: u64,
@@ -29,9 +29,9 @@ pub(crate) struct Rates {
     pub(crate) latency_avg_ms: Option<f64>,
 }
 
-impl Beat {
+impl CounterSample {
     /// Returns the rates since `before`, or `None` if no time has passed or the counters were reset in between.
-    pub(crate) fn since(&self, before: &Beat) -> Option<Rates> {
+    pub(crate) fn since(&self, before: &CounterSample) -> Option<Rates> {
         let seconds = self.at.checked_sub(before.at).filter(|&ms| ms > 0)? as f64 / 1_000.0;
         let (answered, latency) = (
             self.answered.checked_sub(before.answered)?,
@@ -50,10 +50,10 @@ impl Beat {
 
 impl Metrics {
     /// Samples the request counters and the last applied zxid.
-    pub(crate) fn beat(&self) -> Beat {
+    pub(crate) fn sample(&self) -> CounterSample {
         let zxid = self.sources.state.read().last_zxid();
         let latency = self.latency();
-        Beat {
+        CounterSample {
             at: clock::now(),
             received: self.total(|stats| stats.received.get()),
             sent: self.total(|stats| stats.sent.get()),
@@ -85,9 +85,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_beats_make_rates() {
-        let before = Beat { at: 1_000, received: 10, zxid: Zxid(1 << 32 | 5), ..Beat::default() };
-        let after = Beat {
+    fn rates_are_computed_from_two_samples() {
+        let before =
+            CounterSample { at: 1_000, received: 10, zxid: Zxid(1 << 32 | 5), ..CounterSample::default() };
+        let after = CounterSample {
             at: 3_000,
             received: 30,
             answered: 4,
@@ -101,8 +102,8 @@ mod tests {
             (10.0, 2.0, Some(1.5))
         );
         assert_eq!(before.since(&after), None);
-        assert_eq!(Beat { received: 0, ..after }.since(&before), None, "after srst");
-        let elected = Beat { zxid: Zxid(2 << 32), ..after };
+        assert_eq!(CounterSample { received: 0, ..after }.since(&before), None, "after srst");
+        let elected = CounterSample { zxid: Zxid(2 << 32), ..after };
         assert_eq!(elected.since(&before).unwrap().transactions_per_s, 0.0);
     }
 }

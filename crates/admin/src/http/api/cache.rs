@@ -6,46 +6,46 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 /// A value is cached for this multiple of its computation time, which limits recomputation to 1% of a core.
-const SHARE: u32 = 100;
+const COST_FACTOR: u32 = 100;
 /// Upper limit for that lifetime, unless the cache's minimum lifetime is longer.
-const LONGEST: Duration = Duration::from_secs(10);
+const MAX_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A single cached value that is recomputed on demand after it expires.
-pub(super) struct Fresh<T> {
+pub(super) struct Cached<T> {
     /// Minimum lifetime of a value.
-    least: Duration,
-    made: Mutex<Option<Made<T>>>,
+    min_lifetime: Duration,
+    entry: Mutex<Option<Entry<T>>>,
 }
 
-struct Made<T> {
+struct Entry<T> {
     until: Instant,
     value: Arc<T>,
 }
 
-impl<T> Fresh<T> {
-    pub(super) fn new(least: Duration) -> Fresh<T> {
-        Fresh { least, made: Mutex::new(None) }
+impl<T> Cached<T> {
+    pub(super) fn new(min_lifetime: Duration) -> Cached<T> {
+        Cached { min_lifetime, entry: Mutex::new(None) }
     }
 
     /// Returns the cached value, recomputing it if it has expired. Concurrent callers wait for that computation.
-    pub(super) fn get(&self, make: impl FnOnce() -> T) -> Arc<T> {
-        let mut made = self.made.lock();
+    pub(super) fn get(&self, compute: impl FnOnce() -> T) -> Arc<T> {
+        let mut entry = self.entry.lock();
         let began = Instant::now();
-        if let Some(Made { until, value }) = &*made
+        if let Some(Entry { until, value }) = &*entry
             && began < *until
         {
             return value.clone();
         }
-        let value = Arc::new(make());
+        let value = Arc::new(compute());
         let now = Instant::now();
-        let keep = ((now - began) * SHARE).min(LONGEST).max(self.least);
-        *made = Some(Made { until: now + keep, value: value.clone() });
+        let keep = ((now - began) * COST_FACTOR).min(MAX_LIFETIME).max(self.min_lifetime);
+        *entry = Some(Entry { until: now + keep, value: value.clone() });
         value
     }
 
     /// Discards the cached value, so that a client sees its own write in the next response.
-    pub(super) fn forget(&self) {
-        *self.made.lock() = None;
+    pub(super) fn invalidate(&self) {
+        *self.entry.lock() = None;
     }
 }
 
@@ -54,16 +54,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_made_once_for_all_who_ask_until_it_is_forgotten() {
-        let (fresh, mut made) = (Fresh::new(Duration::from_secs(3_600)), 0);
-        let mut ask = |fresh: &Fresh<i32>| {
+    fn a_value_is_computed_once_until_it_is_invalidated() {
+        let (fresh, mut entry) = (Cached::new(Duration::from_secs(3_600)), 0);
+        let mut ask = |fresh: &Cached<i32>| {
             *fresh.get(|| {
-                made += 1;
-                made
+                entry += 1;
+                entry
             })
         };
         assert_eq!([ask(&fresh), ask(&fresh)], [1, 1]);
-        fresh.forget();
+        fresh.invalidate();
         assert_eq!(ask(&fresh), 2);
     }
 }

@@ -13,15 +13,15 @@ use parking_lot::Mutex;
 /// The failure count at which delays begin. Fewer failures are assumed to be typos.
 const FREE_FAILURES: u32 = 3;
 /// Maximum delay after a failure.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 /// An address's failures are discarded after this time without a new failure.
 const FORGET_AFTER: Duration = Duration::from_secs(15 * 60);
 /// Maximum number of addresses tracked.
-const MOST_ADDRESSES: usize = 10_000;
+const MAX_ADDRESSES: usize = 10_000;
 
 /// Failed logins by address.
 #[derive(Default)]
-pub struct Guesses {
+pub struct LoginThrottle {
     failures: Mutex<HashMap<IpAddr, Failures>>,
     audit: Option<Arc<dyn Audit>>,
 }
@@ -34,24 +34,24 @@ struct Failures {
 
 impl Failures {
     /// Returns the delay required after the last failure.
-    fn pause(&self) -> Duration {
+    fn delay(&self) -> Duration {
         match self.count.checked_sub(FREE_FAILURES) {
             None => Duration::ZERO,
-            Some(more) => Duration::from_secs(1 << more.min(6)).min(LONGEST_PAUSE),
+            Some(more) => Duration::from_secs(1 << more.min(6)).min(MAX_DELAY),
         }
     }
 }
 
-impl Guesses {
-    pub fn new(audit: Option<Arc<dyn Audit>>) -> Guesses {
-        Guesses { audit, ..Guesses::default() }
+impl LoginThrottle {
+    pub fn new(audit: Option<Arc<dyn Audit>>) -> LoginThrottle {
+        LoginThrottle { audit, ..LoginThrottle::default() }
     }
 
     /// Returns the seconds that a throttled address must wait before its next attempt.
     pub(crate) fn seconds_to_wait(&self, address: IpAddr, now: Instant) -> Option<u64> {
         let failures = self.failures.lock();
         let failed = failures.get(&network(address))?;
-        let left = failed.pause().saturating_sub(now.saturating_duration_since(failed.last));
+        let left = failed.delay().saturating_sub(now.saturating_duration_since(failed.last));
         (!left.is_zero()).then(|| left.as_secs() + 1)
     }
 
@@ -69,7 +69,7 @@ impl Guesses {
         let address = network(address);
         failures.retain(|_, failed| now.saturating_duration_since(failed.last) < FORGET_AFTER);
         if !failures.contains_key(&address) {
-            make_room(&mut failures, MOST_ADDRESSES, |failed| failed.last);
+            evict_oldest(&mut failures, MAX_ADDRESSES, |failed| failed.last);
         }
         let failed = failures.entry(address).or_insert(Failures { count: 0, last: now });
         *failed = Failures { count: failed.count.saturating_add(1), last: now };
@@ -77,12 +77,12 @@ impl Guesses {
 }
 
 /// Removes the oldest entry if the map is full.
-pub(crate) fn make_room<K: Clone + Eq + Hash, V>(
+pub(crate) fn evict_oldest<K: Clone + Eq + Hash, V>(
     all: &mut HashMap<K, V>,
-    most: usize,
+    limit: usize,
     age: impl Fn(&V) -> Instant,
 ) {
-    if all.len() >= most
+    if all.len() >= limit
         && let Some(oldest) = all.iter().min_by_key(|(_, value)| age(value)).map(|(key, _)| key.clone())
     {
         all.remove(&oldest);
@@ -103,23 +103,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_fails_often_has_to_wait_and_nobody_else() {
-        let (guesses, mut now) = (Guesses::default(), Instant::now());
+    fn only_the_failing_address_is_throttled() {
+        let (login_throttle, mut now) = (LoginThrottle::default(), Instant::now());
         let [here, there]: [IpAddr; 2] = ["2001:db8::1", "2001:db8:0:1::1"].map(|text| text.parse().unwrap());
         for _ in 0..FREE_FAILURES {
-            assert_eq!(guesses.seconds_to_wait(here, now), None);
-            guesses.failed(here, now, "");
+            assert_eq!(login_throttle.seconds_to_wait(here, now), None);
+            login_throttle.failed(here, now, "");
         }
         let neighbour = "2001:db8::2".parse().unwrap();
-        assert!(guesses.seconds_to_wait(neighbour, now).is_some());
-        assert_eq!(guesses.seconds_to_wait(there, now), None);
+        assert!(login_throttle.seconds_to_wait(neighbour, now).is_some());
+        assert_eq!(login_throttle.seconds_to_wait(there, now), None);
         now += Duration::from_secs(1);
-        assert_eq!(guesses.seconds_to_wait(here, now), None);
-        guesses.failed(here, now, "");
-        assert!(guesses.seconds_to_wait(here, now + Duration::from_secs(1)).is_some(), "the pause grows");
-        (0..100).for_each(|_| guesses.failed(here, now, ""));
-        assert_eq!(guesses.seconds_to_wait(here, now + LONGEST_PAUSE), None);
-        guesses.succeeded(here);
-        assert_eq!(guesses.seconds_to_wait(here, now), None);
+        assert_eq!(login_throttle.seconds_to_wait(here, now), None);
+        login_throttle.failed(here, now, "");
+        assert!(
+            login_throttle.seconds_to_wait(here, now + Duration::from_secs(1)).is_some(),
+            "the pause grows"
+        );
+        (0..100).for_each(|_| login_throttle.failed(here, now, ""));
+        assert_eq!(login_throttle.seconds_to_wait(here, now + MAX_DELAY), None);
+        login_throttle.succeeded(here);
+        assert_eq!(login_throttle.seconds_to_wait(here, now), None);
     }
 }

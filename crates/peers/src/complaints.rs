@@ -1,19 +1,18 @@
-//! Keeps what goes wrong again and again from filling the log: each cause is told once, and then once a minute while
-//! it lasts.
+//! Suppresses repeated log lines: each cause is logged once, and then once a minute while it lasts.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use ostler_types::ServerId;
 
-/// A cause that lasts is told again after this long.
+/// Interval at which a persistent cause is logged again.
 const AGAIN: Duration = Duration::from_secs(60);
-/// What comes back after this long without complaint is told as if it were new.
+/// A cause that recurs after being resolved for this long is logged as new.
 const STABLE: Duration = Duration::from_secs(5);
-/// Causes remembered at most; a stranger could make up any number.
+/// Maximum number of tracked causes. An unauthenticated peer could generate any number.
 const MOST: usize = 1024;
 
-/// Whom a complaint is about.
+/// The subject of a logged problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum About {
     /// Frames for a server.
@@ -24,11 +23,11 @@ pub(crate) enum About {
     Snapshot(ServerId),
     /// The certificate of a server.
     Certificate(ServerId),
-    /// The address we listen at.
+    /// The local listener.
     Listening,
 }
 
-/// What was told, and when.
+/// The causes that were logged, and when.
 #[derive(Default)]
 pub(crate) struct Complaints {
     told: HashMap<(About, String), Told>,
@@ -36,14 +35,14 @@ pub(crate) struct Complaints {
 
 struct Told {
     at: Instant,
-    /// The log does not say yet that it is over.
+    /// Set until the recovery has been logged.
     open: bool,
-    /// Since when it is over.
+    /// Time at which the cause was resolved.
     over_since: Option<Instant>,
 }
 
 impl Complaints {
-    /// Whether to tell `cause` now. What changes each time it happens has no place in it.
+    /// Returns whether to log `cause` now. `cause` must not contain details that differ between occurrences.
     pub fn is_due(&mut self, about: About, cause: &str) -> bool {
         self.is_due_at(about, cause, Instant::now())
     }
@@ -66,7 +65,7 @@ impl Complaints {
         true
     }
 
-    /// All is well with this one. Returns whether the log does not say so yet.
+    /// Marks all causes of this subject as resolved. Returns whether the recovery should be logged.
     pub fn settle(&mut self, about: About) -> bool {
         self.settle_at(about, Instant::now())
     }

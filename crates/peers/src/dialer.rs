@@ -1,4 +1,4 @@
-//! Dials one other server, for ever, and sends it what is queued.
+//! Maintains the outbound link to one server: connects, sends the queued frames, and reconnects.
 
 use std::cell::RefCell;
 use std::io;
@@ -23,40 +23,40 @@ use crate::shared::Shared;
 use crate::socket::{self, Stream};
 use crate::{PeerEvent, PeerTarget, Standing, secure};
 
-/// Pauses between attempts: none, then this, doubling up to [`LONGEST_PAUSE`].
+/// The backoff starts at zero, continues with this value, and doubles up to [`LONGEST_PAUSE`].
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// While one of two servers is unborn they introduce themselves this often.
+/// Interval between handshakes while either server is uninitialized.
 const INTRODUCE_EVERY: Duration = Duration::from_millis(100);
-/// A link that lived this long was a good one: the next attempt begins without a pause.
+/// A link that lasted this long resets the backoff.
 const GOOD_LINK: Duration = Duration::from_secs(1);
 
-/// See the module's documentation.
+/// The task that maintains one outbound link.
 pub(crate) struct Dialer {
     shared: Rc<Shared>,
     server_id: ServerId,
-    /// Where it is; this may change.
+    /// The server's addresses, which may change.
     target: Rc<RefCell<PeerTarget>>,
     kick: Rc<Notify>,
     pause: Pause,
     /// The address of the last link.
     known_good: Option<SocketAddr>,
-    /// The node whose link is lost, while it is not known whether its process is gone.
+    /// The node whose link was lost, until it is known whether its process has exited.
     missed: Option<u64>,
 }
 
-/// How an attempt ended.
+/// Outcome of a connection attempt.
 enum Attempt {
-    /// There was a link, for this long.
+    /// A link was established and lasted this long.
     Linked(Duration),
-    /// One of the two is unborn.
+    /// Only a handshake took place, because one of the servers is uninitialized.
     Introduced,
     Failed,
-    /// This server stops.
+    /// This server is shutting down.
     Stopped,
 }
 
-/// A connection whose other end has introduced itself.
+/// An outbound connection on which the peer has answered the Hello.
 pub(crate) struct Introduced {
     pub stream: Stream,
     pub address: SocketAddr,
@@ -64,10 +64,10 @@ pub(crate) struct Introduced {
     pub hello: Hello,
     pub version: u16,
     pub standing: Standing,
-    /// The third message, if its release waits for one, and the marks of later frames.
+    /// The third handshake message, if the peer's release expects one.
     confirmation: Option<Vec<u8>>,
     marks: Option<[Mark; 2]>,
-    /// It has no secret, and takes one.
+    /// Set if the peer has no secret and accepts one.
     wants_secret: bool,
 }
 
@@ -76,7 +76,7 @@ impl Introduced {
         self.marks.is_some()
     }
 
-    /// Ends the introductions. Returns the marks for frames of this server and of the other one.
+    /// Completes the handshake. Returns the MACs for this server's frames and for the peer's.
     pub(crate) async fn confirm(&mut self) -> Result<[Option<Mark>; 2], GreetError> {
         if let Some(message) = self.confirmation.take() {
             greet::confirm(&mut self.stream, &message).await?;
@@ -127,7 +127,7 @@ impl Dialer {
                 Attempt::Stopped => return,
             };
             if !pause.is_zero() {
-                // Kicked or not, it is time.
+                // A wake-up and a timeout both start the next attempt.
                 let _ = timeout(pause, self.kick.notified()).await;
             }
         }
@@ -197,8 +197,8 @@ impl Dialer {
         Attempt::Linked(began.elapsed())
     }
 
-    /// Waits until the two servers know a secret in common. A link that is older than that begins anew then, for its frames
-    /// are not marked.
+    /// Waits until the two servers share a secret. An older link is then re-established, because its frames have no
+    /// MAC.
     async fn until_provable(&self) {
         let mut pause = Pause::default();
         loop {
@@ -217,13 +217,13 @@ impl Dialer {
         }
     }
 
-    /// Connects to one of the addresses, the last good one first, and introduces this server.
+    /// Connects to one of the addresses, the last good one first, and performs the handshake.
     async fn dial(&mut self) -> Result<Introduced, DialError> {
         let (shared, target) = (Rc::clone(&self.shared), &self.target.borrow().clone());
         let mut tried = self.known_good;
         let mut failed = None;
         if let Some(address) = tried {
-            // A server without the secret may have to be told, which is done only where the membership says that it is.
+            // The peer may need the secret, which is only sent to the address in the membership.
             match reach(&shared, target.server_id, address, Place::MayBeThere, Purpose::Link).await {
                 Ok(introduced) if introduced.wants_secret && shared.trust.to_hand_over().is_some() => {
                     (self.known_good, tried) = (None, None);
@@ -239,7 +239,7 @@ impl Dialer {
                         shared.emit(PeerEvent::Gone { server_id: target.server_id, node_id });
                     }
                     if self.missed.is_none() {
-                        // Names may stand for other addresses by now.
+                        // Host names may resolve to other addresses by now.
                         self.known_good = None;
                     }
                     failed = Some(error);
@@ -260,7 +260,7 @@ impl Dialer {
         }
     }
 
-    /// Tells that what was complained about is over, if there was something.
+    /// Logs the recovery if a failure was logged.
     fn good_news(&self) {
         if self.shared.settle_complaints(About::To(self.server_id)) {
             tracing::info!(server = self.server_id.get(), "the server is reached again");
@@ -268,7 +268,7 @@ impl Dialer {
     }
 }
 
-/// A link that can be sent over; its end, however it comes, is reported.
+/// Guard for an established link. Reports the link as down when dropped.
 struct OpenLink<'a> {
     queue: LinkQueue,
     shared: &'a Shared,
@@ -304,10 +304,10 @@ impl DialError {
     }
 }
 
-/// Tries all addresses of a server but `tried`, until there is one at which it answers.
+/// Tries all addresses of a server except `tried` until one answers.
 ///
 /// # Errors
-/// The first thing that went wrong.
+/// Returns the first error.
 pub(crate) async fn reach_any(
     shared: &Rc<Shared>,
     target: &PeerTarget,
@@ -338,16 +338,16 @@ pub(crate) async fn reach_any(
     Err(failed.unwrap_or(DialError::NoAddress(target.server_id)))
 }
 
-/// How sure it is that an address is a server's.
+/// Source of an address, which determines whether the secret may be sent there.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Place {
-    /// The membership says that it is there.
+    /// The address is in the membership.
     Home,
-    /// It was, or says so itself.
+    /// A former address, or one that the peer announced itself.
     MayBeThere,
 }
 
-/// Connects to `address`; then both sides introduce themselves and agree to talk, or not.
+/// Connects to `address` and performs the handshake, in which either side may refuse the other.
 pub async fn reach(
     shared: &Rc<Shared>,
     server_id: ServerId,
@@ -376,7 +376,7 @@ pub async fn reach(
         Answer::Yes { hello, version, standing } => (hello, version, standing),
         Answer::No(refusal) => return Err(DialError::RefusedByThem { address, refusal }),
     };
-    // By the same rules as over there, which may lag behind in what it knows.
+    // Apply the same checks as the peer, whose information may be stale.
     let expected = if hello.from.server_id == server_id {
         judge(&mine, &hello).map_err(refuse)?
     } else {
@@ -414,17 +414,17 @@ pub async fn reach(
     })
 }
 
-/// How long to wait before the next attempt.
+/// Exponential backoff between connection attempts.
 #[derive(Default)]
 struct Pause {
     /// Attempts since the last good link.
     attempts: u32,
-    /// Links in a row that were no good ones.
+    /// Number of consecutive short-lived links.
     short_links: u32,
 }
 
 impl Pause {
-    /// Short links in a row that are made again without a pause.
+    /// Number of consecutive short-lived links that are re-established without backoff.
     const SHORT_LINKS: u32 = 2;
 
     fn link_ended(&mut self, lived: Duration) {
@@ -442,11 +442,11 @@ impl Pause {
         let doublings = self.attempts;
         self.attempts = self.attempts.saturating_add(1);
         if doublings < 2 {
-            // The first attempt may meet a process that is just ending: its listener still accepts.
+            // The first attempt may reach an exiting process whose listener still accepts.
             return Duration::ZERO;
         }
         let pause = SHORTEST_PAUSE.saturating_mul(1 << (doublings - 2).min(10)).min(LONGEST_PAUSE);
-        // Servers that lost each other at the same moment must not meet for ever. No randomness only means no jitter.
+        // Jitter keeps servers that disconnected together from retrying in lockstep. Without randomness it is zero.
         let jitter = getrandom::u32().unwrap_or(0) % 256;
         pause * (256 + jitter) / 512 + pause / 4
     }

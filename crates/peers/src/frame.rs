@@ -1,4 +1,4 @@
-//! Frames: how bytes are cut into messages on a connection between servers; see `docs/reference/peer-protocol.md`.
+//! Framing of messages on a connection between servers; see `docs/reference/peer-protocol.md`.
 //!
 //! ```text
 //! 0  length   u32  of the payload, 1 to the connection's limit
@@ -20,29 +20,29 @@ pub(crate) const FRAME_HEADER: usize = 8;
 pub const MAX_FRAME_BYTES: usize = (64 << 20) + (64 << 10);
 /// Memory offered to one read. A frame longer than this grows its buffer only as its bytes arrive.
 const READ_BYTES: usize = 256 << 10;
-/// Bytes read at once where only short frames are expected, as from a stranger.
+/// Read size where only short frames are expected, as during the handshake.
 const SHORT_READ_BYTES: usize = 4 << 10;
 /// Payloads up to this size are copied out of the read buffer: a small one must not keep a large buffer alive.
 const COPY_BYTES: usize = 32 << 10;
 
-/// Why a connection's bytes are no frames. The connection is closed: what follows cannot be trusted.
+/// An invalid frame. The connection is closed, because the following bytes cannot be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFrame {
     /// A length of zero or above the limit.
     #[error("a frame claims to be {length} bytes long (1 to {limit} are possible)")]
     Length {
-        /// What it claims.
+        /// The length in the header.
         length: u32,
-        /// What this connection allows.
+        /// The maximum length on this connection.
         limit: usize,
     },
-    /// Bytes were changed on their way.
+    /// The frame was corrupted in transit.
     #[error("a frame of {length} bytes does not match its checksum")]
     Checksum {
         /// The payload's length.
         length: usize,
     },
-    /// The mark is wrong: a frame was changed, left out or inserted on the way.
+    /// The MAC is wrong: a frame was changed, dropped or inserted in transit.
     #[error(
         "a frame of {length} bytes was changed on its way, or another one was left out: somebody interferes"
     )]
@@ -52,7 +52,7 @@ pub enum BadFrame {
     },
 }
 
-/// Why no more frames come.
+/// Failure to read a frame.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("the other side closed the connection")]
@@ -65,7 +65,7 @@ pub enum ReadError {
     Io(#[from] std::io::Error),
 }
 
-/// The eight bytes that go before `payload`.
+/// Returns the eight-byte header for `payload`.
 ///
 /// # Panics
 /// If the payload is empty or longer than [`MAX_FRAME_BYTES`].
@@ -79,11 +79,11 @@ pub(crate) fn frame_header(payload: &[u8]) -> [u8; FRAME_HEADER] {
     header
 }
 
-/// Finds frames in the bytes of one connection, in bounded memory: two reads beyond the longest frame.
+/// Splits the bytes of one connection into frames. Buffers at most the longest frame plus two reads.
 pub struct FrameReader {
     buffer: BytesMut,
     limit: usize,
-    /// The marks that frames must have.
+    /// Verifies the MAC of each frame, if set.
     mark: Option<Mark>,
 }
 
@@ -93,27 +93,27 @@ impl FrameReader {
         FrameReader { buffer: BytesMut::new(), limit, mark: None }
     }
 
-    /// Takes in bytes that have arrived.
+    /// Appends received bytes to the buffer.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// From now on `limit` is the longest payload accepted.
+    /// Sets the longest payload accepted.
     pub(crate) fn limit_to(&mut self, limit: usize) {
         self.limit = limit;
     }
 
-    /// From now on every frame is marked so.
+    /// Sets the MAC that all following frames must carry.
     pub fn expect(&mut self, mark: Option<Mark>) {
         self.mark = mark;
     }
 
-    /// Whether frames must be marked.
+    /// Returns whether frames must carry a MAC.
     pub fn is_marked(&self) -> bool {
         self.mark.is_some()
     }
 
-    /// Waits for bytes and takes in what is there.
+    /// Reads once from `stream` into the buffer.
     pub async fn fill(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> Result<(), ReadError> {
         self.buffer.reserve(if self.limit > READ_BYTES { READ_BYTES } else { SHORT_READ_BYTES });
         match stream.read_buf(&mut self.buffer).await? {
@@ -169,7 +169,7 @@ impl FrameReader {
         }
     }
 
-    /// Skips `expected`; `Ok(false)` if not all of it has arrived, and an error as soon as something else has.
+    /// Skips `expected`. Returns `Ok(false)` if it is incomplete, and an error as soon as other bytes arrive.
     pub(crate) fn skip(&mut self, expected: &[u8]) -> Result<bool, ()> {
         let n = self.buffer.len().min(expected.len());
         if self.buffer[..n] != expected[..n] {

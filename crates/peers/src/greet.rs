@@ -1,4 +1,4 @@
-//! Introductions on a fresh connection, before anything else is said.
+//! Reads and writes the handshake messages that open every connection.
 
 use std::io;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::frame::{FrameReader, ReadError, frame_header};
 use crate::hello::{BadGreeting, Greeting, Hello, MAGIC, Refusal};
 use crate::proof::{MAX_CONFIRM_BYTES, NoKey, Shown};
 
-/// How long the other side may take for its introduction.
+/// Timeout for each handshake message.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Why there was no introduction.
+/// A failed handshake.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum GreetError {
-    /// Connected, but it closed the connection or broke it.
+    /// The peer closed or reset the connection.
     #[error("it closed the connection instead of introducing itself")]
     Closed,
     #[error("it did not introduce itself within two seconds: it hangs, or is no Ostler server")]
@@ -68,23 +68,23 @@ impl From<io::Error> for GreetError {
     }
 }
 
-/// An introduction, with its bytes.
+/// A received handshake message with its raw bytes.
 #[derive(Debug)]
 pub(crate) struct Said<T> {
     pub(crate) greeting: T,
     pub payload: Bytes,
-    /// The proofs behind it; `None` if the speaker's release has none.
+    /// The appended proofs; `None` if the sender's release has none.
     pub shown: Option<Shown>,
 }
 
-/// What the server that was dialed answers.
+/// The accepting server's reply to a Hello.
 #[derive(Debug)]
 pub enum Answer {
     Yes { hello: Hello, version: u16, standing: Standing },
     No(Refusal),
 }
 
-/// Sends an introduction.
+/// Sends a Hello, an answer or a refusal.
 pub async fn say(stream: &mut (impl AsyncWrite + Unpin), payload: &[u8]) -> Result<(), GreetError> {
     write(stream, &[&MAGIC[..], &frame_header(payload), payload].concat()).await
 }
@@ -100,7 +100,7 @@ pub(crate) async fn confirm(
 async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), GreetError> {
     let written = async {
         stream.write_all(bytes).await?;
-        // TLS may keep the end back.
+        // TLS may buffer the last bytes.
         stream.flush().await
     };
     timeout(PATIENCE, written).await.map_err(|_| GreetError::Silent)??;

@@ -1,16 +1,16 @@
 //! The first message each way on a connection between servers; see `docs/reference/peer-protocol.md`.
 //!
-//! Both ways it is the eight bytes of [`MAGIC`] and one frame. The dialing server sends a [`Hello`]; the other one
-//! answers with a Hello of its own (an *answer*) or a [`Refusal`]. What comes before the texts has the same place in
-//! every version of the protocol, and a reader ignores what follows the fields it knows, so that servers of any two
-//! releases can find out whether they understand each other.
+//! Each direction starts with the eight bytes of [`MAGIC`] and one frame. The dialing server sends a [`Hello`]; the
+//! peer replies with its own Hello (an *answer*) or a [`Refusal`]. The fields before the strings have the same offsets
+//! in every protocol version, and readers ignore unknown trailing bytes, so any two releases can determine whether they
+//! are compatible.
 
 use std::fmt;
 
 use ostler_node::Standing;
 use ostler_types::ServerId;
 
-/// What every connection between servers begins with, both ways.
+/// The first bytes in each direction of every connection between servers.
 pub(crate) const MAGIC: &[u8; 8] = b"OSTLRPER";
 /// The peer protocol of this release.
 pub const PROTOCOL: Versions = Versions { oldest: 1, newest: ostler_engine::PEER_VERSION };
@@ -20,20 +20,20 @@ pub(crate) const MAX_GREETING_BYTES: usize = 64 << 10;
 pub const MAX_MEMBERS_BYTES: usize = 48 << 10;
 const MAX_SOFTWARE_BYTES: usize = 255;
 const MAX_REASON_BYTES: usize = 2 << 10;
-/// Bytes of a Hello before its texts.
+/// Length of the fixed fields of a Hello, which precede its strings.
 const FIXED: usize = 60;
 
-/// A range of versions of something.
+/// An inclusive range of protocol versions or feature levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// The oldest one that is understood.
+    /// The oldest supported version.
     pub oldest: u16,
-    /// The newest one.
+    /// The newest supported version.
     pub newest: u16,
 }
 
 impl Versions {
-    /// The newest version that both understand.
+    /// Returns the newest version in both ranges.
     pub fn common(self, other: Versions) -> Option<u16> {
         let newest = self.newest.min(other.newest);
         (newest >= self.oldest.max(other.oldest)).then_some(newest)
@@ -53,25 +53,25 @@ impl fmt::Display for Versions {
 /// The identity of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Myself {
-    /// The cluster it belongs to; `None` while it is *unborn*: it has a node id and nothing else. Never 0.
+    /// Id of the cluster; `None` while the server is uninitialized and has only a node id. Never 0.
     pub cluster_id: Option<u64>,
-    /// Its disk.
+    /// Id of the server's data directory.
     pub node_id: u64,
-    /// Its `myid`.
+    /// The server's `myid`.
     pub server_id: ServerId,
-    /// Drawn at each start of the process, to tell one run from the next.
+    /// Random number that distinguishes one run of the process from the next.
     pub incarnation: u64,
-    /// The last entry of its log when the process started; 0 if there was none.
+    /// Index of the last log entry when the process started; 0 if there was none.
     pub last_index: u64,
     /// That entry's term.
     pub last_term: u64,
-    /// The feature levels it can apply, of whatever the owner counts so.
+    /// The feature levels that the server can apply. The caller defines their meaning.
     pub features: Versions,
-    /// The voters it is configured with and where it is itself, at most [`MAX_MEMBERS_BYTES`] bytes.
+    /// The configured voters and the server's own address, at most [`MAX_MEMBERS_BYTES`] bytes.
     pub members: String,
 }
 
-/// Cluster, node and server id. If one of them changes, all connections begin anew.
+/// Cluster, node and server id. A change to any of them re-establishes all connections.
 pub type Identity = (Option<u64>, u64, ServerId);
 
 impl Myself {
@@ -80,42 +80,42 @@ impl Myself {
     }
 }
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Frames from the server that dials to the one that accepts.
     Link,
     /// One snapshot file for the server that dials.
     Snapshot,
-    /// A question of the server that dials, and the answer.
+    /// One request from the dialing server, and its response.
     Question,
 }
 
-/// A server's introduction.
+/// The handshake message in which a server identifies itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The server that speaks.
+    /// The sender.
     pub from: Myself,
-    /// The versions of the peer protocol it speaks.
+    /// The protocol versions that the sender supports.
     pub versions: Versions,
-    /// The server it believes to have reached.
+    /// Id of the intended recipient.
     pub to_server_id: ServerId,
-    /// What the connection is for.
+    /// The purpose of the connection.
     pub purpose: Purpose,
-    /// Name and version of the program, for people.
+    /// Name and version of the program, for messages.
     pub software: String,
 }
 
-/// Why a server does not talk to another one.
+/// The reason for refusing a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RefusalCode {
-    /// They belong to different clusters.
+    /// The servers belong to different clusters.
     OtherCluster,
-    /// No version of the protocol is common to them.
+    /// The servers have no protocol version in common.
     Versions,
-    /// No feature level is common to them.
+    /// The servers have no feature level in common.
     Features,
-    /// The one with this server id is another disk and connected.
+    /// Another node is already connected with this server id.
     OtherDisk,
     /// The node is no longer a member.
     NotAMember,
@@ -127,11 +127,11 @@ pub enum RefusalCode {
     Copied,
     /// Two servers have the same server id.
     SameServerId,
-    /// The owner's reason, such as a log that has lost entries.
+    /// A reason given by the caller, such as a log that has lost entries.
     Data,
-    /// Unborn servers, or one unborn and one not, have no snapshots for each other.
+    /// A snapshot transfer or request involves an uninitialized server.
     Unborn,
-    /// One of the two has not proven that it belongs to the other one's ensemble.
+    /// One server has not proven that it belongs to the other's ensemble.
     Unproven,
     /// The connection should be encrypted, or has the certificate of another server.
     Tls,
@@ -143,31 +143,31 @@ pub enum RefusalCode {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct Refusal {
-    /// The reason, for programs.
+    /// The machine-readable reason.
     pub code: RefusalCode,
-    /// The reason and the remedy, for people, in words that are right on both sides.
+    /// The reason and the remedy, worded to be correct in the logs of both servers.
     pub reason: String,
 }
 
 /// The first message of either side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Greeting {
-    /// Of the server that dials.
+    /// Sent by the dialing server.
     Hello(Hello),
-    /// Of the server that was dialed.
+    /// Sent by the accepting server.
     Answer {
-        /// Who that is.
+        /// The accepting server's own Hello.
         hello: Hello,
         /// The version of the peer protocol chosen.
         version: u16,
-        /// What the dialing server is to this one.
+        /// Membership status of the dialing server, as seen by the accepting one.
         standing: Standing,
     },
-    /// Instead of an answer.
+    /// Sent instead of an answer.
     Refusal(Refusal),
 }
 
-/// The bytes are no greeting.
+/// A malformed handshake message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("its introduction makes no sense: {0}")]
 pub struct BadGreeting(pub(crate) &'static str);
@@ -228,7 +228,7 @@ impl Greeting {
         }
     }
 
-    /// Reads a frame's payload. What follows the fields known here is ignored.
+    /// Decodes a frame's payload. Unknown trailing bytes are ignored.
     ///
     /// # Errors
     /// [`BadGreeting`]; the connection is closed.
@@ -295,13 +295,13 @@ fn encode_hello(kind: u8, hello: &Hello, version: u16, standing: Option<&Standin
     out
 }
 
-/// A server id in one byte. 0 if it is not from 1 to 254: then both ids stand at the end, and software that knows no other
-/// ids refuses to talk.
+/// Encodes a server id in one byte. Returns 0 for ids outside 1 to 254: both ids are then appended in full, and
+/// releases that only support short ids refuse the connection.
 fn short(id: ServerId) -> u8 {
     u8::try_from(id.get()).ok().filter(|&id| id != 255).unwrap_or(0)
 }
 
-/// Both server ids, from their bytes and from what is left of the message.
+/// Decodes both server ids from their short forms or from the rest of the message.
 fn server_ids(short_ids: [u8; 2], rest: &mut &[u8]) -> Result<[ServerId; 2], BadGreeting> {
     if short_ids.contains(&255) {
         return Err(BadGreeting("a server id is 255, which has no short form"));
@@ -361,7 +361,7 @@ fn decode_hello(answer: bool, bytes: &[u8]) -> Result<(Greeting, usize), BadGree
     Ok((greeting, bytes.len() - rest.len()))
 }
 
-/// The standing with this number, and what it says more, which it takes from `rest`.
+/// Decodes the status with this number, taking its argument from `rest`.
 fn standing(number: u8, rest: &mut &[u8]) -> Result<Standing, BadGreeting> {
     let mut about = |missing| {
         let (about, behind) = rest.split_first_chunk().ok_or(BadGreeting(missing))?;
@@ -378,7 +378,7 @@ fn standing(number: u8, rest: &mut &[u8]) -> Result<Standing, BadGreeting> {
     })
 }
 
-/// The text of `length` bytes at the start, without anything that could forge a log line, and what follows it.
+/// Splits off a string of `length` bytes, replacing control characters so that it cannot forge a log line.
 fn text(bytes: &[u8], length: u16, limit: usize) -> Result<(String, &[u8]), BadGreeting> {
     let length = length as usize;
     if length > limit || length > bytes.len() {
@@ -389,7 +389,7 @@ fn text(bytes: &[u8], length: u16, limit: usize) -> Result<(String, &[u8]), BadG
     Ok((text.chars().map(|c| if c.is_control() { '?' } else { c }).collect(), rest))
 }
 
-/// At most `limit` bytes of `text`, whole characters.
+/// Truncates `text` to at most `limit` bytes at a character boundary.
 fn cut(text: &str, limit: usize) -> &str {
     &text[..text.floor_char_boundary(limit)]
 }
@@ -508,7 +508,7 @@ pub(crate) mod tests {
             let mut bytes = GOLDEN_HELLO.to_vec();
             bytes[at] = byte;
             if let Ok(greeting) = Greeting::decode(&bytes[..cut]) {
-                // Whatever was understood can be said.
+                // Every message that decodes must round-trip.
                 prop_assert_eq!(Greeting::decode(&greeting.encode()), Ok(greeting));
             }
         }

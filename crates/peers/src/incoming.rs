@@ -1,4 +1,4 @@
-//! Connections that other servers have dialed: introductions, and the frames they send.
+//! Inbound connections: accepts them, performs the handshake and receives frames.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -26,21 +26,21 @@ use crate::shared::Shared;
 use crate::socket::{self, Stream};
 use crate::{PeerEvent, Standing, secure, transfer};
 
-/// Connections that have not introduced themselves yet; for a further one the oldest is closed. An ensemble needs a few, and
-/// only while it starts.
+/// Maximum number of connections that have not completed the handshake; one more closes the oldest. An ensemble needs
+/// only a few, during startup.
 pub const STRANGERS: usize = 64;
-/// Pause after an error that the next accept would only meet again, as with too many open files.
+/// Delay after an accept error that would recur immediately, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The room that frames take until they are dealt with.
+/// Receive buffer capacity held by frames until they are processed.
 #[derive(Debug)]
 pub struct Credit(#[expect(dead_code, reason = "it is given back when it is dropped")] OwnedSemaphorePermit);
 
-/// The servers whose links have come in. One per server id.
+/// The inbound links, at most one per server id.
 #[derive(Default)]
 pub struct Connected {
     by_server: HashMap<ServerId, Incoming>,
-    /// Of each server, a run of its process that a later one has replaced: node and incarnation.
+    /// Node id and incarnation of the last superseded process of each server.
     replaced: HashMap<ServerId, (u64, u64)>,
     counter: u64,
 }
@@ -50,9 +50,9 @@ struct Incoming {
     incarnation: u64,
     address: SocketAddr,
     is_proven: bool,
-    /// Ends the task that reads it.
+    /// Aborts the task that reads the link.
     task: AbortHandle,
-    /// Tells this connection from the next one of the same server.
+    /// Distinguishes this connection from the next one of the same server.
     number: u64,
 }
 
@@ -62,8 +62,8 @@ impl Connected {
         self.by_server.iter().map(|(&server_id, incoming)| (server_id, incoming.node_id))
     }
 
-    /// Whether a server may connect besides the connected ones. Of two processes with one disk, the one that answers at the server's
-    /// address (`dialed`) is admitted, and otherwise the later one.
+    /// Checks a new connection against the existing links. Of two processes with the same node id, the one that answers
+    /// at the server's address (`dialed`) is admitted, and otherwise the later one.
     fn admit(&self, hello: &Hello, dialed: Option<&Linked>) -> Result<(), Refusal> {
         let from = &hello.from;
         let Some(first) = self.by_server.get(&from.server_id) else { return Ok(()) };
@@ -94,7 +94,7 @@ impl Connected {
         Ok(())
     }
 
-    /// A link is in; one that the same server had before ends. Returns its number.
+    /// Registers a link and closes the server's previous one. Returns the link's number.
     fn enter(&mut self, hello: &Hello, address: SocketAddr, is_proven: bool, task: AbortHandle) -> u64 {
         self.counter += 1;
         let (number, from) = (self.counter, &hello.from);
@@ -115,21 +115,21 @@ impl Connected {
         }
     }
 
-    /// Ends the links of servers that have proven nothing.
+    /// Closes all unauthenticated links.
     pub(crate) fn close_unproven(&mut self) {
         for (_, incoming) in self.by_server.extract_if(|_, incoming| !incoming.is_proven) {
             incoming.task.abort();
         }
     }
 
-    /// Ends the links of all servers that are not `wanted`.
+    /// Closes the links of all servers that are not `wanted`.
     pub fn keep(&mut self, wanted: impl Fn(ServerId) -> bool) {
         for (_, incoming) in self.by_server.extract_if(|&server, _| !wanted(server)) {
             incoming.task.abort();
         }
     }
 
-    /// Ends all links that have come in.
+    /// Closes all inbound links.
     pub(crate) fn close_all(&mut self) {
         for (_, incoming) in self.by_server.drain() {
             incoming.task.abort();
@@ -141,15 +141,15 @@ const TOO_MANY: Line = Line::warning(
     "too many connections to the quorum port that do not introduce themselves: closing the oldest",
 );
 
-/// Connections that have not introduced themselves, by their number. Servers do so at once, so a crowd that says nothing
-/// cannot keep them out.
+/// Connections that have not completed the handshake, by number. Servers complete it immediately, so idle connections
+/// cannot lock them out.
 #[derive(Default)]
 struct Strangers {
     counter: Cell<u64>,
     tasks: RefCell<BTreeMap<u64, AbortHandle>>,
 }
 
-/// One of them, until it is dropped.
+/// Guard that removes a connection from [`Strangers`] when dropped.
 struct Stranger {
     of: Rc<Strangers>,
     number: u64,
@@ -161,7 +161,7 @@ impl Strangers {
         Stranger { of: Rc::clone(self), number: self.counter.get() }
     }
 
-    /// The oldest one, if there is no room for another.
+    /// Removes and returns the oldest connection if the limit is reached.
     fn surplus(&self) -> Option<AbortHandle> {
         let mut tasks = self.tasks.borrow_mut();
         if tasks.len() < STRANGERS { None } else { tasks.pop_first().map(|(_, task)| task) }
@@ -174,7 +174,7 @@ impl Drop for Stranger {
     }
 }
 
-/// Accepts connections for ever.
+/// Accepts connections until the task is aborted.
 pub async fn listen(shared: Rc<Shared>, listener: TcpListener) {
     let strangers = Rc::new(Strangers::default());
     loop {
@@ -201,22 +201,22 @@ pub async fn listen(shared: Rc<Shared>, listener: TcpListener) {
     }
 }
 
-/// A server that has connected and may stay.
+/// A peer whose inbound connection was accepted.
 struct Guest {
     hello: Hello,
     we_are_born: bool,
     is_trusted: bool,
-    /// The marks of its frames, and of ours.
+    /// The MACs for the peer's frames and for ours.
     marks: [Option<Mark>; 2],
 }
 
-/// One connection from its first byte to its last.
+/// Handles one inbound connection.
 async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, stranger: Stranger) {
     let mut frames = FrameReader::new(MAX_GREETING_BYTES);
     let (mut stream, guest) = match welcome(&shared, stream, &mut frames, address).await {
         Ok(Some(met)) => met,
         Ok(None) => return,
-        // It comes and goes without a word: somebody looks whether the port is open, or a server is just ending.
+        // Closed without a message: a port probe, or a server that is exiting.
         Err(GreetError::Closed) => return,
         Err(error) => {
             if let Some(text) = log_rate_limit::due(Line::warning("closed a connection to the quorum port")) {
@@ -228,13 +228,13 @@ async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, str
     drop(stranger);
     let Guest { hello, we_are_born, is_trusted, marks: [theirs, ours] } = guest;
     if admit(&shared, &hello).is_err() {
-        // Another one was faster. This one hears why when it tries again.
+        // Another connection won the race. The peer receives the refusal when it retries.
         return;
     }
     let server_id = hello.from.server_id;
     let they_are_born = hello.from.cluster_id.is_some();
     if they_are_born {
-        // It lives, and may have news for an unborn server: no reason to wait before we dial it.
+        // The peer is up and may have information for an uninitialized server, so dial it without backoff.
         shared.kick(server_id);
     }
     if !(we_are_born && they_are_born) {
@@ -247,7 +247,7 @@ async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, str
         Purpose::Link => receive_frames(shared, stream, address, hello, frames).await,
         Purpose::Snapshot => {
             let Ok(_sending) = Arc::clone(&shared.sending).try_acquire_owned() else {
-                // It comes again.
+                // The peer retries.
                 return;
             };
             if socket::be_patient(&stream).is_ok() {
@@ -258,13 +258,13 @@ async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, str
     }
 }
 
-/// Whether a server may connect besides those that are connected now.
+/// Checks that a peer does not conflict with the connected ones.
 fn admit(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
     shared.check_node_is_unique(hello)?;
     shared.connected.borrow().admit(hello, shared.links.linked.lock().get(&hello.from.server_id))
 }
 
-/// Secures a connection if it is to be, and exchanges introductions. `None` if the other server cannot stay.
+/// Performs the TLS handshake, if any, and the peer handshake. Returns `None` if the connection must be closed.
 async fn welcome(
     shared: &Shared,
     stream: TcpStream,
@@ -276,7 +276,7 @@ async fn welcome(
     Ok(guest.map(|guest| (stream, guest)))
 }
 
-/// Exchanges introductions with a server that has connected. `None` if it cannot stay.
+/// Performs the accepting side of the peer handshake. Returns `None` if the connection must be closed.
 async fn meet(
     shared: &Shared,
     stream: &mut Stream,
@@ -330,14 +330,15 @@ async fn meet(
             marks = transcript.marks(secret).map(Some);
         } else if let Some(secret) = wish.and_then(|wish| transcript.take_over(&message, wish)) {
             shared.trust.bring(secret);
-            // That server knows whether it is the ensemble's.
+            // Dial the sender to confirm that the secret is the ensemble's.
             shared.kick(hello.from.server_id);
             return Ok(None);
         }
     } else {
         greet::say(stream, &answer).await?;
     }
-    // A change ends the links that are in, and this one was not yet. The other server comes again, and hears what holds now.
+    // A change of identity or membership closes the registered links, but this one was not registered yet. The peer
+    // reconnects and receives the new status.
     let has_left = is_member && !matches!(shared.standing(&hello), Ok(Standing::Member));
     if has_left || shared.identity() != identity {
         return Ok(None);
@@ -345,7 +346,7 @@ async fn meet(
     Ok(Some(Guest { hello, we_are_born, is_trusted, marks }))
 }
 
-/// Tells a server why it cannot stay.
+/// Logs a refusal and sends it to the peer.
 async fn refuse(shared: &Shared, stream: &mut Stream, address: SocketAddr, hello: &Hello, refusal: Refusal) {
     let server_id = hello.from.server_id;
     if shared.complaint_is_due(About::From(server_id), &refusal.reason)
@@ -353,11 +354,11 @@ async fn refuse(shared: &Shared, stream: &mut Stream, address: SocketAddr, hello
     {
         tracing::warn!(server = server_id.get(), %address, "{text}: {refusal}");
     }
-    // Whether it hears the reason or not, the connection ends.
+    // The connection is closed whether or not the refusal arrives.
     let _ = greet::say(stream, &Greeting::Refusal(refusal).encode()).await;
 }
 
-/// Takes in frames until the link ends.
+/// Receives frames until the link closes.
 async fn receive_frames(
     shared: Rc<Shared>,
     mut stream: Stream,
@@ -371,7 +372,7 @@ async fn receive_frames(
         let shared = Rc::clone(&shared);
         async move {
             frames.limit_to(MAX_FRAME_BYTES);
-            // Frames that are not dealt with, before no more is read.
+            // Reading pauses when this many bytes are unprocessed.
             let unread_bytes = 2 * shared.settings.queue_bytes;
             let emit = |frames, credit| shared.emit(PeerEvent::Frames { server_id, node_id, frames, credit });
             let error = pass_on(&mut stream, &mut frames, unread_bytes, emit).await;
@@ -386,7 +387,7 @@ async fn receive_frames(
                         );
                     }
                 }
-                // Its own link to us tells the same, louder.
+                // The loss of the outbound link is logged at a higher level.
                 error => {
                     tracing::debug!(server = server_id.get(), %address, "the link from a server ended: {error}")
                 }
@@ -397,12 +398,12 @@ async fn receive_frames(
     if shared.settle_complaints(About::From(server_id)) {
         tracing::info!(server = server_id.get(), %address, "the server is let in again");
     }
-    // Aborted or ended, it is over.
+    // The link is closed whether the task finished or was aborted.
     let _ = task.await;
     shared.connected.borrow_mut().leave(server_id, number);
 }
 
-/// Passes frames on as they come, while those not dealt with leave room.
+/// Emits frames as they arrive, and pauses while the unprocessed ones exceed the capacity.
 async fn pass_on(
     stream: &mut (impl AsyncRead + Unpin),
     reader: &mut FrameReader,
@@ -447,7 +448,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_not_dealt_with_takes_room() {
-        // One frame at a time fits between the two, and two into the room.
+        // The pipe holds one frame, and the receive buffer two.
         let payload = [7; 40];
         let (mut theirs, mut ours) = tokio::io::duplex(48);
         let passed = RefCell::new(Vec::new());

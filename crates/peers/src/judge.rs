@@ -1,12 +1,12 @@
-//! Whether two servers may talk to each other. Both sides judge by the same rules; the words name both servers, so
-//! that they are right in either one's log.
+//! Checks whether two servers may communicate. Both sides apply the same rules, and the messages name both servers so
+//! that they are correct in either log.
 
 use ostler_types::ServerId;
 
 use crate::hello::{Hello, Myself, Purpose, Refusal, RefusalCode};
 
-/// Judges `them` by what `me` says of itself; returns the protocol version to speak. What needs the membership, other
-/// connections or a secret is not judged here.
+/// Checks `them` against `me` and returns the protocol version to use. Checks that need the membership, other
+/// connections or a secret are done elsewhere.
 pub fn judge(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
     judge_identity(me, them)?;
     let version = judge_release(me, them)?;
@@ -26,7 +26,7 @@ fn refuse<T>(code: RefusalCode, reason: String) -> Result<T, Refusal> {
     Err(Refusal { code, reason })
 }
 
-/// Each is who the other one looks for, and both may belong to one cluster.
+/// Checks that each server is the one the other expects, and that their clusters do not differ.
 fn judge_identity(me: &Hello, them: &Hello) -> Result<(), Refusal> {
     let (my_id, their_id) = (me.from.server_id, them.from.server_id);
     if them.from.incarnation == me.from.incarnation && them.from.node_id == me.from.node_id {
@@ -67,7 +67,7 @@ fn judge_identity(me: &Hello, them: &Hello) -> Result<(), Refusal> {
     }
 }
 
-/// Their releases understand each other.
+/// Checks that the releases are compatible.
 fn judge_release(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
     let (my_id, their_id) = (me.from.server_id, them.from.server_id);
     let Some(version) = me.versions.common(them.versions) else {
@@ -106,7 +106,7 @@ impl Refusal {
         }
     }
 
-    /// `dialing` has not found whom it looked for, but `found`.
+    /// Returns the refusal for a server `dialing` that reached `found` instead of its target.
     pub(crate) fn other_server(dialing: &Hello, found: &Hello) -> Refusal {
         Refusal {
             code: RefusalCode::OtherServer,
@@ -135,7 +135,7 @@ mod tests {
         }
     }
 
-    /// What server 1 says to server 2's Hello, after a change.
+    /// Returns server 1's verdict on server 2's Hello after `change`.
     fn judged(change: impl FnOnce(&mut Hello)) -> Result<u16, Refusal> {
         let mut them = hello(myself(2), 1);
         change(&mut them);

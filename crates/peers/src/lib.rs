@@ -1,19 +1,18 @@
-//! The connections between the servers of an ensemble.
+//! Transport between the servers of an ensemble.
 //!
-//! Each server dials every other one for what it *sends*; what it receives comes on connections that the others
-//! dialed. So a link has one direction, and losing it says exactly which frames are in doubt. Frames are opaque here.
-//! They arrive in the order sent, each at most once; a link that breaks takes what was under way with it.
-//! `docs/reference/peer-protocol.md` describes every byte and what each refusal means.
+//! Each server dials every other one to *send*, and receives on the connections that the others dialed. A link
+//! therefore has one direction, and its loss identifies exactly which frames are in doubt. Frames are opaque to this
+//! crate. They arrive in order and at most once; frames in flight are lost when a link breaks.
+//! `docs/reference/peer-protocol.md` describes the wire format and the refusals.
 //!
 //! * [`Peers`] is the handle; [`PeerEvent`] is everything it reports.
-//! * [`Myself`] says who this server is, [`KnownServers`] who the others are to it.
-//! * A server without a cluster, *unborn*, exchanges introductions with the others ([`PeerEvent::Heard`]) and no
-//!   frames.
-//! * [`Peers::fetch_snapshot`] copies a snapshot file from another server, and [`Peers::ask`] asks it something, each on a
-//!   connection of its own.
+//! * [`Myself`] identifies this server, and [`KnownServers`] provides the membership status of the others.
+//! * An uninitialized server, which has no cluster, exchanges only handshakes ([`PeerEvent::Heard`]) and no frames.
+//! * [`Peers::fetch_snapshot`] copies a snapshot file from another server, and [`Peers::ask`] sends a request, each on
+//!   a separate connection.
 //!
-//! One thread, "ostler-peers", does all of it, except that whoever sends writes short frames to the socket itself. It never waits for
-//! a disk, and nobody who uses the handle waits for it.
+//! One thread, "ostler-peers", does all I/O, except that a sending thread writes short frames to the socket itself. The
+//! thread never waits for a disk, and users of the handle do not wait for the thread.
 
 mod complaints;
 mod dialer;
@@ -79,22 +78,22 @@ use shared::{Command, Shared};
 use transfer::Fetch;
 use trust::Trust;
 
-/// What can be set.
+/// Settings of the peer transport.
 #[derive(Clone, Debug)]
 pub struct PeerSettings {
-    /// The versions of the peer protocol to offer; [`PROTOCOL`]. Anything else is for tests of upgrades: a version
-    /// this release does not have is spoken like its newest.
+    /// The protocol versions to offer. Default: [`PROTOCOL`]. Other values are for upgrade tests: an unknown version
+    /// behaves like the newest one of this release.
     pub versions: Versions,
-    /// Bytes that may wait for one server; what comes beyond is not sent. Of bytes that come from it, twice as many may wait.
-    /// 64 MiB.
+    /// Size of the send queue of one link; frames beyond it are not sent. The receive buffer is twice as large.
+    /// Default: 64 MiB.
     pub queue_bytes: usize,
-    /// How long to wait for a connection to be made. 1 s.
+    /// Timeout for connecting. Default: 1 s.
     pub connect_timeout: Duration,
-    /// How fast snapshots are sent, all together, in bytes per second. 100 MiB/s.
+    /// Combined rate limit for outgoing snapshots. Default: 100 MiB/s.
     pub snapshot_bytes_per_second: Option<NonZeroU64>,
-    /// The secrets by which servers know each other. None; then every server is trusted.
+    /// The secrets that authenticate servers. Default: none, so every server is trusted.
     pub secrets: Secrets,
-    /// Keys, if there is TLS between servers. None.
+    /// TLS configuration for connections between servers. Default: none.
     pub tls: Option<Arc<PeerTls>>,
 }
 
@@ -114,123 +113,119 @@ impl Default for PeerSettings {
 /// A server to dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerTarget {
-    /// Its `myid`.
+    /// The server's `myid`.
     pub server_id: ServerId,
-    /// Its quorum addresses, tried in this order.
+    /// The server's quorum addresses, tried in this order.
     pub addresses: Vec<PeerAddress>,
 }
 
 /// A quorum address as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAddress {
-    /// A name, looked up at each attempt, or an IP address without brackets.
+    /// A host name, resolved at each attempt, or an IP address without brackets.
     pub host: String,
     /// The quorum port.
     pub port: u16,
 }
 
-/// Says what other servers are to this one. Asked on the peers' thread, for each connection: it must not wait.
+/// Provides membership information. Called on the peer thread for each connection, so it must not block.
 pub trait KnownServers: Send + Sync {
-    /// What the server that says `hello` is to this one, which has a cluster. If `hello` has one too it is the same,
-    /// and every standing lets it in: a server that lags behind does not know every member yet, and learns of them only
-    /// by listening to them.
+    /// Returns the membership status of the sender of `hello`. Called only if this server has a cluster and the sender
+    /// has the same one or none. Every status admits the sender: a lagging server learns of new members only by
+    /// receiving from them.
     ///
     /// # Errors
-    /// It must not be talked to.
+    /// The sender must be refused.
     fn standing(&self, hello: &Hello) -> Result<Standing, Refusal>;
 
-    /// A server of this cluster has introduced itself and is trusted.
+    /// Called when a trusted server of this cluster has completed the handshake.
     fn met(&self, _hello: &Hello) {}
 
-    /// Where the other server is, as far as this one knows.
+    /// Returns the known addresses of a server.
     fn homes(&self, _server_id: ServerId) -> Vec<PeerAddress> {
         Vec::new()
     }
 
-    /// Whether this server's ensemble says that the other one is at that address.
+    /// Returns whether the membership lists this address for the server.
     fn is_home(&self, _server_id: ServerId, _address: &PeerAddress) -> bool {
         false
     }
 
-    /// The nodes of all other members, if it is for this server to make a secret for them and all have come.
+    /// Returns the node ids of all other members if this server should generate the shared secret and all have joined.
     fn to_agree_with(&self) -> Option<Vec<u64>> {
         None
     }
 }
 
-/// What happens between this server and the others.
+/// An event reported by the transport.
 #[derive(Debug)]
 pub enum PeerEvent {
-    /// There is a link: from now on frames can be sent.
+    /// A link was established, and frames can be sent.
     Up {
-        /// What the other server says of itself. With another incarnation than last time the process was started
-        /// anew, even if no [`PeerEvent::Gone`] told of its end.
+        /// The peer's Hello. A new incarnation means that the process restarted, even without a [`PeerEvent::Gone`].
         hello: Hello,
-        /// The version of the protocol that is spoken. It is beyond [`PROTOCOL`] only if [`PeerSettings::versions`]
-        /// was.
+        /// The negotiated protocol version. Exceeds [`PROTOCOL`] only if [`PeerSettings::versions`] does.
         version: u16,
-        /// What this server is to it.
+        /// This server's membership status, as seen by the peer.
         standing: Standing,
         /// For [`Peers::send_on`].
         link: u64,
     },
-    /// The link is lost, and with it any of the frames given to it.
+    /// The link was lost. Frames sent on it may not have arrived.
     Down {
         server_id: ServerId,
-        /// The disk.
+        /// The peer's node id.
         node_id: u64,
     },
     /// After [`PeerEvent::Down`], at most once: a new connection was refused, so no process listens there any more.
     Gone {
-        /// The server that is gone.
+        /// The server whose process has exited.
         server_id: ServerId,
-        /// The disk.
+        /// The peer's node id.
         node_id: u64,
     },
-    /// An introduction between two servers of which at least one is unborn. It comes again and again, until both
-    /// belong to a cluster.
+    /// A handshake in which at least one server is uninitialized. Repeats until both belong to a cluster.
     Heard {
-        /// What the other server says of itself.
+        /// The peer's Hello.
         hello: Hello,
-        /// What this server is to it, if this one asked; `None` if the other one did.
+        /// This server's membership status as seen by the peer; `None` if the peer dialed.
         standing: Option<Standing>,
-        /// False if this server demands a proof and got none. Then nothing in the introduction may be believed.
+        /// False if this server requires a proof and received none. The Hello must then not be trusted.
         is_trusted: bool,
     },
-    /// A server has come that belongs to another cluster, and was refused. It comes again and again.
+    /// A server of another cluster connected and was refused. Repeats with each attempt.
     Elsewhere { server_id: ServerId, cluster_id: u64 },
-    /// Frames have come.
+    /// Frames were received.
     Frames {
         server_id: ServerId,
-        /// From which disk.
+        /// The sender's node id.
         node_id: u64,
         /// In the order sent; at least one, none empty.
         frames: Vec<Bytes>,
-        /// To be dropped when the frames are dealt with. While much is not, no more is read from that server.
+        /// Drop this when the frames are processed. Reading from the peer pauses while too much credit is held.
         credit: Credit,
     },
-    /// More of a snapshot has come; told every 16 MiB.
+    /// Progress of a snapshot transfer, reported every 16 MiB.
     SnapshotProgress {
         server_id: ServerId,
-        /// From which disk.
+        /// The sender's node id.
         node_id: u64,
         ticket: SnapshotTicket,
         /// Bytes of the file so far.
         received: u64,
     },
-    /// All bytes of a snapshot file have come. What they are worth [`IncomingSnapshot::adopt`] finds out, which
-    /// reads all of it.
+    /// A snapshot file was received completely. [`IncomingSnapshot::adopt`] reads and verifies it.
     SnapshotFetched {
         server_id: ServerId,
-        /// From which disk.
+        /// The sender's node id.
         node_id: u64,
         ticket: SnapshotTicket,
         file: IncomingSnapshot,
     },
-    /// A snapshot could not be fetched; nothing is left of it.
+    /// A snapshot transfer failed, and the partial file is removed.
     SnapshotFailed {
         server_id: ServerId,
-        /// From which disk.
+        /// The sender's node id.
         node_id: u64,
         ticket: SnapshotTicket,
         /// The reason.
@@ -238,7 +233,7 @@ pub enum PeerEvent {
     },
 }
 
-/// The handle; dropped, it ends all connections at once.
+/// Handle to the transport. Dropping it closes all connections immediately.
 pub struct Peers {
     commands: UnboundedSender<Command>,
     links: Arc<Links>,
@@ -247,11 +242,11 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Listens at these ports, and begins to talk when [`Peers::set_targets`] says to whom.
+    /// Starts the transport on these listeners. Dialing begins with [`Peers::set_targets`].
     ///
-    /// Events go to `on_event`, on the thread that reads and writes all connections: nothing else happens on them until it returns. It may
-    /// use the handle, for no lock is held meanwhile. But it must not wait for that thread, as [`Peers::stop`] and [`Asked::wait`] do. If
-    /// it keeps the handle, the thread never sees it dropped.
+    /// `on_event` runs on the thread that serves all connections and blocks them until it returns. No lock is held, so
+    /// it may use the handle, but it must not wait for that thread as [`Peers::stop`] and [`Asked::wait`] do. If it
+    /// owns the handle, the handle is never dropped.
     ///
     /// # Errors
     /// The thread cannot be started, or the system has no more descriptors.
@@ -280,7 +275,7 @@ impl Peers {
             .build()?;
         let (commands, receiver) = unbounded_channel();
         let links = Arc::new(Links::new(settings.queue_bytes));
-        // The thread logs where its starter does.
+        // The thread inherits the caller's log subscriber.
         let log = tracing::dispatcher::get_default(tracing::Dispatch::clone);
         let thread = std::thread::Builder::new().name("ostler-peers".to_owned()).spawn({
             let links = Arc::clone(&links);
@@ -290,7 +285,7 @@ impl Peers {
                     Shared::new(settings, (trust, handshakes), myself, membership, Box::new(on_event), links);
                 let run = shared::run(shared, listeners, receiver);
                 tokio::task::LocalSet::new().block_on(&runtime, run);
-                // A name that is still being looked up is nobody's business any more.
+                // Do not wait for pending DNS lookups.
                 runtime.shutdown_background();
             }
         })?;
@@ -305,18 +300,18 @@ impl Peers {
         Ok(Peers { commands, links, addresses, thread: Some(thread) })
     }
 
-    /// Where it listens, with the ports that the system chose.
+    /// Returns the listen addresses, with the ports that the system chose.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// Dials exactly these servers from now on. Never this one: an entry with its own id is left out. Links to
-    /// servers that have an entry stay; another address counts from the next attempt on.
+    /// Sets the servers to dial, ignoring an entry for this server. Existing links to listed servers stay open; a
+    /// changed address applies from the next attempt.
     pub fn set_targets(&self, targets: Vec<PeerTarget>) {
         self.command(Command::Targets(targets));
     }
 
-    /// Changes what this server says of itself. If its cluster or node id changes, all connections begin anew.
+    /// Changes this server's identity. A new cluster or node id re-establishes all connections.
     ///
     /// # Panics
     /// If `members` is longer than [`MAX_MEMBERS_BYTES`].
@@ -325,7 +320,7 @@ impl Peers {
         self.command(Command::Myself(myself));
     }
 
-    /// Changes the list of members that this server tells with its next introductions.
+    /// Changes the list of members that this server sends in later handshakes.
     ///
     /// # Panics
     /// If `members` is longer than [`MAX_MEMBERS_BYTES`].
@@ -347,8 +342,8 @@ impl Peers {
         self.links.send(node_id, None, frames, delivery)
     }
 
-    /// As [`send`](Self::send), but only on the link with this number: what belongs behind frames of a link that is
-    /// lost, and about whose loss the caller has not heard yet, must not go before them on the next one.
+    /// Like [`send`](Self::send), but only on the link with this number. If the link was lost and the caller has not
+    /// noticed yet, the frames must not overtake the lost ones on the next link.
     ///
     /// # Panics
     /// As [`send`](Self::send).
@@ -356,15 +351,14 @@ impl Peers {
         self.links.send(node_id, Some(link), frames, delivery)
     }
 
-    /// Lets other servers fetch these snapshots. Until then there are none.
+    /// Serves the snapshots of `store` to other servers. None are served before this call.
     pub fn serve_snapshots(&self, store: SnapshotStore) {
         self.command(Command::Snapshots(store));
     }
 
-    /// Fetches a snapshot from a server that is among those to dial, into a file that
-    /// [`SnapshotStore::receive`] has made. A connection that breaks is made again and goes on where it was.
-    /// [`PeerEvent::SnapshotFetched`] or [`PeerEvent::SnapshotFailed`] tells the end. An earlier fetch that is not
-    /// ended is given up, without a word.
+    /// Fetches a snapshot from one of the targets into a file created by [`SnapshotStore::receive`]. A broken transfer
+    /// resumes at its offset. [`PeerEvent::SnapshotFetched`] or [`PeerEvent::SnapshotFailed`] reports the result. An
+    /// earlier fetch in progress is cancelled without an event.
     pub fn fetch_snapshot(
         &self,
         server_id: ServerId,
@@ -375,15 +369,15 @@ impl Peers {
         self.command(Command::Fetch(Box::new(Fetch { server_id, node_id, ticket, file })));
     }
 
-    /// Asks another server, to which there is a link, and waits for its answer no longer than `within` or 5 s. What the
-    /// question means is agreed between those that call this and [`answer_with`](Self::answer_with).
+    /// Sends a request to a linked server, with a timeout of `within` but at most 5 s. The callers of this method and
+    /// of [`answer_with`](Self::answer_with) define the request format.
     pub fn ask(&self, server_id: ServerId, question: &[u8], within: Duration) -> Asked {
         let (question, asked) = Question::new(server_id, question, within);
         self.command(Command::Ask(question));
         asked
     }
 
-    /// Answers the questions of other servers so. Until then they hear that this one is not ready.
+    /// Sets the handler for requests from other servers. Until then they receive a "not ready" response.
     pub fn answer_with(&self, answering: Arc<Answering>) {
         self.command(Command::AnswerWith(answering));
     }
@@ -393,12 +387,12 @@ impl Peers {
         self.links.linked.lock().keys().copied().collect()
     }
 
-    /// How many snapshots other servers have got from this one.
+    /// Returns the counter of snapshots sent to other servers.
     pub fn snapshots_sent(&self) -> Arc<AtomicU64> {
         self.links.snapshots_sent.clone()
     }
 
-    /// Sends what is queued, for a second at most, and ends.
+    /// Flushes the queued frames for at most one second, and stops the thread.
     pub fn stop(mut self) {
         self.command(Command::Stop);
         if let Some(thread) = self.thread.take()
@@ -409,7 +403,7 @@ impl Peers {
     }
 
     fn command(&self, command: Command) {
-        // The thread ends only when told to, or with the process.
+        // The thread exits only on `Stop` or with the process.
         let _ = self.commands.send(command);
     }
 }
@@ -418,6 +412,5 @@ fn check(members: &str) {
     assert!(members.len() <= MAX_MEMBERS_BYTES, "the list of members has {} bytes", members.len());
 }
 
-/// Threads for what cannot be done without waiting: looking up names, and files of snapshots.
-/// Names may be slow to look up, and must not keep a snapshot from its file.
+/// Maximum number of threads for DNS lookups and snapshot file I/O. Slow lookups must not starve a snapshot transfer.
 const BLOCKING_THREADS: usize = 64;

@@ -1,8 +1,9 @@
 //! The sending ends of all links, shared between the sending threads and the peers' thread.
 //!
-//! A thread that sends writes to the socket itself, for to wake another one costs more than the write. It never waits: what is
-//! long, what the socket does not take at once, and what comes behind that is left to the link's task. There is one [`Pen`] for
-//! each link, and only who has it writes. So frames stay in order, and nobody holds a lock during a system call.
+//! A sending thread writes to the socket itself, because waking another thread costs more than the write. It never
+//! blocks: long frames, bytes that the socket does not accept immediately, and all later frames are left to the link's
+//! task. Each link has one [`Pen`], and only its holder writes, so frames stay in order and no lock is held during a
+//! system call.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -20,77 +21,78 @@ use crate::proof::{MARK, Mark};
 use crate::question::Linked;
 use crate::socket::Writer;
 
-/// Frames up to this size are gathered into one write; longer ones are written from where they are.
+/// Frames up to this size are coalesced into one write; longer ones are written without copying.
 const GATHER_BYTES: usize = 32 << 10;
 /// Bytes gathered for one write.
 const WRITE_BYTES: usize = 256 << 10;
-/// The most that a sending thread writes itself. To copy and mark more takes it longer than to wake the link's task.
+/// Maximum number of bytes that a sending thread writes itself. Copying and authenticating more is slower than waking
+/// the link's task.
 const AT_ONCE_BYTES: usize = 64 << 10;
 
-/// What it means if a frame cannot be queued.
+/// Policy for a frame that cannot be queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// It is dropped; the link stays.
+    /// Drop the frame and keep the link.
     MayDrop,
-    /// The link is broken, so that [`PeerEvent::Down`](super::PeerEvent::Down) tells that something is missing.
+    /// Close the link, so that [`PeerEvent::Down`](super::PeerEvent::Down) reports the loss.
     OrBreak,
 }
 
-/// Whether frames are on their way.
+/// Result of sending frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sent {
-    /// They arrive, unless the link breaks.
+    /// The frames will arrive unless the link breaks.
     Queued,
-    /// There is no link, or it is breaking. Up or Down tell when that changes.
+    /// There is no link, or it is closing. An `Up` or `Down` event reports a change.
     NoLink,
-    /// Too much waits for that server already. With [`Delivery::OrBreak`] the link is closed now.
+    /// The send queue is full. With [`Delivery::OrBreak`] the link is now closed.
     Full,
 }
 
-/// See the module's documentation.
+/// The outbound links, by node id.
 pub(crate) struct Links {
     by_node: Mutex<HashMap<u64, Arc<Link>>>,
-    /// How many links there have been.
+    /// Number of links opened so far.
     opened: AtomicU64,
     queue_bytes: usize,
-    /// Where the servers are to which there is a link.
+    /// The peer of each outbound link.
     pub linked: Mutex<BTreeMap<ServerId, Linked>>,
-    /// Snapshots that other servers have got.
+    /// Number of snapshots sent to other servers.
     pub snapshots_sent: Arc<AtomicU64>,
 }
 
-/// What the sending threads and the link's task share.
+/// State shared by the sending threads and the link's task.
 struct Link {
-    /// Which of the links there have been.
+    /// Sequence number of this link.
     number: u64,
     outbox: Mutex<Outbox>,
-    /// Told when there is something for the task to do.
+    /// Notified when the task has work.
     work: Notify,
-    /// Told when something that must not be lost found no room.
+    /// Notified when a [`Delivery::OrBreak`] frame did not fit into the queue.
     overflow: Notify,
 }
 
 #[derive(Default)]
 struct Outbox {
-    /// Frames that nobody has begun to write.
+    /// Frames not yet handed to the writer.
     frames: Vec<Bytes>,
     /// Bytes not yet written, headers included.
     queued: usize,
-    /// Not here while somebody writes.
+    /// `None` while a thread or the task is writing.
     pen: Option<Pen>,
-    /// No more frames are taken.
+    /// Set when no more frames are accepted.
     is_closed: bool,
-    /// Why the link must end, whatever is queued.
+    /// Reason for closing the link without flushing the queue.
     broken: Option<LinkEnd>,
 }
 
-/// The right to write to a link, and what that takes.
+/// Exclusive write access to a link, with its buffer.
 struct Pen {
     writer: Writer,
     mark: Option<Mark>,
-    /// Frames with their headers and marks, not written yet.
+    /// Unwritten frames with their headers and MACs.
     bytes: Vec<u8>,
-    /// How much of [`Outbox::queued`] they are.
+    /// Bytes of these frames that [`Outbox::queued`] counts.
     counted: usize,
 }
 
@@ -158,7 +160,7 @@ impl Links {
         self.by_node.lock().get(&node_id).map_or(0, |link| link.outbox.lock().queued)
     }
 
-    /// Takes no more frames; what is queued is still written.
+    /// Stops accepting frames. Queued frames are still written.
     pub fn close(&self) {
         let all = std::mem::take(&mut *self.by_node.lock());
         all.into_values().for_each(|link| link.close());
@@ -166,14 +168,14 @@ impl Links {
 }
 
 impl Link {
-    /// `room` is how many bytes may be queued.
+    /// `room` is the maximum number of queued bytes.
     fn send(&self, frames: Vec<Bytes>, delivery: Delivery, room: usize) -> Sent {
         let bytes: usize = frames.iter().map(|frame| FRAME_HEADER + frame.len()).sum();
         let mut outbox = self.outbox.lock();
         if outbox.is_closed {
             return Sent::NoLink;
         }
-        // An empty queue takes anything, or a frame longer than the bound could never be sent.
+        // An empty queue accepts any size, or a frame longer than the limit could never be sent.
         if outbox.queued > 0 && outbox.queued + bytes > room {
             if delivery == Delivery::OrBreak {
                 // Whatever came after the missing frame would be out of order.
@@ -191,7 +193,7 @@ impl Link {
             return Sent::Queued;
         }
         outbox.frames.extend(frames);
-        // Whoever has the pen looks here again.
+        // The holder of the writer checks the queue before returning it.
         let is_idle = outbox.pen.is_some();
         drop(outbox);
         if is_idle {
@@ -225,13 +227,13 @@ impl Link {
         }
     }
 
-    /// Takes no more frames; what is queued is still written.
+    /// Stops accepting frames. Queued frames are still written.
     fn close(&self) {
         self.outbox.lock().is_closed = true;
         self.work.notify_one();
     }
 
-    /// Writes what is left to the link's task, until the link ends.
+    /// Writes the bytes that senders left to the link's task, until the link closes.
     async fn write_rest(&self) -> LinkEnd {
         loop {
             let next = {
@@ -259,7 +261,7 @@ impl Link {
         }
     }
 
-    /// Writes all of this, as much as there is with one write.
+    /// Writes all frames, coalescing the short ones.
     async fn write(&self, pen: &mut Pen, frames: Vec<Bytes>) -> io::Result<()> {
         for frame in frames {
             if frame.len() > GATHER_BYTES {
@@ -290,13 +292,13 @@ impl Link {
 }
 
 impl Outbox {
-    /// The pen, if a thread that sends so many bytes can write them itself.
+    /// Takes the writer if a sending thread can write this many bytes itself.
     fn pen_for_sender(&mut self, bytes: usize) -> Option<Pen> {
         let is_next = self.frames.is_empty() && bytes <= AT_ONCE_BYTES;
         self.pen.take_if(|pen| is_next && pen.bytes.is_empty() && pen.writer.writes_at_once())
     }
 
-    /// The pen and what to write with it, if there is something. Nothing at all means that the link is to end.
+    /// Takes the writer and the queued frames if the task has work. If both are empty, the link must be shut down.
     fn pen_for_task(&mut self) -> Option<(Pen, Vec<Bytes>)> {
         let is_work = self.is_closed || !self.frames.is_empty();
         let pen = self.pen.take_if(|pen| is_work || !pen.bytes.is_empty())?;
@@ -315,7 +317,7 @@ impl Pen {
         self.end(mark);
     }
 
-    /// Adds what goes before a frame. Returns what goes behind it.
+    /// Appends a frame's header and returns its MAC.
     fn begin(&mut self, frame: &Bytes) -> Option<[u8; MARK]> {
         self.bytes.extend_from_slice(&frame_header(frame));
         self.counted += FRAME_HEADER + frame.len();
@@ -330,7 +332,7 @@ impl Pen {
 }
 
 impl LinkQueue {
-    /// Takes no more frames, and writes none.
+    /// Closes the link without writing the queued frames.
     pub fn close(&mut self) {
         let mut by_node = self.links.by_node.lock();
         // The entry may be gone already, or be another link's.
@@ -340,11 +342,11 @@ impl LinkQueue {
         drop(by_node);
         let mut outbox = self.link.outbox.lock();
         outbox.is_closed = true;
-        // The other side hears of the end now, and not when this server has dealt with it.
+        // Close the socket now, so that the peer notices before this server has handled the event.
         outbox.pen = None;
     }
 
-    /// Sends over this connection until the link ends, each frame with its `mark` if there is one.
+    /// Sends on this connection until the link closes. Each frame carries a MAC if `mark` is set.
     pub async fn run(
         &mut self,
         (mut reader, writer): (impl AsyncRead + Unpin, Writer),
@@ -396,7 +398,7 @@ mod tests {
         vec![vec![1; len].into()]
     }
 
-    /// For the task alone, like TLS.
+    /// Returns halves that only the task can write to, as with TLS.
     fn halves(stream: DuplexStream) -> (ReadHalf<DuplexStream>, Writer) {
         let (reader, writer) = tokio::io::split(stream);
         (reader, Writer::Task(Box::new(writer)))
@@ -408,7 +410,7 @@ mod tests {
         (ours, listener.accept().await.unwrap().0)
     }
 
-    /// Lets the link's task go as far as it can now.
+    /// Runs the link's task until it blocks.
     async fn turn(task: &mut (impl Future<Output = LinkEnd> + Unpin)) {
         tokio::select! {
             biased;
@@ -460,7 +462,7 @@ mod tests {
         assert_eq!(links.send(NODE, None, frame(900), Delivery::OrBreak), Sent::Queued);
         assert_eq!(links.send(NODE, None, frame(900), Delivery::OrBreak), Sent::Full);
         assert_eq!(links.send(NODE, None, frame(1), Delivery::MayDrop), Sent::NoLink);
-        // The link was just being written to, and found its queue closed before it saw why.
+        // The task was writing, and found the queue closed before it saw the overflow.
         queue.link.overflow.notified().await;
         let (ours, _theirs) = tokio::io::duplex(1 << 20);
         assert!(matches!(queue.run(halves(ours), None).await, LinkEnd::Overflow));
@@ -489,7 +491,7 @@ mod tests {
         let mut task = pin!(queue.run(Stream::Plain(ours).split(), Some(mark_for_tests())));
         turn(&mut task).await;
         let sent = Cell::new(0_u32);
-        // Returns what the sender has not written.
+        // Returns the number of bytes that the sender left unwritten.
         let send = |len| {
             let number = Bytes::copy_from_slice(&sent.replace(sent.get() + 1).to_le_bytes());
             let frames = vec![number, vec![1; len].into()];
@@ -517,7 +519,7 @@ mod tests {
                 () = reads => {}
             }
         }
-        // What is long is the task's.
+        // Long frames are left to the task.
         assert!(send(AT_ONCE_BYTES) > 0);
         while links.queued(NODE) > 0 {
             turn(&mut task).await;
@@ -529,7 +531,7 @@ mod tests {
         let (links, mut queue) = open(1000);
         let (ours, theirs) = connection().await;
         let (_, writer) = Stream::Plain(ours).split();
-        // Nobody hears that the other side has gone.
+        // The reader does not notice that the peer has closed the connection.
         let (silent, _other) = tokio::io::duplex(1);
         let mut task = pin!(queue.run((silent, writer), None));
         turn(&mut task).await;

@@ -1,4 +1,4 @@
-//! The ports on which other servers reach this one: first those of its start, then also those of a reconfig.
+//! The quorum port listeners: those opened at startup, and those added by a reconfig.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -15,17 +15,16 @@ use crate::shared::Shared;
 use crate::socket::look_up;
 use crate::{PeerAddress, incoming};
 
-/// Servers that the kernel keeps waiting.
+/// Listen backlog of the quorum port.
 pub const BACKLOG: i32 = 128;
-/// Pause before a port that could not be opened is tried again: whoever has it may go, and a name may come to stand for
-/// this machine.
+/// Delay before retrying a failed bind. The port may be released, or the host name may start to resolve to this
+/// machine.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// See the module's documentation. Ports stay open until the end: a server that does not know the new ones yet comes to
-/// the old ones.
+/// The open listeners. They stay open until shutdown, because a peer with a stale membership connects to the old ports.
 pub(crate) struct Listening {
     open: Rc<Open>,
-    /// What tries to open further ones.
+    /// The task that opens additional ports.
     opening: Option<AbortHandle>,
 }
 
@@ -49,7 +48,7 @@ impl Listening {
         self.opening = Some(spawn_local(open.open_all(addresses)).abort_handle());
     }
 
-    /// Accepts nobody any more.
+    /// Stops accepting connections.
     pub fn stop(&mut self) {
         self.stop_opening();
         self.open.ports.borrow().iter().for_each(|(_, task)| task.abort());
@@ -71,7 +70,7 @@ impl Open {
         self.ports.borrow_mut().push((address, task));
     }
 
-    /// Goes on until all are open. With each address comes whether the log says already that it is not.
+    /// Retries until all addresses are open. Each flag is set once the address's failure has been logged.
     async fn open_all(self: Rc<Self>, mut closed: Vec<(ListenAddress, bool)>) {
         loop {
             let mut failed = Vec::new();
@@ -105,7 +104,7 @@ impl Open {
     /// Opens a port, and returns whether that was necessary.
     async fn open(&self, address: ListenAddress) -> Result<bool, ListenError> {
         let found = match &address.host {
-            // What cannot be looked up cannot be opened either, and the error then says so.
+            // If the lookup fails, the bind fails too and reports the error.
             Some(host) => {
                 look_up(&PeerAddress { host: host.clone(), port: address.port }).await.unwrap_or_default()
             }

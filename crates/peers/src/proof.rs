@@ -1,5 +1,5 @@
-//! How two servers show each other that they know the secret, without telling it: the bytes behind the introductions, and
-//! the third message of a connection. `docs/reference/peer-protocol.md`, "Proof", describes them.
+//! Mutual proof of the shared secret without revealing it: the bytes appended to the Hello and the answer, and the
+//! third handshake message. See `docs/reference/peer-protocol.md`, "Proof".
 
 use std::fmt;
 
@@ -14,12 +14,12 @@ use crate::secret::{AGREED_BYTES, Secret};
 const NONCE: usize = 32;
 const PUBLIC: usize = 32;
 const MAC: usize = 32;
-/// Secrets that a server shows at most; it computes as many proofs for each introduction that it hears.
+/// Maximum number of secrets that a server proves, and so of proofs it computes per received Hello.
 pub(crate) const MOST_SECRETS: usize = 8;
 /// The longest third message.
 pub(crate) const MAX_CONFIRM_BYTES: usize = 1 + PUBLIC + AGREED_BYTES + 16;
 
-/// The first bytes under each proof, one for each purpose, so that no proof can serve another one.
+/// Domain separation prefixes, so that a proof for one purpose is invalid for any other.
 mod purpose {
     pub(crate) const HELLO: &[u8] = b"ostler peer hello\0";
     pub(crate) const ANSWER: &[u8] = b"ostler peer answer\0";
@@ -29,14 +29,14 @@ mod purpose {
     pub(crate) const FROM_DIALED: &[u8] = b"ostler peer frames from the server that was dialed\0";
 }
 
-/// The proofs behind the fields of a Hello or an answer.
+/// The proofs appended to a Hello or an answer.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Shown {
-    /// The key to encrypt a secret for, if the speaker has none and takes one.
+    /// Public key to encrypt a secret with, if the sender has no secret and accepts one.
     pub(crate) wants: Option<[u8; PUBLIC]>,
-    /// One for each secret that the speaker has; in an answer for the one that both have.
+    /// One proof per secret of the sender; in an answer, only for the common secret.
     proofs: Vec<[u8; MAC]>,
-    /// Bytes of the introduction that the proofs are about.
+    /// Length of the message prefix that the proofs cover.
     proven: usize,
 }
 
@@ -47,8 +47,8 @@ impl fmt::Debug for Shown {
 }
 
 impl Shown {
-    /// Reads the bytes behind the known fields of `payload`, which are `known` bytes long. `None` if the speaker is of a
-    /// release that shows nothing.
+    /// Decodes the bytes after the first `known` bytes of `payload`. Returns `None` if the sender's release has no
+    /// proofs.
     pub fn decode(payload: &[u8], known: usize) -> Result<Option<Shown>, BadGreeting> {
         let cut = BadGreeting("its proofs are cut off");
         let rest = payload.get(known..).unwrap_or_default();
@@ -71,17 +71,17 @@ impl Shown {
         Ok(Some(Shown { wants, proofs: proofs.to_vec(), proven: payload.len() - rest.len() }))
     }
 
-    /// True if the speaker has a secret.
+    /// Returns whether the sender has a secret.
     pub(crate) fn has_secret(&self) -> bool {
         !self.proofs.is_empty()
     }
 
-    /// The first of `secrets` that the server that said `hello` has shown.
+    /// Returns the first of `secrets` that the sender of `hello` has proven.
     pub(crate) fn in_hello<'s>(&self, hello: &[u8], secrets: &'s [Secret]) -> Option<&'s Secret> {
         self.find(&[purpose::HELLO, &hello[..self.proven]], secrets)
     }
 
-    /// The first of `secrets` that the server that answered `hello` has shown.
+    /// Returns the first of `secrets` that the sender of `answer` has proven.
     pub(crate) fn in_answer<'s>(
         &self,
         hello: &[u8],
@@ -111,7 +111,7 @@ fn sign(key: &hmac::Key, parts: &[&[u8]]) -> hmac::Tag {
     context.sign()
 }
 
-/// The system has no random numbers, or a key of the other side's is none.
+/// No random numbers are available, or the peer's key is invalid.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("a key could not be made or agreed on")]
 pub(crate) struct NoKey;
@@ -127,7 +127,7 @@ pub(crate) fn show_in_hello(hello: &mut Vec<u8>, secrets: &[Secret]) -> Result<(
     Ok(())
 }
 
-/// Appends to an answer to `hello` the proof for the common secret, or the wish for one.
+/// Appends to an answer the proof of the common secret, or a public key that requests a secret.
 pub(crate) fn show_in_answer(
     answer: &mut Vec<u8>,
     hello: &[u8],
@@ -145,7 +145,7 @@ pub(crate) fn show_in_answer(
     Ok(wish.map(Wish))
 }
 
-/// All but the proofs.
+/// Appends the fields that precede the proofs.
 fn show(out: &mut Vec<u8>, proofs: usize, wants: Option<&[u8]>) -> Result<(), NoKey> {
     let mut nonce = [0; NONCE];
     getrandom::fill(&mut nonce).map_err(|_| NoKey)?;
@@ -156,7 +156,7 @@ fn show(out: &mut Vec<u8>, proofs: usize, wants: Option<&[u8]>) -> Result<(), No
     Ok(())
 }
 
-/// Both introductions of a connection, with their proofs. The third message and all frames are bound to them.
+/// The Hello and the answer of a connection, with their proofs. The third message and all frames are bound to it.
 pub(crate) struct Transcript {
     bytes: Vec<u8>,
 }
@@ -166,25 +166,25 @@ impl Transcript {
         Transcript { bytes: [&length(hello), hello, answer].concat() }
     }
 
-    /// The third message of a server that has nothing to prove.
+    /// Returns the third message for a connection without a common secret.
     pub(crate) fn nothing() -> Vec<u8> {
         vec![0]
     }
 
-    /// The confirmation of a server that has the secret.
+    /// Returns the third message that confirms `secret`.
     pub(crate) fn confirm(&self, secret: &Secret) -> Vec<u8> {
         let mut out = vec![1];
         out.extend_from_slice(sign(secret.key(), &[purpose::CONFIRM, &self.bytes]).as_ref());
         out
     }
 
-    /// Whether `message` is that.
+    /// Returns whether `message` confirms `secret`.
     pub(crate) fn is_confirmed(&self, secret: &Secret, message: &[u8]) -> bool {
         let signed = [purpose::CONFIRM, &self.bytes].concat();
         matches!(message, [1, proof @ ..] if hmac::verify(secret.key(), &signed, proof).is_ok())
     }
 
-    /// The message that brings `secret` to a server that wants one.
+    /// Returns the third message that delivers `secret`, encrypted for the public key `wants`.
     pub fn hand_over(&self, secret: &Secret, wants: [u8; PUBLIC]) -> Result<Vec<u8>, NoKey> {
         let own = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(|_| NoKey)?;
         let public = own.compute_public_key().map_err(|_| NoKey)?;
@@ -194,7 +194,7 @@ impl Transcript {
         Ok([&[2][..], public.as_ref(), &sealed].concat())
     }
 
-    /// The secret in that message.
+    /// Decrypts the secret in a message from [`hand_over`](Self::hand_over).
     pub fn take_over(&self, message: &[u8], wish: Wish) -> Option<Secret> {
         let (&[2], rest) = message.split_first_chunk()? else { return None };
         let (public, sealed) = rest.split_first_chunk::<PUBLIC>()?;
@@ -203,7 +203,7 @@ impl Transcript {
         Secret::agreed(key.open_in_place(only_nonce(), Aad::empty(), &mut sealed).ok()?)
     }
 
-    /// A key for one message; `giver` is the public half of the server that has the secret.
+    /// Derives a single-use key. `giver` is the public key of the server that has the secret.
     fn shared_key(&self, own: EphemeralPrivateKey, other: &[u8], giver: &[u8]) -> Result<LessSafeKey, NoKey> {
         agree_ephemeral(own, &UnparsedPublicKey::new(&X25519, other), |shared| {
             let shared = hmac::Key::new(hmac::HMAC_SHA256, shared);
@@ -214,7 +214,7 @@ impl Transcript {
         .map_err(|_| NoKey)
     }
 
-    /// The marks for frames of the server that dialed, and of the other one.
+    /// Derives the MACs for frames from the dialing server and from the accepting one.
     pub(crate) fn marks(&self, secret: &Secret) -> [Mark; 2] {
         [purpose::FROM_DIALER, purpose::FROM_DIALED].map(|from| {
             let key = sign(secret.key(), &[from, &self.bytes]);
@@ -229,19 +229,19 @@ fn only_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
-/// Bytes of the mark behind a frame.
+/// Length of the MAC after a frame.
 pub const MARK: usize = 16;
 
-/// Marks the frames of one direction of one connection, so that none can be changed, left out, repeated or put in.
+/// Authenticates the frames of one direction of a connection. Detects changed, dropped, replayed and inserted frames.
 #[derive(Debug)]
 pub struct Mark {
     key: LessSafeKey,
-    /// How many there have been.
+    /// Number of frames so far, used as the nonce.
     frames: u64,
 }
 
 impl Mark {
-    /// The mark of the next frame.
+    /// Returns the MAC of the next frame.
     pub fn next(&mut self, payload: &[u8]) -> [u8; MARK] {
         let mut nonce = [0; NONCE_LEN];
         nonce[..8].copy_from_slice(&self.frames.to_le_bytes());

@@ -1,4 +1,4 @@
-//! One question to another server and its answer, on a connection of their own.
+//! A request to another server and its response, on a separate connection.
 //!
 //! ```text
 //! question  0  version  u8   1
@@ -6,7 +6,7 @@
 //! answer    0  kind     u8   1 a part, 2 the end, others: there is no answer
 //!           1  bytes of the answer, in a part
 //! ```
-//! Each is the payload of a frame. Answers go in parts so that heartbeats find their way between them.
+//! Both are sent as frames. Responses are split into parts so that heartbeats can be sent in between.
 
 use std::io;
 use std::net::SocketAddr;
@@ -30,22 +30,22 @@ use crate::proof::Mark;
 use crate::shared::Shared;
 use crate::transfer::write_frame;
 
-/// Questions asked at a time, and as many answered; further ones wait.
+/// Maximum number of concurrent requests in each direction. Further ones wait.
 pub const QUESTIONS: usize = 8;
-/// The longest time from a question to the end of its answer.
+/// Timeout from a request to the end of its response.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The longest question, in bytes.
+/// Maximum size of a request, in bytes.
 pub const MAX_QUESTION_BYTES: usize = 64 << 10;
-/// The longest answer, in bytes.
+/// Maximum size of a response, in bytes.
 pub const MAX_ANSWER_BYTES: usize = 16 << 20;
 const PART_BYTES: usize = 256 << 10;
-/// Since this version of the peer protocol servers answer questions.
+/// First protocol version that supports requests.
 const ANSWERS: u16 = 4;
 
-/// What finds the answers. It has a thread for as long as it takes, and some questions come at the same time.
+/// Handler for requests. Runs on a blocking thread, and may be called concurrently.
 pub type Answering = dyn Fn(Bytes) -> Vec<u8> + Send + Sync;
 
-/// Kinds of frames of an answer.
+/// Frame types of a response.
 mod kind {
     pub(crate) const PART: u8 = 1;
     pub(crate) const END: u8 = 2;
@@ -55,40 +55,40 @@ mod kind {
     pub const FAILED: u8 = 6;
 }
 
-/// Why there is no answer.
+/// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
-    /// There is no link to it.
+    /// There is no link to the server.
     #[error("server {0} is not connected")]
     NotConnected(ServerId),
-    /// Its release does not know questions.
+    /// The server's release does not support requests.
     #[error("server {0} runs an older release, which answers no questions; remedy: upgrade it")]
     Older(ServerId),
-    /// The question is longer than [`MAX_QUESTION_BYTES`].
+    /// The request is longer than [`MAX_QUESTION_BYTES`].
     #[error("the question has more than {MAX_QUESTION_BYTES} bytes")]
     LongQuestion,
-    /// The time is over.
+    /// The request timed out.
     #[error("server {0} has not answered in time")]
     Late(ServerId),
-    /// It has been reached, and something went wrong.
+    /// The connection or the handler failed.
     #[error("server {server_id} has not answered: {cause}")]
     Failed {
-        /// The server that was asked.
+        /// The server that received the request.
         server_id: ServerId,
-        /// What went wrong.
+        /// Description of the failure.
         cause: String,
     },
-    /// This server stops.
+    /// This server is shutting down.
     #[error("this server stops")]
     Stopped,
 }
 
-/// An answer on its way. A task awaits it, on any runtime; a thread [waits](Self::wait). Dropped, it is not asked for any more.
+/// A pending response. Await it on any runtime, or block with [`wait`](Self::wait). Dropping it cancels the request.
 #[derive(Debug)]
 pub struct Asked(oneshot::Receiver<Result<Vec<u8>, AskError>>);
 
 impl Asked {
-    /// Waits for the answer. Not for tasks, whose thread has others to run.
+    /// Blocks until the response arrives. Must not be called from an async task.
     ///
     /// # Errors
     /// See [`AskError`].
@@ -105,7 +105,7 @@ impl Future for Asked {
     }
 }
 
-/// A question that somebody waits for.
+/// An outgoing request with the channel for its response.
 pub struct Question {
     server_id: ServerId,
     text: Vec<u8>,
@@ -121,25 +121,25 @@ impl Question {
     }
 }
 
-/// A server that can be asked: there is a link to it.
+/// The peer of an outbound link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Linked {
     pub address: SocketAddr,
-    /// Of the protocol.
+    /// The negotiated protocol version.
     pub version: u16,
-    /// The disk and the process that answered at that address.
+    /// The node and the process that answered at this address.
     pub node_id: u64,
     pub incarnation: u64,
 }
 
-/// Asks, and hands the answer to the thread or task that waits.
+/// Sends a request and delivers the response to the caller.
 pub async fn ask(shared: Rc<Shared>, question: Question) {
     let Question { server_id, text, within, mut answer } = question;
     let result = tokio::select! {
         result = timeout(within, exchange(&shared, server_id, &text)) => result,
         () = answer.closed() => return,
     };
-    // Nobody may wait any more.
+    // The caller may have cancelled.
     let _ = answer.send(result.unwrap_or(Err(AskError::Late(server_id))));
 }
 
@@ -179,14 +179,14 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, question: &[u8]) -> 
     }
 }
 
-/// Answers the server at the other end, in frames with this mark.
+/// Serves one request on an accepted connection.
 pub async fn answer<S>(shared: &Shared, stream: &mut S, frames: &mut FrameReader, mut mark: Option<Mark>)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     frames.limit_to(1 + MAX_QUESTION_BYTES);
     let answered = async {
-        // If none comes, it has changed its mind.
+        // The peer may cancel before sending the request.
         let Ok(question) = frames.read(stream).await else { return Ok(()) };
         match find(shared, question).await {
             Ok(answer) => {
@@ -199,11 +199,11 @@ where
         }
         stream.shutdown().await
     };
-    // The one that asks knows how it ended.
+    // The requesting server reports failures.
     let _: Result<io::Result<()>, _> = timeout(PATIENCE, answered).await;
 }
 
-/// The answer, or what to say instead.
+/// Runs the handler. Returns the response, or the frame type of the error.
 async fn find(shared: &Shared, mut question: Bytes) -> Result<Vec<u8>, u8> {
     if question.get_u8() != 1 {
         return Err(kind::NOT_UNDERSTOOD);
@@ -211,7 +211,7 @@ async fn find(shared: &Shared, mut question: Bytes) -> Result<Vec<u8>, u8> {
     let answering = shared.answering.borrow().clone().ok_or(kind::NOT_READY)?;
     let place = Arc::clone(&shared.answers).acquire_owned().await.expect("nobody closes it");
     let found = spawn_blocking(move || {
-        // Taken until it is found, even if nobody waits for it any more.
+        // Hold the permit until the handler returns, even if the request is cancelled.
         let _place = place;
         answering(question)
     });

@@ -8,28 +8,28 @@ use std::path::{Path, PathBuf};
 pub use ostler_node::SECRET_FILE;
 use ring::{hmac, pbkdf2};
 
-/// The least characters of a secret that an operator chose: an attacker can try as many as he likes.
+/// Minimum length of a configured secret, which is exposed to unlimited guessing.
 const SHORTEST: usize = 32;
-/// A secret that servers agree on, in random bytes; it is written as hexadecimal digits.
+/// Number of random bytes in a generated secret, which is written in hexadecimal.
 const RANDOM_BYTES: usize = 32;
-/// The length of its text.
+/// Length of a generated secret's text.
 pub(crate) const AGREED_BYTES: usize = 2 * RANDOM_BYTES;
-/// Rounds that make it dear to try passwords: some 50 ms each.
+/// PBKDF2 iterations. Each password guess costs about 50 ms.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).unwrap();
-/// Secrets that a file may have: an old one and a new one, and room for a mistake.
+/// Maximum number of secrets in a file: the old and the new one during a rotation, with a margin.
 const MOST: usize = 4;
 
-/// A secret. Neither its text nor anything made from it can be printed.
+/// A shared secret. `Debug` prints neither the text nor the derived key.
 #[derive(Clone)]
 pub struct Secret {
     text: Box<str>,
     key: hmac::Key,
 }
 
-/// Why a file of secrets cannot be used. Never shows what is in it.
+/// An unusable secret file. Errors never include its contents.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("{}: {error}", .path.display())]
     Unreadable {
         /// The file.
@@ -37,10 +37,10 @@ pub enum SecretError {
         /// The reason.
         error: io::Error,
     },
-    /// It has no line with a secret.
+    /// The file contains no secret.
     #[error("{}: there is no secret in it; remedy: `openssl rand -hex 32 > FILE` makes one", .0.display())]
     Empty(PathBuf),
-    /// A secret could be guessed.
+    /// A secret is too short.
     #[error(
         "{}:{line}: a secret has at least {SHORTEST} characters; remedy: `openssl rand -hex 32` prints a good one",
         .path.display()
@@ -48,10 +48,10 @@ pub enum SecretError {
     Short {
         /// The file.
         path: PathBuf,
-        /// Which line, from 1.
+        /// Line number, starting at 1.
         line: usize,
     },
-    /// It has more secrets than a change from one to the next needs.
+    /// The file has more secrets than a rotation needs.
     #[error("{}: more than {MOST} secrets; remedy: remove those that no server shows any more", .0.display())]
     Many(PathBuf),
 }
@@ -73,7 +73,7 @@ impl Secret {
         Secret { text: text.into(), key: hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes()) }
     }
 
-    /// A new one, for all servers of this ensemble.
+    /// Generates a secret for the ensemble.
     pub fn random() -> Result<Secret, getrandom::Error> {
         let mut bytes = [0; RANDOM_BYTES];
         getrandom::fill(&mut bytes)?;
@@ -85,8 +85,8 @@ impl Secret {
         Secret::new(&digits)
     }
 
-    /// The secret of servers that know this name and password. The password may be short, so it takes long to make the
-    /// secret of it.
+    /// Derives a secret from a user name and password. The derivation is slow on purpose, because the password may be
+    /// short.
     pub fn of_login(name: &str, password: &str) -> Secret {
         let salt = ["ostler quorum.auth\0", name].concat();
         let mut bytes = [0; RANDOM_BYTES];
@@ -94,7 +94,7 @@ impl Secret {
         Secret::of_bytes(&bytes)
     }
 
-    /// One that another server has brought.
+    /// Parses a generated secret, such as one received from another server.
     pub(crate) fn agreed(text: &[u8]) -> Option<Secret> {
         let is_whole = text.len() == AGREED_BYTES && text.iter().all(u8::is_ascii_hexdigit);
         Some(Secret::new(std::str::from_utf8(text).ok().filter(|_| is_whole)?))
@@ -108,7 +108,7 @@ impl Secret {
         &self.key
     }
 
-    /// The secrets in an operator's file, one a line. Empty lines and those that begin with `#` are none.
+    /// Reads a configured file with one secret per line. Skips empty lines and lines that start with `#`.
     ///
     /// # Errors
     /// See [`SecretError`].
@@ -135,7 +135,7 @@ impl Secret {
         }
     }
 
-    /// The secret that the servers have agreed on, if this one has been told.
+    /// Loads the ensemble's generated secret, if this server has stored one.
     pub fn load(directory: &Path) -> io::Result<Option<Secret>> {
         match std::fs::read(directory.join(SECRET_FILE)) {
             Ok(text) => match Secret::kept(text.trim_ascii()) {
@@ -153,19 +153,20 @@ impl Secret {
         }
     }
 
-    /// What [`Secret::store`] has written. A changed digit would be another secret. Files of earlier builds have no checksum.
+    /// Parses a file written by [`Secret::store`]. The checksum detects a changed digit; files of earlier builds have
+    /// none.
     fn kept(text: &[u8]) -> Option<Secret> {
         let (secret, checksum) = text.split_at_checked(AGREED_BYTES)?;
         let secret = Secret::agreed(secret)?;
         (checksum.is_empty() || checksum == secret.checksum().as_bytes()).then_some(secret)
     }
 
-    /// What follows it in its file.
+    /// Returns the checksum suffix for the secret's file.
     fn checksum(&self) -> String {
         format!(" {:08x}", crc32c::crc32c(self.text.as_bytes()))
     }
 
-    /// Keeps it there, for its owner's eyes only.
+    /// Writes the secret durably to `directory`, readable only by the owner.
     pub fn store(&self, directory: &Path) -> io::Result<()> {
         let temporary = directory.join("quorum-secret.tmp");
         // A file left by an interrupted attempt may be readable by others.

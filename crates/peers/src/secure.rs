@@ -1,8 +1,8 @@
-//! TLS between servers: which connections have it, and whose a certificate is.
+//! TLS between servers: configuration, handshakes and certificate reloading.
 //!
-//! A handshake costs a millisecond of processor time, and any stranger can ask for one. So handshakes have a thread of their
-//! own, "ostler-peers-tls", and heartbeats never wait for them. What comes behind a handshake is read and written on the peers'
-//! thread, like plain text.
+//! A handshake costs a millisecond of CPU time, and any unauthenticated client can start one. Handshakes therefore run
+//! on their own thread, "ostler-peers-tls", and never delay heartbeats. Established connections are served by the peer
+//! thread, like plaintext ones.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -29,17 +29,17 @@ use crate::shared::Shared;
 use crate::socket::{Encrypted, Stream, look_up};
 use crate::{PeerAddress, PeerSettings};
 
-/// How long a handshake may take.
+/// Timeout for a TLS handshake.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// A server that is refused has this long to read why.
+/// Time that a refused server has to read the TLS alert.
 const LINGER: Duration = Duration::from_secs(1);
-/// How often the files are looked at. A change counts at the second look.
+/// Poll interval for the key and trust stores. A change takes effect at the second poll.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// In warnings about the end of a certificate.
+/// Audience of the certificate, for expiry warnings.
 const SHOWN_TO: &str = "other servers";
-/// How long the names of a certificate may be looked up: the other server waits for an answer.
+/// Timeout for resolving a certificate's names while the peer waits for an answer.
 const LOOKUP: Duration = Duration::from_secs(1);
-/// Names of a certificate that are looked up at most.
+/// Maximum number of a certificate's names that are resolved.
 const MOST_NAMES: usize = 8;
 
 /// Keys for connections between servers, and which of them must have TLS.
@@ -47,12 +47,12 @@ const MOST_NAMES: usize = 8;
 pub struct PeerTls {
     /// This server connects with TLS.
     connects: bool,
-    /// It takes plain text too.
+    /// This server also accepts plaintext.
     takes_plain: bool,
-    /// Nobody gets in without a good certificate.
+    /// Set if every peer needs a valid certificate.
     pub is_closed: bool,
     names: NameChecks,
-    /// For messages.
+    /// Path of the trust store, for error messages.
     trust_store: Arc<str>,
     keys: Mutex<Keys>,
     watch: Mutex<(Reloader<ServerConfig>, Reloader<ClientConfig>)>,
@@ -61,7 +61,7 @@ pub struct PeerTls {
     ends: Arc<CertificateEnds>,
 }
 
-/// What the next handshakes use.
+/// The TLS configurations for new handshakes.
 #[derive(Clone, Debug)]
 struct Keys {
     accepting: Arc<ServerConfig>,
@@ -69,10 +69,11 @@ struct Keys {
 }
 
 impl PeerTls {
-    /// Reads the files. `None` if the configuration has no TLS between servers. `ends` is told of the certificates that they are shown.
+    /// Loads the key and trust stores, and records certificate expiry in `ends`. Returns `None` if TLS between servers
+    /// is not configured.
     ///
     /// # Errors
-    /// They cannot be used.
+    /// The stores are unreadable or invalid.
     pub fn load(
         config: &QuorumSecurity,
         ends: Arc<CertificateEnds>,
@@ -102,7 +103,7 @@ impl PeerTls {
         })))
     }
 
-    /// Takes up new files. Connections keep what they began with.
+    /// Reloads changed stores. Existing connections keep their keys.
     pub fn look(&self) {
         let mut watch = self.watch.lock();
         let (accepting, connecting) = (watch.0.check(), watch.1.check());
@@ -118,18 +119,18 @@ impl PeerTls {
             ),
             None => {}
         }
-        // It is made of the same files, of which the log tells already.
+        // Built from the same files, whose errors were logged above.
         if let Some(Ok(loaded)) = connecting {
             keys.connecting = loaded.config;
         }
     }
 }
 
-/// Where handshakes are made. Dropped, it ends their thread.
+/// Handle to the TLS handshake thread. Dropping it stops the thread.
 pub struct Handshakes {
     tls: Arc<PeerTls>,
     thread: Handle,
-    /// Nothing is ever sent: the thread hears that this is gone.
+    /// Never used for sending: the thread exits when this is dropped.
     _stop: oneshot::Sender<()>,
 }
 
@@ -161,7 +162,7 @@ impl Handshakes {
         Ok(Some(Handshakes { tls, thread, _stop: stop }))
     }
 
-    /// Runs a handshake on the thread, unless nobody waits for it any more.
+    /// Runs a handshake on the thread. Dropping the future cancels it.
     async fn run(
         &self,
         handshake: impl Future<Output = Result<Encrypted, GreetError>> + Send + 'static,
@@ -172,7 +173,7 @@ impl Handshakes {
                 result = timeout(PATIENCE, handshake) => result.unwrap_or(Err(GreetError::SlowHandshake)),
                 () = sender.closed() => return,
             };
-            // See above.
+            // The caller may have cancelled.
             let _ = sender.send(result);
         });
         // The thread ends only with the server.
@@ -181,7 +182,7 @@ impl Handshakes {
     }
 }
 
-/// Finds out whether a server that has connected speaks TLS, and makes the handshake if so.
+/// Detects whether an inbound connection uses TLS, and performs the handshake if so.
 pub async fn accept(handshakes: Option<&Handshakes>, stream: TcpStream) -> Result<Stream, GreetError> {
     let mut first = [0];
     let peeked = timeout(PATIENCE, stream.peek(&mut first)).await.map_err(|_| GreetError::Silent)?;
@@ -189,7 +190,7 @@ pub async fn accept(handshakes: Option<&Handshakes>, stream: TcpStream) -> Resul
         return Err(GreetError::Closed);
     }
     if first != [FIRST_BYTE] {
-        // Whether that is enough is judged when it has said who it is, so that it hears the reason.
+        // Plaintext is refused only after the Hello, so that the peer receives the reason.
         return Ok(Stream::Plain(stream));
     }
     let handshakes = handshakes.ok_or(GreetError::UnexpectedTls)?;
@@ -227,7 +228,7 @@ pub async fn connect(
     handshakes.run(handshake).await
 }
 
-/// Closing with unread input would destroy the alert that tells the other server why.
+/// Drains and closes the stream. Closing with unread input would discard the TLS alert.
 async fn linger(mut stream: TcpStream) {
     if stream.shutdown().await.is_err() {
         return;
@@ -236,7 +237,7 @@ async fn linger(mut stream: TcpStream) {
         let mut scratch = [0; 1 << 10];
         while matches!(stream.read(&mut scratch).await, Ok(1..)) {}
     };
-    // It has had its time.
+    // Close anyway after the timeout.
     let _ = timeout(LINGER, reads_out).await;
 }
 
@@ -244,7 +245,7 @@ fn failed(error: &io::Error, side: Side, trust_store: &str) -> GreetError {
     match tls_error(error) {
         Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => GreetError::TakesNoTls,
         Some(error) => GreetError::Tls(between_servers(error, side, trust_store)),
-        // Without an alert only a port for plain text closes, or a server that stops.
+        // Only a plaintext port or a stopping server closes without an alert.
         None if side == Side::Client => GreetError::TakesNoTls,
         None => GreetError::Closed,
     }
@@ -254,8 +255,7 @@ fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// A connection's error, with cause and remedy if it is one of TLS: a server that refuses the other one's certificate says so behind the
-/// handshake.
+/// Adds cause and remedy to a TLS error. A peer that rejects our certificate reports that after the handshake.
 pub(crate) fn explained(error: io::Error, side: Side, trust_store: &str) -> io::Error {
     match tls_error(&error) {
         Some(tls) => io::Error::other(between_servers(tls, side, trust_store)),
@@ -263,7 +263,7 @@ pub(crate) fn explained(error: io::Error, side: Side, trust_store: &str) -> io::
     }
 }
 
-/// The words for clients and servers, where both are servers.
+/// Rewords a client/server TLS error for a connection between two servers.
 fn between_servers(error: &rustls::Error, side: Side, trust_store: &str) -> String {
     let text = explain(error, side, trust_store);
     match side {
@@ -272,7 +272,7 @@ fn between_servers(error: &rustls::Error, side: Side, trust_store: &str) -> Stri
     }
 }
 
-/// Whether server `server_id` may be at the other end of `stream`.
+/// Checks that the encryption and certificate of `stream` are acceptable for server `server_id`.
 ///
 /// # Errors
 /// The connection should be encrypted, or has the certificate of another server.
@@ -310,7 +310,7 @@ pub async fn judge(
         return Ok(());
     }
     let homes = shared.membership.homes(server_id);
-    // Of a server that nobody knows yet nothing is expected. It gets no place among the members either.
+    // An unknown server has no expected host name. It does not become a member either.
     if homes.is_empty() || homes.iter().any(|home| is_for_host(certificate, &home.host)) {
         return Ok(());
     }
@@ -345,8 +345,8 @@ fn mismatch(server_id: ServerId, names: &[String], homes: &[PeerAddress]) -> Str
     )
 }
 
-/// Whether one of a certificate's names stands for the host that a server connects from, and that is a home of it. So a certificate with a
-/// name fits a line with an address, and the reverse.
+/// Returns whether both a name in the certificate and a membership address resolve to `ip`. This lets a certificate for
+/// a host name match a `server.N` line with an IP address, and vice versa.
 async fn is_same_host(names: &[String], homes: &[PeerAddress], ip: IpAddr) -> bool {
     let names = names.iter().map(String::as_str).filter(|name| !name.contains('*'));
     leads_to(ip, homes.iter().map(|home| home.host.as_str())).await && leads_to(ip, names).await

@@ -1,4 +1,4 @@
-//! What the tasks of the peers' thread share, and the loop that follows the owner's commands.
+//! State shared by the tasks of the peer thread.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
@@ -28,18 +28,19 @@ use crate::transfer::{self, Fetch};
 use crate::trust::Trust;
 use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, PeerTarget, Standing};
 
-/// When the server stops, what is queued gets this long to be written.
+/// Timeout for flushing queued frames at shutdown.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// Snapshots sent at a time; they share one rate.
+/// Maximum number of concurrent outgoing snapshots. They share one rate limit.
 pub const TRANSFERS: usize = 8;
 
-/// How often a server looks whether it is time to agree on a secret.
+/// Interval for checking whether the shared secret can be generated.
 const AGREE_EVERY: Duration = Duration::from_millis(250);
-/// A link that is older than the secret begins anew when both ends know it. After this long the remaining ones are strangers'.
+/// Grace period after agreeing on a secret. Members re-establish their links within it; the remaining unauthenticated
+/// links are then closed.
 const RENEWED_AFTER: Duration = Duration::from_secs(10);
 
-/// What the owner wants.
+/// A command from the handle to the peer thread.
 pub enum Command {
     Targets(Vec<PeerTarget>),
     Myself(Myself),
@@ -52,39 +53,39 @@ pub enum Command {
     Stop,
 }
 
-/// See the module's documentation. All of it belongs to one thread.
+/// State shared by the tasks. Confined to the peer thread.
 pub struct Shared {
     pub settings: PeerSettings,
     myself: RefCell<Myself>,
     pub membership: Arc<dyn KnownServers>,
     on_event: Box<dyn Fn(PeerEvent)>,
     pub trust: Rc<Trust>,
-    /// Where TLS begins, if there is some.
+    /// The TLS handshake thread, if TLS is configured.
     pub handshakes: Option<Handshakes>,
-    /// Nodes that this server has a link to, and that had no secret when it began.
+    /// Linked nodes that had no secret when the link was established.
     pub(crate) without_secret: RefCell<HashSet<u64>>,
     pub links: Arc<Links>,
     pub connected: RefCell<Connected>,
     /// [`RENEWED_AFTER`], except in tests.
     pub(crate) renewed_after: Duration,
     complaints: RefCell<Complaints>,
-    /// Cuts short the pause before the next attempt to dial a server.
+    /// Wakes a server's dialer from its backoff.
     kicks: RefCell<HashMap<ServerId, Rc<Notify>>>,
-    /// What other servers may fetch.
+    /// The snapshots that other servers may fetch.
     pub snapshots: RefCell<Option<SnapshotStore>>,
-    /// How fast they get it.
+    /// Rate limit for outgoing snapshots.
     pub pace: RefCell<Pace>,
-    /// How many at a time.
+    /// Limits concurrent outgoing snapshots.
     pub(crate) sending: Arc<Semaphore>,
-    /// What answers the questions of other servers.
+    /// Handler for requests from other servers.
     pub answering: RefCell<Option<Arc<Answering>>>,
-    /// How many at a time.
+    /// Limits concurrent inbound requests.
     pub answers: Arc<Semaphore>,
-    /// How many this server asks at a time.
+    /// Limits concurrent outbound requests.
     pub asking: Semaphore,
-    /// Links that can be sent over.
+    /// Number of established outbound links.
     pub(crate) open_links: Cell<usize>,
-    /// Told when one of them ends.
+    /// Notified when an outbound link closes.
     pub(crate) link_ended: Notify,
 }
 
@@ -144,10 +145,10 @@ impl Shared {
         }
     }
 
-    /// What the server that says `hello` is to this one.
+    /// Returns the membership status of the sender of `hello`.
     ///
     /// # Errors
-    /// It must not be talked to.
+    /// The sender must be refused.
     pub fn standing(&self, hello: &Hello) -> Result<Standing, Refusal> {
         if self.myself.borrow().cluster_id.is_none() {
             return Ok(Standing::Unborn);
@@ -169,12 +170,12 @@ impl Shared {
         }
     }
 
-    /// Whether the membership says that the server is there. A secret goes nowhere else.
+    /// Returns whether the membership lists this address for the server. The secret is sent only to such addresses.
     pub fn is_home(&self, server_id: ServerId, address: &PeerAddress) -> bool {
         self.membership.is_home(server_id, address)
     }
 
-    /// A server of that cluster was dialed and has shown this secret.
+    /// Records that a dialed server of `cluster_id` has proven `secret`.
     pub(crate) fn confirmed(self: &Rc<Self>, secret: &Secret, cluster_id: Option<u64>) {
         let is_member = self.myself.borrow().cluster_id.is_some();
         if self.trust.confirmed(secret, cluster_id, is_member) {
@@ -182,7 +183,7 @@ impl Shared {
         }
     }
 
-    /// There is a secret that was not there before.
+    /// Stores a newly agreed secret, and schedules the closing of unauthenticated links.
     pub(crate) fn has_agreed(self: &Rc<Self>) {
         self.keep_secret();
         let shared = Rc::clone(self);
@@ -192,15 +193,15 @@ impl Shared {
         });
     }
 
-    /// An empty server keeps nothing: it may come to belong to another ensemble.
+    /// Stores the secret, unless this server is uninitialized and may still join another ensemble.
     fn keep_secret(&self) {
         if self.myself.borrow().cluster_id.is_some() {
             spawn_local(Rc::clone(&self.trust).store());
         }
     }
 
-    /// Makes the secret of the ensemble if it has none and this server is the one to do it: when all members are there and
-    /// each has shown that it can take one.
+    /// Generates the ensemble's secret if there is none and this server is responsible, once all members are linked and
+    /// accept one.
     async fn agree(self: Rc<Self>) {
         while self.trust.wants() {
             let others = self.membership.to_agree_with();
@@ -221,7 +222,7 @@ impl Shared {
         self.complaints.borrow_mut().is_due(about, cause)
     }
 
-    /// Whether there were complaints that are settled now.
+    /// Marks the subject's problems as resolved. Returns whether the recovery should be logged.
     pub(crate) fn settle_complaints(&self, about: About) -> bool {
         self.complaints.borrow_mut().settle(about)
     }
@@ -232,7 +233,7 @@ impl Shared {
         }
     }
 
-    /// There is reason to dial this server at once.
+    /// Makes the server's dialer retry immediately.
     pub(crate) fn kick(&self, server_id: ServerId) {
         if let Some(kick) = self.kicks.borrow().get(&server_id) {
             kick.notify_one();
@@ -240,7 +241,7 @@ impl Shared {
     }
 }
 
-/// Everything, until told to stop or the handle is dropped.
+/// Runs the command loop until it receives `Stop` or the handle is dropped.
 pub async fn run(
     shared: Shared,
     listeners: Vec<std::net::TcpListener>,
@@ -254,7 +255,7 @@ pub async fn run(
     while let Some(command) = commands.recv().await {
         match command {
             Command::Targets(targets) => {
-                // A server that is not wanted any more comes again, and then hears what it is.
+                // A removed server reconnects and then learns its new status.
                 let wanted = |server| targets.iter().any(|target| target.server_id == server);
                 shared.connected.borrow_mut().keep(wanted);
                 dialers.set(targets);
@@ -294,7 +295,7 @@ pub async fn run(
             }
         }
     }
-    // The rest ends with the runtime.
+    // The remaining tasks are dropped with the runtime.
 }
 
 /// One task per server to dial.
@@ -304,7 +305,7 @@ struct Dialers {
 }
 
 struct Dialing {
-    /// The dialer looks at it at each attempt.
+    /// Read by the dialer at each attempt.
     target: Rc<RefCell<PeerTarget>>,
     task: JoinHandle<()>,
 }
@@ -315,7 +316,7 @@ impl Dialers {
         let mut before = std::mem::take(&mut self.running);
         for target in targets.into_iter().filter(|target| target.server_id != me) {
             match before.remove(&target.server_id) {
-                // A link that is there is as good as one to the new address, and all servers may get another one at once.
+                // Keep the existing link: it still works, and all servers may change address at once.
                 Some(dialing) => {
                     let server_id = target.server_id;
                     if dialing.target.replace(target) != *dialing.target.borrow() {

@@ -1,4 +1,4 @@
-//! Connections between servers: TCP, with TLS or without. Everything above works on any stream.
+//! TCP and TLS streams between servers. The layers above work on either.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,17 +25,17 @@ pub(crate) enum Stream {
     Tls(Box<Encrypted>),
 }
 
-/// One whose handshake is over.
+/// A TLS connection whose handshake is complete.
 pub struct Encrypted {
     pub stream: TlsStream<TcpStream>,
-    /// What this server was in the handshake.
+    /// This server's role in the handshake.
     pub side: Side,
-    /// For messages.
+    /// Path of the trust store, for error messages.
     pub trust_store: Arc<str>,
 }
 
 impl Encrypted {
-    /// The other server's own certificate, if it has shown one.
+    /// Returns the peer's end-entity certificate, if it presented one.
     pub(crate) fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.stream.get_ref().1.peer_certificates()?.first()
     }
@@ -52,7 +52,7 @@ impl AsyncRead for Stream {
             Stream::Tls(encrypted) => {
                 let Encrypted { stream, side, trust_store } = &mut **encrypted;
                 match Pin::new(stream).poll_read(context, into) {
-                    // A process that dies says no goodbye. Whether something is missing, frames tell.
+                    // A crashed process sends no close_notify. The framing detects truncation.
                     Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                         Poll::Ready(Ok(()))
                     }
@@ -88,14 +88,14 @@ impl AsyncWrite for Stream {
 
 /// The half of a connection that is written to.
 pub enum Writer {
-    /// Any thread can write to it.
+    /// Writable from any thread.
     Plain(OwnedWriteHalf),
-    /// Only a task can, which may have to wait in the middle of a record.
+    /// Writable only by a task, because a write may block in the middle of a TLS record.
     Task(Box<dyn AsyncWrite + Send + Unpin>),
 }
 
 impl Stream {
-    /// Both halves.
+    /// Splits the stream into its read and write halves.
     pub fn split(self) -> (Box<dyn AsyncRead + Send + Unpin>, Writer) {
         match self {
             Stream::Plain(stream) => {
@@ -111,7 +111,7 @@ impl Stream {
 }
 
 impl Writer {
-    /// For tasks.
+    /// Returns the stream for async writes.
     pub fn stream(&mut self) -> &mut (dyn AsyncWrite + Send + Unpin) {
         match self {
             Writer::Plain(stream) => stream,
@@ -124,7 +124,7 @@ impl Writer {
         matches!(self, Writer::Plain(_))
     }
 
-    /// Writes what can be written without waiting, with one system call. Returns how many bytes that were.
+    /// Writes without blocking, in one system call. Returns the number of bytes written.
     pub(crate) fn write_at_once(&self, bytes: &[u8]) -> io::Result<usize> {
         let Writer::Plain(stream) = self else { return Ok(0) };
         match stream.try_write(bytes) {
@@ -134,19 +134,19 @@ impl Writer {
     }
 }
 
-/// A host that no longer answers is given up after this long: unacknowledged bytes, or silence on an idle
-/// connection. (Whether it still leads is decided sooner, by the heartbeats.)
+/// TCP timeout for unacknowledged bytes and for keepalive on an idle connection. Heartbeats detect a lost leader
+/// sooner.
 const DEAD_AFTER: Duration = Duration::from_secs(5);
-/// The limit for connections whose other end may take nothing for a while.
+/// TCP timeout for connections whose peer may stop reading for a while.
 const PATIENT: Duration = Duration::from_secs(60);
-/// Looking up a name may take this long; it holds up only the one server.
+/// Timeout for a DNS lookup, which delays only the link to that server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits for the next connection.
 pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     loop {
         let (stream, address) = listener.accept().await?;
-        // What cannot be tuned is closed already.
+        // Setting options fails only if the connection is already closed.
         if tune(&stream).is_ok() {
             return Ok((stream, address));
         }
@@ -160,15 +160,15 @@ pub async fn connect(address: SocketAddr, limit: Duration) -> io::Result<TcpStre
         Err(_) => return Err(io::ErrorKind::TimedOut.into()),
     };
     if stream.local_addr()? == stream.peer_addr()? {
-        // Nobody listens there, but the port that the kernel chose for us happened to be that one, and TCP allows
-        // a connection to itself.
+        // No process listens there: the kernel chose the target port as the source port, and TCP allows
+        // self-connection.
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
     tune(&stream)?;
     Ok(stream)
 }
 
-/// The addresses that a name stands for now.
+/// Resolves a host name.
 pub async fn look_up(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> {
     match timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((address.host.as_str(), address.port))).await {
         Ok(found) => Ok(found?.collect()),
@@ -176,7 +176,7 @@ pub async fn look_up(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// For a connection whose other end may be busy with its disk for long.
+/// Extends the TCP timeout for a peer that may block on its disk.
 pub(crate) fn be_patient(stream: &Stream) -> io::Result<()> {
     let stream = match stream {
         Stream::Plain(stream) => stream,

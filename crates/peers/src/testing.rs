@@ -9,16 +9,16 @@ use ostler_platform::testing::FAILED;
 
 use crate::*;
 
-/// A server with nothing but its peers.
+/// A server that consists only of the peer transport.
 pub struct Server {
     pub peers: Peers,
     pub events: Receiver<PeerEvent>,
-    /// Events that came while another one was waited for.
+    /// Events received while waiting for a different one.
     pub passed: VecDeque<PeerEvent>,
     pub server_id: u8,
 }
 
-/// Says the same of everybody.
+/// Returns the same status for every server.
 pub struct Everybody(pub Result<Standing, Refusal>);
 
 impl KnownServers for Everybody {
@@ -57,7 +57,7 @@ impl Server {
     ) -> Server {
         let (sender, events) = std::sync::mpsc::channel();
         let server_id = myself.server_id.get() as u8;
-        // Nobody listens when the test is over.
+        // The receiver is dropped when the test ends.
         let peers =
             Peers::start(settings, vec![listener], myself, membership, move |event| drop(sender.send(event)))
                 .unwrap();
@@ -76,7 +76,7 @@ impl Server {
         myself(self.server_id).node_id
     }
 
-    /// Waits for an event that `wanted` makes something of, leaving others for later.
+    /// Waits for an event for which `wanted` returns `Some`, and keeps other events for later.
     pub fn wait<T>(&mut self, what: &str, mut wanted: impl FnMut(&PeerEvent) -> Option<T>) -> T {
         for at in 0..self.passed.len() {
             if let Some(found) = wanted(&self.passed[at]) {
@@ -94,7 +94,7 @@ impl Server {
         }
     }
 
-    /// Some events come again and again, so the time counts from when the wait `began`.
+    /// Returns the next event. Some events repeat, so the timeout counts from `began`.
     pub fn next_event(&self, what: &str, began: Instant) -> PeerEvent {
         let event = FAILED.checked_sub(began.elapsed()).and_then(|left| self.events.recv_timeout(left).ok());
         event.unwrap_or_else(|| {
@@ -175,7 +175,7 @@ pub fn myself(server_id: u8) -> Myself {
     }
 }
 
-/// How an unborn server introduces itself. Its node is 100 more than its number.
+/// Returns the Hello of an uninitialized server, whose node id is its server id plus 100.
 pub fn hello(server: u8, says: &str) -> Hello {
     Hello {
         from: Myself {

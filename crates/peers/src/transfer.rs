@@ -1,4 +1,4 @@
-//! Snapshot files from one server to another: pulled, in chunks, resumed where they broke off.
+//! Snapshot transfer between servers. The receiver pulls the file in chunks and resumes after a broken connection.
 //!
 //! ```text
 //! request  0  version    u8   1
@@ -12,8 +12,8 @@
 //!          9  bytes of the file
 //! missing  0  kind       u8   2: there is no such snapshot (any more)
 //! ```
-//! Each is the payload of a frame, with a mark behind it between servers that have proven that they belong together; integers are little-endian. Whether the bytes are the right ones is found out when
-//! the file is adopted.
+//! Each message is one frame, with a MAC on authenticated connections. Integers are little-endian. The file's contents
+//! are verified when it is adopted.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -40,41 +40,41 @@ use crate::shared::Shared;
 use crate::{PeerEvent, PeerTarget};
 
 const REQUEST_BYTES: usize = 49;
-/// The most of a file in one chunk; less if the rate is so low that it would take long.
+/// Maximum chunk size. Chunks are smaller at low rates.
 const CHUNK_BYTES: u64 = 256 << 10;
 const CHUNK_HEADER: usize = 9;
-/// Chunks received that wait for the disk.
+/// Maximum number of received chunks queued for the disk.
 const CHUNKS_WAITING: usize = 16;
-/// A transfer in which nothing moves for this long has broken off.
+/// Timeout for a transfer that makes no progress.
 const STUCK: Duration = Duration::from_secs(30);
-/// Attempts in a row that brought nothing, before a fetch is given up.
+/// Number of consecutive attempts without progress after which a fetch fails.
 const FRUITLESS_ATTEMPTS: u32 = 10;
-/// Pause after the first fruitless attempt; it grows by as much each time.
+/// Delay after the first attempt without progress. Grows linearly.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Bytes between two reports of progress.
 const PROGRESS_BYTES: u64 = 16 << 20;
 
-/// Why a snapshot could not be fetched. What was received of it is removed.
+/// A failed snapshot fetch. The partial file is removed.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    /// The server is not one of those to dial.
+    /// The server is not one of the targets.
     #[error("server {0} is not among the servers to dial")]
     NoTarget(ServerId),
-    /// Another disk answers under this server id.
+    /// A different node answers under this server id.
     #[error("the server has another disk now, node {found:016x}")]
     OtherNode {
-        /// Its node id.
+        /// The node id that answered.
         found: u64,
     },
     /// The other server has no such snapshot, or none any more.
     #[error("the server has no such snapshot (any more)")]
     Missing,
-    /// It broke off again and again, each time without a byte.
+    /// Repeated attempts failed without receiving a byte.
     #[error("given up after {attempts} attempts that brought nothing, the last because {cause}")]
     Broken {
-        /// How many attempts there were since the last byte.
+        /// Number of attempts since the last received byte.
         attempts: u32,
-        /// What went wrong with the last one.
+        /// The error of the last attempt.
         cause: String,
     },
     /// The file cannot be written.
@@ -85,7 +85,7 @@ pub enum FetchError {
     Ended,
 }
 
-/// One snapshot wanted from one server.
+/// A request to fetch a snapshot from a server.
 pub(crate) struct Fetch {
     pub server_id: ServerId,
     pub node_id: u64,
@@ -98,11 +98,11 @@ enum Stop {
     /// The next attempt may get further.
     Again(String),
     Failed(FetchError),
-    /// The disk takes no more; the thread that writes knows why.
+    /// Writing failed. The writer thread returns the error.
     Disk,
 }
 
-/// A chunk takes at most a tenth of a second, if it has more than 4 KiB.
+/// Returns the chunk size: a tenth of a second at the configured rate, but at least 4 KiB.
 fn chunk_bytes(pace: &Pace) -> u64 {
     pace.bytes_per_second().map_or(CHUNK_BYTES, |rate| (rate.get() / 10).clamp(4 << 10, CHUNK_BYTES))
 }
@@ -127,7 +127,7 @@ fn decode_request(mut bytes: &[u8]) -> Option<(SnapshotTicket, u64)> {
     Some((SnapshotTicket { index, term, file_bytes, digest }, bytes.get_u64_le()))
 }
 
-/// Sends the snapshot that the server at the other end asks for, in frames with this mark.
+/// Serves one snapshot request on an accepted connection.
 pub async fn serve<S>(
     shared: &Shared,
     stream: &mut S,
@@ -140,7 +140,7 @@ pub async fn serve<S>(
     frames.limit_to(1 << 10);
     let request = match timeout(STUCK, frames.read(stream)).await {
         Ok(Ok(request)) => request,
-        // It has changed its mind.
+        // The peer cancelled the request.
         _ => return,
     };
     let Some((ticket, offset)) = decode_request(&request) else {
@@ -181,7 +181,7 @@ pub async fn serve<S>(
                 index = ticket.index,
                 "a server asks for a snapshot that is not there"
             );
-            // If it does not hear it, it asks again.
+            // If the reply is lost, the peer retries.
             let _ = write_frame(stream, &mut mark, &[2]).await;
         }
         Err(error) => {
@@ -247,7 +247,7 @@ pub(crate) async fn write_frame(
     stream.flush().await
 }
 
-/// Fetches one snapshot and reports how that went.
+/// Fetches one snapshot and emits the result as an event.
 pub async fn fetch(shared: Rc<Shared>, target: Option<PeerTarget>, fetch: Fetch) {
     let Fetch { server_id, node_id, ticket, file } = fetch;
     let event = match receive(&shared, target, server_id, node_id, ticket, file).await {
@@ -309,14 +309,14 @@ fn write(mut file: IncomingSnapshot, mut chunks: Receiver<Bytes>) -> Result<Inco
     Ok(file)
 }
 
-/// What has come of a file.
+/// Progress of a snapshot download.
 struct Received {
     server_id: ServerId,
     node_id: u64,
     ticket: SnapshotTicket,
     /// Bytes handed to the disk, from the start of the file.
     bytes: u64,
-    /// As much of it as was reported.
+    /// Bytes reported in the last progress event.
     reported: u64,
     chunks: Sender<Bytes>,
 }

@@ -1,7 +1,7 @@
-//! Which secrets this server has, and who must prove that it knows one.
+//! The secrets of this server, and the rules for which peers must prove one.
 //!
-//! The rule is short: a server that has a secret talks only to servers that have shown it. A server that has none trusts
-//! everybody, as those of the first releases did, until another member brings it the secret of the ensemble. Reasons:
+//! A server that has a secret accepts only servers that prove it. A server without one trusts every peer, as the first
+//! releases did, until another member delivers the ensemble's secret. Reasons:
 //! `docs/internals/decisions/0012-servers-share-a-secret.md`.
 
 use std::cell::RefCell;
@@ -17,27 +17,27 @@ use crate::hello::{Hello, Refusal, RefusalCode, Versions};
 use crate::proof::Shown;
 use crate::secret::Secret;
 
-/// Since this version of the peer protocol servers show that they know the ensemble's secret.
+/// First protocol version in which servers prove the ensemble's secret.
 const PROVES: u16 = 4;
-/// Secrets that were brought and that no server has confirmed yet. A stranger may bring any number.
+/// Maximum number of received but unconfirmed secrets. An unauthenticated peer may send any number.
 const BROUGHT: usize = 4;
 
-/// Where a server has its secrets from.
+/// The sources of a server's secrets.
 #[derive(Clone, Debug, Default)]
 pub struct Secrets {
-    /// `quorum.secretFile`: the operator's, the newest first.
+    /// The secrets from `quorum.secretFile`, newest first.
     pub configured: Vec<Secret>,
-    /// Where the one is kept on which the servers agree by themselves. Without a place there is none.
+    /// Directory for the secret that the servers generate themselves. `None` disables that secret.
     pub directory: Option<PathBuf>,
 }
 
-/// See the module's documentation.
+/// The authentication state of this server.
 pub(crate) struct Trust {
     is_able: bool,
     configured: Vec<Secret>,
     directory: Option<PathBuf>,
     known: RefCell<Known>,
-    /// Told when there is a secret to show that was not there before.
+    /// Notified when a new secret becomes available.
     pub changed: Notify,
 }
 
@@ -45,16 +45,16 @@ pub(crate) struct Trust {
 struct Known {
     /// The secret on which the servers have agreed.
     agreed: Option<Secret>,
-    /// Whether that is on disk.
+    /// Set once the agreed secret is on disk.
     is_stored: bool,
-    /// Each counts when a server that this one has dialed shows it.
+    /// Unconfirmed secrets. One is adopted when a server that this one dialed proves it.
     brought: VecDeque<Brought>,
 }
 
 struct Brought {
     secret: Secret,
-    /// The cluster of a server that has shown it while this one belonged to none. There may be several, as beside an old ensemble whose
-    /// snapshot was restored.
+    /// Cluster of a server that proved this secret while this server was uninitialized. Several clusters may be
+    /// reachable, such as an old ensemble and one restored from its snapshot.
     cluster_id: Option<u64>,
 }
 
@@ -68,34 +68,34 @@ impl Trust {
         Ok(Trust { is_able, configured, directory, known, changed: Notify::new() })
     }
 
-    /// Whether this server takes part in proofs. One that acts as an older release does not.
+    /// Returns whether this server supports proofs. False when it emulates an older release.
     pub(crate) fn is_able(&self) -> bool {
         self.is_able
     }
 
-    /// Whether this server lets only those in that know a secret.
+    /// Returns whether peers must prove a secret.
     pub(crate) fn is_required(&self) -> bool {
         !self.configured.is_empty() || self.known.borrow().agreed.is_some()
     }
 
-    /// Whether another server may bring a secret.
+    /// Returns whether this server accepts a secret from a peer.
     pub(crate) fn wants(&self) -> bool {
         self.directory.is_some() && !self.is_required()
     }
 
-    /// All that this server can show, the best first.
+    /// Returns all secrets that this server can prove, in order of preference.
     pub fn secrets(&self) -> Vec<Secret> {
         let known = self.known.borrow();
         let brought = known.brought.iter().map(|brought| &brought.secret);
         self.configured.iter().chain(&known.agreed).chain(brought).cloned().collect()
     }
 
-    /// The secret for members that have none. An operator distributes his own.
+    /// Returns the secret to deliver to members without one. Configured secrets are never delivered.
     pub(crate) fn to_hand_over(&self) -> Option<Secret> {
         self.known.borrow().agreed.clone().filter(|_| self.configured.is_empty())
     }
 
-    /// Another server says that this is the ensemble's secret. Whether that is true, a member must confirm.
+    /// Records a secret received from a peer. It is adopted only after a member confirms it.
     pub(crate) fn bring(&self, secret: Secret) {
         if !self.wants() || self.known.borrow().brought.iter().any(|brought| brought.secret == secret) {
             return;
@@ -106,9 +106,9 @@ impl Trust {
         self.changed.notify_waiters();
     }
 
-    /// A server of that cluster, which this one has dialed where the configuration or the membership says that it is, knows `secret`.
-    /// It counts at once if this server belongs to the cluster, and otherwise when it [joins](Self::join). Returns whether there is a
-    /// secret now that was not there before.
+    /// Records that a server of `cluster_id`, dialed at its configured or membership address, proved `secret`. The
+    /// secret is adopted immediately if this server is a member, and otherwise when it [joins](Self::join). Returns
+    /// whether a new secret was adopted.
     pub(crate) fn confirmed(&self, secret: &Secret, cluster_id: Option<u64>, is_member: bool) -> bool {
         let mut known = self.known.borrow_mut();
         let Some(brought) = known.brought.iter_mut().find(|brought| brought.secret == *secret) else {
@@ -122,7 +122,7 @@ impl Trust {
         is_member
     }
 
-    /// This server belongs to a cluster now. Returns whether it knows its secret.
+    /// Called when this server joins a cluster. Returns whether it adopted that cluster's secret.
     pub fn join(&self, cluster_id: u64) -> bool {
         let brought = std::mem::take(&mut self.known.borrow_mut().brought);
         let (shown, mut others): (VecDeque<_>, VecDeque<_>) =
@@ -134,7 +134,7 @@ impl Trust {
         true
     }
 
-    /// From now on this is the ensemble's secret.
+    /// Adopts `secret` as the ensemble's secret.
     pub(crate) fn agree_on(&self, secret: Secret) {
         let mut known = self.known.borrow_mut();
         known.brought.clear();
@@ -144,7 +144,7 @@ impl Trust {
         self.changed.notify_waiters();
     }
 
-    /// Keeps the secret for the next start, if it is not kept yet. Lost before that, it is brought again.
+    /// Writes the secret to disk unless it is already stored. After an earlier crash, a peer delivers it again.
     pub async fn store(self: Rc<Self>) {
         let Some((secret, directory)) = self.to_store() else { return };
         let stored = spawn_blocking(move || secret.store(&directory));
@@ -155,7 +155,7 @@ impl Trust {
         }
     }
 
-    /// The agreed secret and its directory, once.
+    /// Returns the agreed secret and its directory, only on the first call.
     fn to_store(&self) -> Option<(Secret, PathBuf)> {
         let mut known = self.known.borrow_mut();
         let unstored = known.agreed.clone().filter(|_| !known.is_stored).zip(self.directory.clone());
@@ -163,17 +163,17 @@ impl Trust {
         unstored
     }
 
-    /// Whether a server may go on that has shown no secret of ours.
+    /// Checks whether to admit a peer that has proven none of our secrets.
     ///
     /// # Errors
-    /// It may not.
+    /// The peer must be refused.
     pub(crate) fn admit_unproven(
         &self,
         me: &Hello,
         them: &Hello,
         shown: Option<&Shown>,
     ) -> Result<(), Refusal> {
-        // An empty server has not been told yet. It hears that there is a cluster, and nothing is believed of it.
+        // An uninitialized server has not received the secret yet. It learns that a cluster exists, but is not trusted.
         let may_be_told = self.configured.is_empty() && them.from.cluster_id.is_none() && shown.is_some();
         if !self.is_required() || may_be_told {
             return Ok(());
@@ -207,7 +207,7 @@ impl Trust {
 mod tests {
     use super::*;
 
-    /// Of a server that has no secret yet.
+    /// Returns the state of a server that has no secret yet.
     fn wanting() -> (tempfile::TempDir, Trust) {
         let dir = tempfile::tempdir().unwrap();
         let secrets = Secrets { configured: Vec::new(), directory: Some(dir.path().to_owned()) };

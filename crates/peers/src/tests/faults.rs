@@ -1,4 +1,4 @@
-//! What goes wrong on the way: hostile strangers, damaged bytes, servers that take nothing.
+//! Faults: invalid clients, corrupt bytes and servers that stop reading.
 
 use std::io::Read;
 use std::net::Shutdown;
@@ -23,7 +23,7 @@ fn hello(from: u8, to: u8) -> Hello {
     }
 }
 
-/// Reads one greeting, byte by byte as the document says.
+/// Reads one handshake message, as specified in the protocol document.
 fn read_greeting(stream: &mut TcpStream) -> Greeting {
     let mut start = [0; 8 + FRAME_HEADER];
     stream.read_exact(&mut start).unwrap();
@@ -33,7 +33,7 @@ fn read_greeting(stream: &mut TcpStream) -> Greeting {
     Greeting::decode(&payload).unwrap()
 }
 
-/// A connection to `server` over which server 2 has introduced itself.
+/// Returns a connection to `server` with a completed handshake as server 2.
 fn link_to(server: &Server) -> TcpStream {
     let (stream, answer) = introduce(server, hello(2, server.server_id));
     let is_welcome = matches!(answer, Greeting::Answer { version, standing: Standing::Member, .. } if version == PROTOCOL.newest);
@@ -64,7 +64,7 @@ fn a_process_that_was_taken_for_a_copy_may_return_when_it_is_the_only_one() {
     assert!(!let_in(&as_run(1).1));
     drop(second);
     let returned = loop {
-        // Until it is noticed that the second is gone.
+        // Retry until the server notices that the second process has exited.
         let (stream, answer) = as_run(1);
         if let_in(&answer) {
             break stream;
@@ -76,7 +76,7 @@ fn a_process_that_was_taken_for_a_copy_may_return_when_it_is_the_only_one() {
     wait_closed(returned);
 }
 
-/// Server 2 introduces itself and shows these secrets. Its last word, which proves nothing, comes after `meanwhile`.
+/// Sends a Hello as server 2 with proofs of `secrets`, runs `meanwhile`, and sends an empty third message.
 fn is_closed_after(server: &Server, secrets: &[Secret], meanwhile: impl FnOnce()) {
     let mut said = Greeting::Hello(hello(2, 1)).encode();
     show_in_hello(&mut said, secrets).unwrap();
@@ -85,7 +85,7 @@ fn is_closed_after(server: &Server, secrets: &[Secret], meanwhile: impl FnOnce()
     assert!(matches!(read_greeting(&mut stream), Greeting::Answer { standing: Standing::Member, .. }));
     meanwhile();
     let last = Transcript::nothing();
-    // On a busy machine the server may have lost its patience.
+    // On a busy machine the handshake may have timed out.
     let _ = stream.write_all(&[&frame_header(&last)[..], &last].concat());
     wait_closed(stream);
 }
@@ -142,7 +142,7 @@ fn connect(server: &Server) -> TcpStream {
 fn wait_closed(mut stream: TcpStream) {
     let end = stream.read_to_end(&mut Vec::new());
     let given_up = end.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
-    // A reset is an end too: it closed without having read everything.
+    // A reset also counts: the server closed with unread input.
     assert!(!given_up, "the connection stays open");
 }
 
@@ -171,7 +171,7 @@ fn damaged_frames_end_the_link_and_are_told_once() {
         bad[FRAME_HEADER] ^= 1;
         stream.write_all(&[good.clone(), bad, good].concat()).unwrap();
         wait_closed(stream);
-        // What came before the damage is good; what comes after it is not.
+        // Frames before the corruption are delivered, later ones are not.
         assert_eq!(one.wait_frames(2, 1), ["good"]);
     }
     let told = "damaged bytes came from a server, closing the connection: a frame of 4 bytes does not match its \
@@ -218,7 +218,7 @@ fn strangers_are_turned_away() {
         wait_closed(stream);
         log.wait(&format!("closed a connection to the quorum port: {told}"));
     }
-    // One that says nothing is given up.
+    // A silent connection times out.
     wait_closed(TcpStream::connect(one.address()).unwrap());
     log.wait("it did not introduce itself within two seconds");
     link_to(&one);
@@ -267,7 +267,7 @@ fn a_receiver_that_is_not_done_stops_the_flow() {
     let mut credits = Vec::new();
     let mut sent = 0;
     let began = Instant::now();
-    // The sender's queue, the receiver's room and what is between them fill up.
+    // The send queue, the receive buffer and the socket buffers fill up.
     loop {
         assert!(began.elapsed() < FAILED, "{sent} frames were sent, and {} have come", credits.len());
         match one.peers.send(two.node_id(), vec![frame.clone()], Delivery::MayDrop) {
@@ -308,7 +308,7 @@ fn a_link_that_is_cut_comes_back_and_nobody_is_gone() {
     one.wait_up(2);
     assert!(one.passed.is_empty() && one.events.try_recv().is_err());
     assert_eq!(log.count("the link to a server is lost: the other side closed it server=2"), 1);
-    // A server that speaks where it must only listen is misunderstood.
+    // Data from the receiving side of a link is a protocol error.
     (&link).write_all(b"x").unwrap();
     one.wait_down(2);
     log.wait("the link to a server is lost: the other side sent something, which it must not");

@@ -1,4 +1,4 @@
-//! Links come, carry frames, go and come back.
+//! Establishing, using, losing and re-establishing links.
 
 use std::sync::{OnceLock, Weak};
 
@@ -118,7 +118,7 @@ fn what_is_queued_is_sent_before_a_stop() {
 #[test]
 fn targets_can_be_taken_away_and_given_back() {
     let (mut one, mut two) = pair();
-    // Then the link from the other one is in.
+    // Wait until the inbound link is established.
     assert_eq!(two.send(&one, b"in"), Sent::Queued);
     one.wait_frames(2, 1);
     one.peers.set_targets(vec![]);
@@ -127,7 +127,7 @@ fn targets_can_be_taken_away_and_given_back() {
     assert_eq!(one.send(&two, b"x"), Sent::NoLink);
     one.peers.set_targets(vec![two.target()]);
     one.wait_up(2);
-    // The same again changes nothing.
+    // Setting the same targets changes nothing.
     one.peers.set_targets(vec![two.target()]);
     assert_eq!(one.send(&two, b"y"), Sent::Queued);
     assert_eq!(two.wait_frames(1, 1), ["y"]);
@@ -151,7 +151,7 @@ fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
     assert_eq!(one.send(&two, b"x"), Sent::Queued);
     assert_eq!(two.wait_frames(1, 1), ["x"]);
     assert!(!one.passed.iter().any(|event| matches!(event, PeerEvent::Down { .. })));
-    // It is opened when whoever has it goes.
+    // The port is opened once it is released.
     drop(blocked);
     let mut three = Server::new(3);
     three.peers.set_targets(vec![target(2, moved)]);
@@ -179,7 +179,7 @@ fn unborn_servers_introduce_themselves_until_they_belong_to_a_cluster() {
     assert_eq!(standing_of(&mut one), Standing::Unborn);
     assert_eq!(two.wait_heard(1).from, unborn(1));
     assert_eq!(one.send(&two, b"x"), Sent::NoLink);
-    // Server 1 founds the cluster.
+    // Server 1 bootstraps the cluster.
     one.peers.set_myself(myself(1));
     let born = two.wait("a born server", |event| match event {
         PeerEvent::Heard { hello, standing: Some(standing), .. } if hello.from.cluster_id.is_some() => {
@@ -225,7 +225,7 @@ fn an_unborn_server_learns_whom_it_may_replace() {
 fn a_server_that_becomes_another_begins_anew() {
     let log = Log::start();
     let (mut one, mut two) = pair();
-    // What is no identity changes nothing.
+    // The list of members is not part of the identity.
     one.peers.set_myself(Myself { members: "others".to_owned(), ..myself(1) });
     assert_eq!(one.send(&two, b"x"), Sent::Queued);
     assert_eq!(two.wait_frames(1, 1), ["x"]);

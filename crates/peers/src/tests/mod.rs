@@ -19,7 +19,7 @@ use ostler_platform::testing::{FAILED, Log};
 use crate::testing::*;
 use crate::*;
 
-/// What the tasks of server 1 share, for a test that runs one of them itself, and their events.
+/// Returns the shared state of server 1 and its events, for tests that run a single task.
 pub(crate) fn shared() -> (Shared, Receiver<PeerEvent>) {
     let ((sender, events), trust) =
         (std::sync::mpsc::channel(), Trust::new(Secrets::default(), PROTOCOL).unwrap());
@@ -28,13 +28,13 @@ pub(crate) fn shared() -> (Shared, Receiver<PeerEvent>) {
     (Shared::new(PeerSettings::default(), (trust, None), myself(1), everybody, on_event, links), events)
 }
 
-/// With the secret that an operator has given to all.
+/// Returns settings with a configured secret.
 fn with_a_secret() -> PeerSettings {
     let secrets = Secrets { configured: vec![Secret::new(&"s".repeat(32))], directory: None };
     PeerSettings { secrets, ..PeerSettings::default() }
 }
 
-/// Waits for a connection that is dialed to a test.
+/// Waits for an inbound connection.
 fn accept(listener: &TcpListener) -> TcpStream {
     listener.set_nonblocking(true).unwrap();
     let given_up = Instant::now() + FAILED;

@@ -1,10 +1,10 @@
-//! Questions between servers, and their answers.
+//! Requests between servers, and their responses.
 
 use super::*;
 
 const SOON: Duration = Duration::from_secs(5);
 
-/// Two linked servers of which the first one answers so.
+/// Returns two linked servers, the first with this request handler.
 fn answered(answering: impl Fn(Bytes) -> Vec<u8> + Send + Sync + 'static) -> (Server, Server) {
     let (one, two) = pair();
     one.peers.answer_with(Arc::new(answering));

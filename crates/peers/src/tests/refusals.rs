@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Server `dialing` dials `dialed`, taking it for server 1, and both log `reason`: neither gets a link.
+/// Has `dialing` dial `dialed` as server 1, and asserts that both log `reason` and no link is established.
 fn refused(log: &Log, dialed: &Server, dialing: &Server, reason: &str) {
     dialing.peers.set_targets(vec![PeerTarget { server_id: 1.into(), ..dialed.target() }]);
     log.wait(&format!("no link to a server: {} refuses this server: {reason} server=1\n", dialed.address()));
@@ -123,7 +123,7 @@ fn a_server_that_reaches_itself() {
     );
 }
 
-/// Server 1, whose membership refuses everybody.
+/// Returns server 1 with a membership that refuses every peer.
 fn refusing(code: RefusalCode, reason: &str) -> Server {
     let refusal = Refusal { code, reason: reason.to_owned() };
     Server::asking(PeerSettings::default(), myself(1), Arc::new(Everybody(Err(refusal))))
@@ -169,12 +169,12 @@ fn an_id_whose_first_owner_is_connected() {
         " with another disk (node 00000000000000d2, not 00000000000000bb); remedy: give each server its own myid, or \
          stop the other one if this one is to take its place",
     );
-    // An unborn server with this id is told the same.
+    // An uninitialized server with this id gets the same refusal.
     let unborn = saying(Myself { node_id: 0xcc, incarnation: 6, cluster_id: None, ..myself(2) });
     unborn.peers.set_targets(vec![one.target()]);
     log.wait("with another disk (node 00000000000000d2, not 00000000000000cc)");
     drop(unborn);
-    // When the first is gone the second gets its place.
+    // The second server is admitted after the first exits.
     drop(first);
     second.wait_up(1);
     log.wait("the server is reached again server=1");
@@ -190,7 +190,7 @@ fn two_processes_with_one_disk_do_not_take_turns() {
     first.wait_up(1);
     assert_eq!(first.send(&one, b"first"), Sent::Queued);
     assert_eq!(one.wait_frames(2, 1), ["first"]);
-    // As if the first had died, and its connection did not know it.
+    // Simulates a crash of the first process that leaves its connection open.
     let mut second = saying(Myself { incarnation: 77, ..myself(2) });
     second.peers.set_targets(vec![one.target()]);
     second.wait_up(1);

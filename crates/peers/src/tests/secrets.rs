@@ -1,4 +1,4 @@
-//! Servers that prove to each other that they belong together, and strangers that cannot.
+//! Authentication with a shared secret, and refusal of peers that lack it.
 
 use std::io::Read;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use super::*;
 #[derive(Default)]
 struct Members(Mutex<Vec<PeerTarget>>);
 
-/// What server `myself` knows.
+/// The membership as seen by server `myself`.
 struct Known {
     myself: u8,
     members: Arc<Members>,
@@ -75,14 +75,14 @@ impl Ensemble {
         Server::on(listener, settings, from, known)
     }
 
-    /// From now on these are the members, and each dials the others.
+    /// Makes these servers the members, each dialing the others.
     fn join(&self, servers: &[&Server]) {
         let targets: Vec<_> = servers.iter().map(|server| server.target()).collect();
         self.members.0.lock().unwrap().clone_from(&targets);
         servers.iter().for_each(|server| server.peers.set_targets(targets.clone()));
     }
 
-    /// Waits until a server keeps the secret of the ensemble.
+    /// Waits until a server has stored the ensemble's secret.
     fn secret(&self, id: u8) -> String {
         let path = self.directory(id).join(SECRET_FILE);
         let given_up = Instant::now() + FAILED;
@@ -96,7 +96,7 @@ impl Ensemble {
     }
 }
 
-/// What a stranger without a secret hears that pretends to be server 2.
+/// Connects as server 2 without a secret, and returns the reply.
 fn intrude(server: &Server, from: Myself) -> (Greeting, Vec<u8>) {
     let hello = Hello {
         from,
@@ -116,7 +116,7 @@ fn intrude(server: &Server, from: Myself) -> (Greeting, Vec<u8>) {
     let mut answer = vec![0; u32::from_le_bytes(start[8..12].try_into().unwrap()) as usize];
     stream.read_exact(&mut answer).unwrap();
     let mut rest = Vec::new();
-    // A reset is an end too.
+    // A reset also counts as closed.
     let _ = stream.read_to_end(&mut rest);
     (Greeting::decode(&answer).unwrap(), rest)
 }
@@ -137,7 +137,7 @@ fn servers_agree_on_a_secret_and_then_strangers_get_nothing() {
     ensemble.join(&[&one, &two, &three]);
     let secret = ensemble.secret(1);
     assert_eq!([ensemble.secret(2), ensemble.secret(3)], [secret.clone(), secret.clone()]);
-    // Each link begins anew with proofs.
+    // Each link is re-established with proofs.
     wait_links([&mut one, &mut two, &mut three]);
     let (answer, rest) = intrude(&one, Myself { incarnation: 1, ..myself(2) });
     let Greeting::Refusal(refusal) = answer else { panic!("{answer:?}") };
@@ -151,7 +151,7 @@ fn servers_agree_on_a_secret_and_then_strangers_get_nothing() {
         two.peers.ask(1.into(), b"a member's question", FAILED).wait(),
         Ok(b"a member's question".to_vec())
     );
-    // It is there after a restart, and a server that has lost it with its disk is told again.
+    // The secret survives a restart, and a server that lost its disk receives it again.
     drop((two, three));
     std::fs::remove_dir_all(ensemble.directory(3)).unwrap();
     let [two, three] = [2, 3].map(|id| {
@@ -175,7 +175,7 @@ fn the_secret_goes_only_where_the_membership_says_that_a_server_is() {
     ensemble.secret(2);
     drop(two);
     std::fs::remove_dir_all(ensemble.directory(2)).unwrap();
-    // The same server at an address of which the members know nothing, but which is dialed.
+    // The same server, dialed at an address that is not in the membership.
     let two = ensemble.start_as(&[], PROTOCOL, Myself { incarnation: 9, ..myself(2) });
     one.peers.set_targets(vec![two.target()]);
     two.peers.set_targets(vec![one.target()]);
@@ -252,7 +252,7 @@ fn an_empty_server_that_proves_nothing_is_not_believed() {
         is_trusted(event).filter(|_| matches!(event, PeerEvent::Heard { standing: Some(_), .. }))
     };
     assert!(!one.wait("its answer", has_answered));
-    // When it is to become a member, it is told where it is.
+    // Once in the membership, the server receives the secret at its address.
     ensemble.join(&[&one, &two, &third]);
     one.wait("proof", |event| has_answered(event).filter(|&is_trusted| is_trusted));
     assert!(!ensemble.directory(3).join(SECRET_FILE).exists(), "it belongs to nobody yet");

@@ -1,4 +1,4 @@
-//! Snapshot files on their way, over connections that break.
+//! Snapshot transfers, including over connections that break.
 
 use std::io::Read;
 use std::path::Path;
@@ -28,7 +28,7 @@ fn noise(len: usize) -> Vec<u8> {
     std::iter::repeat_with(next).take(len).collect()
 }
 
-/// A snapshot of server 1's with so many bytes in it.
+/// Writes a snapshot of server 1 with `len` bytes.
 fn snapshot(store: &SnapshotStore, len: usize) -> SnapshotInfo {
     let meta = SnapshotMeta {
         identity: identity(1),
@@ -53,7 +53,7 @@ fn sender(len: usize) -> (Server, SnapshotInfo) {
     (one, info)
 }
 
-/// Passes connections on to `server`, each for a number of bytes from it that `lives` says; then it is cut.
+/// Forwards connections to `server`, and cuts each after `lives()` bytes from the server.
 fn proxy(server: SocketAddr, mut lives: impl FnMut() -> usize + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -148,7 +148,7 @@ fn a_transfer_that_is_cut_again_and_again_goes_on_where_it_was() {
     two.fetched(info.ticket()).adopt(identity(2), &info.ticket()).unwrap();
     let file = Path::new(DIR).join("0000000000000014.snap");
     assert_eq!(disk.contents(&file).unwrap().len() as u64, info.file_bytes);
-    // No attempt began anew: the starts are all different.
+    // No attempt restarted from the beginning: all offsets differ.
     let text = log.text();
     let starts: Vec<_> = text.lines().filter(|line| line.contains("sending a snapshot server=2")).collect();
     assert!(starts.len() >= 10, "{text}");
@@ -173,7 +173,7 @@ fn bytes_changed_on_their_way_are_fetched_again() {
             let (mut from_there, mut to_there) = (there.try_clone().unwrap(), there);
             std::thread::spawn(move || drop(std::io::copy(&mut from_client, &mut to_there)));
             std::thread::spawn(move || {
-                // One bit, somewhere behind the introduction, of every second connection.
+                // Flip one bit after the handshake on every second connection.
                 let _ = std::io::copy(&mut (&mut from_there).take(300_000), &mut to_client);
                 let mut byte = [0];
                 if from_there.read_exact(&mut byte).is_ok() {
@@ -213,7 +213,7 @@ fn attempts_that_bring_nothing_are_given_up() {
     wait_empty(&disk);
 }
 
-/// Waits until the file that is given up is removed.
+/// Waits until the partial file is removed.
 fn wait_empty(disk: &SimDisk) {
     while !disk.list(Path::new(DIR)).unwrap().is_empty() {
         std::thread::yield_now();
@@ -258,7 +258,7 @@ fn what_cannot_be_had_is_refused_for_its_reason() {
 #[test]
 fn a_new_fetch_takes_the_place_of_one_that_is_under_way() {
     let (one, info) = sender(8 << 20);
-    // The first one gets nowhere.
+    // The first fetch stalls.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let mut two = Server::new(2);
     let disk = SimDisk::new(2);

@@ -1,4 +1,4 @@
-//! Servers that talk by TLS, and those that cannot.
+//! TLS between servers, and mismatched configurations.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -37,7 +37,7 @@ impl KnownServers for At {
 impl Files {
     fn new() -> Files {
         let root = tempfile::tempdir().unwrap();
-        // Each has another name: certificates name the one that has signed them.
+        // Each authority needs its own name, because certificates identify their issuer by name.
         let authority = Authority::new(root.path().to_str().unwrap(), 24 * HOUR).unwrap();
         let files = Files { root, authority };
         files.trust(&files.authority);
@@ -89,7 +89,7 @@ fn start(id: u8, security: &QuorumSecurity, host: &'static str) -> Server {
     Server::asking(settings, myself(id), Arc::new(At(host)))
 }
 
-/// Links two servers, and sees that they hear each other.
+/// Links two servers and checks that frames arrive in both directions.
 fn link(one: &mut Server, two: &mut Server) {
     one.peers.set_targets(vec![two.target()]);
     two.peers.set_targets(vec![one.target()]);
@@ -176,7 +176,7 @@ fn a_certificate_must_be_for_the_host_that_the_membership_names() {
     third.peers.set_targets(Vec::new());
     one.peers.set_targets(vec![third.target()]);
     log.wait(&format!("this server refuses {}: {reason}", third.address()));
-    // As in ZooKeeper, where nobody asked for more.
+    // The default only logs a mismatch, because ZooKeeper would accept it.
     link(&mut at_home(4, &right, NameCheck::Told), &mut at_home(5, &wrong, NameCheck::Told));
     log.wait("the certificate of server 5 is for zk9.example.com");
     log.wait("With ssl.quorum.hostnameVerification=true it would be refused");

@@ -106,7 +106,7 @@ fn read(store: &Path, moment: Moment) -> Result<Past, PastError> {
     read_past(&options(store, moment), &mut |_| {})
 }
 
-/// Which of the znodes are there.
+/// Lists the znodes that exist at `moment`.
 fn there(store: &Path, moment: Moment) -> String {
     let past = read(store, moment).unwrap();
     let is_there = |path: &&str| past.state.lookup(path).is_some();
@@ -185,7 +185,7 @@ fn what_the_store_lacks_is_said_and_made_up_for() {
     assert_eq!(told.unknown_until_ms, Some(time(4)), "in whole seconds");
     assert!(told.to_string().contains("has no log from there to"), "{told}");
 
-    // A damaged snapshot is passed over, as at a server's start.
+    // A corrupt snapshot is skipped, as at server startup.
     put_log(store, 3, 4);
     put_snapshot(store, 4, Some(b"damaged"));
     assert_eq!(there(store, Moment::Newest), "/a /c /d");

@@ -1,4 +1,4 @@
-//! The golden directories of `ostler-zkfiles`, recorded from real servers with what these held.
+//! Tests on the golden directories of `ostler-zkfiles`, recorded from real servers along with their contents.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -24,7 +24,7 @@ fn golden(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden").join(name)
 }
 
-/// A copy that can be damaged.
+/// Returns a copy that a test may corrupt.
 fn copy(name: &str) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     fs::create_dir(copy.path().join(VERSION_2)).unwrap();
@@ -41,7 +41,7 @@ fn read(dir: &Path, ignore_gaps: bool) -> Result<(State, replay::Replayed), Migr
     let files = Files::find(dir, dir)?.expect("there are files");
     let mut replayed = replay(&files, ignore_gaps, &mut quiet)?;
     let importer = std::mem::replace(&mut replayed.importer, ostler_tree::Importer::new(0));
-    // Where something is missing the tree is another one.
+    // With gaps the digest is expected to differ.
     assert!(ignore_gaps || replayed.is_as_noted != Some(false));
     Ok((importer.finish(replayed.last)?.state, replayed))
 }
@@ -75,7 +75,7 @@ fn listing(state: &State) -> Vec<String> {
     lines
 }
 
-/// Its id, timeout and password.
+/// Id, timeout and password of a session.
 type ExpectedSession = (SessionId, u32, [u8; 16]);
 
 /// The sessions and znodes that the server had.
@@ -98,7 +98,7 @@ fn expected(name: &str) -> (Vec<ExpectedSession>, Vec<String>) {
 fn assert_as_recorded(name: &str, state: &State) {
     let (sessions, mut znodes) = expected(name);
     if name == "old" {
-        // It had no config below it.
+        // The recorded `/zookeeper` had no `config` child.
         for line in znodes.iter_mut().filter(|line| line.starts_with("/zookeeper 0 ")) {
             *line = line.replace("0 -1 0 0 0 1 0", "0 -2 0 0 0 2 0");
         }
@@ -116,7 +116,7 @@ fn real_directories_are_what_their_servers_held() {
         let (state, replayed) = read(&golden(name), false).unwrap();
         assert_as_recorded(name, &state);
         assert_eq!(replayed.notes, [""; 0], "{name}");
-        // Without digests were 3.4 and the server that had them switched off.
+        // ZooKeeper 3.4 has no digests, and one server had them disabled.
         assert_eq!(replayed.is_as_noted.is_some(), !["old", "gzip"].contains(&name), "{name}");
     }
 }
@@ -174,7 +174,7 @@ fn missing_files_are_noticed() {
     let copy = self::copy("killed");
     let logs = Files::find(copy.path(), copy.path()).unwrap().unwrap().logs;
     for (_, log) in &logs {
-        // Only the header is left. The snapshot has some of what followed.
+        // Only the header is left. The snapshot contains some of the later transactions.
         fs::File::options().write(true).open(log).unwrap().set_len(16).unwrap();
     }
     let error = refused(&copy);
@@ -232,7 +232,7 @@ fn import(from: &Path, into: &Path) -> Result<ImportReport, MigrationError> {
         data_dir: from.to_owned(),
         log_dir: None,
         into: into.to_owned(),
-        // Another name of the same.
+        // Another path to the same directory.
         into_log_dir: Some(into.join("..").join(into.file_name().unwrap())),
         ignore_gaps: false,
     };
@@ -359,7 +359,7 @@ fn adler32(bytes: &[u8]) -> u64 {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Damage that no checksum tells, in what transactions say.
+    /// Corrupts transaction contents but keeps the checksums valid.
     #[test]
     fn whatever_a_log_says_makes_a_sound_state_or_none(
         changes in prop::collection::vec((any::<prop::sample::Index>(), 0..60usize, any::<u8>()), 1..20),
@@ -375,7 +375,7 @@ proptest! {
         }
         for (record, offset, byte) in changes {
             let payload = records[record.index(records.len())].clone();
-            // Behind the header: the zxid would be missed.
+            // Skip the header: a changed zxid would be reported as a gap.
             let at = payload.start + 28 + offset % (payload.len() - 28);
             bytes[at] = byte;
             let sum = adler32(&bytes[payload.clone()]);

@@ -1,4 +1,4 @@
-//! The files in `crates/zkfiles/tests/golden/keeper`, which are written as Keeper writes them, but by a test there.
+//! Tests on `crates/zkfiles/tests/golden/keeper`, which a test of that crate writes in Keeper's format.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::offline::MigrationError;
 const SNAPSHOT: &str = "snapshots/snapshot_50.bin.zstd";
 const LOG: &str = "log/changelog_49_100048.bin.zstd";
 
-/// A copy that can be damaged.
+/// Returns a copy that a test may corrupt.
 fn copy() -> TempDir {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../zkfiles/tests/golden/keeper");
     let copy = tempfile::tempdir().unwrap();

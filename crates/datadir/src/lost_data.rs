@@ -1,4 +1,4 @@
-//! Lost data of this machine's disks, and how people hear of it. [`ostler_node::LostData`] has the rules.
+//! Handling and logging of lost data on the local disks. [`ostler_node::LostData`] has the rules.
 
 use std::fs::{self, File};
 use std::io;
@@ -22,7 +22,7 @@ pub struct SetAside {
 }
 
 impl SetAside {
-    /// 0 if the clock has been set back since.
+    /// Returns the time since the data was set aside, or 0 if the clock has been set back.
     pub fn age(&self) -> Duration {
         self.at.elapsed().unwrap_or_default()
     }
@@ -32,22 +32,22 @@ impl SetAside {
     }
 }
 
-/// The mark in dataDir, if there is one.
+/// Reads the lost-data marker in dataDir, if there is one.
 pub fn find(data_dir: &Path) -> Result<Option<LostData>, DiskError> {
     LostData::find(&RealDisk, data_dir, &mut random_id)
 }
 
-/// Writes the mark.
+/// Writes the lost-data marker.
 pub fn mark(data_dir: &Path, is_void: bool, why: &str) -> Result<LostData, DiskError> {
     LostData::mark(&RealDisk, data_dir, (is_void, why), &mut random_id)
 }
 
-/// The server has data to go on from.
+/// Removes the marker once the server has usable data.
 pub fn forget(data_dir: &Path) -> Result<(), DiskError> {
     LostData::forget(&RealDisk, data_dir)
 }
 
-/// What is wrong with data that can never be used again, as [`Home::fault`](ostler_node::Home::fault).
+/// Describes the error if it makes the data permanently unusable, like [`Home::fault`](ostler_node::Home::fault).
 pub fn fault(error: &RecoveryError, config: &DataConfig) -> Option<String> {
     match error {
         RecoveryError::Data(error) => home(config).fault(error),
@@ -59,7 +59,7 @@ pub fn fault(error: &RecoveryError, config: &DataConfig) -> Option<String> {
     }
 }
 
-/// Tells what has become of data that cannot be used.
+/// Logs whether unusable data was set aside or removed.
 pub fn tell(aside: &ostler_node::SetAside) {
     let dir = aside.dir.display();
     if aside.is_kept {
@@ -69,7 +69,7 @@ pub fn tell(aside: &ostler_node::SetAside) {
     }
 }
 
-/// The secret of the ensemble goes on to the new data. If it is lost, another server brings it again.
+/// Copies the ensemble's secret to the new data directory. If that fails, another server delivers it again.
 pub(crate) fn keep_secret(from: &Path, to: &Path) {
     let copied = fs::copy(from.join(SECRET_FILE), to.join(SECRET_FILE));
     if let Err(error) = copied.and_then(|_| File::open(to.join(SECRET_FILE))?.sync_all())
@@ -79,13 +79,13 @@ pub(crate) fn keep_secret(from: &Path, to: &Path) {
     }
 }
 
-/// When data was last set aside, and where it is or was.
+/// Returns the time and location of the data that was last set aside.
 pub fn last_aside(data_dir: &Path) -> Option<SetAside> {
     let dir = ostler_node::SetAside::last(&RealDisk, data_dir).ok()??;
     Some(SetAside { at: read_stamp(ostler_node::SetAside::stamp(&dir)?)?, dir })
 }
 
-/// The time as in `20261220T021000Z`.
+/// Formats the current time like `20261220T021000Z`.
 pub(crate) fn stamp() -> String {
     let now =
         OffsetDateTime::from_unix_timestamp(clock::wall_ms() / 1000).unwrap_or(OffsetDateTime::UNIX_EPOCH);

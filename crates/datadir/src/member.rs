@@ -1,5 +1,5 @@
-//! What a member of an ensemble does with its directories at a start. [`ostler_node::Home`] has the rules; data of ZooKeeper
-//! and interrupted imports are known here alone.
+//! Startup of an ensemble member's data directories. [`ostler_node::Home`] has the rules; this module adds ZooKeeper
+//! data and interrupted imports.
 
 use std::fs::File;
 use std::path::Path;
@@ -18,14 +18,14 @@ use crate::offline::{NewDataError, new_data};
 use crate::recovery::{self, Recovered, RecoveryError, UNFINISHED};
 use crate::take_over::{self, Volume, Zookeepers};
 
-/// A server whose configuration has other servers too.
+/// Startup state of a server that is configured as an ensemble member.
 pub struct Member<'a> {
     config: &'a DataConfig,
     server: ServerId,
     waits_for: &'a WaitsFor,
-    /// The cluster of the data on the disk, if that is another server's.
+    /// Cluster id of the data on disk, if the data belongs to another server.
     foreign_data: Option<u64>,
-    /// What it would found a cluster with, if that is not an empty tree.
+    /// ZooKeeper data to bootstrap a cluster with, instead of an empty tree.
     pub volume: Option<Box<Volume>>,
 }
 
@@ -34,12 +34,12 @@ impl<'a> Member<'a> {
         Member { config, server, waits_for, foreign_data: None, volume: None }
     }
 
-    /// Looks what it has to go on from.
+    /// Inspects the data directories and recovers any usable data.
     pub fn start(&mut self) -> Result<Start<Recovered>, RecoveryError> {
         recovery::home(self.config).start(self)
     }
 
-    /// Begins the life of a node that has founded a cluster, with `state`, or that is a member by now.
+    /// Initializes the data of a node that has bootstrapped a cluster with `state`, or has joined one.
     pub fn begin_life(
         &mut self,
         unborn: Unborn,
@@ -119,7 +119,7 @@ impl Host for Member<'_> {
     }
 }
 
-/// Removes an interrupted import from where the new data is to be. None begins as long as the result is there.
+/// Removes an interrupted import from the data directories. The returned lock prevents new imports.
 fn end_imports(config: &DataConfig, place: &Place) -> Result<Option<File>, RecoveryError> {
     let Place::Taken(_) = place else { return Ok(None) };
     let no_import = stop_imports(&config.data_dir)?;
@@ -129,7 +129,7 @@ fn end_imports(config: &DataConfig, place: &Place) -> Result<Option<File>, Recov
     Ok(Some(no_import))
 }
 
-/// No import may be under way where an interrupted one is removed.
+/// Locks `dir`. Fails if an import is in progress.
 fn stop_imports(dir: &Path) -> Result<File, RecoveryError> {
     match new_data::lock(dir) {
         Ok(lock) => Ok(lock),

@@ -1,4 +1,4 @@
-//! The state that a new server or ensemble begins with.
+//! The initial state of a new server or ensemble.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Reads a data directory at the start: the newest usable snapshot, then the log after it.
+//! Recovery at startup: reads the newest usable snapshot, then the log after it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,16 +19,16 @@ use ostler_tree::State;
 
 use crate::offline::MigrationError;
 
-/// Why the data directory cannot be served from. Nothing in it was changed.
+/// The server cannot start from the data directory. The directory is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// It is in use, damaged, or cannot be read.
+    /// The directory is in use, corrupt or unreadable.
     #[error(transparent)]
     Data(#[from] DataError),
-    /// A directory is missing and must not be made.
+    /// A directory is missing and must not be created.
     #[error("{} does not exist and datadir.autocreate is false; create it, or correct dataDir or dataLogDir", .0.display())]
     Missing(PathBuf),
-    /// An import or a restore has not come to its end, and starting empty would look like losing the data.
+    /// An import or restore is incomplete, and starting empty would look like data loss.
     #[error(
         "the data in {} is not complete. Remedy: run `ostler import-zookeeper` or `ostler snapshot restore` again, or \
          remove {UNFINISHED} there to start without its data", .0.display()
@@ -55,7 +55,7 @@ pub enum RecoveryError {
          or move that directory away"
     )]
     NoFence(DiskError),
-    /// Both have gone on since.
+    /// ZooKeeper has written to its files since the take-over.
     #[error(
         "ZooKeeper has written {} after this server had taken its data over, so each has writes that the other lacks. Remedy: \
          stop all servers. To go on with ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; \
@@ -69,7 +69,7 @@ pub enum RecoveryError {
          `version-2` away", .0.display()
     )]
     ZooKeeperDataAppeared(PathBuf),
-    /// A server alone has lost what it wrote since it took ZooKeeper's data over.
+    /// A standalone server has lost its writes since it took over ZooKeeper's data.
     #[error(
         "the data that this server has written since it took over that of ZooKeeper is gone. Remedy: bring {SUBDIRECTORY} back, \
          or restore a backup; or remove {}, and it begins with the old data of ZooKeeper again", .0.display()
@@ -101,17 +101,17 @@ impl From<DiskError> for RecoveryError {
     }
 }
 
-/// Beside [`SUBDIRECTORY`](ostler_storage::SUBDIRECTORY), while `new_data` makes that.
+/// Work directory in which `new_data` builds [`SUBDIRECTORY`](ostler_storage::SUBDIRECTORY).
 pub(crate) const UNFINISHED: &str = "ostler.importing";
 
-/// Everything that a start has read.
+/// The data recovered at startup.
 pub struct Recovered {
     pub data: ostler_node::Recovered,
-    /// How long it took to read the snapshot, if there was one.
+    /// Time taken to read the snapshot, if there was one.
     pub snapshot_took: Option<Duration>,
 }
 
-/// Where the data is, on this machine's disks.
+/// Returns the data paths on the local disks.
 pub fn home(config: &DataConfig) -> Home {
     Home {
         disk: Arc::new(RealDisk),
@@ -121,19 +121,19 @@ pub fn home(config: &DataConfig) -> Home {
     }
 }
 
-/// Where snapshots and log live: beside anything ZooKeeper has there.
+/// Returns the snapshot and log directories, which are siblings of ZooKeeper's `version-2`.
 pub fn directories(config: &DataConfig) -> (PathBuf, PathBuf) {
     let under = |dir: &Path| dir.join(SUBDIRECTORY);
     (under(&config.data_dir), under(&config.data_log_dir))
 }
 
-/// Takes the data directories, and makes them if they are missing and may be made.
+/// Locks the data directories, creating missing ones if the configuration allows it.
 pub fn open(config: &DataConfig) -> Result<DataDir, RecoveryError> {
     may_open(config)?;
     Ok(home(config).open()?)
 }
 
-/// As [`open`], when it is known what becomes of ZooKeeper's data there.
+/// Like [`open`], but allows ZooKeeper's data in the directories.
 pub(crate) fn open_beside_zookeeper(config: &DataConfig) -> Result<DataDir, RecoveryError> {
     may_open(config)?;
     Ok(home(config).open_beside_zookeeper()?)
@@ -151,12 +151,12 @@ fn may_open(config: &DataConfig) -> Result<(), RecoveryError> {
     Ok(())
 }
 
-/// A new disk's identity.
+/// Generates the identity of a new node in a new cluster.
 pub fn new_identity() -> Identity {
     Identity::founding(random_id(), random_id())
 }
 
-/// Makes data that begins with `state`, whatever index that is at.
+/// Writes `state`, at its current index, as the initial data.
 pub fn write_founding(
     data_dir: &DataDir,
     identity: Identity,
@@ -167,7 +167,7 @@ pub fn write_founding(
     Ok(ostler_node::write_founding(data_dir, identity, state, log_options(config), now)?)
 }
 
-/// Makes the data of a server without others, beginning with `state`. `unborn` is the node of an interrupted earlier attempt.
+/// Bootstraps a standalone server from `state`. `unborn` is the node id of an interrupted earlier attempt.
 pub fn found_alone(
     data_dir: &DataDir,
     unborn: Option<u64>,
@@ -175,7 +175,7 @@ pub fn found_alone(
     config: &DataConfig,
 ) -> Result<(), RecoveryError> {
     let (home, node_id) = (home(config), unborn.unwrap_or_else(random_id));
-    // Until the data is complete, the next start removes it and begins again.
+    // Until the data is complete, the next start removes it and retries.
     home.begin_birth(data_dir, node_id)?;
     write_founding(data_dir, Identity::founding(random_id(), node_id), &mut state, config)?;
     Ok(home.end_birth(data_dir.snapshot_dir())?)
@@ -183,12 +183,12 @@ pub fn found_alone(
 
 fn log_options(config: &DataConfig) -> LogOptions {
     let segment_bytes = config.segment_bytes.get();
-    // Entries under way when the disk turns out to be full must still fit, and so must the sessions
-    // opened, moved and ended until there is space again, too.
+    // The reserve holds the entries in flight when the disk fills up, and the sessions opened, moved and closed until
+    // space is freed.
     LogOptions { segment_bytes, reserve_bytes: segment_bytes / 2 }
 }
 
-/// Checks and reads the data directory, or begins a new one with this identity.
+/// Checks and reads the data directory, or initializes an empty one with the identity `fresh`.
 pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Result<Recovered, RecoveryError> {
     let tell =
         |read_mib, of_mib| tracing::info!(read_mib, of_mib, "checking the newest snapshot and the log");
@@ -222,10 +222,10 @@ pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Resul
     Ok(Recovered { data, snapshot_took })
 }
 
-/// Time between two lines about how far a start is, milliseconds.
+/// Interval between progress lines at startup, in milliseconds.
 pub const PROGRESS_MS: Millis = 2_000;
 
-/// Tells how many MiB `work` has read, and of how many. It checks the data directory.
+/// Runs `work`, which checks the data directory, and periodically reports the MiB read and their total.
 fn telling_progress<T>(
     data_dir: &DataDir,
     every: Duration,
@@ -259,7 +259,7 @@ fn bytes_to_check(data_dir: &DataDir) -> u64 {
     snapshot + sizes(data_dir.log_dir(), "wal").values().sum::<u64>()
 }
 
-/// Says now and then how far the reading of a snapshot is.
+/// Periodically logs the progress of reading a snapshot.
 struct Progress {
     tell_at: Millis,
 }
@@ -283,7 +283,7 @@ pub fn restore(reader: SnapshotReader, info: &SnapshotInfo) -> Result<State, Dat
     restore_telling(reader, info, &mut |read| progress.tell(info, read))
 }
 
-/// Restores a state, and says now and then how many of the snapshot's uncompressed bytes are read.
+/// Restores a state, and periodically reports the number of uncompressed bytes read.
 pub(crate) fn restore_telling(
     reader: SnapshotReader,
     info: &SnapshotInfo,
@@ -330,7 +330,7 @@ mod tests {
             for opened in [open(&config), open_beside_zookeeper(&config)] {
                 assert!(matches!(opened, Err(RecoveryError::Unfinished(found)) if found == dir));
             }
-            // It has come to its end, and only its remains are left.
+            // The import has completed, and only its work directory is left.
             std::fs::create_dir(dir.join(SUBDIRECTORY)).unwrap();
         }
         open(&config).unwrap();

@@ -1,19 +1,19 @@
-//! Room on the disk: old snapshots are removed before it runs out, whatever `autopurge.*` says.
+//! Purges old snapshots before the disk fills up, regardless of `autopurge.*`.
 
 use std::path::PathBuf;
 
 use ostler_config::DataConfig;
 use ostler_storage::{DiskError, Obstacle, SnapshotStore};
 
-/// The newest snapshots, which stay unless the log would have to refuse writes: the smallest number that
-/// `autopurge.snapRetainCount` may be. A start needs one, and a second in case that one is damaged.
+/// Number of newest snapshots that are kept unless the log would have to refuse writes. Equals the minimum of
+/// `autopurge.snapRetainCount`. Startup needs one, and a second if the first is corrupt.
 pub const USUALLY_KEPT: usize = 3;
 
-/// Removes old snapshots when the disk needs their room.
+/// Removes old snapshots when disk space is low.
 #[derive(Clone)]
 pub struct RoomMaker {
     store: SnapshotStore,
-    /// For the log, if it is on the same disk: this segment's successor and one more.
+    /// Space for the log, in case it is on the same disk: the next two segments.
     log_bytes: u64,
     /// Whether log and snapshots share a directory, and so a quota.
     is_log_beside: bool,
@@ -25,36 +25,36 @@ impl RoomMaker {
         RoomMaker { store, log_bytes: config.segment_bytes.get() * 2, is_log_beside }
     }
 
-    /// Makes room for the next snapshot, which may be twice as large as the last, and for the log. Returns whether
-    /// anything was removed.
+    /// Frees space for the log and the next snapshot, which may be twice as large as the last. Returns whether anything
+    /// was removed.
     pub fn for_snapshot(&self) -> bool {
         self.make(RoomMaker::needed)
     }
 
-    /// Makes room for a snapshot of so many bytes that another server sends.
+    /// Frees space for an incoming snapshot of this size.
     pub fn for_received(&self, bytes: u64) {
         self.make(|room| Ok(bytes.saturating_add(room.log_bytes)));
     }
 
-    /// A snapshot had no room: every old snapshot that may go is removed.
+    /// Removes all old snapshots that may be purged, after a snapshot ran out of disk space.
     pub fn after_failed_snapshot(&self) -> bool {
         self.make(|_| Ok(u64::MAX))
     }
 
-    /// The log had no room. Old snapshots may be on another disk, so removing them may not help.
+    /// Frees space after a log write failed. Does not help if the snapshots are on another disk.
     pub fn for_log(&self, obstacle: Obstacle) {
         match obstacle {
             Obstacle::Full => self.make(RoomMaker::needed),
-            // The file system does not tell how much of the quota is used.
+            // The file system does not report quota usage.
             Obstacle::Quota if self.is_log_beside => self.make(|_| Ok(u64::MAX)),
             _ => false,
         };
     }
 
-    /// Whether another snapshot would find room.
+    /// Returns whether there is enough space for another snapshot.
     pub fn has_enough(&self) -> bool {
         let free = self.store.free_bytes().and_then(|free| Ok(free >= self.needed()?));
-        // Then only an attempt can tell.
+        // If the free space is unknown, attempt the snapshot.
         free.unwrap_or(true)
     }
 

@@ -1,9 +1,9 @@
-//! Takes over the volume of a server of Apache ZooKeeper: its `version-2` becomes data of Ostler at a start, if
-//! `takeOverZooKeeper` says so and there is none yet. The old files stay as they are, and a fence keeps ZooKeeper from
-//! starting on them.
+//! Takes over the volume of an Apache ZooKeeper server: at startup, its `version-2` is imported if `takeOverZooKeeper`
+//! is set and Ostler has no data yet. The old files are left unchanged, and a fence keeps ZooKeeper from starting on
+//! them.
 //!
-//! A note beside them has their names. Data of ZooKeeper counts once: without the note, a server that loses its data later
-//! would go back to that day. And files that are not in the note show that ZooKeeper has gone on since.
+//! A marker file lists their names. It ensures that the data is imported only once: otherwise a server that later loses
+//! its data would revert to the time of the take-over. Files missing from the list show that ZooKeeper has run since.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -23,25 +23,26 @@ use crate::offline::new_data::{refused, sync};
 use crate::offline::zookeeper::{FENCE, Gathered, VERSION_2, read_in_place, write_fence};
 use crate::recovery::{self, PROGRESS_MS, RecoveryError};
 
-/// The note, in dataDir.
+/// Name of the marker file in dataDir.
 const NOTE: &str = "ostler.took-over";
 
-/// What there is of ZooKeeper's.
+/// The result of searching for ZooKeeper's data.
 pub enum Zookeepers {
     None,
     Volume(Box<Volume>),
     Unreadable(Box<MigrationError>),
-    /// This file, the note or a fence, shows that it has been taken over.
+    /// The data was already taken over, as this marker file or fence shows.
     TakenBefore(PathBuf),
 }
 
-/// The data of a server of ZooKeeper, read.
+/// The data read from a ZooKeeper server's volume.
 pub struct Volume {
     pub age: Age,
     gathered: Gathered,
 }
 
-/// Opens the directories of a server that is alone. If it has no data and is to take over that of ZooKeeper, it has it then.
+/// Opens the directories of a standalone server, and takes over ZooKeeper's data if that is enabled and the server has
+/// none.
 pub fn open_alone(config: &DataConfig, waits_for: &WaitsFor) -> Result<DataDir, RecoveryError> {
     if !config.take_over_zookeeper {
         return recovery::open(config);
@@ -73,7 +74,7 @@ pub fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepers, Rec
     if note.try_exists().map_err(refused("look at", &note))? {
         return Ok(Zookeepers::TakenBefore(note));
     }
-    // The note is lost with dataDir. The log alone may still be a complete, outdated history.
+    // The marker file is lost with dataDir. The log alone may still be a complete, outdated history.
     let fence = log_dir(config).join(VERSION_2).join(FENCE);
     if fence.exists() && !config.data_dir.join(VERSION_2).exists() {
         return Ok(Zookeepers::TakenBefore(fence));
@@ -93,14 +94,14 @@ pub fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepers, Rec
             Zookeepers::Volume(Box::new(Volume { age: Age { epoch, zxid }, gathered }))
         }
         Ok(None) => Zookeepers::None,
-        // This passes, and another start reads them again.
+        // A transient error: the next start reads the files again.
         Err(error @ MigrationError::Running(_)) => return Err(RecoveryError::TakeOver(Box::new(error))),
         Err(error) => Zookeepers::Unreadable(Box::new(error)),
     })
 }
 
 impl Volume {
-    /// Has it written as the data that a cluster with these members begins with.
+    /// Passes the data to `write` as the initial state of a cluster with these members.
     pub fn found<R>(
         self,
         members: BTreeMap<ServerId, Member>,
@@ -138,7 +139,7 @@ pub fn note(config: &DataConfig) -> Result<(), RecoveryError> {
     Ok(write_note(config, files)?)
 }
 
-/// Makes sure that ZooKeeper has not gone on beside data of Ostler, and that it cannot.
+/// Checks that ZooKeeper has not written since the take-over, and renews the fence.
 pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
     if !config.take_over_zookeeper {
         return Ok(());
@@ -237,7 +238,7 @@ fn directories(config: &DataConfig) -> [PathBuf; 2] {
     [&config.data_dir, log_dir(config)].map(|dir| dir.join(VERSION_2))
 }
 
-/// The last epoch in which the old server has followed or led; 0 if it was alone.
+/// Returns the last epoch in which the old server followed or led; 0 if it was standalone.
 fn current_epoch(data_dir: &Path) -> i64 {
     let text = fs::read_to_string(data_dir.join(VERSION_2).join("currentEpoch"));
     text.ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)

@@ -1,4 +1,4 @@
-//! `ostler check`: what a data directory holds, and whether a server could go on from it.
+//! `ostler check`: reports the contents of a data directory, and whether a server could start from it.
 
 use std::fmt;
 use std::path::Path;
@@ -10,23 +10,23 @@ use serde::Serialize;
 
 use crate::recovery;
 
-/// The result of [`check`]. Prints as text for people.
+/// The result of [`check`]. `Display` prints the text report.
 #[derive(Debug, Serialize)]
 pub struct CheckReport {
-    /// Whether a server would start on this.
+    /// Whether a server could start from this data.
     pub good: bool,
     #[serde(flatten)]
     pub files: ostler_storage::Report,
-    /// What the newest usable snapshot holds.
+    /// Summary of the newest usable snapshot.
     pub newest_snapshot: Option<StateSummary>,
 }
 
-/// What is in a snapshot.
+/// Summary of a snapshot's contents.
 #[derive(Debug, Serialize)]
 pub struct StateSummary {
-    /// Its zxid, in hex.
+    /// The last zxid, in hex.
     pub zxid: String,
-    /// Its log index.
+    /// The last applied log index.
     pub index: u64,
     /// Znodes, the built-in ones included.
     pub znodes: usize,
@@ -39,7 +39,7 @@ pub struct StateSummary {
     pub agreement_digest: String,
 }
 
-/// Reads everything a server would read at start and judges it, changing nothing.
+/// Reads and validates everything that a server reads at startup, without changing it.
 pub fn check(data_dir: &Path, data_log_dir: &Path) -> CheckReport {
     let mut files = ostler_storage::check(&RealDisk, data_dir, data_log_dir);
     let mut newest_snapshot = None;

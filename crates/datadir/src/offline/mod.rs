@@ -1,5 +1,5 @@
-//! Commands on the data directory of a server that does not run: check it, recover it after the loss of others, restore a
-//! snapshot or a moment of the past, and move data from and to Apache ZooKeeper, and from ClickHouse Keeper.
+//! Commands on the data directory of a stopped server: check, disaster recovery, restore of a snapshot or point in
+//! time, import from Apache ZooKeeper or ClickHouse Keeper, and export to ZooKeeper.
 
 mod check;
 pub(crate) mod new_data;

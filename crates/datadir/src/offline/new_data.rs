@@ -1,5 +1,4 @@
-//! Makes a whole data directory from a given state: everything is written below a temporary
-//! name, read back, and gets its own name when it is complete.
+//! Creates a data directory from a state. The data is written under a temporary name, verified, and then renamed.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -12,32 +11,32 @@ use ostler_tree::State;
 use crate::lost_data;
 use crate::recovery::{self, RecoveryError, UNFINISHED as WORK};
 
-/// Why there is no new data directory. Existing files are unchanged.
+/// Failure to create a data directory. Existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum NewDataError {
-    /// It is not new.
+    /// The directory already contains data.
     #[error("{} is there already: nothing is ever overwritten; give another directory, or remove it", .0.display())]
     Exists(PathBuf),
-    /// Another command makes one there.
+    /// Another command is writing to the directory.
     #[error("another command is making data in {}", .0.display())]
     Busy(PathBuf),
-    /// The settings for the directory cannot be made.
+    /// The configuration for the directory is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The data cannot be written or read.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// What was written reads differently.
+    /// Verification of the written data failed.
     #[error(
         "the new data differs from what was written (digest {found:016x}, not {expected:016x}): check the disk"
     )]
     Differs {
-        /// What it should be.
+        /// Digest of the state that was written.
         expected: u64,
-        /// What it is.
+        /// Digest of the state that was read back.
         found: u64,
     },
-    /// The system refused something.
+    /// A file system operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
@@ -45,7 +44,7 @@ pub enum NewDataError {
 /// The new directories: that of the log first, dataDir last; they may be the same.
 pub struct NewData {
     dirs: Vec<PathBuf>,
-    /// Another command at the same time would remove what this one makes.
+    /// Exclude concurrent commands, which would remove this one's work directories.
     _locks: Vec<File>,
 }
 
@@ -58,7 +57,7 @@ impl NewData {
         }
     }
 
-    /// Makes the directories, unless they hold data already. No server starts there until they are
+    /// Creates the directories, unless they already contain data. No server starts there until they are
     /// [filled](Self::fill).
     pub fn begin(data_dir: &Path, log_dir: &Path) -> Result<NewData, NewDataError> {
         NewData::refuse_existing([data_dir, log_dir])?;
@@ -79,7 +78,7 @@ impl NewData {
         Ok(NewData { dirs, _locks: locks })
     }
 
-    /// Makes `state` what a server starts from, as a cluster of its own.
+    /// Writes `state` as the initial data of a new cluster.
     pub fn fill(self, state: State) -> Result<Identity, NewDataError> {
         self.fill_as(recovery::new_identity(), state)
     }
@@ -89,7 +88,7 @@ impl NewData {
         let config = self.config()?;
         recovery::write_founding(&recovery::open(&config)?, identity, &mut state, &config)?;
         let expected = state.agreement_digest();
-        // It may fill most of the memory, and is read once more.
+        // Free the state before reading it back: it may fill most of the memory.
         drop(state);
         let found =
             recovery::recover(recovery::open(&config)?, identity, &config)?.data.state.agreement_digest();
@@ -102,12 +101,12 @@ impl NewData {
             sync(dir)?;
             remove(&dir.join(WORK))?;
         }
-        // Whatever was lost there before, this is data to go on from.
+        // The new data supersedes any earlier loss.
         lost_data::forget(&self.dirs[self.dirs.len() - 1])?;
         Ok(identity)
     }
 
-    /// Where the data is made.
+    /// Returns the configuration for the work directories.
     fn config(&self) -> Result<DataConfig, NewDataError> {
         let [log_dir, .., data_dir] = [&self.dirs[0], &self.dirs[self.dirs.len() - 1]];
         let overrides = Overrides { data_dir: Some(data_dir.join(WORK)), ..Overrides::default() };
@@ -116,22 +115,22 @@ impl NewData {
     }
 }
 
-/// Held while a command makes data there.
+/// Locks `dir` while a command creates data in it.
 pub fn lock(dir: &Path) -> Result<File, NewDataError> {
     let file = File::open(dir).map_err(refused("open", dir))?;
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => Err(NewDataError::Busy(dir.to_owned())),
-        // Some file systems lock no directories.
+        // Some file systems cannot lock directories.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
     }
 }
 
-/// Makes an error of what the system refuses.
+/// Returns a closure that wraps an I/O error with its operation and path.
 pub fn refused<'p>(op: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> DiskError + use<'p> {
     move |source| DiskError { op, path: path.to_owned(), source }
 }
 
-/// Removes a directory, if it is there.
+/// Removes a directory if it exists.
 pub fn remove(dir: &Path) -> Result<(), DiskError> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(refused("remove", dir)(error)),
@@ -139,7 +138,7 @@ pub fn remove(dir: &Path) -> Result<(), DiskError> {
     }
 }
 
-/// Makes what a directory lists durable.
+/// Fsyncs a directory.
 pub fn sync(dir: &Path) -> Result<(), DiskError> {
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(refused("sync", dir))
 }

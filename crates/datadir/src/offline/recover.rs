@@ -1,10 +1,10 @@
-//! `ostler recover --new-cluster`: one surviving directory becomes the first server of a new cluster, when a majority
-//! of the old one's disks is gone.
+//! `ostler recover --new-cluster`: turns one surviving data directory into the first server of a new cluster, after a
+//! majority of the old cluster's disks is lost.
 //!
-//! The state is that after the last entry on this disk, acknowledged or not; of damaged data, that after the last entry before
-//! the damage. It is written as the founding snapshot of
-//! a new identity into a directory beside the old one; then the two change places in one step of the file system, and
-//! the old one is kept. A crash before that leaves the old data as it was; after it, the next run tidies up.
+//! The recovered state includes every entry on this disk, acknowledged or not, up to any corruption. It is written as
+//! the initial snapshot of a new identity in a work directory, which is then atomically exchanged with the old
+//! directory. The old data is kept. A crash before the exchange leaves the old data unchanged; after it, the next run
+//! completes the recovery.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -25,55 +25,55 @@ use serde::Serialize;
 use crate::lost_data;
 use crate::recovery::{self, RecoveryError};
 
-/// Beside `ostler`, while the new data is made and until the old data has its last name.
+/// Work directory next to `ostler`. Exists until the old data has its final name.
 const WORK: &str = "ostler.recovering";
-/// In the work directory of dataDir: everything is durable, and the directories may change places.
+/// Marker file in the work directory of dataDir: the new data is durable and the directories may be exchanged.
 const READY: &str = "ready";
-/// In each new `ostler` directory: which recovery made it.
+/// Marker file in each new `ostler` directory that identifies the recovery that created it.
 const MARK: &str = "recovered";
 
-/// Why nothing was recovered. The data is as it was unless it says otherwise.
+/// A failed recovery. The data is unchanged unless the message states otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
     /// There is no data to start from.
     #[error("{} holds no data of a server", .0.display())]
     NoData(PathBuf),
-    /// The settings for the directory cannot be made.
+    /// The configuration for the directory is invalid.
     #[error(transparent)]
     Config(#[from] ostler_config::ConfigError),
-    /// It cannot be read, or is in use.
+    /// The directory cannot be read, or is in use.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
     /// The log cannot be applied.
     #[error(transparent)]
     Log(#[from] ostler_engine::CoreError),
-    /// What was written reads differently.
+    /// Verification of the written data failed.
     #[error("the new data differs from what was written: digest {found:016x}, not {expected:016x}")]
     Differs {
-        /// What it should be.
+        /// Digest of the state that was written.
         expected: u64,
-        /// What it is.
+        /// Digest of the state that was read back.
         found: u64,
     },
-    /// The system refused something.
+    /// A file system operation failed.
     #[error("cannot {what} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         path: PathBuf,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
 }
 
-/// What there is, and what will become of it. Prints as text for people.
+/// Describes the surviving data and the effect of recovering from it. `Display` prints the text report.
 #[derive(Clone, Debug, Serialize)]
 pub struct RecoverReport {
     /// The directory.
     pub data_dir: PathBuf,
-    /// The cluster it belongs to, in hex.
+    /// The old cluster id, in hex.
     pub cluster_id: String,
-    /// The server it was, if it was one of an ensemble.
+    /// The server id, if the server was an ensemble member.
     pub server: Option<i64>,
     /// All servers of the ensemble.
     pub members: Vec<i64>,
@@ -81,11 +81,11 @@ pub struct RecoverReport {
     pub index: u64,
     /// The last transaction, in hex.
     pub zxid: String,
-    /// When it was made, by the leader's clock: milliseconds since 1970.
+    /// Time of the last transaction by the leader's clock, in Unix milliseconds.
     pub time_ms: i64,
-    /// Entries at the end of which this server did not know whether they were agreed on. They are kept.
+    /// Number of trailing entries that this server did not know to be committed. They are kept.
     pub undecided_entries: u64,
-    /// What is wrong with the data, if it is damaged: what followed is lost.
+    /// Description of the corruption, if any. Later entries are lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub damage: Option<String>,
     /// Znodes, the built-in ones included.
@@ -93,40 +93,40 @@ pub struct RecoverReport {
     pub sessions: usize,
 }
 
-/// What was done.
+/// The result of a completed recovery.
 #[derive(Clone, Debug, Serialize)]
 pub struct NewCluster {
     /// The new cluster, in hex.
     pub cluster_id: String,
-    /// Where the old data is now.
+    /// The directories that now hold the old data.
     pub kept: Vec<PathBuf>,
 }
 
-/// A directory that has been read and is held.
+/// A surviving data directory, read and locked.
 pub struct Survivor {
     report: RecoverReport,
     config: DataConfig,
     state: SharedState,
     old: Identity,
-    /// Until the new data is in its place, nobody else may use the old.
+    /// Locks the old data until the new data replaces it.
     held: DataDir,
 }
 
-/// What was read of a directory.
+/// The contents read from a data directory.
 struct Read {
     held: DataDir,
     identity: Identity,
-    /// At the snapshot.
+    /// The state in the snapshot.
     state: State,
     log: Vec<LogEntry>,
     commit: u64,
     damage: Option<String>,
 }
 
-/// Finishes what an interrupted recovery had begun to put in place, if there was one; returns what was done.
+/// Completes an interrupted recovery, if there is one, and returns its result.
 ///
 /// # Errors
-/// The system refused something. It can be tried again.
+/// A file system operation failed. The call can be retried.
 pub fn finish_interrupted(data_dir: &Path, data_log_dir: &Path) -> Result<Option<NewCluster>, RecoverError> {
     let places = Places::new(data_dir, data_log_dir);
     match fs::read_to_string(places.ready()) {
@@ -136,20 +136,20 @@ pub fn finish_interrupted(data_dir: &Path, data_log_dir: &Path) -> Result<Option
     }
 }
 
-/// Reads a directory that no server uses, up to the last entry on it.
+/// Reads the data directory of a stopped server, up to its last entry.
 ///
 /// # Errors
-/// It cannot be used.
+/// The directory is empty, corrupt, unreadable or in use.
 pub fn examine(data_dir: &Path, data_log_dir: &Path) -> Result<Survivor, RecoverError> {
     let config = config_of(data_dir, data_log_dir)?;
     let read = read(&config)?;
     Survivor::new(config, read)
 }
 
-/// As [`examine`], for somebody who is told what would be lost: of damaged data, what came before the damage.
+/// Like [`examine`], but reads corrupt data up to the corruption. The caller must report the loss to the user.
 ///
 /// # Errors
-/// Nothing of it can be used.
+/// None of the data is usable.
 pub fn examine_damaged(data_dir: &Path, data_log_dir: &Path) -> Result<Survivor, RecoverError> {
     let config = config_of(data_dir, data_log_dir)?;
     let read = match read(&config) {
@@ -186,7 +186,7 @@ fn read(config: &DataConfig) -> Result<Read, RecoverError> {
     Ok(Read { held: data_dir, identity, state, log: log_tail.entries, commit, damage: None })
 }
 
-/// What came before the damage, if there is anything.
+/// Reads the data before the corruption, if there is any.
 fn read_remains(config: &DataConfig, damage: String) -> Result<Option<Read>, RecoveryError> {
     let held = recovery::open_beside_zookeeper(config)?;
     let Some(Remains { identity, snapshot, entries, commit }) = held.remains()? else { return Ok(None) };
@@ -231,15 +231,15 @@ impl Survivor {
         &self.report
     }
 
-    /// Everything up to the last entry.
+    /// Returns the state after the last entry.
     pub fn state(&self) -> &SharedState {
         &self.state
     }
 
-    /// Makes it the data of a new cluster, whose only server this is.
+    /// Turns the data into a new cluster with this server as its only member.
     ///
     /// # Errors
-    /// Something could not be written; the old data is as it was, or the next run finishes.
+    /// A write failed. Either the old data is unchanged, or the next run completes the recovery.
     pub fn found_new_cluster(self) -> Result<NewCluster, RecoverError> {
         let places = Places::new(&self.config.data_dir, &self.config.data_log_dir);
         places.clear()?;
@@ -271,7 +271,7 @@ impl Survivor {
         Ok(done)
     }
 
-    /// The servers that join are those of the old cluster, and may have heard its secret from a server that still runs.
+    /// Keeps the old secret: joining servers may have received it from a server of the old cluster that still runs.
     fn keep_secret(&self) -> Result<(), RecoverError> {
         let file = |data_dir: &Path| data_dir.join(SUBDIRECTORY).join(SECRET_FILE);
         let (old, new) = (file(&self.config.data_dir), file(&self.new_config().data_dir));
@@ -300,7 +300,7 @@ impl Survivor {
         Ok(state.agreement_digest())
     }
 
-    /// Opens it as a server would, which also completes the log.
+    /// Opens the new data as a server would, which also completes the log, and returns its digest.
     fn read_back(&self, identity: Identity) -> Result<u64, RecoverError> {
         let config = self.new_config();
         let directory: DataDir = recovery::open(&config)?;
@@ -308,7 +308,7 @@ impl Survivor {
     }
 }
 
-/// The directories that change places. The log's comes first, dataDir is the last; they may be the same.
+/// The directories whose data is exchanged: dataLogDir first and dataDir last. They may be the same.
 struct Places {
     dirs: Vec<PathBuf>,
 }
@@ -324,7 +324,7 @@ impl Places {
         self.dirs.last().expect("there is dataDir").join(WORK).join(READY)
     }
 
-    /// Removes what a run has left that was interrupted before anything changed places.
+    /// Removes the work directories, such as those of a run interrupted before the exchange.
     fn clear(&self) -> Result<(), RecoverError> {
         for dir in &self.dirs {
             let work = dir.join(WORK);
@@ -338,7 +338,7 @@ impl Places {
         Ok(())
     }
 
-    /// From here on the new data is complete.
+    /// Durably marks the new data as complete.
     fn mark(&self, mark: &str) -> Result<(), RecoverError> {
         for dir in &self.dirs {
             write_durably(&dir.join(WORK).join(SUBDIRECTORY).join(MARK), mark)?;
@@ -348,8 +348,7 @@ impl Places {
         write_durably(&self.ready(), mark)
     }
 
-    /// Puts the new data in the old one's place and gives the old one its last name. Whatever of it has been done
-    /// already is not done again.
+    /// Exchanges the new data with the old, and gives the old data its final name. Idempotent.
     fn finish(&self, mark: &str) -> Result<NewCluster, RecoverError> {
         for dir in &self.dirs {
             let (current, new) = (dir.join(SUBDIRECTORY), dir.join(WORK).join(SUBDIRECTORY));
@@ -384,7 +383,7 @@ impl Places {
         if let Some(data_dir) = self.dirs.last() {
             lost_data::forget(data_dir).map_err(RecoveryError::from)?;
         }
-        // The mark in dataDir goes last, because it says that there is something to finish.
+        // The marker in dataDir is removed last, because it signals an unfinished recovery.
         self.clear()?;
         Ok(NewCluster { cluster_id: mark.to_owned(), kept })
     }

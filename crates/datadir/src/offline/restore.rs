@@ -1,9 +1,9 @@
-//! `ostler snapshot restore`: a saved snapshot, or a moment out of a store of backups, becomes the data directory of a new cluster's
-//! first server.
+//! `ostler snapshot restore`: creates the data directory of a new cluster's first server from a saved snapshot, or from
+//! a point in time in a backup store.
 //!
-//! Clients may have seen what came after the snapshot and is lost. So zxids go on beyond all that the old cluster can have
-//! given away, and its sessions end: a client that went on with its session would keep, unknowingly, what it had read of
-//! lost writes, because no watch tells of their disappearance.
+//! Clients may have seen writes after the snapshot, which are now lost. Zxids therefore continue above any that the old
+//! cluster can have issued, and its sessions are closed: no watch reports the lost writes, so a client that resumed its
+//! session would keep stale data.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -21,11 +21,11 @@ use crate::offline::point_in_time::{Past, PastError, PastOptions, PastReport, re
 use crate::offline::zookeeper::Tell;
 use crate::recovery;
 
-/// Each leader begins an epoch of zxids, and an ensemble elects less than one in a second for any length of time. So as many
-/// epochs are skipped as seconds have passed since the snapshot.
+/// Margin for clock skew, in epochs. Each leader starts a new zxid epoch, and an ensemble averages less than one
+/// election per second, so a restore skips one epoch per second since the snapshot.
 ///
-/// Besides, the new epoch is at least the number of seconds since 2020, and these for clocks that differ: so whichever
-/// snapshots have been restored before, and in which order, a later restore goes beyond an earlier one.
+/// The new epoch is also at least the number of seconds since 2020 plus this margin. A later restore therefore always
+/// exceeds an earlier one, whichever snapshots they use.
 const EPOCHS_FOR_CLOCKS: u64 = 3_600;
 /// 2020 in Unix seconds.
 const EPOCHS_BEGAN: u64 = 1_577_836_800;
@@ -38,7 +38,7 @@ pub struct RestoreOptions {
     pub into: PathBuf,
     /// The new dataLogDir, if it is to be another directory.
     pub into_log_dir: Option<PathBuf>,
-    /// Whether sessions go on: only right if nothing was written after the snapshot.
+    /// Whether to keep the sessions. Safe only if nothing was written after the snapshot.
     pub keep_sessions: bool,
 }
 
@@ -48,19 +48,19 @@ impl RestoreOptions {
     }
 }
 
-/// Why nothing was restored. What was there is as it was.
+/// A failed restore. Existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The file is no snapshot, damaged, or of a newer release.
+    /// The file is not a snapshot, is corrupt, or comes from a newer release.
     #[error("{0}; nothing was written: {remedy}", remedy = remedy(.0))]
     File(#[from] SnapshotError),
-    /// The file is whole, and what it holds makes no sense.
+    /// The file has valid checksums but invalid contents.
     #[error("{0}; nothing was written: take another snapshot, or an older one")]
     Content(DataError),
-    /// The store does not have the moment.
+    /// The point in time cannot be read from the store.
     #[error("{0}; nothing was written")]
     Past(#[from] PastError),
-    /// There are no zxids left after it.
+    /// The zxid space is exhausted.
     #[error("zxid {0} of the snapshot is so high that none are left beyond those that its clients have seen")]
     Zxid(Zxid),
     /// The new directory cannot be made.
@@ -76,7 +76,7 @@ pub(super) fn remedy(error: &SnapshotError) -> &'static str {
     }
 }
 
-/// What was restored. Prints as text for people.
+/// The result of a restore. `Display` prints the text report.
 #[derive(Clone, Debug, Serialize)]
 pub struct RestoreReport {
     /// The new dataDir.
@@ -85,29 +85,29 @@ pub struct RestoreReport {
     pub cluster_id: String,
     /// The file.
     pub snapshot: PathBuf,
-    /// The moment, if it is out of a store.
+    /// The point in time, for a restore from a store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moment: Option<PastReport>,
-    /// When it was begun: milliseconds since 1970.
+    /// Start time of the snapshot, in Unix milliseconds.
     pub created_ms: u64,
-    /// The last transaction in it, in hex.
+    /// The snapshot's last zxid, in hex.
     pub snapshot_zxid: String,
-    /// What the new cluster goes on after, in hex.
+    /// The zxid after which the new cluster continues, in hex.
     pub zxid: String,
     /// Znodes, the built-in ones included.
     pub znodes: usize,
-    /// Sessions that go on.
+    /// Number of sessions kept.
     pub sessions: usize,
-    /// Sessions that were ended.
+    /// Number of sessions closed.
     pub ended_sessions: usize,
-    /// Their ephemeral znodes, which went with them.
+    /// Number of ephemeral znodes deleted with the closed sessions.
     pub ended_ephemerals: usize,
 }
 
-/// Reads a whole snapshot file and finds it good.
+/// Reads and verifies a whole snapshot file.
 ///
 /// # Errors
-/// It is not what a server has written.
+/// The file is unreadable or corrupt.
 pub fn verify_snapshot(file: &Path) -> Result<SnapshotInfo, SnapshotError> {
     SnapshotReader::open(&RealDisk, file)?.verify()
 }
@@ -132,7 +132,7 @@ pub fn restore_snapshot(options: &RestoreOptions, tell: Tell<'_>) -> Result<Rest
     make(state, source, options, tell)
 }
 
-/// Makes a data directory from a moment out of a store.
+/// Creates a data directory from a point in time in a store.
 ///
 /// # Errors
 /// The store or the new directory cannot be used.
@@ -152,11 +152,11 @@ fn refuse_existing(options: &RestoreOptions) -> Result<(), NewDataError> {
     NewData::refuse_existing([&options.into, options.log_dir()])
 }
 
-/// Where a state came from.
+/// The origin of a restored state.
 struct Source {
     cluster_id: u64,
     snapshot: PathBuf,
-    /// When that was begun, milliseconds since 1970.
+    /// Start time of the snapshot, in Unix milliseconds.
     created_ms: u64,
     moment: Option<PastReport>,
 }
@@ -175,7 +175,7 @@ fn make(
     }
     let ephemerals = state.ephemeral_count();
     let ended_sessions = if options.keep_sessions { 0 } else { end_sessions(&mut state) };
-    // Its members are those of the old cluster.
+    // Drop the old cluster's members.
     state.refound(Default::default());
     let (zxid, znodes, sessions) = (state.last_zxid(), state.node_count() - 1, state.sessions().len());
     let ended_ephemerals = ephemerals - state.ephemeral_count();

@@ -1,4 +1,4 @@
-//! The state after one transaction.
+//! Reconstructs the state after a given transaction.
 
 use std::sync::Arc;
 
@@ -33,12 +33,12 @@ impl Archive {
         Ok(self.tell(saved, state))
     }
 
-    /// The newest good snapshot of a state that is not later. An older one makes up for a damaged one, with more of the log.
+    /// Returns the newest usable snapshot at or before `zxid`. Falls back to an older one if it is corrupt.
     fn newest_up_to(&self, zxid: Zxid, tell: Tell<'_>) -> Result<(&SavedSnapshot, State), PastError> {
         let mut snapshots: Vec<&SavedSnapshot> = self.contents.snapshots.iter().collect();
         let (mut before, mut beyond) = (0, snapshots.len());
         let mut damaged = None;
-        // Snapshots tell their transaction inside: a search reads few of them.
+        // The zxid is stored inside each snapshot, so use a binary search to open few of them.
         while before < beyond {
             let middle = before.midpoint(beyond);
             match self.open_snapshot(snapshots[middle], tell) {

@@ -1,4 +1,4 @@
-//! Which of the things in a store belong to a moment.
+//! Selects the cluster and the log entries for a point in time.
 
 use std::fmt;
 
@@ -7,22 +7,22 @@ use ostler_backup::Contents;
 use super::PastError;
 use super::times::Utc;
 
-/// Entries tell the time by which the servers' clocks agree. If these are corrected it may go back. Corrections of up to a minute
-/// change nothing about which entry is the last before a moment.
+/// Tolerance for backward clock corrections. Entry times follow the servers' clocks; corrections up to this size do not
+/// affect which entry is the last before a point in time.
 pub(super) const SET_BACK_MS: i64 = 60_000;
 
-/// What a store has of a cluster.
+/// The time range that a backup store covers for one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
     pub cluster_id: u64,
-    /// The first moment that can be brought back, Unix milliseconds.
+    /// The earliest restorable time, in Unix milliseconds.
     pub from_ms: i64,
-    /// When the newest part was made.
+    /// Time of the newest snapshot or log file.
     pub to_ms: i64,
 }
 
 impl Range {
-    /// Nothing can be brought back without a snapshot.
+    /// Returns `None` if there is no snapshot to restore from.
     pub(super) fn of(cluster_id: u64, contents: &Contents) -> Option<Range> {
         let from_ms = contents.snapshots.iter().map(|saved| saved.created_ms as i64).min()?;
         let snapshots = contents.snapshots.iter().map(|saved| saved.created_ms as i64);
@@ -38,8 +38,8 @@ impl fmt::Display for Range {
     }
 }
 
-/// The cluster that a moment belongs to; without a time, the newest. A cluster that was restored is followed by another one. If two
-/// have been there at the same time, somebody has to say which.
+/// Selects the cluster that was active at `at_ms`, or the newest one. A restore starts a new cluster. If clusters
+/// overlap in time, the user must choose one.
 pub(super) fn cluster(ranges: &[Range], wanted: Option<u64>, at_ms: Option<i64>) -> Result<Range, PastError> {
     let known = || ranges.to_vec();
     if ranges.is_empty() {

@@ -1,4 +1,4 @@
-//! Why a moment cannot be brought back.
+//! Errors of point-in-time reads.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use super::choose::Range;
 use super::times::Utc;
 use crate::offline::restore::remedy;
 
-/// Nothing was changed.
+/// Failure to read the state at a point in time. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum PastError {
     #[error(transparent)]
@@ -39,7 +39,7 @@ pub enum PastError {
     /// A snapshot cannot be read.
     #[error("{0}; {remedy}", remedy = remedy(.0))]
     Snapshot(#[from] SnapshotError),
-    /// It is whole, and what it holds makes no sense.
+    /// A snapshot has valid checksums but invalid contents.
     #[error("{0}")]
     Content(DataError),
     /// An entry cannot be applied.

@@ -1,4 +1,4 @@
-//! When a znode was last there.
+//! Finds the last state in which a znode existed.
 
 use std::sync::Arc;
 
@@ -14,18 +14,19 @@ use crate::offline::zookeeper::Tell;
 /// The newest state that had a znode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Seen {
-    /// Its last transaction, in hex. The znode went with the next one.
+    /// The state's last zxid, in hex. The next transaction deleted the znode.
     pub zxid: String,
-    /// When that was, by wall time: milliseconds since 1970.
+    /// Wall time of that transaction, in Unix milliseconds.
     pub time_ms: i64,
-    /// Whether it is the newest state in the store: then the znode has not gone.
+    /// Set if this is the newest state in the store, so the znode was not deleted.
     pub is_newest: bool,
-    /// Programs delete a subtree from its children on, one by one. This is the state before that began, if it can be told.
+    /// The state before a recursive deletion of the subtree began, if that can be determined. Clients delete children
+    /// first, one by one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before_deletion: Option<Named>,
 }
 
-/// A state by its last transaction and its time, as in [`Seen`].
+/// Identifies a state by its last zxid and its time, as in [`Seen`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Named {
     pub zxid: String,
@@ -44,13 +45,13 @@ fn look(state: &State, path: &str) -> Option<Seen> {
     Some(Seen { zxid, time_ms, is_newest: true, before_deletion: None })
 }
 
-/// How long before the end of a subtree its deletion may have begun, and the longest pause in it.
+/// Maximum duration of a recursive deletion, and the longest pause within one.
 const DELETION_MS: i64 = 60_000;
 const PAUSE_MS: i64 = 1_000;
-/// Most znodes to be counted in search of that: they take some seconds.
+/// Maximum number of znodes to count during the search, which limits it to a few seconds.
 const MOST_COUNTED: usize = 500_000_000;
 
-/// Notices when a subtree begins to shrink for good.
+/// Detects the start of a subtree's final deletion.
 #[derive(Default)]
 struct Decline {
     znodes: usize,
@@ -59,7 +60,7 @@ struct Decline {
 }
 
 impl Decline {
-    /// An entry has left so many znodes. `before` is the state before it.
+    /// Records the subtree's size after an entry. `before` is the state before the entry.
     fn add(&mut self, before: Named, time_ms: i64, znodes: usize) {
         if znodes > self.znodes {
             self.begin = None;
@@ -73,7 +74,7 @@ impl Decline {
     }
 }
 
-/// The state before the subtree at `path` began to be deleted. Its top was there last at `seen_ms`.
+/// Returns the state before the deletion of the subtree at `path` began. Its root last existed at `seen_ms`.
 fn before_deletion(
     archive: &Archive,
     saved: &SavedSnapshot,
@@ -104,8 +105,8 @@ fn before_deletion(
     Ok(decline.begin)
 }
 
-/// Finds when the znode at `path` was last there, up to the moment in `options`. Looks at the newest snapshot and the log behind it
-/// first, then at the ones before.
+/// Finds the last state with a znode at `path`, up to the point in time in `options`. Searches the newest snapshot and
+/// the log after it first, then older ones.
 ///
 /// # Errors
 /// The store cannot be read.
@@ -120,7 +121,7 @@ pub fn find(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Option<
         }
         let state = match archive.restore(saved, tell) {
             Ok(state) => state,
-            // An older one makes up for it, with more of the log.
+            // Fall back to an older snapshot and replay more of the log.
             Err(PastError::Snapshot(_) | PastError::Content(_)) => continue,
             Err(error) => return Err(error),
         };
@@ -135,7 +136,7 @@ pub fn find(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Option<
         }
         let mut seen = look(&state, path);
         let state: SharedState = Arc::new(RwLock::new(state));
-        // What is behind a hole is in a later snapshot.
+        // Entries after a gap in the log are covered by a later snapshot.
         for entry in archive.entries(saved.index + 1).map_while(Result::ok) {
             if entry.index.0 > end {
                 break;

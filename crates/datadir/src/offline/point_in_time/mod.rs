@@ -1,5 +1,5 @@
-//! The past of an ensemble, from a store of backups: the newest snapshot before a moment and the archived log up to it, applied as
-//! every server applies them.
+//! Point-in-time reads from a backup store: loads the newest snapshot before that time and replays the archived log up
+//! to it.
 
 mod after;
 mod choose;
@@ -37,13 +37,13 @@ pub use show::{Shown, ShownZnode, show};
 pub use subtree::{PastSubtree, PastZnode};
 pub use times::{GivenTime, Utc};
 
-/// Entries that are applied at once take about this many bytes.
+/// Approximate size of a batch of replayed entries.
 const APPLIED_BYTES: usize = 8 << 20;
 
-/// Which state is wanted.
+/// The point in time to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// The newest there is.
+    /// The newest state in the store.
     Newest,
     /// After the last log entry that is not later than this by wall time, Unix milliseconds.
     At(i64),
@@ -52,7 +52,7 @@ pub enum Moment {
 }
 
 impl Moment {
-    /// From what somebody has given.
+    /// Builds a point in time from the command-line options.
     pub fn new(at: Option<GivenTime>, zxid: Option<u64>) -> Moment {
         match (at, zxid) {
             (Some(at), _) => Moment::At(at.ms),
@@ -62,29 +62,29 @@ impl Moment {
     }
 }
 
-/// Reads the id of a cluster, or a zxid.
+/// Parses a cluster id or a zxid.
 ///
 /// # Errors
-/// It is no hexadecimal number of 64 bits.
+/// The text is not a 64-bit hexadecimal number.
 pub fn hexadecimal(text: &str) -> Result<u64, &'static str> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     let number = u64::from_str_radix(digits, 16).ok();
     number.filter(|_| !digits.starts_with('+')).ok_or("expected a hexadecimal number")
 }
 
-/// Reads the path of a znode.
+/// Validates a znode path.
 ///
 /// # Errors
-/// It can be none.
+/// The path is invalid.
 pub fn znode_path(text: &str) -> Result<String, String> {
     ZnodePath::parse(text).map(|_| text.to_owned()).map_err(|error| error.to_string())
 }
 
 #[derive(Clone, Debug)]
 pub struct PastOptions {
-    /// A directory, or `s3://bucket/prefix`. It may also be a single snapshot, which has one moment.
+    /// A directory, `s3://bucket/prefix`, or a single snapshot file, which holds only one state.
     pub store: String,
-    /// Needed only if several clusters were there at the same time.
+    /// Needed only if several clusters overlap in time.
     pub cluster: Option<u64>,
     pub moment: Moment,
 }
@@ -96,22 +96,22 @@ impl PastOptions {
     }
 }
 
-/// A state of the past.
+/// The state at a point in time.
 pub struct Past {
     pub state: State,
     pub told: PastReport,
 }
 
-/// What there is to know about it. Prints as text for people.
+/// Describes the state at a point in time. `Display` prints the text report.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct PastReport {
-    /// The cluster it belonged to, in hex.
+    /// The cluster id, in hex.
     pub cluster_id: String,
-    /// The snapshot that it was made from.
+    /// Name of the base snapshot.
     pub snapshot: String,
-    /// When that was begun, milliseconds since 1970.
+    /// Start time of the snapshot, in Unix milliseconds.
     pub snapshot_ms: i64,
-    /// How many entries of the log were applied to it.
+    /// Number of log entries replayed on the snapshot.
     pub entries: u64,
     /// The wall time of the last entry, milliseconds since 1970.
     pub time_ms: i64,
@@ -120,24 +120,24 @@ pub struct PastReport {
     /// The time of the next entry, if the store has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_ms: Option<i64>,
-    /// If the log goes on without what the store has of it: when the next snapshot was begun.
+    /// Start time of the next snapshot, if the archived log has a gap after this state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unknown_until_ms: Option<i64>,
     /// Znodes, the built-in ones included.
     pub znodes: usize,
 }
 
-/// What a store has of one cluster.
+/// The backups of one cluster in a store.
 struct Archive {
     address: StoreAddress,
     store: Store,
     contents: Contents,
 }
 
-/// Reads the state at a moment. This takes as much memory as a server with these data.
+/// Reads the state at a point in time. Needs as much memory as a server with the same data.
 ///
 /// # Errors
-/// The store does not have it, or cannot be read.
+/// The store does not cover that time, or cannot be read.
 pub fn read_past(options: &PastOptions, tell: Tell<'_>) -> Result<Past, PastError> {
     if options.is_single_snapshot() {
         return match options.moment {
@@ -163,7 +163,7 @@ pub fn read_past(options: &PastOptions, tell: Tell<'_>) -> Result<Past, PastErro
     }
 }
 
-/// The state in a snapshot.
+/// Loads the state in a snapshot.
 fn restore(reader: SnapshotReader, name: &str, tell: Tell<'_>) -> Result<State, PastError> {
     let info = reader.info();
     let percent = |read: u64| read * 100 / info.raw_bytes.max(1);
@@ -239,15 +239,15 @@ impl Archive {
         entries.take_while(is_there).map(|entry| log_entry(entry?))
     }
 
-    /// The newest good snapshot of a state that is not later than `at_ms`.
+    /// Returns the newest usable snapshot whose state is not later than `at_ms`.
     fn newest(&self, at_ms: i64, tell: Tell<'_>) -> Result<(&SavedSnapshot, State), PastError> {
         let mut damaged = None;
         for saved in self.contents.snapshots.iter().rev().filter(|saved| saved.created_ms as i64 <= at_ms) {
             match self.restore(saved, tell) {
                 Ok(state) if state.time_ms() <= at_ms => return Ok((saved, state)),
-                // Names tell whole seconds, by the clock of one server.
+                // The time in a file name has whole seconds and comes from one server's clock.
                 Ok(_) => {}
-                // An older one makes up for it, with more of the log.
+                // Fall back to an older snapshot and replay more of the log.
                 Err(error @ (PastError::Snapshot(_) | PastError::Content(_))) => {
                     damaged = damaged.or(Some(error));
                 }
@@ -262,9 +262,9 @@ impl Archive {
         Range::of(self.contents.cluster_id, &self.contents)
     }
 
-    /// The last entry not later than `at_ms`; `after` if none of those behind it is.
+    /// Returns the index of the last entry not later than `at_ms`, or `after` if no later entry qualifies.
     fn last_before(&self, after: u64, at_ms: i64) -> Result<u64, PastError> {
-        // Whatever had been read by then is from before, unless clocks differ.
+        // A file archived by then has only earlier entries, unless clocks differ.
         let is_before = |file: &&SavedLog| {
             file.first > after && (file.read_ms as i64).saturating_add(choose::SET_BACK_MS) < at_ms
         };
@@ -281,7 +281,7 @@ impl Archive {
         Ok(after)
     }
 
-    /// Applies the entries behind a snapshot, through `last`.
+    /// Replays the entries after a snapshot, up to and including `last`.
     fn follow(
         &self,
         saved: &SavedSnapshot,
@@ -310,7 +310,7 @@ impl Archive {
     fn tell(&self, saved: &SavedSnapshot, state: SharedState) -> Past {
         let state = Arc::into_inner(state).expect("nobody else has it").into_inner();
         let index = state.applied_index().0;
-        // Nothing depends on it.
+        // Informational only, so errors are ignored.
         let next_ms =
             self.entries(index + 1).map_while(Result::ok).find_map(|entry| time_of(&entry).ok().flatten());
         let later = self.contents.snapshots.iter().find(|saved| saved.index > index);
@@ -335,7 +335,7 @@ fn log_entry(entry: Entry) -> Result<LogEntry, PastError> {
 }
 
 impl PastReport {
-    /// What the state itself tells.
+    /// Fills in the fields that come from the state.
     fn of(state: &State) -> PastReport {
         PastReport {
             time_ms: state.time_ms(),

@@ -1,4 +1,4 @@
-//! `ostler snapshot show`: a znode as it was.
+//! `ostler snapshot show`: a znode at a point in time.
 
 use std::fmt;
 
@@ -9,25 +9,25 @@ use serde::Serialize;
 use super::{PastError, PastOptions, PastReport, Seen, Utc, find, read_past};
 use crate::offline::zookeeper::Tell;
 
-/// A znode as it was. Prints as text for people.
+/// A znode at a point in time. `Display` prints the text report.
 #[derive(Clone, Debug, Serialize)]
 pub struct Shown {
     pub path: String,
     pub moment: PastReport,
-    /// Missing if it was not there.
+    /// `None` if the znode did not exist.
     #[serde(flatten)]
     pub znode: Option<ShownZnode>,
-    /// If it was not there: the last state before that has it.
+    /// The last earlier state with the znode, if it did not exist.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<Seen>,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ShownZnode {
-    /// If it is text.
+    /// The data, if it is valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
-    /// If it is not.
+    /// The data in base64, if it is not valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_base64: Option<String>,
     /// `scheme:id:permissions`
@@ -39,10 +39,10 @@ pub struct ShownZnode {
     pub is_ephemeral: bool,
 }
 
-/// Shows the znode at `path` as it was, or says when it was last there.
+/// Reads the znode at `path` at a point in time, or finds when it last existed.
 ///
 /// # Errors
-/// The store does not have the moment, or cannot be read.
+/// The store does not cover that time, or cannot be read.
 pub fn show(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Shown, PastError> {
     let past = read_past(options, tell)?;
     let znode = past.state.lookup(path).map(|znode| {

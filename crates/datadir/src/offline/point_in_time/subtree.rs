@@ -1,14 +1,14 @@
-//! A subtree of a past state.
+//! Extracts a subtree from the state at a point in time.
 
 use ostler_tree::{Owner, ZnodeRef};
 use ostler_types::{Acl, NodeKind, Stat};
 
 use super::Past;
 
-/// What no copy of everything is to have.
+/// The reserved subtree, which is left out of a copy of the root.
 const ZOOKEEPERS: &str = "/zookeeper";
 
-/// A znode as it was, with what clients do not see of it.
+/// A znode at a point in time, including fields that clients cannot read.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PastZnode {
     pub path: String,
@@ -17,7 +17,7 @@ pub struct PastZnode {
     pub acl: Vec<Acl>,
     pub kind: NodeKind,
     pub stat: Stat,
-    /// The number that its next sequential child would have got.
+    /// Sequence number of the next sequential child.
     pub next_number: i32,
 }
 
@@ -25,12 +25,12 @@ pub struct PastZnode {
 pub struct PastSubtree {
     /// Parents before their children, which are sorted.
     pub znodes: Vec<PastZnode>,
-    /// How many ephemerals were left out: they belonged to sessions.
+    /// Number of ephemeral znodes, which are left out because they belong to sessions.
     pub ephemerals: usize,
 }
 
 impl Past {
-    /// The znode at `path` and everything below it. It is empty if there was none.
+    /// Returns the znode at `path` and its descendants. The result is empty if the znode did not exist.
     pub fn subtree(&self, path: &str) -> PastSubtree {
         let mut subtree = PastSubtree::default();
         let mut left = vec![path.to_owned()];
@@ -59,7 +59,7 @@ impl Past {
     }
 }
 
-/// The paths of its children, sorted.
+/// Returns the sorted paths of a znode's children.
 fn children(path: &str, znode: &ZnodeRef<'_>) -> Vec<String> {
     let parent = path.trim_end_matches('/');
     let mut paths: Vec<String> = znode.children().map(|name| format!("{parent}/{name}")).collect();

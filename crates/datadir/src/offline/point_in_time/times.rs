@@ -1,4 +1,4 @@
-//! Times as people write them, and for people.
+//! Parsing and formatting of times.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use time::{Date, OffsetDateTime, PrimitiveDateTime, Time};
 /// Length of a date without a time.
 const DAY: usize = "2026-12-20".len();
 
-/// A time that somebody has given.
+/// A time given by the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GivenTime {
     /// Milliseconds since 1970.
@@ -47,7 +47,7 @@ impl FromStr for GivenTime {
     }
 }
 
-/// Milliseconds since 1970, for people.
+/// Formats Unix milliseconds as an ISO 8601 time in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Utc(pub i64);
 

@@ -1,4 +1,4 @@
-//! Why nothing was imported or exported, and what to do about it.
+//! Errors of import and export.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::keeper::KeeperError;
 use crate::offline::new_data::NewDataError;
 use crate::offline::recover::RecoverError;
 
-/// Why nothing was imported or exported. Existing files are unchanged.
+/// A failed import or export. Existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrationError {
     /// There are no files.
@@ -32,7 +32,7 @@ pub enum MigrationError {
         /// The first transaction there is.
         first: Zxid,
     },
-    /// There are snapshots, and each is damaged.
+    /// All snapshots are corrupt.
     #[error(
         "no snapshot can be used:{}\nImport from the files of another server of the ensemble, or from a backup",
         listed(.0)
@@ -58,14 +58,14 @@ pub enum MigrationError {
          dataLogDir, which may be swapped, or move the file", file.display(), snapshot_dir.display(), log_dir.display()
     )]
     Misplaced { file: PathBuf, snapshot_dir: PathBuf, log_dir: PathBuf },
-    /// A log is damaged.
+    /// A log is corrupt.
     #[error(
         "{}: {source}\nThe old server itself would not start from it, or would start without what follows. Import from the \
          files of another server of the ensemble{}", file.display(), cut(file, source)
     )]
     Log {
         file: PathBuf,
-        /// What is wrong with it.
+        /// The corruption that was found.
         source: FileError,
     },
     /// Transactions are missing.
@@ -75,11 +75,11 @@ pub enum MigrationError {
         file.display()
     )]
     Gap {
-        /// Where it was noticed.
+        /// The file in which the gap was found.
         file: PathBuf,
-        /// The last transaction before.
+        /// The last transaction before the gap.
         last: Zxid,
-        /// The first one after.
+        /// The first transaction after the gap.
         next: Zxid,
     },
     /// The log ends before the snapshot's last transaction.
@@ -91,15 +91,15 @@ pub enum MigrationError {
     LogTooShort {
         /// The last transaction of the log.
         last: Zxid,
-        /// The one it must reach.
+        /// The transaction that the log must reach.
         needed: Zxid,
     },
-    /// The files can be read, but their contents are no tree.
+    /// The files are readable, but do not form a valid tree.
     #[error(
         "what the files hold makes no tree: {0}; import from the files of another server of the ensemble"
     )]
     Content(#[from] ostler_tree::ImportError),
-    /// The files are those of ClickHouse Keeper, and something about them is wrong.
+    /// An error specific to ClickHouse Keeper's files.
     #[error(transparent)]
     Keeper(#[from] KeeperError),
     /// The file of an export cannot be used.
@@ -117,23 +117,23 @@ pub enum MigrationError {
     /// The new directory cannot be made.
     #[error(transparent)]
     NewData(#[from] NewDataError),
-    /// The system refused something.
+    /// A file system operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
 
-/// What is wrong with a snapshot.
+/// The reason why a snapshot is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotProblem {
-    /// Its bytes.
+    /// The file is unreadable or corrupt.
     #[error(transparent)]
     File(#[from] FileError),
-    /// What they say.
+    /// The contents do not form a valid tree.
     #[error(transparent)]
     Content(#[from] ostler_tree::ImportError),
 }
 
-/// What can be done if there is no other server.
+/// Returns advice on truncating a corrupt log, for users who have no other server.
 fn cut(file: &Path, damage: &FileError) -> String {
     match damage.offset() {
         0 => String::new(),
@@ -147,7 +147,7 @@ fn cut(file: &Path, damage: &FileError) -> String {
 
 fn listed(files: &[(PathBuf, SnapshotProblem)]) -> String {
     files.iter().fold(String::new(), |mut text, (file, problem)| {
-        // A string takes everything.
+        // Writing to a `String` cannot fail.
         let _ = write!(text, "\n  {}: {problem}", file.display());
         text
     })

@@ -14,10 +14,10 @@ use super::{TELL_EVERY, Tell, VERSION_2};
 use crate::offline::new_data::{NewDataError, refused, remove, sync};
 use crate::offline::recover;
 
-/// In the new directory, until it is complete.
+/// Temporary name of the output directory until the export is complete.
 const WORK: &str = "version-2.exporting";
 
-/// What was exported. Prints as text for people.
+/// The result of an export. `Display` prints the text report.
 #[derive(Clone, Debug, Serialize)]
 pub struct ExportReport {
     pub snapshot: PathBuf,
@@ -25,18 +25,17 @@ pub struct ExportReport {
     pub zxid: String,
     /// Znodes, the built-in ones included; ZooKeeper's `mntr` and `srvr` count the root twice.
     pub znodes: usize,
-    /// Of these the ephemeral ones.
+    /// Number of ephemeral znodes.
     pub ephemerals: usize,
     pub sessions: usize,
     /// ZooKeeper's digest of the tree, in hex.
     pub tree_digest: String,
 }
 
-/// Writes what a data directory holds, up to the last entry of its log, as a dataDir of ZooKeeper. No server may use
-/// the directory.
+/// Writes the state of a stopped server, up to its last log entry, as a ZooKeeper dataDir.
 ///
 /// # Errors
-/// It cannot be used, or the new directory cannot be written.
+/// The data directory is unusable, or the new directory cannot be written.
 pub fn export_zookeeper(
     data_dir: &Path,
     data_log_dir: &Path,
@@ -75,7 +74,7 @@ fn write(state: &State, path: &Path, tell: Tell<'_>) -> io::Result<()> {
     let timeout = |timeout_ms| i32::try_from(timeout_ms).unwrap_or(i32::MAX);
     let sessions: Vec<(SessionId, i32)> =
         state.sessions().map(|(id, row)| (id, timeout(row.timeout_ms))).collect();
-    // ZooKeeper counts its lists from 1.
+    // ZooKeeper numbers ACLs from 1.
     let number = |acl: u32| i64::from(acl) + 1;
     let acls = state.acl_lists().map(|(id, list)| (number(id), &list[..]));
     let file = ostler_storage::private_file().write(true).create_new(true).open(path)?;

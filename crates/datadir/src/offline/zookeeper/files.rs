@@ -1,4 +1,4 @@
-//! Which files ZooKeeper would start from.
+//! Finds the snapshots and logs of a ZooKeeper server.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -22,7 +22,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Looks into the directories of a `zoo.cfg`, or into those with the files themselves. There may be none.
+    /// Searches the directories of a `zoo.cfg`, or their `version-2` directories. Returns `None` if there are no files.
     pub(super) fn find(data_dir: &Path, log_dir: &Path) -> Result<Option<Files>, MigrationError> {
         let (snapshot_dir, log_dir) = (version_2(data_dir)?, version_2(log_dir)?);
         let mut snapshots = named(&snapshot_dir, SnapshotName::parse)?;
@@ -71,7 +71,7 @@ fn version_2(dir: &Path) -> Result<PathBuf, MigrationError> {
     Ok(if is_there { below } else { dir.to_owned() })
 }
 
-/// The files with known names in a directory.
+/// Lists the files in `dir` whose names `parse` accepts.
 pub(super) fn named<T>(
     dir: &Path,
     parse: impl Fn(&str) -> Option<T>,

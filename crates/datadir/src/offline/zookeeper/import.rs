@@ -28,17 +28,17 @@ pub struct ImportOptions {
     pub into: PathBuf,
     /// The new dataLogDir, if it is to be another directory.
     pub into_log_dir: Option<PathBuf>,
-    /// Whether to go on although transactions are missing.
+    /// Whether to continue although transactions are missing.
     pub ignore_gaps: bool,
 }
 
-/// Whose files they are.
+/// The source of imported data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Origin {
     ZooKeeper,
     Keeper,
-    /// No files: an export by a client.
+    /// An export made through the client protocol.
     Export,
 }
 
@@ -52,18 +52,18 @@ impl fmt::Display for Origin {
     }
 }
 
-/// What was imported. Prints as text for people.
+/// The result of an import. `Display` prints the text report.
 #[derive(Clone, Debug, Serialize)]
 pub struct ImportReport {
-    /// Where it comes from.
+    /// The source of the data.
     pub origin: Origin,
     /// The new dataDir.
     pub data_dir: PathBuf,
     /// The new cluster, in hex.
     pub cluster_id: String,
-    /// The snapshot it began with, if there was one.
+    /// Name of the base snapshot, if there was one.
     pub snapshot: Option<String>,
-    /// Transactions of the log after it; of Keeper's, entries.
+    /// Number of transactions, or Keeper log entries, replayed on the snapshot.
     pub transactions: u64,
     /// The last entry of Keeper's log, and its term.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,22 +72,22 @@ pub struct ImportReport {
     pub zxid: String,
     /// Znodes, the built-in ones included; ZooKeeper's `mntr` and `srvr` count the root twice.
     pub znodes: usize,
-    /// Of these the ephemeral ones.
+    /// Number of ephemeral znodes.
     pub ephemerals: usize,
     pub containers: usize,
     /// Znodes with a time to live.
     pub ttls: usize,
     /// Subtrees with a quota.
     pub quotas: usize,
-    /// Sessions that can go on.
+    /// Number of sessions that clients can resume.
     pub sessions: usize,
-    /// Bytes of paths and data, as `mntr` tells them (`zk_approximate_data_size`).
+    /// Bytes of paths and data, as reported by `mntr` (`zk_approximate_data_size`).
     pub data_bytes: u64,
     /// ZooKeeper's digest of the tree after the last transaction, in hex.
     pub tree_digest: String,
-    /// Whether the old server noted a digest of the same znodes; absent if it noted none.
+    /// Whether the digest matches the one that the old server recorded; `None` if it recorded none.
     pub tree_digest_matches: Option<bool>,
-    /// Notes for people.
+    /// Warnings for the user.
     pub notes: Vec<String>,
 }
 
@@ -101,7 +101,7 @@ impl Source {
     fn find(data_dir: &Path, log_dir: &Path) -> Result<Source, MigrationError> {
         match (Files::find(data_dir, log_dir)?, KeeperFiles::find(data_dir, log_dir)) {
             (Some(_), Ok(Some(_))) => Err(MigrationError::BothKinds(data_dir.to_owned())),
-            // What keeps Keeper's files from being looked for is no matter then.
+            // With ZooKeeper's files found, an error while searching for Keeper's is irrelevant.
             (Some(files), _) => Ok(Source::ZooKeeper(files)),
             (None, files) => match files? {
                 Some(files) => Ok(Source::Keeper(files)),
@@ -145,10 +145,10 @@ impl Source {
     }
 }
 
-/// Reads the files of a server that does not run, and makes a data directory of them.
+/// Creates a data directory from the files of a stopped server.
 ///
 /// # Errors
-/// They cannot be used, or the new directory cannot be written. Nothing that was there is changed.
+/// The files are unusable, or the new directory cannot be written. Existing files are unchanged.
 pub fn import_zookeeper(options: &ImportOptions, tell: Tell<'_>) -> Result<ImportReport, MigrationError> {
     let source = Source::find(&options.data_dir, options.log_dir.as_ref().unwrap_or(&options.data_dir))?;
     let into_log_dir = options.into_log_dir.as_ref().unwrap_or(&options.into);
@@ -181,7 +181,7 @@ pub fn import_seen(
     fill(target, Origin::Export, replayed, options, tell)
 }
 
-/// A state made of files, and what is to be told of it. It belongs to no cluster yet.
+/// An imported state with its report. The state does not belong to a cluster yet.
 pub(crate) struct Gathered {
     pub state: State,
     pub report: ImportReport,
@@ -190,7 +190,7 @@ pub(crate) struct Gathered {
 /// Reads the files that ZooKeeper has in the directories of this server, if there are any.
 ///
 /// # Errors
-/// They cannot be used, or ZooKeeper is writing to them.
+/// The files are unusable, or ZooKeeper is writing to them.
 pub(crate) fn read_in_place(
     data_dir: &Path,
     log_dir: &Path,
@@ -209,7 +209,7 @@ pub(crate) fn read_in_place(
     gather(Origin::ZooKeeper, replayed, data_dir).map(Some)
 }
 
-/// Writes what was read.
+/// Writes the replayed state to `target`.
 fn fill(
     target: NewData,
     origin: Origin,
@@ -224,7 +224,7 @@ fn fill(
     Ok(report)
 }
 
-/// Makes a state of what was read, which will be in `into`.
+/// Builds the state and its report for the data directory `into`.
 fn gather(origin: Origin, replayed: Replayed, into: &Path) -> Result<Gathered, MigrationError> {
     let Replayed { importer, last, snapshot, transactions, is_as_noted, log_end, mut notes } = replayed;
     let tree_digest = importer.tree_digest();
@@ -276,7 +276,7 @@ fn gather(origin: Origin, replayed: Replayed, into: &Path) -> Result<Gathered, M
     Ok(Gathered { state, report })
 }
 
-/// The old server's own directory is left as it is.
+/// Refuses to write into the old server's own directory.
 fn refuse_source(dir: &Path, source: &Source) -> Result<(), MigrationError> {
     let is_inside =
         |source: &Path| source.canonicalize().is_ok_and(|source| existing(dir).starts_with(source));

@@ -1,5 +1,5 @@
-//! Moving in from Apache ZooKeeper or ClickHouse Keeper, and out to ZooKeeper: `ostler import-zookeeper` and
-//! `ostler export-zookeeper`.
+//! `ostler import-zookeeper` and `ostler export-zookeeper`: migration from Apache ZooKeeper or ClickHouse Keeper, and
+//! back to ZooKeeper.
 
 mod error;
 mod export;
@@ -22,10 +22,10 @@ pub use import::{ImportOptions, ImportReport, Origin, import_seen, import_zookee
 pub use keeper::KeeperError;
 pub use seen::SeenZnode;
 
-/// Receives the progress every now and then.
+/// Callback that receives progress messages.
 pub type Tell<'t> = &'t mut dyn FnMut(fmt::Arguments<'_>);
 
-/// Where ZooKeeper keeps its files below dataDir and dataLogDir.
+/// ZooKeeper's subdirectory of dataDir and dataLogDir.
 pub(crate) const VERSION_2: &str = "version-2";
 
 /// Records between two progress reports.

@@ -18,24 +18,24 @@ use super::files::Files;
 use super::{TELL_EVERY, Tell};
 use crate::offline::new_data::refused;
 
-/// The result.
+/// The result of replaying a snapshot and its log.
 pub(super) struct Replayed {
     pub(super) importer: Importer,
     /// The last transaction.
     pub(super) last: Stamp,
-    /// The file name of the snapshot it began with, if there was one.
+    /// File name of the base snapshot, if there was one.
     pub(super) snapshot: Option<String>,
-    /// How many transactions followed.
+    /// Number of transactions replayed on the snapshot.
     pub(super) transactions: u64,
-    /// Whether the tree is the one whose digest the old server noted last, if it kept digests.
+    /// Whether the tree matches the last digest that the old server recorded, if it kept digests.
     pub(super) is_as_noted: Option<bool>,
     /// Number and term of the last entry, if the log has them.
     pub(super) log_end: Option<(u64, u64)>,
-    /// Oddities that did not stop it.
+    /// Warnings about non-fatal problems.
     pub(super) notes: Vec<String>,
 }
 
-/// Reads the newest snapshot that is whole, and the log after it.
+/// Reads the newest intact snapshot and the log after it.
 pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result<Replayed, MigrationError> {
     let Start { importer, zxid, snapshot, written_until, notes } = Start::find(files, tell)?;
     let mut replay = Replay {
@@ -45,7 +45,7 @@ pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result
         digest: written_until.filter(|digest| digest.zxid == zxid).map(|digest| digest.digest),
         replayed: Replayed {
             importer,
-            // Without a transaction there is no time to go by.
+            // Fallback if the log has no transaction with a timestamp.
             last: Stamp { zxid, time_ms: clock::wall_ms() },
             snapshot,
             transactions: 0,
@@ -79,7 +79,7 @@ pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result
         ));
     }
     let last = replay.replayed.last.zxid;
-    // Even the name of a damaged snapshot tells its last transaction.
+    // Even a corrupt snapshot has its last zxid in its name.
     let named = files.snapshots.iter().map(|(name, _)| name.zxid).filter(|&zxid| is_transaction(zxid));
     let written_until = written_until.map_or(Zxid::ZERO, |digest| digest.zxid);
     let needed = named.fold(written_until, Zxid::max);
@@ -98,7 +98,7 @@ fn is_transaction(zxid: Zxid) -> bool {
     zxid.0.trailing_zeros() < 32
 }
 
-/// The first transaction ever: of a server alone, of an ensemble.
+/// The first zxid of a standalone server and of an ensemble.
 const FIRST: [Zxid; 2] = [Zxid(1), Zxid(0x1_0000_0001)];
 
 /// The state before the log.
@@ -112,7 +112,7 @@ struct Start {
 }
 
 impl Start {
-    /// The newest snapshot that is whole. ZooKeeper 3.4 wrote its first one only after a while; until then the log has
+    /// Loads the newest intact snapshot. ZooKeeper 3.4 writes no initial snapshot; until its first one, the log has
     /// everything.
     fn find(files: &Files, tell: Tell<'_>) -> Result<Start, MigrationError> {
         let mut unusable = Vec::new();
@@ -143,7 +143,7 @@ impl Start {
 
 type Loaded = (Importer, Option<TreeDigest>);
 
-/// Reads a snapshot. A damaged one is skipped; one that the system refuses to open is an error.
+/// Reads a snapshot. Corruption is the inner error, which callers skip; failure to open the file is the outer one.
 fn load(
     path: &Path,
     compression: Compression,
@@ -188,7 +188,7 @@ struct Replay {
 }
 
 impl Replay {
-    /// The result, with a note if it is not what the server had.
+    /// Returns the result, with a warning if the digest differs from the recorded one.
     fn compared(self) -> Replayed {
         let Replay { digest, mut replayed, .. } = self;
         let found = replayed.importer.tree_digest();
@@ -259,7 +259,7 @@ impl Replay {
         self.replayed.transactions += 1;
     }
 
-    /// Transactions are missing: an error, unless the user accepts it.
+    /// Returns the error for missing transactions, or records a note if gaps are ignored.
     fn gap(&mut self, error: MigrationError) -> Result<(), MigrationError> {
         if !self.ignore_gaps {
             return Err(error);
@@ -269,15 +269,15 @@ impl Replay {
     }
 }
 
-/// Whether no transaction can be missing between the two: every request that may change something takes the next
-/// number, and a new leader begins with 1 in an epoch of its own. Repetitions are not judged here.
+/// Returns whether there is no gap between two zxids: every write request takes the next number, and a new leader
+/// starts at 1 in a new epoch. Duplicates are accepted.
 fn follows(last: Zxid, next: Zxid) -> bool {
     let epoch = |zxid: Zxid| zxid.0 >> 32;
-    // The last number of all has no next one.
+    // Subtract from `next`, because `last + 1` may overflow.
     next.0 - 1 <= last.0 || (epoch(next) > epoch(last) && next.0.cast_unsigned() as u32 == 1)
 }
 
-/// ZooKeeper's clients know the password that it computes from the id.
+/// Opens a session with the password that ZooKeeper derives from its id, which its client already has.
 fn open_session(importer: &mut Importer, id: SessionId, timeout_ms: i32) {
     importer.open_session(id, u32::try_from(timeout_ms).unwrap_or(0), hash_secret(&session_password(id)));
 }

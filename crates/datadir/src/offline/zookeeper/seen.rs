@@ -1,4 +1,4 @@
-//! Makes a state of znodes as a client saw them, for servers whose files cannot be read.
+//! Builds a state from znodes read through the client protocol, for servers whose files cannot be read.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use super::replay::Replayed;
 use super::{TELL_EVERY, Tell};
 use crate::offline::restore::first_unseen;
 
-/// A znode as a client saw it.
+/// A znode read through the client protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeenZnode {
     pub path: String,
@@ -20,7 +20,7 @@ pub struct SeenZnode {
     pub stat: Stat,
 }
 
-/// Takes the znodes, parents first.
+/// Imports the znodes, which must be ordered parents first.
 pub(super) fn gather(
     znodes: impl Iterator<Item = Result<SeenZnode, String>>,
     tell: Tell<'_>,
@@ -43,7 +43,7 @@ pub(super) fn gather(
         importer.znode(path, Some(&data), acl, &stored(&stat))?;
     }
     let time_ms = clock::wall_ms();
-    // Clients may have seen later transactions, which no znode tells of any more.
+    // Clients may have seen later zxids that no longer appear in any znode.
     let now = time_ms.cast_unsigned();
     let zxid = first_unseen(newest, now, now).unwrap_or(newest);
     Ok(Replayed {
@@ -57,8 +57,8 @@ pub(super) fn gather(
     })
 }
 
-/// A Stat as it is stored. There cversion counts the children that were ever created, and names the next sequential one.
-/// Neither ZooKeeper nor Keeper shows that number, but the cversion that they show is never lower.
+/// Converts a Stat to its stored form, in which cversion counts all children ever created and numbers the next
+/// sequential one. Neither ZooKeeper nor Keeper exposes that count, but the cversion they report is never lower.
 fn stored(stat: &Stat) -> StoredStat {
     StoredStat {
         czxid: stat.czxid,

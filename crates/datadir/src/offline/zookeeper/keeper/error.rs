@@ -1,10 +1,10 @@
-//! Why nothing was imported from ClickHouse Keeper, and what to do about it.
+//! Errors of an import from ClickHouse Keeper.
 
 use std::path::PathBuf;
 
 use ostler_wire::DecodeError;
 
-/// Why nothing was imported. Keeper's files are unchanged.
+/// A failed import. Keeper's files are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum KeeperError {
     /// Entries of the log are missing.
@@ -14,11 +14,11 @@ pub enum KeeperError {
          --ignore-gaps goes on without them", file.display()
     )]
     Gap {
-        /// Where it was noticed.
+        /// The file in which the gap was found.
         file: PathBuf,
-        /// The last entry before, or 0.
+        /// The last entry before the gap, or 0.
         last: u64,
-        /// The first one after.
+        /// The first entry after the gap.
         next: u64,
     },
     /// The log ends before the last entry of a snapshot that cannot be used.
@@ -27,19 +27,19 @@ pub enum KeeperError {
          files of another server; --ignore-gaps goes on without what is missing"
     )]
     LogTooShort {
-        /// The last entry there is.
+        /// The last entry of the log.
         last: u64,
-        /// The one it must reach.
+        /// The entry that the log must reach.
         needed: u64,
     },
-    /// An entry is whole, but cannot be read.
+    /// An entry has a valid checksum but cannot be decoded.
     #[error(
         "{}: entry {index} of the log cannot be read: {source}; a newer Keeper may have written it. Let Keeper write a \
          snapshot (`echo csnp | nc SERVER PORT`) before you stop it, or move the znodes with `ostler export`",
         file.display()
     )]
     Entry { file: PathBuf, index: u64, source: DecodeError },
-    /// ZooKeeper counts less far than Keeper.
+    /// A sequence number exceeds ZooKeeper's 32-bit range.
     #[error(
         "the next sequential znode below {path:?} has number {next}, and ZooKeeper's protocol ends at 2147483647; have its \
          owner begin with a new parent, then import again"

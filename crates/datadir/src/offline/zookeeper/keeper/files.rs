@@ -1,4 +1,4 @@
-//! Which files Keeper would start from.
+//! Finds the snapshots and logs of a Keeper server.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ pub(in crate::offline::zookeeper) struct KeeperFiles {
 }
 
 impl KeeperFiles {
-    /// Looks into the directories, and into those that Keeper makes below them.
+    /// Searches the given directories and Keeper's subdirectories of them.
     pub(in crate::offline::zookeeper) fn find(
         data_dir: &Path,
         log_dir: &Path,
@@ -42,12 +42,12 @@ impl KeeperFiles {
     }
 }
 
-/// The first of these directories that there is, or else the one above them.
+/// Returns the first of these subdirectories that exists, or else `dir`.
 fn below(dir: &Path, names: &[&str]) -> Result<PathBuf, MigrationError> {
     for below in names.iter().map(|name| dir.join(name)) {
         match below.metadata() {
             Ok(found) if found.is_dir() => return Ok(below),
-            // A file of that name is none of Keeper's.
+            // A regular file with that name is not Keeper's.
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             // An unreadable directory is not a missing one.
@@ -57,7 +57,7 @@ fn below(dir: &Path, names: &[&str]) -> Result<PathBuf, MigrationError> {
     Ok(dir.to_owned())
 }
 
-/// Keeper marks a file that it is still writing with another one.
+/// Drops incomplete files, which Keeper marks with a `tmp_` file.
 fn whole<N>(mut files: Vec<(N, PathBuf)>) -> Vec<(N, PathBuf)> {
     files.retain(|(_, path)| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -1,4 +1,4 @@
-//! Moving in from ClickHouse Keeper.
+//! Import from ClickHouse Keeper.
 
 mod error;
 mod files;

@@ -19,8 +19,8 @@ use crate::offline::new_data::refused;
 /// Keeper gives every session this password.
 const PASSWORD: [u8; 16] = [0; 16];
 
-/// Reads the newest snapshot that is whole, and the log after it, to the end: so does a server of Keeper that leads after
-/// a restart. Nobody can tell from its files which of its last entries the others had.
+/// Reads the newest intact snapshot and the whole log after it, like a Keeper server that becomes leader after a
+/// restart. The files do not show which of the last entries were committed.
 pub(in crate::offline::zookeeper) fn replay(
     files: &KeeperFiles,
     ignore_gaps: bool,
@@ -33,7 +33,7 @@ pub(in crate::offline::zookeeper) fn replay(
     let mut replay = Replay {
         storage,
         position,
-        // Without a request there is no time to go by.
+        // Fallback if the log has no request with a timestamp.
         time_ms: clock::wall_ms(),
         entries: 0,
         ignore_gaps,
@@ -68,7 +68,7 @@ pub(in crate::offline::zookeeper) fn replay(
 
 type Start = (Storage, Position, Option<String>);
 
-/// The newest snapshot that is whole, or a new server.
+/// Loads the newest intact snapshot, or returns an empty state if there are no snapshots.
 fn start(files: &KeeperFiles, notes: &mut Vec<String>, tell: Tell<'_>) -> Result<Start, MigrationError> {
     let mut unusable: Vec<(PathBuf, SnapshotProblem)> = Vec::new();
     for (_, path) in &files.snapshots {
@@ -94,21 +94,21 @@ fn start(files: &KeeperFiles, notes: &mut Vec<String>, tell: Tell<'_>) -> Result
     Ok((Storage::new(), Position::default(), None))
 }
 
-/// Runs of entries with successive numbers, over all files. Where a new leader has found entries that were never
-/// committed, its own follow with the same numbers.
+/// Runs of consecutively numbered entries across all files. A new leader supersedes uncommitted entries by appending
+/// its own with the same numbers.
 #[derive(Default)]
 struct Runs(Vec<Run>);
 
 struct Run {
-    /// How many entries come before it in the files.
+    /// Number of entries before this run in the files.
     begin: u64,
     first: u64,
-    /// Its entries from this number on are void.
+    /// Entries from this number on are superseded.
     end: u64,
 }
 
 impl Runs {
-    /// Reads the whole log, so that damage is found before anything is done.
+    /// Reads the whole log, so that corruption is found before any entry is applied.
     fn find(
         logs: &[(LogName, PathBuf)],
         notes: &mut Vec<String>,
@@ -157,7 +157,7 @@ struct Replay {
     storage: Storage,
     /// The last entry that was applied.
     position: Position,
-    /// When the last request came.
+    /// Time of the last request.
     time_ms: i64,
     /// Entries that were applied.
     entries: u64,
@@ -202,7 +202,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Something is missing: an error, unless the user accepts it.
+    /// Returns the error for missing entries, or records a note if gaps are ignored.
     fn gap(&mut self, error: MigrationError) -> Result<(), MigrationError> {
         if !self.ignore_gaps {
             return Err(error);

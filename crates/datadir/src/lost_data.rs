@@ -65,7 +65,8 @@ pub fn tell(aside: &ostler_node::SetAside) {
     if aside.is_kept {
         tracing::warn!(kept = %dir, "the data that cannot be used is set aside: remove it when it is not needed");
     } else {
-        tracing::warn!(%dir, "the data that cannot be used is removed, because the disk has no room to keep it");
+        tracing::warn!(%dir, "the data that cannot be used is removed, because there is not enough disk \
+         space to keep it");
     }
 }
 
@@ -75,7 +76,7 @@ pub(crate) fn keep_secret(from: &Path, to: &Path) {
     if let Err(error) = copied.and_then(|_| File::open(to.join(SECRET_FILE))?.sync_all())
         && error.kind() != io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, "cannot copy the secret of the ensemble: another server must bring it again");
+        tracing::warn!(%error, "cannot copy the secret of the ensemble: another server must send it again");
     }
 }
 

@@ -87,7 +87,7 @@ impl Host for Member<'_> {
                 Past::Unreadable(error.to_string().replace('\n', " "))
             }
             Zookeepers::TakenBefore(_) => {
-                let why = "what it has written since it took over the data of ZooKeeper is gone";
+                let why = "the data written since the take-over from ZooKeeper is missing";
                 Past::Lost(lost_data::mark(&self.config.data_dir, false, why)?.why)
             }
         })
@@ -107,8 +107,8 @@ impl Host for Member<'_> {
     fn fault(&mut self, error: &RecoveryError) -> Option<String> {
         let why = lost_data::fault(error, self.config)?;
         tracing::error!(
-            "the data of this server cannot be used: {why}. It stays where it is until the other servers have taken this one \
-             in as a new member; then it is set aside, and everything comes from them"
+            "the data of this server cannot be used: {why}. It stays in place until this server has \
+             rejoined as a new member; then it is set aside and replaced with data from the other servers"
         );
         Some(why)
     }

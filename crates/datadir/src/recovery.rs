@@ -37,7 +37,8 @@ pub enum RecoveryError {
     /// A member's data, with a configuration that names no member.
     #[error(
         "{} has the data of a server that belongs to an ensemble with others, and the configuration has no server.N \
-         lines: write them for all its servers; or, if the others are lost for ever, see `ostler recover --help`", .0.display()
+         lines: write them for all its servers; or, if the others are permanently lost, see `ostler \
+         recover --help`", .0.display()
     )]
     NoServerLines(PathBuf),
     /// A volume of another ensemble is mounted by mistake.
@@ -58,8 +59,9 @@ pub enum RecoveryError {
     /// ZooKeeper has written to its files since the take-over.
     #[error(
         "ZooKeeper has written {} after this server had taken its data over, so each has writes that the other lacks. Remedy: \
-         stop all servers. To go on with ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; \
-         to go on with Ostler's, move `version-2` away", .0.display()
+         stop all servers. To keep ZooKeeper's data, move everything named `ostler*` out of their dataDir \
+         and dataLogDir; \
+         to keep Ostler's, move `version-2` away", .0.display()
     )]
     ZooKeeperWentOn(PathBuf),
     /// ZooKeeper's files were put beside data that did not come from them.
@@ -72,7 +74,7 @@ pub enum RecoveryError {
     /// A standalone server has lost its writes since it took over ZooKeeper's data.
     #[error(
         "the data that this server has written since it took over that of ZooKeeper is gone. Remedy: bring {SUBDIRECTORY} back, \
-         or restore a backup; or remove {}, and it begins with the old data of ZooKeeper again", .0.display()
+         or restore a backup; or remove {}, to start from ZooKeeper's old data again", .0.display()
     )]
     TakenOverAndLost(PathBuf),
 }
@@ -196,14 +198,14 @@ pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Resul
         data_dir.recover(ExpectIdentity::OrCreate(fresh), log_options(config))
     })?;
     for error in &data.unusable {
-        tracing::warn!(%error, "a snapshot is damaged; an older one and the log make up for it");
+        tracing::warn!(%error, "a snapshot is corrupt; recovering from an older one and the log");
     }
     if let Some(cut) = &data.recovered.cut {
         tracing::warn!(
             file = %cut.file.display(),
             offset = cut.offset,
             bytes = cut.bytes,
-            "cut a write that a crash had interrupted; nothing in it was acknowledged"
+            "truncated a write that a crash had interrupted; nothing in it was acknowledged"
         );
     }
     let (began, created) = (Instant::now(), data.recovered.created);

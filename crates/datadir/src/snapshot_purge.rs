@@ -84,13 +84,13 @@ impl RoomMaker {
                     removed = removed.len(),
                     oldest = name(removed.first()),
                     newest = name(removed.last()),
-                    "the disk of dataDir runs out of space: the oldest snapshots were removed. Set \
+                    "the disk of dataDir is running out of space: the oldest snapshots were removed. Set \
                      autopurge.purgeInterval to have old ones removed in time, or enlarge the disk"
                 );
                 true
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot remove old snapshots to make room");
+                tracing::warn!(%error, "cannot remove old snapshots to free disk space");
                 false
             }
         }

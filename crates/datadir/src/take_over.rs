@@ -71,7 +71,7 @@ pub fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepers, Rec
         return Ok(Zookeepers::None);
     }
     let note = config.data_dir.join(NOTE);
-    if note.try_exists().map_err(refused("look at", &note))? {
+    if note.try_exists().map_err(refused("access", &note))? {
         return Ok(Zookeepers::TakenBefore(note));
     }
     // The marker file is lost with dataDir. The log alone may still be a complete, outdated history.

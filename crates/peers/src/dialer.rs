@@ -88,9 +88,9 @@ impl Introduced {
 /// Why a server could not be reached.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
-    #[error("cannot look up {host}: {error}")]
+    #[error("cannot resolve {host}: {error}")]
     LookUp { host: String, error: io::Error },
-    #[error("server {0} has no address, or its name stands for none")]
+    #[error("server {0} has no address, or its host name resolves to none")]
     NoAddress(ServerId),
     #[error("cannot connect to {address}: {error}")]
     Connect { address: SocketAddr, error: io::Error },
@@ -100,7 +100,7 @@ pub(crate) enum DialError {
     RefusedByThem { address: SocketAddr, refusal: Refusal },
     #[error("this server refuses {address}: {refusal}")]
     RefusedByUs { address: SocketAddr, refusal: Refusal },
-    #[error("{address} did not know the secret of this ensemble and was told it just now")]
+    #[error("{address} did not have the ensemble's secret, which has now been sent to it")]
     Told { address: SocketAddr },
 }
 
@@ -263,7 +263,7 @@ impl Dialer {
     /// Logs the recovery if a failure was logged.
     fn good_news(&self) {
         if self.shared.settle_complaints(About::To(self.server_id)) {
-            tracing::info!(server = self.server_id.get(), "the server is reached again");
+            tracing::info!(server = self.server_id.get(), "the server is reachable again");
         }
     }
 }

@@ -43,9 +43,7 @@ pub enum BadFrame {
         length: usize,
     },
     /// The MAC is wrong: a frame was changed, dropped or inserted in transit.
-    #[error(
-        "a frame of {length} bytes was changed on its way, or another one was left out: somebody interferes"
-    )]
+    #[error("a frame of {length} bytes failed authentication: traffic was modified or dropped in transit")]
     Mark {
         /// The payload's length.
         length: usize,
@@ -70,7 +68,11 @@ pub enum ReadError {
 /// # Panics
 /// If the payload is empty or longer than [`MAX_FRAME_BYTES`].
 pub(crate) fn frame_header(payload: &[u8]) -> [u8; FRAME_HEADER] {
-    assert!((1..=MAX_FRAME_BYTES).contains(&payload.len()), "{} bytes are no frame", payload.len());
+    assert!(
+        (1..=MAX_FRAME_BYTES).contains(&payload.len()),
+        "{} bytes is not a valid frame length",
+        payload.len()
+    );
     let length = (payload.len() as u32).to_le_bytes();
     let crc = crc32c::crc32c_append(crc32c::crc32c(&length), payload).to_le_bytes();
     let mut header = [0; FRAME_HEADER];

@@ -19,39 +19,39 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum GreetError {
     /// The peer closed or reset the connection.
-    #[error("it closed the connection instead of introducing itself")]
+    #[error("the peer closed the connection during the handshake")]
     Closed,
-    #[error("it did not introduce itself within two seconds: it hangs, or is no Ostler server")]
+    #[error("the handshake timed out after two seconds: the peer is stalled or is not an Ostler server")]
     Silent,
-    #[error("it does not speak Ostler's peer protocol; is this the quorum port of an Ostler server?")]
+    #[error("the peer does not use Ostler's peer protocol; is this the quorum port of an Ostler server?")]
     NotOstler,
     #[error(
-        "it speaks TLS, which this server does not take from others; remedy: set portUnification=true and ssl.quorum.* here \
+        "the peer uses TLS, which is not enabled on this quorum port; remedy: set portUnification=true and \
+         ssl.quorum.* here \
          before sslQuorum=true there"
     )]
     UnexpectedTls,
     #[error(
-        "it ended the TLS handshake: it is just stopping, or takes plain text only. Remedy, if this lasts: set portUnification=true \
+        "the peer aborted the TLS handshake: it is shutting down or accepts only plaintext. Remedy, if \
+         this lasts: set portUnification=true \
          and ssl.quorum.* there before sslQuorum=true here"
     )]
     TakesNoTls,
-    #[error("it did not finish the TLS handshake within five seconds")]
+    #[error("the TLS handshake timed out after five seconds")]
     SlowHandshake,
     #[error("{0}")]
     Tls(String),
     #[error(transparent)]
     Bad(#[from] BadGreeting),
-    #[error("its introduction is damaged: {0}")]
+    #[error("the handshake message is corrupt: {0}")]
     Damaged(ReadError),
-    #[error("it introduced itself out of turn")]
+    #[error("the peer sent an unexpected handshake message")]
     OutOfTurn,
-    #[error(
-        "it has not proven what it said: somebody has repeated or changed the words of a server of this ensemble"
-    )]
+    #[error("authentication failed: the handshake of a server of this ensemble was replayed or modified")]
     NotConfirmed,
     #[error(transparent)]
     NoKey(#[from] NoKey),
-    #[error("it chose version {chosen} of the peer protocol, where {expected} was to be chosen")]
+    #[error("the peer chose version {chosen} of the peer protocol, expected {expected}")]
     Version { chosen: u16, expected: u16 },
     #[error(transparent)]
     Io(io::Error),

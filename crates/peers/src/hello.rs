@@ -169,7 +169,7 @@ pub enum Greeting {
 
 /// A malformed handshake message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("its introduction makes no sense: {0}")]
+#[error("the handshake message is invalid: {0}")]
 pub struct BadGreeting(pub(crate) &'static str);
 
 impl RefusalCode {
@@ -325,7 +325,7 @@ fn decode_hello(answer: bool, bytes: &[u8]) -> Result<(Greeting, usize), BadGree
     let versions = Versions { oldest: half(8), newest: half(10) };
     let features = Versions { oldest: half(12), newest: half(14) };
     if versions.oldest > versions.newest || features.oldest > features.newest {
-        return Err(BadGreeting("a range of versions ends before it begins"));
+        return Err(BadGreeting("a version range is reversed"));
     }
     let purpose = match fixed[3] {
         1 => Purpose::Link,
@@ -374,7 +374,7 @@ fn standing(number: u8, rest: &mut &[u8]) -> Result<Standing, BadGreeting> {
         3 => Standing::Replaceable { node_id: about("the node id to replace is missing")? },
         4 => Standing::Unknown,
         5 => Standing::NotMember { index: about("the index is missing")? },
-        _ => return Err(BadGreeting("an answer without a known standing")),
+        _ => return Err(BadGreeting("an answer has an unknown membership status")),
     })
 }
 

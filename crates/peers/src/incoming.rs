@@ -34,7 +34,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Receive buffer capacity held by frames until they are processed.
 #[derive(Debug)]
-pub struct Credit(#[expect(dead_code, reason = "it is given back when it is dropped")] OwnedSemaphorePermit);
+pub struct Credit(#[expect(dead_code, reason = "the permit is released on drop")] OwnedSemaphorePermit);
 
 /// The inbound links, at most one per server id.
 #[derive(Default)]
@@ -137,9 +137,8 @@ impl Connected {
     }
 }
 
-const TOO_MANY: Line = Line::warning(
-    "too many connections to the quorum port that do not introduce themselves: closing the oldest",
-);
+const TOO_MANY: Line =
+    Line::warning("too many connections to the quorum port without a handshake: closing the oldest");
 
 /// Connections that have not completed the handshake, by number. Servers complete it immediately, so idle connections
 /// cannot lock them out.
@@ -382,8 +381,8 @@ async fn receive_frames(
                         tracing::error!(
                             server = server_id.get(),
                             %address,
-                            "damaged bytes came from a server, closing the connection: {error}; if this comes again, \
-                             look for faulty memory or network hardware between the two"
+                            "received corrupt data from a server, closing the connection: {error}; if this \
+                             recurs, check for faulty memory or network hardware between the two"
                         );
                     }
                 }
@@ -396,7 +395,7 @@ async fn receive_frames(
     });
     let number = shared.connected.borrow_mut().enter(&hello, address, is_proven, task.abort_handle());
     if shared.settle_complaints(About::From(server_id)) {
-        tracing::info!(server = server_id.get(), %address, "the server is let in again");
+        tracing::info!(server = server_id.get(), %address, "the server is accepted again");
     }
     // The link is closed whether the task finished or was aborted.
     let _ = task.await;
@@ -426,7 +425,8 @@ async fn pass_on(
         };
         if !frames.is_empty() {
             let bytes = bytes.min(room_bytes) as u32;
-            let permit = Arc::clone(&room).acquire_many_owned(bytes).await.expect("nobody closes it");
+            let permit =
+                Arc::clone(&room).acquire_many_owned(bytes).await.expect("the semaphore is never closed");
             emit(frames, Credit(permit));
         }
         if let Some(error) = ended {

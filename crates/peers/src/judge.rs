@@ -14,7 +14,8 @@ pub fn judge(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
         return refuse(
             RefusalCode::Unborn,
             format!(
-                "snapshots and questions go only between members of a cluster, not between server {} and server {}",
+                "snapshots and requests are exchanged only between members of a cluster, not between \
+                 server {} and server {}",
                 them.from.server_id, me.from.server_id
             ),
         );
@@ -197,7 +198,8 @@ mod tests {
                     them.from.cluster_id = None;
                     them.purpose = Purpose::Snapshot;
                 }),
-                "snapshots and questions go only between members of a cluster, not between server 2 and server 1",
+                "snapshots and requests are exchanged only between members of a cluster, not between \
+                 server 2 and server 1",
             ),
         ];
         for (code, judged, reason) in refused {

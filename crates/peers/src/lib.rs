@@ -293,7 +293,8 @@ impl Peers {
             let shown: Vec<_> = addresses.iter().map(ToString::to_string).collect();
             tracing::warn!(
                 addresses = shown.join(","),
-                "the servers of this ensemble have no common secret yet, and any program that reaches the quorum port can read and \
+                "the servers of this ensemble have no shared secret yet, and any program that reaches the \
+                 quorum port can read and \
                  write everything; they agree on one as soon as all members are connected at once"
             );
         }
@@ -398,7 +399,7 @@ impl Peers {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the peers' thread had panicked");
+            tracing::error!("the peer transport thread panicked");
         }
     }
 

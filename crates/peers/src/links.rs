@@ -112,11 +112,11 @@ pub(crate) enum LinkEnd {
     Closed,
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("the other side sent something, which it must not")]
+    #[error("the peer sent unexpected data on a one-way link")]
     Spoke,
-    #[error("it takes frames more slowly than they come, and one that must not be lost found no room")]
+    #[error("the send queue overflowed because the peer reads too slowly")]
     Overflow,
-    #[error("this server stops")]
+    #[error("this server is shutting down")]
     Stopped,
 }
 

@@ -65,7 +65,7 @@ impl Open {
     fn add(&self, listener: std::net::TcpListener) {
         let listener =
             TcpListener::from_std(listener).expect("this is a runtime with I/O, and the socket is ready");
-        let address = listener.local_addr().expect("it listens somewhere");
+        let address = listener.local_addr().expect("a listener has an address");
         let task = spawn_local(incoming::listen(Rc::clone(&self.shared), listener)).abort_handle();
         self.ports.borrow_mut().push((address, task));
     }
@@ -79,14 +79,13 @@ impl Open {
                     Ok(false) => {}
                     Ok(true) => tracing::info!(
                         %address,
-                        "listening for other servers here as well: this is where the ensemble's membership says that \
-                         this server is"
+                        "listening for other servers here as well: this is the server's address in the membership"
                     ),
                     Err(error) => {
                         if !is_told {
                             tracing::warn!(
-                                "{error}. The ensemble's membership says that this server is there, so the others will \
-                                 look for it there: it goes on listening where it did, and tries again"
+                                "{error}. This is the server's address in the membership, so other servers \
+                                 will connect to it. Retrying, and still listening on the previous address"
                             );
                         }
                         failed.push((address, true));
@@ -119,7 +118,7 @@ impl Open {
         }
         let once = NonZeroU32::new(1);
         let bound = spawn_blocking(move || listen::bind(PortUse::Servers, &address, BACKLOG, once)).await;
-        let listeners = bound.expect("it is neither aborted nor does it panic")?;
+        let listeners = bound.expect("the bind task is not aborted and does not panic")?;
         listeners.into_iter().for_each(|listener| self.add(listener));
         Ok(true)
     }

@@ -50,7 +50,7 @@ impl Shown {
     /// Decodes the bytes after the first `known` bytes of `payload`. Returns `None` if the sender's release has no
     /// proofs.
     pub fn decode(payload: &[u8], known: usize) -> Result<Option<Shown>, BadGreeting> {
-        let cut = BadGreeting("its proofs are cut off");
+        let cut = BadGreeting("its proofs are truncated");
         let rest = payload.get(known..).unwrap_or_default();
         if rest.is_empty() {
             return Ok(None);
@@ -66,7 +66,7 @@ impl Shown {
         let (&count, rest) = rest.split_first().ok_or(cut)?;
         let proofs = rest.as_chunks::<MAC>().0.get(..usize::from(count)).ok_or(cut)?;
         if proofs.len() > MOST_SECRETS {
-            return Err(BadGreeting("it shows more secrets than a server can have"));
+            return Err(BadGreeting("it has too many proofs"));
         }
         Ok(Some(Shown { wants, proofs: proofs.to_vec(), proven: payload.len() - rest.len() }))
     }
@@ -113,7 +113,7 @@ fn sign(key: &hmac::Key, parts: &[&[u8]]) -> hmac::Tag {
 
 /// No random numbers are available, or the peer's key is invalid.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("a key could not be made or agreed on")]
+#[error("key generation or key agreement failed")]
 pub(crate) struct NoKey;
 
 /// The private half of the key in [`Shown::wants`].

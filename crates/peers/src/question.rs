@@ -62,10 +62,12 @@ pub enum AskError {
     #[error("server {0} is not connected")]
     NotConnected(ServerId),
     /// The server's release does not support requests.
-    #[error("server {0} runs an older release, which answers no questions; remedy: upgrade it")]
+    #[error(
+        "server {0} runs an older release, which does not support requests between servers; remedy: upgrade it"
+    )]
     Older(ServerId),
     /// The request is longer than [`MAX_QUESTION_BYTES`].
-    #[error("the question has more than {MAX_QUESTION_BYTES} bytes")]
+    #[error("the request has more than {MAX_QUESTION_BYTES} bytes")]
     LongQuestion,
     /// The request timed out.
     #[error("server {0} has not answered in time")]
@@ -79,7 +81,7 @@ pub enum AskError {
         cause: String,
     },
     /// This server is shutting down.
-    #[error("this server stops")]
+    #[error("this server is shutting down")]
     Stopped,
 }
 
@@ -147,7 +149,7 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, question: &[u8]) -> 
     if question.len() > 1 + MAX_QUESTION_BYTES {
         return Err(AskError::LongQuestion);
     }
-    let _place = shared.asking.acquire().await.expect("nobody closes it");
+    let _place = shared.asking.acquire().await.expect("the semaphore is never closed");
     let linked = shared.links.linked.lock().get(&server_id).copied();
     let Linked { address, version, .. } = linked.ok_or(AskError::NotConnected(server_id))?;
     if version < ANSWERS {
@@ -171,9 +173,9 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, question: &[u8]) -> 
             }
             (kind::END, _) => return Ok(answer),
             (kind::PART | kind::TOO_LONG, _) => "its answer is longer than 16 MiB",
-            (kind::NOT_UNDERSTOOD, _) => "its release does not understand the question",
+            (kind::NOT_UNDERSTOOD, _) => "its release does not support the request",
             (kind::NOT_READY, _) => "it is just starting",
-            _ => "it could not find an answer; its log may say why",
+            _ => "it failed to handle the request; check its log",
         };
         return Err(failed(&cause));
     }
@@ -209,7 +211,7 @@ async fn find(shared: &Shared, mut question: Bytes) -> Result<Vec<u8>, u8> {
         return Err(kind::NOT_UNDERSTOOD);
     }
     let answering = shared.answering.borrow().clone().ok_or(kind::NOT_READY)?;
-    let place = Arc::clone(&shared.answers).acquire_owned().await.expect("nobody closes it");
+    let place = Arc::clone(&shared.answers).acquire_owned().await.expect("the semaphore is never closed");
     let found = spawn_blocking(move || {
         // Hold the permit until the handler returns, even if the request is cancelled.
         let _place = place;

@@ -38,11 +38,12 @@ pub enum SecretError {
         error: io::Error,
     },
     /// The file contains no secret.
-    #[error("{}: there is no secret in it; remedy: `openssl rand -hex 32 > FILE` makes one", .0.display())]
+    #[error("{}: the file contains no secret; remedy: generate one with `openssl rand -hex 32 > FILE`", .0.display())]
     Empty(PathBuf),
     /// A secret is too short.
     #[error(
-        "{}:{line}: a secret has at least {SHORTEST} characters; remedy: `openssl rand -hex 32` prints a good one",
+        "{}:{line}: a secret must have at least {SHORTEST} characters; remedy: generate one with `openssl \
+         rand -hex 32`",
         .path.display()
     )]
     Short {
@@ -52,7 +53,7 @@ pub enum SecretError {
         line: usize,
     },
     /// The file has more secrets than a rotation needs.
-    #[error("{}: more than {MOST} secrets; remedy: remove those that no server shows any more", .0.display())]
+    #[error("{}: more than {MOST} secrets; remedy: remove those that no server uses any more", .0.display())]
     Many(PathBuf),
 }
 
@@ -143,7 +144,7 @@ impl Secret {
                 None => {
                     tracing::warn!(
                         file = %directory.join(SECRET_FILE).display(),
-                        "this file is damaged; another server will bring the secret that belongs there"
+                        "the secret file is corrupt; another server will send the secret again"
                     );
                     Ok(None)
                 }
@@ -241,9 +242,11 @@ mod tests {
         let secrets = read(&format!("# since May\n{new}\r\n\n {old}\n")).unwrap();
         assert_eq!(secrets, [Secret::new(&new), Secret::new(&old)]);
         let refused = read("# none\n").unwrap_err();
-        assert!(refused.contains("there is no secret in it"), "{refused}");
+        assert!(refused.contains("contains no secret"), "{refused}");
         let refused = read(&format!("{old}\nhunter2\n")).unwrap_err();
-        assert!(refused.contains("secrets:2: a secret has at least 32") && !refused.contains("hunter2"));
+        assert!(
+            refused.contains("secrets:2: a secret must have at least 32") && !refused.contains("hunter2")
+        );
         assert!(read(&format!("{old}\n").repeat(5)).unwrap_err().contains("more than 4 secrets"));
         std::fs::remove_file(&path).unwrap();
         assert!(matches!(Secret::read_all(&path), Err(SecretError::Unreadable { .. })));

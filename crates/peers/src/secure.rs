@@ -86,7 +86,8 @@ impl PeerTls {
         ends.shows(SHOWN_TO, &accepting);
         if is_unified {
             tracing::warn!(
-                "portUnification=true: servers without TLS are let in too; set it to false when all have sslQuorum=true"
+                "portUnification=true: servers without TLS are accepted too; set it to false when all have \
+                 sslQuorum=true"
             );
         }
         let trust_store = settings.trust_store.as_ref().map(|store| store.path.display().to_string());
@@ -289,7 +290,7 @@ pub async fn judge(
         }
         let me = shared.server_id();
         let reason = format!(
-            "server {server_id} speaks plain text, and server {me} takes only TLS; remedy: set sslQuorum=true on server \
+            "server {server_id} uses plaintext, but server {me} requires TLS; remedy: set sslQuorum=true on server \
              {server_id}, or portUnification=true on server {me} until that is done"
         );
         return Err(Refusal { code: RefusalCode::Tls, reason });
@@ -338,9 +339,10 @@ fn mismatch(server_id: ServerId, names: &[String], homes: &[PeerAddress]) -> Str
     let shown: Vec<_> = names.iter().take(MOST_NAMES).map(|name| name.escape_debug().to_string()).collect();
     let hosts: Vec<_> = homes.iter().map(|home| home.host.as_str()).collect();
     format!(
-        "the certificate of server {server_id} is for {}, and the membership says that this server is at {}; remedy: issue one for \
+        "the certificate of server {server_id} is for {}, but its address in the membership is {}; remedy: \
+         issue one for \
          that host",
-        if shown.is_empty() { "nobody".to_owned() } else { shown.join(", ") },
+        if shown.is_empty() { "no host".to_owned() } else { shown.join(", ") },
         hosts.join(", ")
     )
 }

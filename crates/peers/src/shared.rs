@@ -289,7 +289,7 @@ pub async fn run(
                 listening.stop();
                 shared.links.close();
                 if timeout(LAST_WORDS, shared.all_links_ended()).await.is_err() {
-                    tracing::debug!("not everything could be sent to the other servers before the end");
+                    tracing::debug!("timed out flushing frames to other servers at shutdown");
                 }
                 break;
             }

@@ -172,7 +172,7 @@ pub async fn connect(address: SocketAddr, limit: Duration) -> io::Result<TcpStre
 pub async fn look_up(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> {
     match timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((address.host.as_str(), address.port))).await {
         Ok(found) => Ok(found?.collect()),
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "looking up the name took too long")),
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "DNS lookup timed out")),
     }
 }
 

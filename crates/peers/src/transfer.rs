@@ -70,7 +70,7 @@ pub enum FetchError {
     #[error("the server has no such snapshot (any more)")]
     Missing,
     /// Repeated attempts failed without receiving a byte.
-    #[error("given up after {attempts} attempts that brought nothing, the last because {cause}")]
+    #[error("failed after {attempts} attempts without progress; last error: {cause}")]
     Broken {
         /// Number of attempts since the last received byte.
         attempts: u32,
@@ -81,7 +81,7 @@ pub enum FetchError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// The thread that writes the file has panicked.
-    #[error("the thread that writes the file has ended")]
+    #[error("the thread that writes the file has panicked")]
     Ended,
 }
 
@@ -147,7 +147,7 @@ pub async fn serve<S>(
         if shared.complaint_is_due(About::Snapshot(to), "request") {
             tracing::warn!(
                 server = to.get(),
-                "a server asks for a snapshot in a way this release does not understand"
+                "received a snapshot request that this release does not support"
             );
         }
         return;
@@ -170,7 +170,7 @@ pub async fn serve<S>(
                     tracing::info!(
                         server = to.get(),
                         index = ticket.index,
-                        "sending a snapshot broke off: {cause}"
+                        "sending a snapshot was interrupted: {cause}"
                     )
                 }
             }
@@ -179,7 +179,7 @@ pub async fn serve<S>(
             tracing::info!(
                 server = to.get(),
                 index = ticket.index,
-                "a server asks for a snapshot that is not there"
+                "a server requested a snapshot that does not exist"
             );
             // If the reply is lost, the peer retries.
             let _ = write_frame(stream, &mut mark, &[2]).await;
@@ -222,11 +222,11 @@ async fn send_file(
         });
         let (chunk, n) = read.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         if n < bytes {
-            return Err("the file has become shorter".to_owned());
+            return Err("the file was truncated".to_owned());
         }
         timeout(STUCK, write_frame(stream, mark, &chunk))
             .await
-            .map_err(|_| "nothing was taken for half a minute".to_owned())?
+            .map_err(|_| "write timed out after 30 seconds".to_owned())?
             .map_err(broken)?;
         offset += bytes;
     }
@@ -283,7 +283,7 @@ async fn receive(
                     tracing::warn!(
                         server = server_id.get(),
                         received = received.bytes,
-                        "a snapshot broke off, going on: {cause}"
+                        "snapshot download interrupted, resuming: {cause}"
                     );
                 }
                 if attempts >= FRUITLESS_ATTEMPTS {
@@ -340,10 +340,10 @@ async fn pull(shared: &Rc<Shared>, target: &PeerTarget, received: &mut Received)
         let frame = match timeout(STUCK, frames.read(&mut stream)).await {
             Ok(Ok(frame)) => frame,
             Ok(Err(error @ ReadError::Bad(_))) => {
-                return Err(Stop::Again(format!("bytes were damaged on their way: {error}")));
+                return Err(Stop::Again(format!("data was corrupted in transit: {error}")));
             }
             Ok(Err(error)) => return Err(again(&error)),
-            Err(_) => return Err(Stop::Again("nothing came for half a minute".to_owned())),
+            Err(_) => return Err(Stop::Again("read timed out after 30 seconds".to_owned())),
         };
         received.take(shared, frame).await?;
     }
@@ -357,12 +357,12 @@ impl Received {
             return Err(Stop::Failed(FetchError::Missing));
         }
         if kind != 1 || frame.len() <= 8 {
-            return Err(Stop::Again("it sent something that is no part of a snapshot".to_owned()));
+            return Err(Stop::Again("the peer sent an invalid snapshot chunk".to_owned()));
         }
         let offset = frame.get_u64_le();
         let end = offset.saturating_add(frame.len() as u64);
         if offset != self.bytes || end > self.ticket.file_bytes {
-            return Err(Stop::Again("it sent another part of the snapshot than was asked for".to_owned()));
+            return Err(Stop::Again("the peer sent a snapshot chunk outside the requested range".to_owned()));
         }
         if self.chunks.send(frame).await.is_err() {
             return Err(Stop::Disk);

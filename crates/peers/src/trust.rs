@@ -140,7 +140,7 @@ impl Trust {
         known.brought.clear();
         known.agreed = Some(secret);
         known.is_stored = false;
-        tracing::info!("this server lets others in only if they prove that they belong to the ensemble");
+        tracing::info!("other servers must now authenticate with the ensemble's secret");
         self.changed.notify_waiters();
     }
 
@@ -150,7 +150,7 @@ impl Trust {
         let stored = spawn_blocking(move || secret.store(&directory));
         if let Ok(Err(error)) = stored.await {
             tracing::warn!(
-                "the secret of this ensemble cannot be kept, so another server must bring it again after a restart: {error}"
+                "cannot store the ensemble's secret, so another server must send it again after a restart: {error}"
             );
         }
     }
@@ -188,11 +188,12 @@ impl Trust {
             Some(shown) if shown.has_secret() => format!(
                 "server {theirs} and server {mine} know different secrets, so they do not belong to one ensemble; remedy: \
                  give both the same quorum.secretFile or quorum.auth settings, or, where there are none, remove the file quorum-secret beside the \
-                 snapshots of the one that is wrong and start it again"
+                 snapshots of the server with the wrong secret and restart it"
             ),
             Some(_) if self.configured.is_empty() => format!(
-                "server {theirs} does not know the secret of the ensemble yet; server {mine} brings it to where the \
-                 membership says that server {theirs} is. Remedy, if this lasts: see that server {theirs} can be reached there"
+                "server {theirs} does not know the secret of the ensemble yet; server {mine} sends it to \
+                 the membership address of server {theirs}. Remedy, if this persists: check that server \
+                 {theirs} can be reached there"
             ),
             Some(_) => format!(
                 "server {theirs} knows no secret, and server {mine} has one by quorum.secretFile or quorum.auth; remedy: give \

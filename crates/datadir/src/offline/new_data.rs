@@ -15,10 +15,10 @@ use crate::recovery::{self, RecoveryError, UNFINISHED as WORK};
 #[derive(Debug, thiserror::Error)]
 pub enum NewDataError {
     /// The directory already contains data.
-    #[error("{} is there already: nothing is ever overwritten; give another directory, or remove it", .0.display())]
+    #[error("{} already exists and is never overwritten; specify another directory, or remove it", .0.display())]
     Exists(PathBuf),
     /// Another command is writing to the directory.
-    #[error("another command is making data in {}", .0.display())]
+    #[error("another command is creating data in {}", .0.display())]
     Busy(PathBuf),
     /// The configuration for the directory is invalid.
     #[error(transparent)]
@@ -97,7 +97,7 @@ impl NewData {
         }
         for dir in &self.dirs {
             let (made, name) = (dir.join(WORK).join(SUBDIRECTORY), dir.join(SUBDIRECTORY));
-            fs::rename(&made, &name).map_err(refused("name", &name))?;
+            fs::rename(&made, &name).map_err(refused("rename to", &name))?;
             sync(dir)?;
             remove(&dir.join(WORK))?;
         }

@@ -422,7 +422,7 @@ impl fmt::Display for RecoverReport {
         writeln!(f, "{}: cluster {}", self.data_dir.display(), self.cluster_id)?;
         match self.server {
             Some(server) => writeln!(f, "  server {server} of {:?}", self.members)?,
-            None => writeln!(f, "  a server alone")?,
+            None => writeln!(f, "  a standalone server")?,
         }
         let ago = ostler_platform::clock::wall_ms().saturating_sub(self.time_ms) / 1000;
         writeln!(
@@ -432,16 +432,17 @@ impl fmt::Display for RecoverReport {
         )?;
         writeln!(
             f,
-            "  of the last {} entries it is not known here whether they were agreed on; they are kept",
+            "  the last {} entries are not known to be committed; they are kept",
             self.undecided_entries
         )?;
         if let Some(damage) = &self.damage {
-            writeln!(f, "  DAMAGED: {damage}. What came after that entry is lost, here too")?;
+            writeln!(f, "  DAMAGED: {damage}. All later entries on this server are lost too")?;
         }
         writeln!(
             f,
             "It becomes the only server of a new cluster.\n\
-             LOST is every write that the other servers acknowledged without this one: everything after zxid {}.\n\
+             LOST: every write that the other servers acknowledged without this one, that is, everything \
+             after zxid {}.\n\
              Servers of the old cluster cannot join the new one with the data they have. Make sure that none of them \
              runs any more: clients could still use it.",
             self.zxid

@@ -70,7 +70,7 @@ pub enum RestoreError {
 
 pub(super) fn remedy(error: &SnapshotError) -> &'static str {
     match error {
-        SnapshotError::Disk(_) => "give a file that can be read",
+        SnapshotError::Disk(_) => "specify a readable file",
         SnapshotError::Damage(_) => "take another copy of the snapshot, or an older one",
         SnapshotError::Newer { .. } => "use the release that has written it, or a later one",
     }
@@ -238,15 +238,15 @@ impl fmt::Display for RestoreReport {
             let ago = (clock::wall_ms() as u64).saturating_sub(self.created_ms) / 1000;
             writeln!(
                 f,
-                "  from {}, which was begun {ago} seconds ago and ends with zxid {snapshot_zxid}; {znodes} znodes",
+                "  from {}, which was started {ago} seconds ago and ends with zxid {snapshot_zxid}; {znodes} znodes",
                 snapshot.display()
             )?;
         }
-        writeln!(f, "  zxids go on after {zxid}: no client has seen a later one")?;
+        writeln!(f, "  zxids continue after {zxid}: no client has seen a later one")?;
         if self.ended_sessions > 0 {
             writeln!(
                 f,
-                "  ended {}, with {}: clients that come back are told that their sessions expired",
+                "  ended {}, with {}: reconnecting clients will find their sessions expired",
                 counted(self.ended_sessions, "session"),
                 counted(self.ended_ephemerals, "ephemeral znode")
             )?;
@@ -254,7 +254,7 @@ impl fmt::Display for RestoreReport {
         if self.sessions > 0 {
             writeln!(
                 f,
-                "  kept {} for clients that come back within their timeouts",
+                "  kept {} for clients that reconnect within their timeouts",
                 counted(self.sessions, "session")
             )?;
         }

@@ -129,7 +129,7 @@ fn a_server_that_answers_wrongly_gets_no_link_and_is_dialed_ever_less_often() {
     }
     // Pauses of 10, 20 and 40 ms, less their jitter.
     assert!(since.elapsed() >= Duration::from_millis(52));
-    assert!(log.count("it chose version") > 0 && one.events.try_recv().is_err(), "{}", log.text());
+    assert!(log.count("the peer chose version") > 0 && one.events.try_recv().is_err(), "{}", log.text());
 }
 
 fn connect(server: &Server) -> TcpStream {
@@ -174,10 +174,10 @@ fn damaged_frames_end_the_link_and_are_told_once() {
         // Frames before the corruption are delivered, later ones are not.
         assert_eq!(one.wait_frames(2, 1), ["good"]);
     }
-    let told = "damaged bytes came from a server, closing the connection: a frame of 4 bytes does not match its \
-                checksum; if this comes again, look for faulty memory or network hardware between the two server=2";
+    let told = "received corrupt data from a server, closing the connection: a frame of 4 bytes does not match its \
+                checksum; if this recurs, check for faulty memory or network hardware between the two server=2";
     assert_eq!(log.count(told), 1, "{}", log.text());
-    assert_eq!(log.count("let in again"), 1, "{}", log.text());
+    assert_eq!(log.count("accepted again"), 1, "{}", log.text());
 }
 
 #[test]
@@ -204,14 +204,14 @@ fn strangers_are_turned_away() {
     let answer =
         Greeting::Answer { hello: hello(2, 1), version: PROTOCOL.newest, standing: Standing::Member };
     for (bytes, told) in [
-        (&b"GET / HTTP/1.1\r\n\r\n"[..], "it does not speak Ostler's peer protocol"),
-        (&damaged, "its introduction is damaged: a frame of"),
+        (&b"GET / HTTP/1.1\r\n\r\n"[..], "the peer does not use Ostler's peer protocol"),
+        (&damaged, "the handshake message is corrupt: a frame of"),
         (
             &long,
-            "its introduction is damaged: a frame claims to be 1048576 bytes long (1 to 65536 are possible)",
+            "the handshake message is corrupt: a frame claims to be 1048576 bytes long (1 to 65536 are possible)",
         ),
-        (&senseless, "its introduction makes no sense: it is neither a Hello nor a refusal"),
-        (&greeting(&answer), "it introduced itself out of turn"),
+        (&senseless, "the handshake message is invalid: it is neither a Hello nor a refusal"),
+        (&greeting(&answer), "the peer sent an unexpected handshake message"),
     ] {
         let mut stream = TcpStream::connect(one.address()).unwrap();
         stream.write_all(bytes).unwrap();
@@ -220,7 +220,7 @@ fn strangers_are_turned_away() {
     }
     // A silent connection times out.
     wait_closed(TcpStream::connect(one.address()).unwrap());
-    log.wait("it did not introduce itself within two seconds");
+    log.wait("the handshake timed out after two seconds");
     link_to(&one);
 }
 
@@ -229,7 +229,7 @@ fn a_crowd_of_strangers_does_not_stop_the_others_for_long() {
     let log = Log::start();
     let (one, mut two) = (Server::new(1), Server::new(2));
     let crowd: Vec<_> = (0..100).map(|_| TcpStream::connect(one.address()).unwrap()).collect();
-    log.wait("too many connections to the quorum port that do not introduce themselves");
+    log.wait("too many connections to the quorum port without a handshake");
     two.peers.set_targets(vec![one.target()]);
     two.wait_up(1);
     drop(crowd);
@@ -311,7 +311,7 @@ fn a_link_that_is_cut_comes_back_and_nobody_is_gone() {
     // Data from the receiving side of a link is a protocol error.
     (&link).write_all(b"x").unwrap();
     one.wait_down(2);
-    log.wait("the link to a server is lost: the other side sent something, which it must not");
+    log.wait("the link to a server is lost: the peer sent unexpected data on a one-way link");
     // The process ends: first its connections, then its listener.
     let link = accept_link(&listener, 2);
     one.wait_up(2);

@@ -145,7 +145,7 @@ fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
     let blocked = TcpListener::bind(moved).unwrap();
     let at = |port| ListenAddress { host: Some("127.0.0.1".to_owned()), port };
     two.peers.listen_also(vec![at(two.address().port()), at(ports[0])]);
-    log.wait("it goes on listening where it did");
+    log.wait("still listening on the previous address");
     two.peers.set_members("server.2=moved".to_owned());
     one.peers.set_targets(vec![target(2, moved)]);
     assert_eq!(one.send(&two, b"x"), Sent::Queued);
@@ -160,7 +160,7 @@ fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
     let mut four = Server::new(4);
     four.peers.set_targets(vec![two.target()]);
     four.wait_up(2);
-    assert_eq!(log.count("it goes on listening where it did"), 1, "{}", log.text());
+    assert_eq!(log.count("still listening on the previous address"), 1, "{}", log.text());
 }
 
 #[test]

@@ -177,8 +177,8 @@ fn an_id_whose_first_owner_is_connected() {
     // The second server is admitted after the first exits.
     drop(first);
     second.wait_up(1);
-    log.wait("the server is reached again server=1");
-    log.wait("the server is let in again server=2");
+    log.wait("the server is reachable again server=1");
+    log.wait("the server is accepted again server=2");
 }
 
 #[test]

@@ -179,7 +179,9 @@ fn the_secret_goes_only_where_the_membership_says_that_a_server_is() {
     let two = ensemble.start_as(&[], PROTOCOL, Myself { incarnation: 9, ..myself(2) });
     one.peers.set_targets(vec![two.target()]);
     two.peers.set_targets(vec![one.target()]);
-    log.wait("server 2 does not know the secret of the ensemble yet; server 1 brings it to where the membership says");
+    log.wait(
+        "server 2 does not know the secret of the ensemble yet; server 1 sends it to the membership address",
+    );
     assert!(!ensemble.directory(2).join(SECRET_FILE).exists());
     ensemble.join(&[&one, &two]);
     ensemble.secret(2);

@@ -155,7 +155,7 @@ fn a_transfer_that_is_cut_again_and_again_goes_on_where_it_was() {
     let offset = |line: &str| line.rsplit_once("offset=").unwrap().1.parse::<u64>().unwrap();
     assert!(starts.iter().map(|line| offset(line)).is_sorted(), "{starts:?}");
     assert!(offset(starts.last().unwrap()) > 5 << 20);
-    let told = "a snapshot broke off, going on: the connection ended in the middle of a frame";
+    let told = "snapshot download interrupted, resuming: the connection ended in the middle of a frame";
     assert_eq!(log.count(told), 1, "{}", log.text());
 }
 
@@ -192,7 +192,7 @@ fn bytes_changed_on_their_way_are_fetched_again() {
         two.peers.fetch_snapshot(1.into(), one.node_id(), info.ticket(), store.receive(20).unwrap());
         two.fetched(info.ticket()).adopt(identity(2), &info.ticket()).unwrap();
     }
-    assert_eq!(log.count("bytes were damaged on their way: a frame of"), 1, "{}", log.text());
+    assert_eq!(log.count("data was corrupted in transit: a frame of"), 1, "{}", log.text());
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn attempts_that_bring_nothing_are_given_up() {
     let error = two.fetch_failed(info.ticket());
     assert_eq!(
         error.to_string(),
-        "given up after 10 attempts that brought nothing, the last because the connection ended in the middle of a \
+        "failed after 10 attempts without progress; last error: the connection ended in the middle of a \
          frame"
     );
     wait_empty(&disk);

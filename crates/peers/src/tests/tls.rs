@@ -123,16 +123,15 @@ fn plain_text_and_tls_do_not_meet_and_both_logs_say_why() {
     let files = Files::new();
     let (plain, secure) = (Server::new(1), files.start(2, ONLY_TLS, &files.issue("127.0.0.1")));
     plain.peers.set_targets(vec![secure.target()]);
-    let reason =
-        "server 1 speaks plain text, and server 2 takes only TLS; remedy: set sslQuorum=true on server 1";
+    let reason = "server 1 uses plaintext, but server 2 requires TLS; remedy: set sslQuorum=true on server 1";
     log.wait(&format!("refused a server: {reason}"));
     log.wait(&format!("{} refuses this server: {reason}", secure.address()));
     plain.peers.set_targets(Vec::new());
     secure.peers.set_targets(vec![plain.target()]);
     log.wait(
-        "closed a connection to the quorum port: it speaks TLS, which this server does not take from others",
+        "closed a connection to the quorum port: the peer uses TLS, which is not enabled on this quorum port",
     );
-    log.wait("but it ended the TLS handshake: it is just stopping, or takes plain text only. Remedy");
+    log.wait("but the peer aborted the TLS handshake: it is shutting down or accepts only plaintext. Remedy");
 }
 
 #[test]
@@ -169,7 +168,8 @@ fn a_certificate_must_be_for_the_host_that_the_membership_names() {
     let mut one = at_home(1, &right, NameCheck::Required);
     link(&mut one, &mut at_home(2, &right, NameCheck::Required));
     let third = at_home(3, &wrong, NameCheck::Off);
-    let reason = "the certificate of server 3 is for zk9.example.com, and the membership says that this server is at zk1.example.com";
+    let reason = "the certificate of server 3 is for zk9.example.com, but its address in the membership is \
+     zk1.example.com";
     third.peers.set_targets(vec![one.target()]);
     log.wait(&format!("refused a server: {reason}"));
     log.wait(&format!("refuses this server: {reason}"));

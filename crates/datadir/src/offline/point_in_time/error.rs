@@ -22,17 +22,17 @@ pub enum PastError {
         "the store has no snapshot: give the directory or the s3://BUCKET/PREFIX that the servers back up to"
     )]
     Empty,
-    #[error("the store has nothing of cluster {wanted:016x}. It has{}", Lines(.known))]
+    #[error("the store has no backup of cluster {wanted:016x}. It has{}", Lines(.known))]
     NoCluster { wanted: u64, known: Vec<Range> },
     #[error("the store has nothing from before {}. It has{}", Utc(*.at_ms), Lines(.known))]
     TooEarly { at_ms: i64, known: Vec<Range> },
     #[error(
-        "{0} is a single snapshot, which has one moment: for another one give the store that servers back up to"
+        "{0} is a single snapshot, which holds only one state: for another point in time, specify the backup store"
     )]
     SingleSnapshot(String),
-    #[error("{} is in the future. Without a time the newest state is taken", Utc(*.at_ms))]
+    #[error("{} is in the future. Omit the time to use the newest state", Utc(*.at_ms))]
     Future { at_ms: i64 },
-    #[error("the store has clusters that were there at the same time: say which with --cluster{}", Lines(.0))]
+    #[error("the store has clusters that overlap in time: choose one with --cluster{}", Lines(.0))]
     SeveralClusters(Vec<Range>),
     #[error("the store has no state after transaction {zxid}{}", Nearest(*.nearest))]
     NoTransaction { zxid: Zxid, nearest: Option<Zxid> },

@@ -141,7 +141,7 @@ pub fn find(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Option<
             if entry.index.0 > end {
                 break;
             }
-            tell(format_args!("looking at log entry {} of {end}", entry.index));
+            tell(format_args!("searching log entry {} of {end}", entry.index));
             let is_over = replay_until(&state, &entry, &mut |state| {
                 if is_beyond(state) {
                     return true;

@@ -308,7 +308,7 @@ impl Archive {
     }
 
     fn tell(&self, saved: &SavedSnapshot, state: SharedState) -> Past {
-        let state = Arc::into_inner(state).expect("nobody else has it").into_inner();
+        let state = Arc::into_inner(state).expect("the state has no other owner").into_inner();
         let index = state.applied_index().0;
         // Informational only, so errors are ignored.
         let next_ms =
@@ -357,7 +357,7 @@ impl fmt::Display for PastReport {
             self;
         write!(f, "cluster {cluster_id} as it was after {}, transaction {zxid}; ", Utc(*time_ms))?;
         match (next_ms, unknown_until_ms) {
-            (Some(next_ms), _) => write!(f, "the next entry of its log is of {}", Utc(*next_ms))?,
+            (Some(next_ms), _) => write!(f, "the next log entry is from {}", Utc(*next_ms))?,
             (None, Some(until_ms)) => write!(f, "the store has no log from there to {}", Utc(*until_ms))?,
             (None, None) => write!(f, "the store has nothing later")?,
         }

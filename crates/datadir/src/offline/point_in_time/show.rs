@@ -82,14 +82,15 @@ impl fmt::Display for Shown {
         let Shown { path, moment, znode, last_seen } = self;
         write!(f, "{path}: {moment}")?;
         let Some(znode) = znode else {
-            f.write_str("\nIt was not there")?;
+            f.write_str("\nThe znode did not exist")?;
             return match last_seen {
                 Some(Seen { zxid, time_ms, before_deletion, .. }) => {
-                    write!(f, ". It was there last at {}", Utc(*time_ms))?;
+                    write!(f, ". It last existed at {}", Utc(*time_ms))?;
                     match before_deletion {
                         Some(before) if before.zxid != *zxid => write!(
                             f,
-                            ", and what was below it went before: --zxid {} is the state before that began, of {}",
+                            ", and its descendants were deleted earlier: --zxid {} is the state before the \
+                             deletion began, at {}",
                             before.zxid,
                             Utc(before.time_ms)
                         ),

@@ -26,7 +26,7 @@ pub enum MigrationError {
     /// There is no snapshot, and the log does not reach back to the beginning.
     #[error(
         "there is no snapshot, and the log begins with transaction {first}: what came before is missing; import from the \
-         files of another server, or from a backup; --ignore-gaps goes on without it"
+         files of another server, or from a backup; --ignore-gaps continues without it"
     )]
     NoBeginning {
         /// The first transaction there is.
@@ -71,7 +71,8 @@ pub enum MigrationError {
     /// Transactions are missing.
     #[error(
         "{}: transaction {next} follows {last}, so some between them are missing; look for a log file that was moved or \
-         deleted, or import from the files of another server; --ignore-gaps goes on without them, as ZooKeeper would",
+         deleted, or import from the files of another server; --ignore-gaps continues without them, as \
+         ZooKeeper would",
         file.display()
     )]
     Gap {
@@ -84,9 +85,9 @@ pub enum MigrationError {
     },
     /// The log ends before the snapshot's last transaction.
     #[error(
-        "the log ends with transaction {last}, but there is a snapshot with some up to {needed}: log files are \
+        "the log ends with transaction {last}, but a snapshot contains transactions up to {needed}: log files are \
          missing; give the dataLogDir of zoo.cfg with --log-dir, or import from the files of another server; \
-         --ignore-gaps goes on without them, as ZooKeeper would"
+         --ignore-gaps continues without them, as ZooKeeper would"
     )]
     LogTooShort {
         /// The last transaction of the log.
@@ -96,7 +97,7 @@ pub enum MigrationError {
     },
     /// The files are readable, but do not form a valid tree.
     #[error(
-        "what the files hold makes no tree: {0}; import from the files of another server of the ensemble"
+        "the files do not contain a valid tree: {0}; import from the files of another server of the ensemble"
     )]
     Content(#[from] ostler_tree::ImportError),
     /// An error specific to ClickHouse Keeper's files.

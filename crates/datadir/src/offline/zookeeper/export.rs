@@ -58,7 +58,7 @@ pub fn export_zookeeper(
     let file = work.join(&name);
     write(&state, &file, tell).map_err(refused("write", &file))?;
     sync(&work)?;
-    fs::rename(&work, &last_name).map_err(refused("name", &last_name))?;
+    fs::rename(&work, &last_name).map_err(refused("rename to", &last_name))?;
     sync(into)?;
     Ok(ExportReport {
         snapshot: last_name.join(name),

@@ -67,7 +67,7 @@ fn is_same(one: &Path, other: &Path) -> bool {
 fn version_2(dir: &Path) -> Result<PathBuf, MigrationError> {
     let below = dir.join(VERSION_2);
     // An unreadable file is not a missing one.
-    let is_there = below.try_exists().map_err(refused("look at", &below))?;
+    let is_there = below.try_exists().map_err(refused("access", &below))?;
     Ok(if is_there { below } else { dir.to_owned() })
 }
 

@@ -160,8 +160,8 @@ pub fn import_zookeeper(options: &ImportOptions, tell: Tell<'_>) -> Result<Impor
     let mut replayed = source.replay(options.ignore_gaps, &mut *tell)?;
     if source.was_written_since(began) {
         replayed.notes.push(format!(
-            "{origin} has written to its log meanwhile, so it is running: good for a rehearsal, but what it writes from \
-             now on is missing here"
+            "{origin} has written to its log meanwhile, so it is running: this import is usable for a \
+             rehearsal, but lacks all later writes"
         ));
     }
     fill(target, origin, replayed, options, tell)
@@ -247,8 +247,8 @@ fn gather(origin: Origin, replayed: Replayed, into: &Path) -> Result<Gathered, M
     }
     for scheme in unknown_schemes {
         notes.push(format!(
-            "access control lists name identities of scheme {scheme}, which no client can have here: what is allowed to \
-             nobody else only the super user can do"
+            "access control lists name identities of scheme {scheme}, which no client can have here: \
+             operations granted only to them require the super user"
         ));
     }
     let (znodes, ephemerals) = (state.node_count() - 1, state.ephemeral_count());
@@ -304,7 +304,7 @@ impl fmt::Display for ImportReport {
         let ImportReport { origin, snapshot, transactions, zxid, znodes, ephemerals, sessions, .. } = self;
         writeln!(f, "{}: cluster {}", self.data_dir.display(), self.cluster_id)?;
         if *origin == Origin::Export {
-            writeln!(f, "  from an export; zxids go on after {zxid}: no client has seen a later one")?;
+            writeln!(f, "  from an export; zxids continue after {zxid}: no client has seen a later one")?;
         } else {
             let snapshot = snapshot.as_deref().unwrap_or("an empty server");
             writeln!(f, "  from {snapshot} and {transactions} transactions after it, up to zxid {zxid}")?;
@@ -343,9 +343,9 @@ impl fmt::Display for ImportReport {
         for note in &self.notes {
             writeln!(f, "  note: {note}")?;
         }
-        write!(f, "Start a server with this dataDir; never again the old one at the same time.")?;
+        write!(f, "Start a server with this dataDir. Never run the old server at the same time.")?;
         if *sessions > 0 {
-            write!(f, " Sessions go on if their clients come back within their timeouts.")?;
+            write!(f, " Sessions are kept if their clients reconnect within their timeouts.")?;
         }
         Ok(())
     }

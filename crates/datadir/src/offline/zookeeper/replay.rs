@@ -74,8 +74,9 @@ pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result
     let log_end = replay.log_end;
     if log_end < zxid && is_transaction(zxid) && files.logs.last().is_some_and(|&(first, _)| first <= zxid) {
         replay.replayed.notes.push(format!(
-            "the log ends with transaction {log_end}, before the snapshot was made: if the server had not just got that \
-             from another one, this is an old log, and the new one is missing (dataLogDir of zoo.cfg, --log-dir)"
+            "the log ends with transaction {log_end}, before the snapshot was made: unless the server had \
+             just received that snapshot from another one, this is an old log, and the new one is missing \
+             (dataLogDir of zoo.cfg, --log-dir)"
         ));
     }
     let last = replay.replayed.last.zxid;
@@ -120,7 +121,7 @@ impl Start {
             match load(path, name.compression, &mut *tell)? {
                 Ok((importer, written_until)) => {
                     let passed_over = |(file, problem): &(PathBuf, SnapshotProblem)| {
-                        format!("passed over {}: {problem}", file.display())
+                        format!("skipped {}: {problem}", file.display())
                     };
                     return Ok(Start {
                         importer,
@@ -195,7 +196,8 @@ impl Replay {
         replayed.is_as_noted = digest.map(|expected| expected == found);
         if let Some(expected) = digest.filter(|&expected| expected != found) {
             replayed.notes.push(format!(
-                "the tree has digest {found:016x}, but ZooKeeper noted {expected:016x} after this transaction: compare \
+                "the tree has digest {found:016x}, but ZooKeeper recorded {expected:016x} after this \
+                 transaction: compare \
                  with another server of the ensemble before you use it"
             ));
         }
@@ -224,7 +226,7 @@ impl Replay {
         }
         if let Some(end) = reader.end().filter(|end| end.is_torn) {
             self.replayed.notes.push(format!(
-                "{} ends with a write that was interrupted, at byte {}; nobody was told that it was done",
+                "{} ends with an interrupted write at byte {}; that write was never acknowledged",
                 path.display(),
                 end.offset
             ));

@@ -224,7 +224,10 @@ fn a_torn_end_is_normal_and_damage_before_it_is_not() {
     damaged[end - 3] ^= 1;
     fs::write(&log, &damaged).unwrap();
     let error = read(copy.path(), false).map(drop).unwrap_err().to_string();
-    assert!(error.contains("log.26: the file is corrupt at byte") && error.contains("truncate -s"), "{error}");
+    assert!(
+        error.contains("log.26: the file is corrupt at byte") && error.contains("truncate -s"),
+        "{error}"
+    );
 }
 
 fn import(from: &Path, into: &Path) -> Result<ImportReport, MigrationError> {

@@ -11,7 +11,7 @@ pub enum KeeperError {
     #[error(
         "{}: entry {next} of the log follows {last}, so some between them are missing; if the log is in another directory \
          (log_storage_path of Keeper), give it with --log-dir; otherwise import from the files of another server; \
-         --ignore-gaps goes on without them", file.display()
+         --ignore-gaps continues without them", file.display()
     )]
     Gap {
         /// The file in which the gap was found.
@@ -24,7 +24,7 @@ pub enum KeeperError {
     /// The log ends before the last entry of a snapshot that cannot be used.
     #[error(
         "the log ends with entry {last}, but there is a snapshot up to {needed}, which cannot be used: import from the \
-         files of another server; --ignore-gaps goes on without what is missing"
+         files of another server; --ignore-gaps continues without what is missing"
     )]
     LogTooShort {
         /// The last entry of the log.
@@ -41,8 +41,8 @@ pub enum KeeperError {
     Entry { file: PathBuf, index: u64, source: DecodeError },
     /// A sequence number exceeds ZooKeeper's 32-bit range.
     #[error(
-        "the next sequential znode below {path:?} has number {next}, and ZooKeeper's protocol ends at 2147483647; have its \
-         owner begin with a new parent, then import again"
+        "the next sequential znode below {path:?} has number {next}, which exceeds ZooKeeper's limit of \
+         2147483647; switch the application to a new parent, then import again"
     )]
     Counter { path: String, next: i64 },
 }

@@ -51,7 +51,7 @@ fn below(dir: &Path, names: &[&str]) -> Result<PathBuf, MigrationError> {
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             // An unreadable directory is not a missing one.
-            Err(error) => return Err(refused("look at", &below)(error).into()),
+            Err(error) => return Err(refused("access", &below)(error).into()),
         }
     }
     Ok(dir.to_owned())

@@ -55,7 +55,8 @@ pub(in crate::offline::zookeeper) fn replay(
     let is_as_noted = storage.is_as_noted();
     if is_as_noted == Some(false) {
         notes.push(
-            "the znodes are not those that Keeper noted after its last request: compare with another server before you use \
+            "the znodes do not match the digest that Keeper recorded after its last request: compare with \
+             another server before you use \
              them, or let Keeper write a snapshot (`echo csnp | nc SERVER PORT`), stop it, and import again"
                 .to_owned(),
         );
@@ -78,9 +79,8 @@ fn start(files: &KeeperFiles, notes: &mut Vec<String>, tell: Tell<'_>) -> Result
         });
         match read {
             Ok((storage, position)) => {
-                let passed_over = unusable
-                    .iter()
-                    .map(|(file, problem)| format!("passed over {}: {problem}", file.display()));
+                let passed_over =
+                    unusable.iter().map(|(file, problem)| format!("skipped {}: {problem}", file.display()));
                 notes.extend(passed_over);
                 let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
                 return Ok((storage, position, name));
@@ -131,7 +131,7 @@ impl Runs {
             }
             if let Some(end) = reader.end().filter(|end| end.is_torn) {
                 notes.push(format!(
-                    "{} ends with a write that was interrupted, at byte {}; nobody was told that it was done",
+                    "{} ends with an interrupted write at byte {}; that write was never acknowledged",
                     path.display(),
                     end.offset
                 ));

@@ -61,7 +61,7 @@ fn missing_files_of_keeper_are_noticed() {
     let newer = dir.path().join("snapshots/snapshot_53_00ff.bin.zstd");
     fs::write(&newer, b"half").unwrap();
     let notes = read(&dir, false).unwrap().1;
-    assert!(notes[0].starts_with("passed over "), "{notes:?}");
+    assert!(notes[0].starts_with("skipped "), "{notes:?}");
     fs::rename(&newer, newer.with_file_name("snapshot_54.bin")).unwrap();
     let error = refused(&dir);
     assert!(

@@ -1,5 +1,6 @@
 //! The data directory of a server: recovery at startup, and the commands that work on the data of a stopped server.
 
+mod error;
 pub mod lost_data;
 pub mod member;
 pub mod new_tree;
@@ -9,3 +10,6 @@ pub mod snapshot_purge;
 pub mod take_over;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+
+/// Work directory in which `new_data` builds [`SUBDIRECTORY`](ostler_storage::SUBDIRECTORY).
+const UNFINISHED: &str = "ostler.importing";

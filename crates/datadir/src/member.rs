@@ -13,10 +13,10 @@ use ostler_storage::{DataDir, Identity};
 use ostler_tree::State;
 use ostler_types::ServerId;
 
-use crate::lost_data;
 use crate::offline::{NewDataError, new_data};
-use crate::recovery::{self, Recovered, RecoveryError, UNFINISHED};
+use crate::recovery::{self, Recovered, RecoveryError};
 use crate::take_over::{self, Volume, Zookeepers};
+use crate::{UNFINISHED, lost_data};
 
 /// Startup state of a server that is configured as an ensemble member.
 pub struct Member<'a> {

@@ -12,99 +12,12 @@ use ostler_node::{DataError, Home};
 use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_storage::{
-    DataDir, DataDirError, DiskError, ExpectIdentity, Identity, LogOptions, RealDisk, RecoverError,
-    SUBDIRECTORY, SnapshotError, SnapshotInfo, SnapshotReader,
+    DataDir, ExpectIdentity, Identity, LogOptions, RealDisk, SUBDIRECTORY, SnapshotInfo, SnapshotReader,
 };
 use ostler_tree::State;
 
-use crate::offline::MigrationError;
-
-/// The server cannot start from the data directory. The directory is unchanged.
-#[derive(Debug, thiserror::Error)]
-pub enum RecoveryError {
-    /// The directory is in use, corrupt or unreadable.
-    #[error(transparent)]
-    Data(#[from] DataError),
-    /// A directory is missing and must not be created.
-    #[error("{} does not exist and datadir.autocreate is false; create it, or correct dataDir or dataLogDir", .0.display())]
-    Missing(PathBuf),
-    /// An import or restore is incomplete, and starting empty would look like data loss.
-    #[error(
-        "the data in {} is not complete. Remedy: run `ostler import-zookeeper` or `ostler snapshot restore` again, or \
-         remove {UNFINISHED} there to start without its data", .0.display()
-    )]
-    Unfinished(PathBuf),
-    /// A member's data, with a configuration that names no member.
-    #[error(
-        "{} has the data of a server that belongs to an ensemble with others, and the configuration has no server.N \
-         lines: write them for all its servers; or, if the others are permanently lost, see `ostler \
-         recover --help`", .0.display()
-    )]
-    NoServerLines(PathBuf),
-    /// A volume of another ensemble is mounted by mistake.
-    #[error(
-        "{} has the data of another ensemble (cluster {cluster_id:016x}), which is left unchanged. Remedy: mount this server's \
-         own volume, or an empty one", dir.display()
-    )]
-    OtherEnsemble { dir: PathBuf, cluster_id: u64 },
-    /// The files of ZooKeeper cannot be taken over.
-    #[error("cannot take over the data of ZooKeeper: {0}")]
-    TakeOver(Box<MigrationError>),
-    /// The fence cannot be written.
-    #[error(
-        "cannot keep ZooKeeper from starting on its outdated files: {0}. Remedy: let this server's user write to `version-2`, \
-         or move that directory away"
-    )]
-    NoFence(DiskError),
-    /// ZooKeeper has written to its files since the take-over.
-    #[error(
-        "ZooKeeper has written {} after this server had taken its data over, so each has writes that the other lacks. Remedy: \
-         stop all servers. To keep ZooKeeper's data, move everything named `ostler*` out of their dataDir \
-         and dataLogDir; \
-         to keep Ostler's, move `version-2` away", .0.display()
-    )]
-    ZooKeeperWentOn(PathBuf),
-    /// ZooKeeper's files were put beside data that did not come from them.
-    #[error(
-        "{} is data of ZooKeeper that is newer than this server's own data, and was never taken over. Remedy: stop all servers. \
-         To use ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; to keep Ostler's, move \
-         `version-2` away", .0.display()
-    )]
-    ZooKeeperDataAppeared(PathBuf),
-    /// A standalone server has lost its writes since it took over ZooKeeper's data.
-    #[error(
-        "the data that this server has written since it took over that of ZooKeeper is gone. Remedy: bring {SUBDIRECTORY} back, \
-         or restore a backup; or remove {}, to start from ZooKeeper's old data again", .0.display()
-    )]
-    TakenOverAndLost(PathBuf),
-}
-
-impl From<DataDirError> for RecoveryError {
-    fn from(error: DataDirError) -> RecoveryError {
-        RecoveryError::Data(error.into())
-    }
-}
-
-impl From<RecoverError> for RecoveryError {
-    fn from(error: RecoverError) -> RecoveryError {
-        RecoveryError::Data(error.into())
-    }
-}
-
-impl From<SnapshotError> for RecoveryError {
-    fn from(error: SnapshotError) -> RecoveryError {
-        RecoveryError::Data(error.into())
-    }
-}
-
-impl From<DiskError> for RecoveryError {
-    fn from(error: DiskError) -> RecoveryError {
-        RecoveryError::Data(error.into())
-    }
-}
-
-/// Work directory in which `new_data` builds [`SUBDIRECTORY`](ostler_storage::SUBDIRECTORY).
-pub(crate) const UNFINISHED: &str = "ostler.importing";
+use crate::UNFINISHED;
+pub use crate::error::RecoveryError;
 
 /// The data recovered at startup.
 pub struct Recovered {

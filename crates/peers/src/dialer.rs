@@ -16,12 +16,11 @@ use crate::frame::FrameReader;
 use crate::greet::{self, Answer, GreetError, Said};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode};
 use crate::judge::judge;
-use crate::links::{LinkEnd, LinkQueue};
+use crate::links::{LinkEnd, LinkQueue, Linked};
 use crate::proof::{self, Mark, Transcript};
-use crate::question::Linked;
 use crate::shared::Shared;
 use crate::socket::{self, Stream};
-use crate::{PeerEvent, PeerTarget, Standing, secure};
+use crate::{PeerEvent, PeerTarget, Standing, certificate, secure};
 
 /// The backoff starts at zero, continues with this value, and doubles up to [`LONGEST_PAUSE`].
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
@@ -361,7 +360,7 @@ pub async fn reach(
     let greet = |error| DialError::Greet { address, error };
     let mut stream = secure::connect(shared.handshakes.as_ref(), stream, address).await.map_err(greet)?;
     let refuse = |refusal| DialError::RefusedByUs { address, refusal };
-    secure::judge(shared, &stream, address, server_id).await.map_err(refuse)?;
+    certificate::check(shared, &stream, address, server_id).await.map_err(refuse)?;
     let mine = shared.hello(server_id, purpose);
     let mut said = Greeting::Hello(mine.clone()).encode();
     let secrets = shared.trust.secrets();

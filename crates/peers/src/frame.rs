@@ -10,7 +10,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use subtle::ConstantTimeEq;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::proof::{MARK, Mark};
 
@@ -182,6 +182,21 @@ impl FrameReader {
         }
         Ok(n == expected.len())
     }
+}
+
+/// Writes and flushes one frame, with its MAC if there is one.
+pub(crate) async fn write_frame(
+    stream: &mut (impl AsyncWrite + Unpin),
+    mark: &mut Option<Mark>,
+    payload: &[u8],
+) -> std::io::Result<()> {
+    let header: [u8; FRAME_HEADER] = frame_header(payload);
+    stream.write_all(&header).await?;
+    stream.write_all(payload).await?;
+    if let Some(mark) = mark {
+        stream.write_all(&mark.next(payload)).await?;
+    }
+    stream.flush().await
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Inbound connections: accepts them, performs the handshake and receives frames.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ostler_platform::log_rate_limit::{self, Line};
-use ostler_types::ServerId;
 use tokio::io::AsyncRead;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_local};
 
 use crate::complaints::About;
@@ -21,121 +20,15 @@ use crate::greet::{self, GreetError, Said};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
 use crate::judge::judge;
 use crate::proof::{self, Mark, Transcript};
-use crate::question::{self, Linked};
 use crate::shared::Shared;
 use crate::socket::{self, Stream};
-use crate::{PeerEvent, Standing, secure, transfer};
+use crate::{Credit, PeerEvent, Standing, certificate, question, secure, transfer};
 
 /// Maximum number of connections that have not completed the handshake; one more closes the oldest. An ensemble needs
 /// only a few, during startup.
 pub const STRANGERS: usize = 64;
 /// Delay after an accept error that would recur immediately, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// Receive buffer capacity held by frames until they are processed.
-#[derive(Debug)]
-pub struct Credit(#[expect(dead_code, reason = "the permit is released on drop")] OwnedSemaphorePermit);
-
-/// The inbound links, at most one per server id.
-#[derive(Default)]
-pub struct Connected {
-    by_server: HashMap<ServerId, Incoming>,
-    /// Node id and incarnation of the last superseded process of each server.
-    replaced: HashMap<ServerId, (u64, u64)>,
-    counter: u64,
-}
-
-struct Incoming {
-    node_id: u64,
-    incarnation: u64,
-    address: SocketAddr,
-    is_proven: bool,
-    /// Aborts the task that reads the link.
-    task: AbortHandle,
-    /// Distinguishes this connection from the next one of the same server.
-    number: u64,
-}
-
-impl Connected {
-    /// The server id and node id of each link.
-    pub fn nodes(&self) -> impl Iterator<Item = (ServerId, u64)> {
-        self.by_server.iter().map(|(&server_id, incoming)| (server_id, incoming.node_id))
-    }
-
-    /// Checks a new connection against the existing links. Of two processes with the same node id, the one that answers
-    /// at the server's address (`dialed`) is admitted, and otherwise the later one.
-    fn admit(&self, hello: &Hello, dialed: Option<&Linked>) -> Result<(), Refusal> {
-        let from = &hello.from;
-        let Some(first) = self.by_server.get(&from.server_id) else { return Ok(()) };
-        let refuse = |code, reason| Err(Refusal { code, reason });
-        if first.node_id != from.node_id {
-            return refuse(
-                RefusalCode::OtherDisk,
-                format!(
-                    "server {} is already connected from {} with another disk (node {:016x}, not {:016x}); remedy: \
-                     give each server its own myid, or stop the other one if this one is to take its place",
-                    from.server_id, first.address, first.node_id, from.node_id
-                ),
-            );
-        }
-        if first.incarnation != from.incarnation
-            && self.replaced.get(&from.server_id) == Some(&(from.node_id, from.incarnation))
-            && dialed.is_none_or(|dialed| dialed.incarnation != from.incarnation)
-        {
-            return refuse(
-                RefusalCode::Copied,
-                format!(
-                    "server {} runs twice with the disk of node {:016x}, also at {}: its data directory was copied; \
-                     remedy: stop one of the two and empty its dataDir and dataLogDir",
-                    from.server_id, from.node_id, first.address
-                ),
-            );
-        }
-        Ok(())
-    }
-
-    /// Registers a link and closes the server's previous one. Returns the link's number.
-    fn enter(&mut self, hello: &Hello, address: SocketAddr, is_proven: bool, task: AbortHandle) -> u64 {
-        self.counter += 1;
-        let (number, from) = (self.counter, &hello.from);
-        let Myself { node_id, incarnation, .. } = *from;
-        let incoming = Incoming { node_id, incarnation, address, is_proven, task, number };
-        if let Some(before) = self.by_server.insert(from.server_id, incoming) {
-            before.task.abort();
-            if before.incarnation != from.incarnation {
-                self.replaced.insert(from.server_id, (before.node_id, before.incarnation));
-            }
-        }
-        number
-    }
-
-    fn leave(&mut self, server_id: ServerId, number: u64) {
-        if self.by_server.get(&server_id).is_some_and(|incoming| incoming.number == number) {
-            self.by_server.remove(&server_id);
-        }
-    }
-
-    /// Closes all unauthenticated links.
-    pub(crate) fn close_unproven(&mut self) {
-        for (_, incoming) in self.by_server.extract_if(|_, incoming| !incoming.is_proven) {
-            incoming.task.abort();
-        }
-    }
-
-    /// Closes the links of all servers that are not `wanted`.
-    pub fn keep(&mut self, wanted: impl Fn(ServerId) -> bool) {
-        for (_, incoming) in self.by_server.extract_if(|&server, _| !wanted(server)) {
-            incoming.task.abort();
-        }
-    }
-
-    /// Closes all inbound links.
-    pub(crate) fn close_all(&mut self) {
-        for (_, incoming) in self.by_server.drain() {
-            incoming.task.abort();
-        }
-    }
-}
 
 const TOO_MANY: Line =
     Line::warning("too many connections to the quorum port without a handshake: closing the oldest");
@@ -286,7 +179,7 @@ async fn meet(
     let mut mine = shared.hello(hello.from.server_id, hello.purpose);
     let secrets = shared.trust.secrets();
     let common = shown.as_ref().and_then(|shown| shown.in_hello(&payload, &secrets));
-    let secured = secure::judge(shared, stream, address, hello.from.server_id).await;
+    let secured = certificate::check(shared, stream, address, hello.from.server_id).await;
     let judged = secured.and_then(|()| judge(&mine, &hello)).and_then(|version| {
         if common.is_none() {
             shared.trust.admit_unproven(&mine, &hello, shown.as_ref())?;
@@ -445,6 +338,7 @@ mod tests {
 
     use super::super::frame::frame_header;
     use super::*;
+    use crate::inbound_links::Connected;
 
     #[tokio::test]
     async fn what_is_not_dealt_with_takes_room() {

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,7 +19,6 @@ use tokio::sync::Notify;
 
 use crate::frame::{FRAME_HEADER, MAX_FRAME_BYTES, frame_header};
 use crate::proof::{MARK, Mark};
-use crate::question::Linked;
 use crate::socket::Writer;
 
 /// Frames up to this size are coalesced into one write; longer ones are written without copying.
@@ -34,7 +34,7 @@ const AT_ONCE_BYTES: usize = 64 << 10;
 pub enum Delivery {
     /// Drop the frame and keep the link.
     MayDrop,
-    /// Close the link, so that [`PeerEvent::Down`](super::PeerEvent::Down) reports the loss.
+    /// Close the link, so that [`PeerEvent::Down`](crate::PeerEvent::Down) reports the loss.
     OrBreak,
 }
 
@@ -59,6 +59,17 @@ pub(crate) struct Links {
     pub linked: Mutex<BTreeMap<ServerId, Linked>>,
     /// Number of snapshots sent to other servers.
     pub snapshots_sent: Arc<AtomicU64>,
+}
+
+/// The peer of an outbound link.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Linked {
+    pub address: SocketAddr,
+    /// The negotiated protocol version.
+    pub version: u16,
+    /// The node and the process that answered at this address.
+    pub node_id: u64,
+    pub incarnation: u64,
 }
 
 /// State shared by the sending threads and the link's task.
@@ -99,7 +110,7 @@ struct Pen {
 /// The task's end of a link. While it exists frames can be sent.
 pub(crate) struct LinkQueue {
     node_id: u64,
-    /// As in [`PeerEvent::Up`](super::PeerEvent::Up).
+    /// As in [`PeerEvent::Up`](crate::PeerEvent::Up).
     pub number: u64,
     link: Arc<Link>,
     links: Arc<Links>,
@@ -143,7 +154,7 @@ impl Links {
         LinkQueue { node_id, number, link, links: Arc::clone(self) }
     }
 
-    /// See [`Peers::send`](super::Peers::send) and [`Peers::send_on`](super::Peers::send_on).
+    /// See [`Peers::send`](crate::Peers::send) and [`Peers::send_on`](crate::Peers::send_on).
     pub fn send(&self, node_id: u64, link: Option<u64>, frames: Vec<Bytes>, delivery: Delivery) -> Sent {
         let fits = |frame: &Bytes| (1..=MAX_FRAME_BYTES).contains(&frame.len());
         assert!(frames.iter().all(fits), "a frame has 1 to {MAX_FRAME_BYTES} bytes");

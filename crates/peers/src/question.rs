@@ -9,7 +9,6 @@
 //! Both are sent as frames. Responses are split into parts so that heartbeats can be sent in between.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,14 +23,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::dialer::{Place, reach};
-use crate::frame::FrameReader;
+use crate::frame::{FrameReader, write_frame};
 use crate::hello::Purpose;
+use crate::links::Linked;
 use crate::proof::Mark;
 use crate::shared::Shared;
-use crate::transfer::write_frame;
 
-/// Maximum number of concurrent requests in each direction. Further ones wait.
-pub const QUESTIONS: usize = 8;
 /// Timeout from a request to the end of its response.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Maximum size of a request, in bytes.
@@ -41,9 +38,6 @@ pub const MAX_ANSWER_BYTES: usize = 16 << 20;
 const PART_BYTES: usize = 256 << 10;
 /// First protocol version that supports requests.
 const ANSWERS: u16 = 4;
-
-/// Handler for requests. Runs on a blocking thread, and may be called concurrently.
-pub type Answering = dyn Fn(Bytes) -> Vec<u8> + Send + Sync;
 
 /// Frame types of a response.
 mod kind {
@@ -121,17 +115,6 @@ impl Question {
         let text = [&[1], text].concat();
         (Question { server_id, text, within: within.min(PATIENCE), answer }, Asked(asked))
     }
-}
-
-/// The peer of an outbound link.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Linked {
-    pub address: SocketAddr,
-    /// The negotiated protocol version.
-    pub version: u16,
-    /// The node and the process that answered at this address.
-    pub node_id: u64,
-    pub incarnation: u64,
 }
 
 /// Sends a request and delivers the response to the caller.

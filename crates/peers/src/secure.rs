@@ -5,15 +5,14 @@
 //! thread, like plaintext ones.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use ostler_config::{NameCheck, NameChecks, QuorumSecurity};
+use ostler_config::{NameChecks, QuorumSecurity};
 use ostler_platform::tls::{CertificateEnds, FIRST_BYTE, tell};
 use ostler_tls::rustls::{self, ClientConfig, InvalidMessage, ServerConfig};
-use ostler_tls::{ClientAuth, Reloader, Side, TlsError, explain, host_names, is_for_host, may_be_server};
-use ostler_types::ServerId;
+use ostler_tls::{ClientAuth, Reloader, Side, TlsError};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -22,12 +21,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::complaints::About;
 use crate::greet::GreetError;
-use crate::hello::{Refusal, RefusalCode};
-use crate::shared::Shared;
-use crate::socket::{Encrypted, Stream, look_up};
-use crate::{PeerAddress, PeerSettings};
+use crate::socket::{Encrypted, Stream};
+use crate::tls_error::{between_servers, tls_error};
 
 /// Timeout for a TLS handshake.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -37,10 +33,6 @@ const LINGER: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Audience of the certificate, for expiry warnings.
 const SHOWN_TO: &str = "other servers";
-/// Timeout for resolving a certificate's names while the peer waits for an answer.
-const LOOKUP: Duration = Duration::from_secs(1);
-/// Maximum number of a certificate's names that are resolved.
-const MOST_NAMES: usize = 8;
 
 /// Keys for connections between servers, and which of them must have TLS.
 #[derive(Debug)]
@@ -48,10 +40,10 @@ pub struct PeerTls {
     /// This server connects with TLS.
     connects: bool,
     /// This server also accepts plaintext.
-    takes_plain: bool,
+    pub(crate) takes_plain: bool,
     /// Set if every peer needs a valid certificate.
     pub is_closed: bool,
-    names: NameChecks,
+    pub(crate) names: NameChecks,
     /// Path of the trust store, for error messages.
     trust_store: Arc<str>,
     keys: Mutex<Keys>,
@@ -129,7 +121,7 @@ impl PeerTls {
 
 /// Handle to the TLS handshake thread. Dropping it stops the thread.
 pub struct Handshakes {
-    tls: Arc<PeerTls>,
+    pub(crate) tls: Arc<PeerTls>,
     thread: Handle,
     /// Never used for sending: the thread exits when this is dropped.
     _stop: oneshot::Sender<()>,
@@ -137,8 +129,8 @@ pub struct Handshakes {
 
 impl Handshakes {
     /// `None` without TLS.
-    pub fn start(settings: &PeerSettings) -> io::Result<Option<Handshakes>> {
-        let Some(tls) = settings.tls.clone() else { return Ok(None) };
+    pub fn start(tls: Option<Arc<PeerTls>>) -> io::Result<Option<Handshakes>> {
+        let Some(tls) = tls else { return Ok(None) };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = runtime.handle().clone();
@@ -250,116 +242,4 @@ fn failed(error: &io::Error, side: Side, trust_store: &str) -> GreetError {
         None if side == Side::Client => GreetError::TakesNoTls,
         None => GreetError::Closed,
     }
-}
-
-fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
-    error.get_ref()?.downcast_ref()
-}
-
-/// Adds cause and remedy to a TLS error. A peer that rejects our certificate reports that after the handshake.
-pub(crate) fn explained(error: io::Error, side: Side, trust_store: &str) -> io::Error {
-    match tls_error(&error) {
-        Some(tls) => io::Error::other(between_servers(tls, side, trust_store)),
-        None => error,
-    }
-}
-
-/// Rewords a client/server TLS error for a connection between two servers.
-fn between_servers(error: &rustls::Error, side: Side, trust_store: &str) -> String {
-    let text = explain(error, side, trust_store);
-    match side {
-        Side::Server => text.replace("the client", "the other server"),
-        Side::Client => text.replace("the server", "the other server").replace("this client", "this server"),
-    }
-}
-
-/// Checks that the encryption and certificate of `stream` are acceptable for server `server_id`.
-///
-/// # Errors
-/// The connection should be encrypted, or has the certificate of another server.
-pub async fn judge(
-    shared: &Shared,
-    stream: &Stream,
-    address: SocketAddr,
-    server_id: ServerId,
-) -> Result<(), Refusal> {
-    let Some(Handshakes { tls, .. }) = &shared.handshakes else { return Ok(()) };
-    let Stream::Tls(encrypted) = stream else {
-        if tls.takes_plain {
-            return Ok(());
-        }
-        let me = shared.server_id();
-        let reason = format!(
-            "server {server_id} uses plaintext, but server {me} requires TLS; remedy: set sslQuorum=true on server \
-             {server_id}, or portUnification=true on server {me} until that is done"
-        );
-        return Err(Refusal { code: RefusalCode::Tls, reason });
-    };
-    let Some(certificate) = encrypted.certificate() else { return Ok(()) };
-    if !may_be_server(certificate) {
-        let reason = format!(
-            "the certificate of server {server_id} is a client's: its extended key usage lacks server authentication; remedy: issue \
-             another"
-        );
-        return Err(Refusal { code: RefusalCode::Tls, reason });
-    }
-    let check = match encrypted.side {
-        Side::Server => tls.names.accepting,
-        Side::Client => tls.names.connecting,
-    };
-    if check == NameCheck::Off {
-        return Ok(());
-    }
-    let homes = shared.membership.homes(server_id);
-    // An unknown server has no expected host name. It does not become a member either.
-    if homes.is_empty() || homes.iter().any(|home| is_for_host(certificate, &home.host)) {
-        return Ok(());
-    }
-    let names = host_names(certificate);
-    let reason = mismatch(server_id, &names, &homes);
-    if check == NameCheck::Told && !shared.complaint_is_due(About::Certificate(server_id), &reason) {
-        return Ok(());
-    }
-    let is_same = timeout(LOOKUP, is_same_host(&names, &homes, address.ip()));
-    if tls.names.looks_up && is_same.await == Ok(true) {
-        return Ok(());
-    }
-    if check == NameCheck::Told {
-        tracing::warn!(
-            server = server_id.get(),
-            "{reason}. With ssl.quorum.hostnameVerification=true it would be refused"
-        );
-        return Ok(());
-    }
-    let reason = format!("{reason}, or set ssl.quorum.hostnameVerification=false");
-    Err(Refusal { code: RefusalCode::Tls, reason })
-}
-
-fn mismatch(server_id: ServerId, names: &[String], homes: &[PeerAddress]) -> String {
-    let shown: Vec<_> = names.iter().take(MOST_NAMES).map(|name| name.escape_debug().to_string()).collect();
-    let hosts: Vec<_> = homes.iter().map(|home| home.host.as_str()).collect();
-    format!(
-        "the certificate of server {server_id} is for {}, but its address in the membership is {}; remedy: \
-         issue one for \
-         that host",
-        if shown.is_empty() { "no host".to_owned() } else { shown.join(", ") },
-        hosts.join(", ")
-    )
-}
-
-/// Returns whether both a name in the certificate and a membership address resolve to `ip`. This lets a certificate for
-/// a host name match a `server.N` line with an IP address, and vice versa.
-async fn is_same_host(names: &[String], homes: &[PeerAddress], ip: IpAddr) -> bool {
-    let names = names.iter().map(String::as_str).filter(|name| !name.contains('*'));
-    leads_to(ip, homes.iter().map(|home| home.host.as_str())).await && leads_to(ip, names).await
-}
-
-async fn leads_to<'h>(ip: IpAddr, hosts: impl Iterator<Item = &'h str>) -> bool {
-    for host in hosts.take(MOST_NAMES) {
-        let found = look_up(&PeerAddress { host: host.to_owned(), port: 0 }).await.unwrap_or_default();
-        if found.iter().any(|address| address.ip().to_canonical() == ip.to_canonical()) {
-            return true;
-        }
-    }
-    false
 }

@@ -6,33 +6,26 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ostler_config::ListenAddress;
+use bytes::Bytes;
 use ostler_platform::bandwidth_limit::Pace;
 use ostler_storage::SnapshotStore;
 use ostler_types::ServerId;
-use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::{Notify, Semaphore};
-use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::timeout;
+use tokio::task::spawn_local;
 
 use crate::complaints::{About, Complaints};
-use crate::dialer::Dialer;
 use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
-use crate::incoming::Connected;
+use crate::inbound_links::Connected;
 use crate::links::Links;
-use crate::listening::Listening;
-use crate::question::{self, Answering, QUESTIONS, Question};
 use crate::secret::Secret;
 use crate::secure::Handshakes;
-use crate::transfer::{self, Fetch};
 use crate::trust::Trust;
-use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, PeerTarget, Standing};
-
-/// Timeout for flushing queued frames at shutdown.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, Standing};
 
 /// Maximum number of concurrent outgoing snapshots. They share one rate limit.
 pub const TRANSFERS: usize = 8;
+/// Maximum number of concurrent requests in each direction. Further ones wait.
+pub const QUESTIONS: usize = 8;
 
 /// Interval for checking whether the shared secret can be generated.
 const AGREE_EVERY: Duration = Duration::from_millis(250);
@@ -40,23 +33,13 @@ const AGREE_EVERY: Duration = Duration::from_millis(250);
 /// links are then closed.
 const RENEWED_AFTER: Duration = Duration::from_secs(10);
 
-/// A command from the handle to the peer thread.
-pub enum Command {
-    Targets(Vec<PeerTarget>),
-    Myself(Myself),
-    Members(String),
-    Listen(Vec<ListenAddress>),
-    Snapshots(SnapshotStore),
-    Fetch(Box<Fetch>),
-    Ask(Question),
-    AnswerWith(Arc<Answering>),
-    Stop,
-}
+/// Handler for requests. Runs on a blocking thread, and may be called concurrently.
+pub type Answering = dyn Fn(Bytes) -> Vec<u8> + Send + Sync;
 
 /// State shared by the tasks. Confined to the peer thread.
 pub struct Shared {
     pub settings: PeerSettings,
-    myself: RefCell<Myself>,
+    pub(crate) myself: RefCell<Myself>,
     pub membership: Arc<dyn KnownServers>,
     on_event: Box<dyn Fn(PeerEvent)>,
     pub trust: Rc<Trust>,
@@ -70,7 +53,7 @@ pub struct Shared {
     pub(crate) renewed_after: Duration,
     complaints: RefCell<Complaints>,
     /// Wakes a server's dialer from its backoff.
-    kicks: RefCell<HashMap<ServerId, Rc<Notify>>>,
+    pub(crate) kicks: RefCell<HashMap<ServerId, Rc<Notify>>>,
     /// The snapshots that other servers may fetch.
     pub snapshots: RefCell<Option<SnapshotStore>>,
     /// Rate limit for outgoing snapshots.
@@ -202,7 +185,7 @@ impl Shared {
 
     /// Generates the ensemble's secret if there is none and this server is responsible, once all members are linked and
     /// accept one.
-    async fn agree(self: Rc<Self>) {
+    pub(crate) async fn agree(self: Rc<Self>) {
         while self.trust.wants() {
             let others = self.membership.to_agree_with();
             let is_time = others.is_some_and(|nodes| {
@@ -227,7 +210,7 @@ impl Shared {
         self.complaints.borrow_mut().settle(about)
     }
 
-    async fn all_links_ended(&self) {
+    pub(crate) async fn all_links_ended(&self) {
         while self.open_links.get() > 0 {
             self.link_ended.notified().await;
         }
@@ -238,116 +221,5 @@ impl Shared {
         if let Some(kick) = self.kicks.borrow().get(&server_id) {
             kick.notify_one();
         }
-    }
-}
-
-/// Runs the command loop until it receives `Stop` or the handle is dropped.
-pub async fn run(
-    shared: Shared,
-    listeners: Vec<std::net::TcpListener>,
-    mut commands: UnboundedReceiver<Command>,
-) {
-    let shared = Rc::new(shared);
-    let mut listening = Listening::new(Rc::clone(&shared), listeners);
-    let mut dialers = Dialers { shared: Rc::clone(&shared), running: HashMap::new() };
-    let mut fetching: Option<JoinHandle<()>> = None;
-    spawn_local(Rc::clone(&shared).agree());
-    while let Some(command) = commands.recv().await {
-        match command {
-            Command::Targets(targets) => {
-                // A removed server reconnects and then learns its new status.
-                let wanted = |server| targets.iter().any(|target| target.server_id == server);
-                shared.connected.borrow_mut().keep(wanted);
-                dialers.set(targets);
-            }
-            Command::Myself(myself) => {
-                let changed = myself.identity() != shared.identity();
-                let joined = myself.cluster_id.filter(|_| shared.myself.borrow().cluster_id.is_none());
-                *shared.myself.borrow_mut() = myself;
-                if joined.is_some_and(|cluster_id| shared.trust.join(cluster_id)) {
-                    shared.has_agreed();
-                }
-                if changed {
-                    shared.connected.borrow_mut().close_all();
-                    dialers.restart();
-                }
-            }
-            Command::Members(members) => shared.myself.borrow_mut().members = members,
-            Command::Listen(addresses) => listening.also(addresses),
-            Command::Snapshots(store) => *shared.snapshots.borrow_mut() = Some(store),
-            Command::Fetch(fetch) => {
-                if let Some(before) = fetching.take() {
-                    before.abort();
-                }
-                let dialing = dialers.running.get(&fetch.server_id);
-                let target = dialing.map(|dialing| dialing.target.borrow().clone());
-                fetching = Some(spawn_local(transfer::fetch(Rc::clone(&shared), target, *fetch)));
-            }
-            Command::Ask(question) => drop(spawn_local(question::ask(Rc::clone(&shared), question))),
-            Command::AnswerWith(answering) => *shared.answering.borrow_mut() = Some(answering),
-            Command::Stop => {
-                listening.stop();
-                shared.links.close();
-                if timeout(LAST_WORDS, shared.all_links_ended()).await.is_err() {
-                    tracing::debug!("timed out flushing frames to other servers at shutdown");
-                }
-                break;
-            }
-        }
-    }
-    // The remaining tasks are dropped with the runtime.
-}
-
-/// One task per server to dial.
-struct Dialers {
-    shared: Rc<Shared>,
-    running: HashMap<ServerId, Dialing>,
-}
-
-struct Dialing {
-    /// Read by the dialer at each attempt.
-    target: Rc<RefCell<PeerTarget>>,
-    task: JoinHandle<()>,
-}
-
-impl Dialers {
-    fn set(&mut self, targets: Vec<PeerTarget>) {
-        let me = self.shared.myself.borrow().server_id;
-        let mut before = std::mem::take(&mut self.running);
-        for target in targets.into_iter().filter(|target| target.server_id != me) {
-            match before.remove(&target.server_id) {
-                // Keep the existing link: it still works, and all servers may change address at once.
-                Some(dialing) => {
-                    let server_id = target.server_id;
-                    if dialing.target.replace(target) != *dialing.target.borrow() {
-                        self.shared.kick(server_id);
-                    }
-                    self.running.insert(server_id, dialing);
-                }
-                None => self.dial(target),
-            }
-        }
-        for (server_id, dialing) in before {
-            dialing.task.abort();
-            self.shared.kicks.borrow_mut().remove(&server_id);
-        }
-    }
-
-    fn restart(&mut self) {
-        for (_, Dialing { target, task }) in std::mem::take(&mut self.running) {
-            task.abort();
-            let target = target.borrow().clone();
-            self.dial(target);
-        }
-    }
-
-    fn dial(&mut self, target: PeerTarget) {
-        let kick = Rc::new(Notify::new());
-        self.shared.kicks.borrow_mut().insert(target.server_id, Rc::clone(&kick));
-        let server_id = target.server_id;
-        let target = Rc::new(RefCell::new(target));
-        let dialer = Dialer::new(Rc::clone(&self.shared), server_id, Rc::clone(&target), kick);
-        let task = spawn_local(dialer.run());
-        self.running.insert(server_id, Dialing { target, task });
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
 use crate::PeerAddress;
-use crate::secure::explained;
+use crate::tls_error::explained;
 
 /// A connection to another server.
 pub(crate) enum Stream {

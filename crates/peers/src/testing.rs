@@ -1,10 +1,12 @@
 //! Support for tests: servers that have only their peer transport, on loopback.
 
 use std::collections::VecDeque;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
+use bytes::Bytes;
 use ostler_platform::testing::FAILED;
 
 use crate::*;

@@ -33,11 +33,11 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::complaints::About;
 use crate::dialer::reach_any;
-use crate::frame::{FRAME_HEADER, FrameReader, ReadError, frame_header};
+use crate::frame::{FrameReader, ReadError, write_frame};
 use crate::hello::Purpose;
 use crate::proof::Mark;
 use crate::shared::Shared;
-use crate::{PeerEvent, PeerTarget};
+use crate::{FetchError, PeerEvent, PeerTarget};
 
 const REQUEST_BYTES: usize = 49;
 /// Maximum chunk size. Chunks are smaller at low rates.
@@ -53,37 +53,6 @@ const FRUITLESS_ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(50);
 /// Bytes between two reports of progress.
 const PROGRESS_BYTES: u64 = 16 << 20;
-
-/// A failed snapshot fetch. The partial file is removed.
-#[derive(Debug, thiserror::Error)]
-pub enum FetchError {
-    /// The server is not one of the targets.
-    #[error("server {0} is not among the servers to dial")]
-    NoTarget(ServerId),
-    /// A different node answers under this server id.
-    #[error("the server has another disk now, node {found:016x}")]
-    OtherNode {
-        /// The node id that answered.
-        found: u64,
-    },
-    /// The other server has no such snapshot, or none any more.
-    #[error("the server has no such snapshot (any more)")]
-    Missing,
-    /// Repeated attempts failed without receiving a byte.
-    #[error("failed after {attempts} attempts without progress; last error: {cause}")]
-    Broken {
-        /// Number of attempts since the last received byte.
-        attempts: u32,
-        /// The error of the last attempt.
-        cause: String,
-    },
-    /// The file cannot be written.
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-    /// The thread that writes the file has panicked.
-    #[error("the thread that writes the file has panicked")]
-    Ended,
-}
 
 /// A request to fetch a snapshot from a server.
 pub(crate) struct Fetch {
@@ -231,20 +200,6 @@ async fn send_file(
         offset += bytes;
     }
     stream.shutdown().await.map_err(broken)
-}
-
-pub(crate) async fn write_frame(
-    stream: &mut (impl AsyncWrite + Unpin),
-    mark: &mut Option<Mark>,
-    payload: &[u8],
-) -> std::io::Result<()> {
-    let header: [u8; FRAME_HEADER] = frame_header(payload);
-    stream.write_all(&header).await?;
-    stream.write_all(payload).await?;
-    if let Some(mark) = mark {
-        stream.write_all(&mark.next(payload)).await?;
-    }
-    stream.flush().await
 }
 
 /// Fetches one snapshot and emits the result as an event.

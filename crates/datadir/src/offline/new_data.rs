@@ -4,42 +4,12 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ostler_config::{ConfigError, DataConfig, Overrides};
+use ostler_config::{DataConfig, Overrides};
 use ostler_storage::{DiskError, Identity, SUBDIRECTORY};
 use ostler_tree::State;
 
-use crate::lost_data;
-use crate::recovery::{self, RecoveryError, UNFINISHED as WORK};
-
-/// Failure to create a data directory. Existing files are unchanged.
-#[derive(Debug, thiserror::Error)]
-pub enum NewDataError {
-    /// The directory already contains data.
-    #[error("{} already exists and is never overwritten; specify another directory, or remove it", .0.display())]
-    Exists(PathBuf),
-    /// Another command is writing to the directory.
-    #[error("another command is creating data in {}", .0.display())]
-    Busy(PathBuf),
-    /// The configuration for the directory is invalid.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The data cannot be written or read.
-    #[error(transparent)]
-    Recovery(#[from] RecoveryError),
-    /// Verification of the written data failed.
-    #[error(
-        "the new data differs from what was written (digest {found:016x}, not {expected:016x}): check the disk"
-    )]
-    Differs {
-        /// Digest of the state that was written.
-        expected: u64,
-        /// Digest of the state that was read back.
-        found: u64,
-    },
-    /// A file system operation failed.
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-}
+pub use crate::error::NewDataError;
+use crate::{UNFINISHED as WORK, lost_data, recovery};
 
 /// The new directories: that of the log first, dataDir last; they may be the same.
 pub struct NewData {

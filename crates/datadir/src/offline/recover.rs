@@ -22,6 +22,7 @@ use ostler_types::{NodeId, ServerId};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::Serialize;
 
+pub use crate::error::RecoverError;
 use crate::lost_data;
 use crate::recovery::{self, RecoveryError};
 
@@ -31,40 +32,6 @@ const WORK: &str = "ostler.recovering";
 const READY: &str = "ready";
 /// Marker file in each new `ostler` directory that identifies the recovery that created it.
 const MARK: &str = "recovered";
-
-/// A failed recovery. The data is unchanged unless the message states otherwise.
-#[derive(Debug, thiserror::Error)]
-pub enum RecoverError {
-    /// There is no data to start from.
-    #[error("{} holds no data of a server", .0.display())]
-    NoData(PathBuf),
-    /// The configuration for the directory is invalid.
-    #[error(transparent)]
-    Config(#[from] ostler_config::ConfigError),
-    /// The directory cannot be read, or is in use.
-    #[error(transparent)]
-    Recovery(#[from] RecoveryError),
-    /// The log cannot be applied.
-    #[error(transparent)]
-    Log(#[from] ostler_engine::CoreError),
-    /// Verification of the written data failed.
-    #[error("the new data differs from what was written: digest {found:016x}, not {expected:016x}")]
-    Differs {
-        /// Digest of the state that was written.
-        expected: u64,
-        /// Digest of the state that was read back.
-        found: u64,
-    },
-    /// A file system operation failed.
-    #[error("cannot {what} {}: {source}", path.display())]
-    Io {
-        /// The operation that failed.
-        what: &'static str,
-        path: PathBuf,
-        /// The operating system's error.
-        source: io::Error,
-    },
-}
 
 /// Describes the surviving data and the effect of recovering from it. `Display` prints the text report.
 #[derive(Clone, Debug, Serialize)]

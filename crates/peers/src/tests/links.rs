@@ -4,6 +4,8 @@ use std::sync::{OnceLock, Weak};
 
 use ostler_testkit::ports::Ports;
 
+use ostler_config::ListenAddress;
+
 use super::*;
 
 #[test]

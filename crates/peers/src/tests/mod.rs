@@ -8,15 +8,20 @@ mod secrets;
 mod snapshots;
 mod tls;
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use ostler_platform::testing::{FAILED, Log};
+use ostler_types::ServerId;
 
+use crate::links::Links;
+use crate::shared::Shared;
 use crate::testing::*;
+use crate::trust::Trust;
 use crate::*;
 
 /// Returns the shared state of server 1 and its events, for tests that run a single task.

@@ -1,9 +1,13 @@
 //! Snapshot transfers, including over connections that break.
 
 use std::io::Read;
+use std::num::NonZeroU64;
 use std::path::Path;
 
-use ostler_storage::{Disk, Fault, Identity, Origin, SimDisk, SnapshotInfo, SnapshotMeta};
+use ostler_storage::{
+    Disk, Fault, Identity, IncomingSnapshot, Origin, SimDisk, SnapshotInfo, SnapshotMeta, SnapshotStore,
+    SnapshotTicket,
+};
 
 use super::*;
 

@@ -9,8 +9,8 @@ use ostler_types::SessionId;
 use ostler_zkfiles::{SnapshotWriter, TreeDigest};
 use serde::Serialize;
 
-use super::error::MigrationError;
 use super::{TELL_EVERY, Tell, VERSION_2};
+use crate::error::MigrationError;
 use crate::offline::new_data::{NewDataError, refused, remove, sync};
 use crate::offline::recover;
 

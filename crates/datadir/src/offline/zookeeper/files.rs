@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use ostler_types::Zxid;
 use ostler_zkfiles::{SnapshotName, log_zxid};
 
-use super::error::MigrationError;
 use super::{FENCE, VERSION_2};
+use crate::error::MigrationError;
 use crate::offline::new_data::refused;
 
 /// The files of one server.

@@ -10,12 +10,12 @@ use std::time::SystemTime;
 use ostler_tree::{Imported, State};
 use serde::Serialize;
 
-use super::error::MigrationError;
 use super::files::{Files, refuse_misplaced};
 use super::keeper::{self, KeeperFiles};
 use super::replay::{self, Replayed};
 use super::seen::{self, SeenZnode};
 use super::{Tell, VERSION_2};
+use crate::error::MigrationError;
 use crate::offline::new_data::NewData;
 
 #[derive(Clone, Debug)]

@@ -1,7 +1,6 @@
 //! `ostler import-zookeeper` and `ostler export-zookeeper`: migration from Apache ZooKeeper or ClickHouse Keeper, and
 //! back to ZooKeeper.
 
-mod error;
 mod export;
 mod fence;
 mod files;
@@ -14,12 +13,11 @@ mod tests;
 
 use std::fmt;
 
-pub use error::MigrationError;
+pub use crate::error::{KeeperError, MigrationError};
 pub use export::{ExportReport, export_zookeeper};
 pub(crate) use fence::{FENCE, write_fence};
 pub(crate) use import::{Gathered, read_in_place};
 pub use import::{ImportOptions, ImportReport, Origin, import_seen, import_zookeeper};
-pub use keeper::KeeperError;
 pub use seen::SeenZnode;
 
 /// Callback that receives progress messages.

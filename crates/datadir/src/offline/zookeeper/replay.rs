@@ -13,9 +13,9 @@ use ostler_zkfiles::{
     session_password,
 };
 
-use super::error::{MigrationError, SnapshotProblem};
 use super::files::Files;
 use super::{TELL_EVERY, Tell};
+use crate::error::{MigrationError, SnapshotProblem};
 use crate::offline::new_data::refused;
 
 /// The result of replaying a snapshot and its log.

@@ -6,9 +6,9 @@ use ostler_platform::clock;
 use ostler_tree::{Importer, Stamp};
 use ostler_types::{Acl, Stat, StoredStat, Zxid, open_acl};
 
-use super::error::MigrationError;
 use super::replay::Replayed;
 use super::{TELL_EVERY, Tell};
+use crate::error::MigrationError;
 use crate::offline::restore::first_unseen;
 
 /// A znode read through the client protocol.

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use ostler_zkfiles::keeper::{LogName, SnapshotName};
 
-use super::super::error::MigrationError;
 use super::super::files::named;
+use crate::error::MigrationError;
 use crate::offline::new_data::refused;
 
 /// The files of one server.

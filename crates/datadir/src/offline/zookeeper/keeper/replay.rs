@@ -10,10 +10,10 @@ use ostler_tree::{ImportError, Importer, Stamp};
 use ostler_zkfiles::keeper::{LogName, LogReader, Position, Storage, read_snapshot};
 use ostler_zkfiles::{Entry, FileError};
 
-use super::super::error::{MigrationError, SnapshotProblem};
 use super::super::replay::Replayed;
 use super::super::{TELL_EVERY, Tell};
-use super::{KeeperError, KeeperFiles};
+use super::KeeperFiles;
+use crate::error::{KeeperError, MigrationError, SnapshotProblem};
 use crate::offline::new_data::refused;
 
 /// Keeper gives every session this password.

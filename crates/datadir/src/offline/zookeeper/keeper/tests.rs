@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::super::{ImportOptions, ImportReport, Origin, import_zookeeper};
 use super::*;
-use crate::offline::MigrationError;
+use crate::error::{KeeperError, MigrationError};
 
 const SNAPSHOT: &str = "snapshots/snapshot_50.bin.zstd";
 const LOG: &str = "log/changelog_49_100048.bin.zstd";

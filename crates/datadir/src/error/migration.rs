@@ -7,9 +7,7 @@ use ostler_storage::DiskError;
 use ostler_types::Zxid;
 use ostler_zkfiles::FileError;
 
-use super::keeper::KeeperError;
-use crate::offline::new_data::NewDataError;
-use crate::offline::recover::RecoverError;
+use super::{KeeperError, NewDataError, RecoverError};
 
 /// A failed import or export. Existing files are unchanged.
 #[derive(Debug, thiserror::Error)]

@@ -1,0 +1,122 @@
+//! Events that the transport reports to its owner.
+
+use bytes::Bytes;
+use ostler_storage::{DiskError, IncomingSnapshot, SnapshotTicket};
+use ostler_types::ServerId;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::Standing;
+use crate::hello::Hello;
+
+/// An event reported by the transport.
+#[derive(Debug)]
+pub enum PeerEvent {
+    /// A link was established, and frames can be sent.
+    Up {
+        /// The peer's Hello. A new incarnation means that the process restarted, even without a [`PeerEvent::Gone`].
+        hello: Hello,
+        /// The negotiated protocol version. Exceeds [`PROTOCOL`](crate::PROTOCOL) only if [`PeerSettings::versions`](crate::PeerSettings::versions) does.
+        version: u16,
+        /// This server's membership status, as seen by the peer.
+        standing: Standing,
+        /// For [`Peers::send_on`](crate::Peers::send_on).
+        link: u64,
+    },
+    /// The link was lost. Frames sent on it may not have arrived.
+    Down {
+        server_id: ServerId,
+        /// The peer's node id.
+        node_id: u64,
+    },
+    /// After [`PeerEvent::Down`], at most once: a new connection was refused, so no process listens there any more.
+    Gone {
+        /// The server whose process has exited.
+        server_id: ServerId,
+        /// The peer's node id.
+        node_id: u64,
+    },
+    /// A handshake in which at least one server is uninitialized. Repeats until both belong to a cluster.
+    Heard {
+        /// The peer's Hello.
+        hello: Hello,
+        /// This server's membership status as seen by the peer; `None` if the peer dialed.
+        standing: Option<Standing>,
+        /// False if this server requires a proof and received none. The Hello must then not be trusted.
+        is_trusted: bool,
+    },
+    /// A server of another cluster connected and was refused. Repeats with each attempt.
+    Elsewhere { server_id: ServerId, cluster_id: u64 },
+    /// Frames were received.
+    Frames {
+        server_id: ServerId,
+        /// The sender's node id.
+        node_id: u64,
+        /// In the order sent; at least one, none empty.
+        frames: Vec<Bytes>,
+        /// Drop this when the frames are processed. Reading from the peer pauses while too much credit is held.
+        credit: Credit,
+    },
+    /// Progress of a snapshot transfer, reported every 16 MiB.
+    SnapshotProgress {
+        server_id: ServerId,
+        /// The sender's node id.
+        node_id: u64,
+        ticket: SnapshotTicket,
+        /// Bytes of the file so far.
+        received: u64,
+    },
+    /// A snapshot file was received completely. [`IncomingSnapshot::adopt`] reads and verifies it.
+    SnapshotFetched {
+        server_id: ServerId,
+        /// The sender's node id.
+        node_id: u64,
+        ticket: SnapshotTicket,
+        file: IncomingSnapshot,
+    },
+    /// A snapshot transfer failed, and the partial file is removed.
+    SnapshotFailed {
+        server_id: ServerId,
+        /// The sender's node id.
+        node_id: u64,
+        ticket: SnapshotTicket,
+        /// The reason.
+        error: FetchError,
+    },
+}
+
+/// Receive buffer capacity held by frames until they are processed.
+#[derive(Debug)]
+pub struct Credit(
+    #[expect(dead_code, reason = "the permit is released on drop")] pub(crate) OwnedSemaphorePermit,
+);
+
+/// A failed snapshot fetch. The partial file is removed.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    /// The server is not one of the targets.
+    #[error("server {0} is not among the servers to dial")]
+    NoTarget(ServerId),
+    /// A different node answers under this server id.
+    #[error("the server has another disk now, node {found:016x}")]
+    OtherNode {
+        /// The node id that answered.
+        found: u64,
+    },
+    /// The other server has no such snapshot, or none any more.
+    #[error("the server has no such snapshot (any more)")]
+    Missing,
+    /// Repeated attempts failed without receiving a byte.
+    #[error("failed after {attempts} attempts without progress; last error: {cause}")]
+    Broken {
+        /// Number of attempts since the last received byte.
+        attempts: u32,
+        /// The error of the last attempt.
+        cause: String,
+    },
+    /// The file cannot be written.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+    /// The thread that writes the file has panicked.
+    #[error("the thread that writes the file has panicked")]
+    Ended,
+}

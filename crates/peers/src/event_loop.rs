@@ -1,0 +1,150 @@
+//! The main loop of the peer thread: executes commands from the handle and manages the dialer tasks.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ostler_config::ListenAddress;
+use ostler_storage::SnapshotStore;
+use ostler_types::ServerId;
+use tokio::sync::Notify;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::timeout;
+
+use crate::dialer::Dialer;
+use crate::hello::Myself;
+use crate::listening::Listening;
+use crate::membership::PeerTarget;
+use crate::question::{self, Question};
+use crate::shared::{Answering, Shared};
+use crate::transfer::{self, Fetch};
+
+/// Timeout for flushing queued frames at shutdown.
+const LAST_WORDS: Duration = Duration::from_secs(1);
+
+/// A command from the handle to the peer thread.
+pub enum Command {
+    Targets(Vec<PeerTarget>),
+    Myself(Myself),
+    Members(String),
+    Listen(Vec<ListenAddress>),
+    Snapshots(SnapshotStore),
+    Fetch(Box<Fetch>),
+    Ask(Question),
+    AnswerWith(Arc<Answering>),
+    Stop,
+}
+
+/// Runs the command loop until it receives `Stop` or the handle is dropped.
+pub async fn run(
+    shared: Shared,
+    listeners: Vec<std::net::TcpListener>,
+    mut commands: UnboundedReceiver<Command>,
+) {
+    let shared = Rc::new(shared);
+    let mut listening = Listening::new(Rc::clone(&shared), listeners);
+    let mut dialers = Dialers { shared: Rc::clone(&shared), running: HashMap::new() };
+    let mut fetching: Option<JoinHandle<()>> = None;
+    spawn_local(Rc::clone(&shared).agree());
+    while let Some(command) = commands.recv().await {
+        match command {
+            Command::Targets(targets) => {
+                // A removed server reconnects and then learns its new status.
+                let wanted = |server| targets.iter().any(|target| target.server_id == server);
+                shared.connected.borrow_mut().keep(wanted);
+                dialers.set(targets);
+            }
+            Command::Myself(myself) => {
+                let changed = myself.identity() != shared.identity();
+                let joined = myself.cluster_id.filter(|_| shared.myself.borrow().cluster_id.is_none());
+                *shared.myself.borrow_mut() = myself;
+                if joined.is_some_and(|cluster_id| shared.trust.join(cluster_id)) {
+                    shared.has_agreed();
+                }
+                if changed {
+                    shared.connected.borrow_mut().close_all();
+                    dialers.restart();
+                }
+            }
+            Command::Members(members) => shared.myself.borrow_mut().members = members,
+            Command::Listen(addresses) => listening.also(addresses),
+            Command::Snapshots(store) => *shared.snapshots.borrow_mut() = Some(store),
+            Command::Fetch(fetch) => {
+                if let Some(before) = fetching.take() {
+                    before.abort();
+                }
+                let dialing = dialers.running.get(&fetch.server_id);
+                let target = dialing.map(|dialing| dialing.target.borrow().clone());
+                fetching = Some(spawn_local(transfer::fetch(Rc::clone(&shared), target, *fetch)));
+            }
+            Command::Ask(question) => drop(spawn_local(question::ask(Rc::clone(&shared), question))),
+            Command::AnswerWith(answering) => *shared.answering.borrow_mut() = Some(answering),
+            Command::Stop => {
+                listening.stop();
+                shared.links.close();
+                if timeout(LAST_WORDS, shared.all_links_ended()).await.is_err() {
+                    tracing::debug!("timed out flushing frames to other servers at shutdown");
+                }
+                break;
+            }
+        }
+    }
+    // The remaining tasks are dropped with the runtime.
+}
+
+/// One task per server to dial.
+struct Dialers {
+    shared: Rc<Shared>,
+    running: HashMap<ServerId, Dialing>,
+}
+
+struct Dialing {
+    /// Read by the dialer at each attempt.
+    target: Rc<RefCell<PeerTarget>>,
+    task: JoinHandle<()>,
+}
+
+impl Dialers {
+    fn set(&mut self, targets: Vec<PeerTarget>) {
+        let me = self.shared.myself.borrow().server_id;
+        let mut before = std::mem::take(&mut self.running);
+        for target in targets.into_iter().filter(|target| target.server_id != me) {
+            match before.remove(&target.server_id) {
+                // Keep the existing link: it still works, and all servers may change address at once.
+                Some(dialing) => {
+                    let server_id = target.server_id;
+                    if dialing.target.replace(target) != *dialing.target.borrow() {
+                        self.shared.kick(server_id);
+                    }
+                    self.running.insert(server_id, dialing);
+                }
+                None => self.dial(target),
+            }
+        }
+        for (server_id, dialing) in before {
+            dialing.task.abort();
+            self.shared.kicks.borrow_mut().remove(&server_id);
+        }
+    }
+
+    fn restart(&mut self) {
+        for (_, Dialing { target, task }) in std::mem::take(&mut self.running) {
+            task.abort();
+            let target = target.borrow().clone();
+            self.dial(target);
+        }
+    }
+
+    fn dial(&mut self, target: PeerTarget) {
+        let kick = Rc::new(Notify::new());
+        self.shared.kicks.borrow_mut().insert(target.server_id, Rc::clone(&kick));
+        let server_id = target.server_id;
+        let target = Rc::new(RefCell::new(target));
+        let dialer = Dialer::new(Rc::clone(&self.shared), server_id, Rc::clone(&target), kick);
+        let task = spawn_local(dialer.run());
+        self.running.insert(server_id, Dialing { target, task });
+    }
+}

@@ -1,0 +1,117 @@
+//! Registry of the inbound links. Detects duplicate server ids and copied data directories.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+
+use ostler_types::ServerId;
+use tokio::task::AbortHandle;
+
+use crate::hello::{Hello, Myself, Refusal, RefusalCode};
+use crate::links::Linked;
+
+/// The inbound links, at most one per server id.
+#[derive(Default)]
+pub struct Connected {
+    by_server: HashMap<ServerId, Incoming>,
+    /// Node id and incarnation of the last superseded process of each server.
+    replaced: HashMap<ServerId, (u64, u64)>,
+    counter: u64,
+}
+
+struct Incoming {
+    node_id: u64,
+    incarnation: u64,
+    address: SocketAddr,
+    is_proven: bool,
+    /// Aborts the task that reads the link.
+    task: AbortHandle,
+    /// Distinguishes this connection from the next one of the same server.
+    number: u64,
+}
+
+impl Connected {
+    /// The server id and node id of each link.
+    pub fn nodes(&self) -> impl Iterator<Item = (ServerId, u64)> {
+        self.by_server.iter().map(|(&server_id, incoming)| (server_id, incoming.node_id))
+    }
+
+    /// Checks a new connection against the existing links. Of two processes with the same node id, the one that answers
+    /// at the server's address (`dialed`) is admitted, and otherwise the later one.
+    pub(crate) fn admit(&self, hello: &Hello, dialed: Option<&Linked>) -> Result<(), Refusal> {
+        let from = &hello.from;
+        let Some(first) = self.by_server.get(&from.server_id) else { return Ok(()) };
+        let refuse = |code, reason| Err(Refusal { code, reason });
+        if first.node_id != from.node_id {
+            return refuse(
+                RefusalCode::OtherDisk,
+                format!(
+                    "server {} is already connected from {} with another disk (node {:016x}, not {:016x}); remedy: \
+                     give each server its own myid, or stop the other one if this one is to take its place",
+                    from.server_id, first.address, first.node_id, from.node_id
+                ),
+            );
+        }
+        if first.incarnation != from.incarnation
+            && self.replaced.get(&from.server_id) == Some(&(from.node_id, from.incarnation))
+            && dialed.is_none_or(|dialed| dialed.incarnation != from.incarnation)
+        {
+            return refuse(
+                RefusalCode::Copied,
+                format!(
+                    "server {} runs twice with the disk of node {:016x}, also at {}: its data directory was copied; \
+                     remedy: stop one of the two and empty its dataDir and dataLogDir",
+                    from.server_id, from.node_id, first.address
+                ),
+            );
+        }
+        Ok(())
+    }
+
+    /// Registers a link and closes the server's previous one. Returns the link's number.
+    pub(crate) fn enter(
+        &mut self,
+        hello: &Hello,
+        address: SocketAddr,
+        is_proven: bool,
+        task: AbortHandle,
+    ) -> u64 {
+        self.counter += 1;
+        let (number, from) = (self.counter, &hello.from);
+        let Myself { node_id, incarnation, .. } = *from;
+        let incoming = Incoming { node_id, incarnation, address, is_proven, task, number };
+        if let Some(before) = self.by_server.insert(from.server_id, incoming) {
+            before.task.abort();
+            if before.incarnation != from.incarnation {
+                self.replaced.insert(from.server_id, (before.node_id, before.incarnation));
+            }
+        }
+        number
+    }
+
+    pub(crate) fn leave(&mut self, server_id: ServerId, number: u64) {
+        if self.by_server.get(&server_id).is_some_and(|incoming| incoming.number == number) {
+            self.by_server.remove(&server_id);
+        }
+    }
+
+    /// Closes all unauthenticated links.
+    pub(crate) fn close_unproven(&mut self) {
+        for (_, incoming) in self.by_server.extract_if(|_, incoming| !incoming.is_proven) {
+            incoming.task.abort();
+        }
+    }
+
+    /// Closes the links of all servers that are not `wanted`.
+    pub fn keep(&mut self, wanted: impl Fn(ServerId) -> bool) {
+        for (_, incoming) in self.by_server.extract_if(|&server, _| !wanted(server)) {
+            incoming.task.abort();
+        }
+    }
+
+    /// Closes all inbound links.
+    pub(crate) fn close_all(&mut self) {
+        for (_, incoming) in self.by_server.drain() {
+            incoming.task.abort();
+        }
+    }
+}

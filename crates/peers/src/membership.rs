@@ -1,0 +1,53 @@
+//! Addresses of other servers, and the membership information that the transport needs.
+
+use ostler_types::ServerId;
+
+use crate::Standing;
+use crate::hello::{Hello, Refusal};
+
+/// A server to dial.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerTarget {
+    /// The server's `myid`.
+    pub server_id: ServerId,
+    /// The server's quorum addresses, tried in this order.
+    pub addresses: Vec<PeerAddress>,
+}
+
+/// A quorum address as configured.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerAddress {
+    /// A host name, resolved at each attempt, or an IP address without brackets.
+    pub host: String,
+    /// The quorum port.
+    pub port: u16,
+}
+
+/// Provides membership information. Called on the peer thread for each connection, so it must not block.
+pub trait KnownServers: Send + Sync {
+    /// Returns the membership status of the sender of `hello`. Called only if this server has a cluster and the sender
+    /// has the same one or none. Every status admits the sender: a lagging server learns of new members only by
+    /// receiving from them.
+    ///
+    /// # Errors
+    /// The sender must be refused.
+    fn standing(&self, hello: &Hello) -> Result<Standing, Refusal>;
+
+    /// Called when a trusted server of this cluster has completed the handshake.
+    fn met(&self, _hello: &Hello) {}
+
+    /// Returns the known addresses of a server.
+    fn homes(&self, _server_id: ServerId) -> Vec<PeerAddress> {
+        Vec::new()
+    }
+
+    /// Returns whether the membership lists this address for the server.
+    fn is_home(&self, _server_id: ServerId, _address: &PeerAddress) -> bool {
+        false
+    }
+
+    /// Returns the node ids of all other members if this server should generate the shared secret and all have joined.
+    fn to_agree_with(&self) -> Option<Vec<u64>> {
+        None
+    }
+}

@@ -1,0 +1,26 @@
+//! Messages for TLS errors on connections between servers.
+
+use std::io;
+
+use ostler_tls::{Side, explain, rustls};
+
+/// Adds cause and remedy to a TLS error. A peer that rejects our certificate reports that after the handshake.
+pub(crate) fn explained(error: io::Error, side: Side, trust_store: &str) -> io::Error {
+    match tls_error(&error) {
+        Some(tls) => io::Error::other(between_servers(tls, side, trust_store)),
+        None => error,
+    }
+}
+
+pub(crate) fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// Rewords a client/server TLS error for a connection between two servers.
+pub(crate) fn between_servers(error: &rustls::Error, side: Side, trust_store: &str) -> String {
+    let text = explain(error, side, trust_store);
+    match side {
+        Side::Server => text.replace("the client", "the other server"),
+        Side::Client => text.replace("the server", "the other server").replace("this client", "this server"),
+    }
+}

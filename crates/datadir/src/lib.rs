@@ -12,4 +12,4 @@ pub mod take_over;
 pub mod testing;
 
 /// Work directory in which `new_data` builds [`SUBDIRECTORY`](ostler_storage::SUBDIRECTORY).
-const UNFINISHED: &str = "ostler.importing";
+const IMPORT_WORK_DIR: &str = "ostler.importing";

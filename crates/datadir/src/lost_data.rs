@@ -60,7 +60,7 @@ pub fn fault(error: &RecoveryError, config: &DataConfig) -> Option<String> {
 }
 
 /// Logs whether unusable data was set aside or removed.
-pub fn tell(aside: &ostler_node::SetAside) {
+pub fn log_set_aside(aside: &ostler_node::SetAside) {
     let dir = aside.dir.display();
     if aside.is_kept {
         tracing::warn!(kept = %dir, "the data that cannot be used is set aside: remove it when it is not needed");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_stays_until_it_is_forgotten() {
+    fn the_marker_stays_until_it_is_removed() {
         let dir = tempfile::tempdir().unwrap();
         mark(dir.path(), false, "a bit flipped").unwrap();
         assert!(find(dir.path()).unwrap().is_some());
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_secret_goes_on_to_the_new_data_if_there_is_one() {
+    fn the_secret_is_copied_to_the_new_data() {
         let log = ostler_platform::testing::Log::start();
         let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         keep_secret(from.path(), to.path());

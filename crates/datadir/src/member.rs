@@ -16,7 +16,7 @@ use ostler_types::ServerId;
 use crate::offline::{NewDataError, new_data};
 use crate::recovery::{self, Recovered, RecoveryError};
 use crate::take_over::{self, Volume, Zookeepers};
-use crate::{UNFINISHED, lost_data};
+use crate::{IMPORT_WORK_DIR, lost_data};
 
 /// Startup state of a server that is configured as an ensemble member.
 pub struct Member<'a> {
@@ -49,7 +49,7 @@ impl<'a> Member<'a> {
         if let Some(cluster_id) = self.foreign_data.filter(|&cluster_id| cluster_id != identity.cluster_id) {
             return Err(RecoveryError::OtherEnsemble { dir: self.config.data_dir.clone(), cluster_id });
         }
-        let _no_import = end_imports(self.config, &unborn.place)?;
+        let _no_import = remove_interrupted_import(self.config, &unborn.place)?;
         recovery::home(self.config).begin_life(self, unborn, identity, state)
     }
 }
@@ -94,7 +94,7 @@ impl Host for Member<'_> {
     }
 
     fn may_go_on(&mut self) -> Result<(), RecoveryError> {
-        take_over::compare(self.config)
+        take_over::check_unchanged(self.config)
     }
 
     fn read(&mut self, data_dir: DataDir, fresh: Identity) -> Result<Recovered, RecoveryError> {
@@ -114,23 +114,23 @@ impl Host for Member<'_> {
     }
 
     fn has_set_aside(&mut self, aside: SetAside, snapshot_dir: &Path) {
-        lost_data::tell(&aside);
+        lost_data::log_set_aside(&aside);
         lost_data::keep_secret(&aside.dir, snapshot_dir);
     }
 }
 
 /// Removes an interrupted import from the data directories. The returned lock prevents new imports.
-fn end_imports(config: &DataConfig, place: &Place) -> Result<Option<File>, RecoveryError> {
+fn remove_interrupted_import(config: &DataConfig, place: &Place) -> Result<Option<File>, RecoveryError> {
     let Place::Taken(_) = place else { return Ok(None) };
-    let no_import = stop_imports(&config.data_dir)?;
+    let no_import = lock_out_imports(&config.data_dir)?;
     for dir in [&config.data_log_dir, &config.data_dir] {
-        new_data::remove(&dir.join(UNFINISHED))?;
+        new_data::remove(&dir.join(IMPORT_WORK_DIR))?;
     }
     Ok(Some(no_import))
 }
 
 /// Locks `dir`. Fails if an import is in progress.
-fn stop_imports(dir: &Path) -> Result<File, RecoveryError> {
+fn lock_out_imports(dir: &Path) -> Result<File, RecoveryError> {
     match new_data::lock(dir) {
         Ok(lock) => Ok(lock),
         Err(NewDataError::Disk(error)) => Err(error.into()),
@@ -267,7 +267,7 @@ mod tests {
     fn an_interrupted_import_is_no_empty_disk() {
         let root = tempfile::tempdir().unwrap();
         let config = config(&root);
-        std::fs::create_dir(config.data_dir.join(UNFINISHED)).unwrap();
+        std::fs::create_dir(config.data_dir.join(IMPORT_WORK_DIR)).unwrap();
         let lost = unborn(&config);
         assert!(matches!(lost.past, Past::Lost(_)));
         assert!(!config.data_dir.join(SUBDIRECTORY).exists(), "the import can be made again");
@@ -275,7 +275,7 @@ mod tests {
         assert!(matches!(begin_life(&config, lost), Err(RecoveryError::Unfinished(_))));
         drop(importing);
         begin_life(&config, unborn(&config)).unwrap();
-        assert!(!config.data_dir.join(UNFINISHED).exists());
+        assert!(!config.data_dir.join(IMPORT_WORK_DIR).exists());
     }
 
     #[test]
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_brings_the_data_of_zookeeper_and_does_not_go_on_if_zookeeper_has() {
+    fn a_member_takes_over_zookeeper_data_and_stops_if_zookeeper_wrote_since() {
         let ((root, config), waits_for) = (take_over::tests::volume("stopped"), WaitsFor::default());
         let mut member = Member::new(&config, 1.into(), &waits_for);
         let Ok(Start::Unborn(unborn)) = member.start() else { panic!("there is no data of ours") };

@@ -16,7 +16,7 @@ use ostler_storage::{
 };
 use ostler_tree::State;
 
-use crate::UNFINISHED;
+use crate::IMPORT_WORK_DIR;
 pub use crate::error::RecoveryError;
 
 /// The data recovered at startup.
@@ -56,7 +56,7 @@ pub(crate) fn open_beside_zookeeper(config: &DataConfig) -> Result<DataDir, Reco
 
 fn may_open(config: &DataConfig) -> Result<(), RecoveryError> {
     for dir in [&config.data_dir, &config.data_log_dir] {
-        if dir.join(UNFINISHED).exists() && !dir.join(SUBDIRECTORY).exists() {
+        if dir.join(IMPORT_WORK_DIR).exists() && !dir.join(SUBDIRECTORY).exists() {
             return Err(RecoveryError::Unfinished(dir.clone()));
         }
         if !config.create_missing && !dir.is_dir() {
@@ -105,9 +105,9 @@ fn log_options(config: &DataConfig) -> LogOptions {
 
 /// Checks and reads the data directory, or initializes an empty one with the identity `fresh`.
 pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Result<Recovered, RecoveryError> {
-    let tell =
+    let report =
         |read_mib, of_mib| tracing::info!(read_mib, of_mib, "checking the newest snapshot and the log");
-    let data = telling_progress(&data_dir, Duration::from_millis(PROGRESS_MS), tell, || {
+    let data = with_progress(&data_dir, Duration::from_millis(PROGRESS_MS), report, || {
         data_dir.recover(ExpectIdentity::OrCreate(fresh), log_options(config))
     })?;
     for error in &data.unusable {
@@ -124,7 +124,7 @@ pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Resul
     let (began, created) = (Instant::now(), data.recovered.created);
     let mut progress = Progress::new();
     let data = ostler_node::Recovered::read(data_dir, data, random_id(), &mut |info, read| {
-        progress.tell(info, read)
+        progress.report(info, read)
     })?;
     tracing::info!(
         identity = %data.identity,
@@ -141,10 +141,10 @@ pub fn recover(data_dir: DataDir, fresh: Identity, config: &DataConfig) -> Resul
 pub const PROGRESS_MS: Millis = 2_000;
 
 /// Runs `work`, which checks the data directory, and periodically reports the MiB read and their total.
-fn telling_progress<T>(
+fn with_progress<T>(
     data_dir: &DataDir,
     every: Duration,
-    tell: impl Fn(u64, u64) + Send,
+    report: impl Fn(u64, u64) + Send,
     work: impl FnOnce() -> T,
 ) -> T {
     let before = RealDisk::bytes_read();
@@ -154,7 +154,7 @@ fn telling_progress<T>(
         scope.spawn(move || {
             while is_over.recv_timeout(every) == Err(RecvTimeoutError::Timeout) {
                 let read_mib = (RealDisk::bytes_read() - before) >> 20;
-                tell(read_mib, of_mib);
+                report(read_mib, of_mib);
             }
         });
         let done = work();
@@ -176,17 +176,17 @@ fn bytes_to_check(data_dir: &DataDir) -> u64 {
 
 /// Periodically logs the progress of reading a snapshot.
 struct Progress {
-    tell_at: Millis,
+    report_at: Millis,
 }
 
 impl Progress {
     fn new() -> Progress {
-        Progress { tell_at: clock::now() + PROGRESS_MS }
+        Progress { report_at: clock::now() + PROGRESS_MS }
     }
 
-    fn tell(&mut self, info: &SnapshotInfo, read: u64) {
-        if clock::now() >= self.tell_at {
-            self.tell_at = clock::now() + PROGRESS_MS;
+    fn report(&mut self, info: &SnapshotInfo, read: u64) {
+        if clock::now() >= self.report_at {
+            self.report_at = clock::now() + PROGRESS_MS;
             let (read_mib, of_mib) = (read >> 20, info.raw_bytes >> 20);
             tracing::info!(file = %info.path.display(), read_mib, of_mib, "reading a snapshot");
         }
@@ -195,16 +195,16 @@ impl Progress {
 
 pub fn restore(reader: SnapshotReader, info: &SnapshotInfo) -> Result<State, DataError> {
     let mut progress = Progress::new();
-    restore_telling(reader, info, &mut |read| progress.tell(info, read))
+    restore_with_progress(reader, info, &mut |read| progress.report(info, read))
 }
 
 /// Restores a state, and periodically reports the number of uncompressed bytes read.
-pub(crate) fn restore_telling(
+pub(crate) fn restore_with_progress(
     reader: SnapshotReader,
     info: &SnapshotInfo,
-    tell: &mut dyn FnMut(u64),
+    report: &mut dyn FnMut(u64),
 ) -> Result<State, DataError> {
-    ostler_node::restore(reader, info, random_id(), tell)
+    ostler_node::restore(reader, info, random_id(), report)
 }
 
 /// Reads a snapshot without holding the directory's lock, for `ostler check`.
@@ -241,7 +241,7 @@ mod tests {
         let mut config = standalone_default(&Overrides::default()).unwrap().config.data;
         [config.data_dir, config.data_log_dir] = dirs.each_ref().map(|dir| dir.path().to_owned());
         for dir in dirs.each_ref().map(|dir| dir.path()) {
-            std::fs::create_dir(dir.join(UNFINISHED)).unwrap();
+            std::fs::create_dir(dir.join(IMPORT_WORK_DIR)).unwrap();
             for opened in [open(&config), open_beside_zookeeper(&config)] {
                 assert!(matches!(opened, Err(RecoveryError::Unfinished(found)) if found == dir));
             }
@@ -268,21 +268,21 @@ mod tests {
     }
 
     #[test]
-    fn how_far_the_check_is_counts_from_its_beginning() {
+    fn progress_counts_from_the_start_of_the_check() {
         let root = tempfile::tempdir().unwrap();
         let data_dir = DataDir::open(Arc::new(RealDisk), root.path(), root.path()).unwrap();
-        let (path, (tells, told)) = (data_dir.log_dir().join("1.wal"), std::sync::mpsc::channel());
+        let (path, (tells, reported)) = (data_dir.log_dir().join("1.wal"), std::sync::mpsc::channel());
         std::fs::File::create(&path).unwrap().set_len(3 << 20).unwrap();
         let file = std::fs::File::open(&path).unwrap();
         let read = || ostler_storage::DiskFile::read_at(&file, &mut vec![0; 2 << 20], 0).unwrap();
         read();
         let before = RealDisk::bytes_read();
-        let tell = |read_mib, of_mib| tells.send((read_mib, of_mib)).unwrap();
-        let (read_mib, of_mib) = telling_progress(&data_dir, Duration::from_millis(1), tell, || {
+        let report = |read_mib, of_mib| tells.send((read_mib, of_mib)).unwrap();
+        let (read_mib, of_mib) = with_progress(&data_dir, Duration::from_millis(1), report, || {
             read();
-            told.try_iter().for_each(drop);
+            reported.try_iter().for_each(drop);
             // The first may have been counted earlier.
-            [(); 2].map(|()| told.recv_timeout(FAILED).unwrap())[1]
+            [(); 2].map(|()| reported.recv_timeout(FAILED).unwrap())[1]
         });
         // Other tests read too.
         assert!((2..=(RealDisk::bytes_read() - before) >> 20).contains(&read_mib), "{read_mib}");
@@ -305,15 +305,15 @@ mod tests {
     }
 
     #[test]
-    fn how_far_a_snapshot_is_read_is_told_when_it_is_time() {
+    fn snapshot_progress_is_logged_at_intervals() {
         let (log, store) =
             (ostler_platform::testing::Log::start(), store_on(&ostler_storage::SimDisk::new(1)));
         let info = SnapshotInfo { raw_bytes: 5 << 20, ..write_snapshot(&store, 1, &[]) };
-        let (mut progress, before) = (Progress { tell_at: Millis::MAX }, clock::now());
-        progress.tell(&info, 1 << 20);
-        progress.tell_at = before;
-        progress.tell(&info, 2 << 20);
+        let (mut progress, before) = (Progress { report_at: Millis::MAX }, clock::now());
+        progress.report(&info, 1 << 20);
+        progress.report_at = before;
+        progress.report(&info, 2 << 20);
         assert_eq!([log.count("reading a snapshot"), log.count("read_mib=2 of_mib=5\n")], [1, 1]);
-        assert!((before..=clock::now()).contains(&(progress.tell_at - PROGRESS_MS)));
+        assert!((before..=clock::now()).contains(&(progress.report_at - PROGRESS_MS)));
     }
 }

@@ -16,37 +16,37 @@ pub struct RoomMaker {
     /// Space for the log, in case it is on the same disk: the next two segments.
     log_bytes: u64,
     /// Whether log and snapshots share a directory, and so a quota.
-    is_log_beside: bool,
+    shares_dir_with_log: bool,
 }
 
 impl RoomMaker {
     pub fn new(store: SnapshotStore, config: &DataConfig) -> RoomMaker {
-        let is_log_beside = config.data_dir == config.data_log_dir;
-        RoomMaker { store, log_bytes: config.segment_bytes.get() * 2, is_log_beside }
+        let shares_dir_with_log = config.data_dir == config.data_log_dir;
+        RoomMaker { store, log_bytes: config.segment_bytes.get() * 2, shares_dir_with_log }
     }
 
     /// Frees space for the log and the next snapshot, which may be twice as large as the last. Returns whether anything
     /// was removed.
     pub fn for_snapshot(&self) -> bool {
-        self.make(RoomMaker::needed)
+        self.purge(RoomMaker::needed)
     }
 
     /// Frees space for an incoming snapshot of this size.
     pub fn for_received(&self, bytes: u64) {
-        self.make(|room| Ok(bytes.saturating_add(room.log_bytes)));
+        self.purge(|purger| Ok(bytes.saturating_add(purger.log_bytes)));
     }
 
     /// Removes all old snapshots that may be purged, after a snapshot ran out of disk space.
     pub fn after_failed_snapshot(&self) -> bool {
-        self.make(|_| Ok(u64::MAX))
+        self.purge(|_| Ok(u64::MAX))
     }
 
     /// Frees space after a log write failed. Does not help if the snapshots are on another disk.
     pub fn for_log(&self, obstacle: Obstacle) {
         match obstacle {
-            Obstacle::Full => self.make(RoomMaker::needed),
+            Obstacle::Full => self.purge(RoomMaker::needed),
             // The file system does not report quota usage.
-            Obstacle::Quota if self.is_log_beside => self.make(|_| Ok(u64::MAX)),
+            Obstacle::Quota if self.shares_dir_with_log => self.purge(|_| Ok(u64::MAX)),
             _ => false,
         };
     }
@@ -70,7 +70,7 @@ impl RoomMaker {
         RoomMaker::report(self.store.make_room(bytes, keep));
     }
 
-    fn make(&self, needed: impl Fn(&RoomMaker) -> Result<u64, DiskError>) -> bool {
+    fn purge(&self, needed: impl Fn(&RoomMaker) -> Result<u64, DiskError>) -> bool {
         RoomMaker::report(needed(self).and_then(|bytes| self.store.make_room(bytes, USUALLY_KEPT)))
     }
 
@@ -133,21 +133,21 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn old_snapshots_go_when_their_room_is_needed_and_the_newest_three_never() {
+    fn old_snapshots_are_purged_for_space_except_the_newest_three() {
         let (disk, store) = nine();
         let one = disk.used() / 9;
-        let room = RoomMaker { store: store.clone(), log_bytes: one, is_log_beside: false };
-        assert!(!room.for_snapshot(), "there is no end of space");
+        let purger = RoomMaker { store: store.clone(), log_bytes: one, shares_dir_with_log: false };
+        assert!(!purger.for_snapshot(), "there is no end of space");
         disk.set_capacity(Some(disk.used() + one));
-        assert!(!room.has_enough());
-        assert!(room.for_snapshot());
+        assert!(!purger.has_enough());
+        assert!(purger.for_snapshot());
         assert_eq!(indexes(&store), [9, 8, 7, 6, 5, 4, 3], "room for one of twice the size, and for the log");
-        assert!(room.has_enough() && !room.for_snapshot());
-        room.for_log(Obstacle::Quota);
-        room.for_log(Obstacle::ProcessDescriptors);
+        assert!(purger.has_enough() && !purger.for_snapshot());
+        purger.for_log(Obstacle::Quota);
+        purger.for_log(Obstacle::ProcessDescriptors);
         assert_eq!(indexes(&store).len(), 7, "removing them would not help");
-        assert!(room.after_failed_snapshot());
+        assert!(purger.after_failed_snapshot());
         assert_eq!(indexes(&store), [9, 8, 7]);
-        assert!(!room.after_failed_snapshot());
+        assert!(!purger.after_failed_snapshot());
     }
 }

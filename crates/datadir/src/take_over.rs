@@ -19,12 +19,12 @@ use ostler_tree::{Member, State};
 use ostler_types::ServerId;
 
 use crate::offline::MigrationError;
-use crate::offline::new_data::{refused, sync};
-use crate::offline::zookeeper::{FENCE, Gathered, VERSION_2, read_in_place, write_fence};
+use crate::offline::new_data::{io_error, sync};
+use crate::offline::zookeeper::{FENCE, ImportedState, VERSION_2, read_in_place, write_fence};
 use crate::recovery::{self, PROGRESS_MS, RecoveryError};
 
 /// Name of the marker file in dataDir.
-const NOTE: &str = "ostler.took-over";
+const MARKER_FILE: &str = "ostler.took-over";
 
 /// The result of searching for ZooKeeper's data.
 pub enum Zookeepers {
@@ -38,7 +38,7 @@ pub enum Zookeepers {
 /// The data read from a ZooKeeper server's volume.
 pub struct Volume {
     pub age: Age,
-    gathered: Gathered,
+    imported: ImportedState,
 }
 
 /// Opens the directories of a standalone server, and takes over ZooKeeper's data if that is enabled and the server has
@@ -51,7 +51,7 @@ pub fn open_alone(config: &DataConfig, waits_for: &WaitsFor) -> Result<DataDir, 
     let home = recovery::home(config);
     let unborn = home.unborn_node(&data_dir)?;
     if unborn.is_none() && !data_dir.is_fresh()? {
-        compare(config)?;
+        check_unchanged(config)?;
         return Ok(data_dir);
     }
     let volume = match look(config, waits_for)? {
@@ -70,8 +70,8 @@ pub fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepers, Rec
     if !config.take_over_zookeeper || files(config)?.is_empty() {
         return Ok(Zookeepers::None);
     }
-    let note = config.data_dir.join(NOTE);
-    if note.try_exists().map_err(refused("access", &note))? {
+    let note = config.data_dir.join(MARKER_FILE);
+    if note.try_exists().map_err(io_error("access", &note))? {
         return Ok(Zookeepers::TakenBefore(note));
     }
     // The marker file is lost with dataDir. The log alone may still be a complete, outdated history.
@@ -79,19 +79,19 @@ pub fn look(config: &DataConfig, waits_for: &WaitsFor) -> Result<Zookeepers, Rec
     if fence.exists() && !config.data_dir.join(VERSION_2).exists() {
         return Ok(Zookeepers::TakenBefore(fence));
     }
-    let mut told = Instant::now();
+    let mut logged_at = Instant::now();
     let read = read_in_place(&config.data_dir, log_dir(config), &mut |progress| {
-        if told.elapsed() >= Duration::from_millis(PROGRESS_MS) {
-            told = Instant::now();
+        if logged_at.elapsed() >= Duration::from_millis(PROGRESS_MS) {
+            logged_at = Instant::now();
             tracing::info!("taking over the data of ZooKeeper: {progress}");
             *waits_for.lock() = format!("this server takes over the data of ZooKeeper: {progress}");
         }
     });
     Ok(match read {
-        Ok(Some(gathered)) => {
-            let zxid = gathered.state.last_zxid();
+        Ok(Some(imported)) => {
+            let zxid = imported.state.last_zxid();
             let epoch = current_epoch(&config.data_dir).max(zxid.0 >> 32);
-            Zookeepers::Volume(Box::new(Volume { age: Age { epoch, zxid }, gathered }))
+            Zookeepers::Volume(Box::new(Volume { age: Age { epoch, zxid }, imported }))
         }
         Ok(None) => Zookeepers::None,
         // A transient error: the next start reads the files again.
@@ -107,7 +107,7 @@ impl Volume {
         members: BTreeMap<ServerId, Member>,
         write: impl FnOnce(Box<State>) -> Result<R, RecoveryError>,
     ) -> Result<R, RecoveryError> {
-        let Gathered { mut state, report } = self.gathered;
+        let ImportedState { mut state, report } = self.imported;
         state.refound(members);
         let written = write(Box::new(state))?;
         tracing::info!(
@@ -136,15 +136,15 @@ pub fn note(config: &DataConfig) -> Result<(), RecoveryError> {
         return Ok(());
     }
     fence(config)?;
-    Ok(write_note(config, files)?)
+    Ok(write_marker(config, files)?)
 }
 
 /// Checks that ZooKeeper has not written since the take-over, and renews the fence.
-pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
+pub(crate) fn check_unchanged(config: &DataConfig) -> Result<(), RecoveryError> {
     if !config.take_over_zookeeper {
         return Ok(());
     }
-    let path = config.data_dir.join(NOTE);
+    let path = config.data_dir.join(MARKER_FILE);
     let known = match fs::read_to_string(&path) {
         Ok(known) => known,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -154,7 +154,7 @@ pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
                 None => note(config),
             };
         }
-        Err(error) => return Err(refused("read", &path)(error).into()),
+        Err(error) => return Err(io_error("read", &path)(error).into()),
     };
     let known: BTreeSet<String> = known.lines().map(str::to_owned).collect();
     let files = files(config)?;
@@ -165,7 +165,7 @@ pub(crate) fn compare(config: &DataConfig) -> Result<(), RecoveryError> {
         return Ok(());
     }
     // 0.2.0 wrote no fence, and an operator may have removed it. A server that has served before starts even if this fails.
-    let noted = if known.contains(FENCE) { Ok(()) } else { write_note(config, known) };
+    let noted = if known.contains(FENCE) { Ok(()) } else { write_marker(config, known) };
     if let Err(error) = noted.map_err(RecoveryError::NoFence).and_then(|()| fence(config)) {
         tracing::warn!("{error}");
     }
@@ -197,17 +197,17 @@ fn fence(config: &DataConfig) -> Result<(), RecoveryError> {
     Ok(())
 }
 
-fn write_note(config: &DataConfig, mut names: BTreeSet<String>) -> Result<(), DiskError> {
+fn write_marker(config: &DataConfig, mut names: BTreeSet<String>) -> Result<(), DiskError> {
     // Otherwise 0.2.0 would take the fence for a log that ZooKeeper has written since.
     names.insert(FENCE.to_owned());
-    let (path, temporary) = (config.data_dir.join(NOTE), config.data_dir.join("ostler.took-over.tmp"));
+    let (path, temporary) = (config.data_dir.join(MARKER_FILE), config.data_dir.join("ostler.took-over.tmp"));
     let text: String = names.iter().map(|name| format!("{name}\n")).collect();
     let write = || {
         fs::write(&temporary, text)?;
         File::open(&temporary)?.sync_all()?;
         fs::rename(&temporary, &path)
     };
-    write().map_err(refused("write", &path))?;
+    write().map_err(io_error("write", &path))?;
     sync(&config.data_dir)
 }
 
@@ -217,10 +217,10 @@ fn files(config: &DataConfig) -> Result<BTreeSet<String>, DiskError> {
     for dir in directories(config) {
         let entries = match fs::read_dir(&dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            entries => entries.map_err(refused("list", &dir))?,
+            entries => entries.map_err(io_error("list", &dir))?,
         };
         for entry in entries {
-            let name = entry.map_err(refused("list", &dir))?.file_name().to_string_lossy().into_owned();
+            let name = entry.map_err(io_error("list", &dir))?.file_name().to_string_lossy().into_owned();
             if (name.starts_with("snapshot.") || name.starts_with("log.")) && name != FENCE {
                 names.insert(name);
             }
@@ -286,8 +286,11 @@ pub(crate) mod tests {
         assert_eq!(start(&config).unwrap(), zxid, "now there is data");
         fs::remove_dir_all(root.path().join(SUBDIRECTORY)).unwrap();
         let lost = start(&config).unwrap_err();
-        assert!(matches!(&lost, RecoveryError::TakenOverAndLost(note) if note.ends_with(NOTE)), "{lost}");
-        fs::remove_file(root.path().join(NOTE)).unwrap();
+        assert!(
+            matches!(&lost, RecoveryError::TakenOverAndLost(note) if note.ends_with(MARKER_FILE)),
+            "{lost}"
+        );
+        fs::remove_file(root.path().join(MARKER_FILE)).unwrap();
         assert_eq!(start(&config).unwrap(), zxid, "somebody has said so");
     }
 
@@ -323,7 +326,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_zookeeper_has_written_since_is_not_passed_over() {
+    fn later_writes_of_zookeeper_are_detected() {
         let (root, config) = volume("stopped");
         start(&config).unwrap();
         fs::write(root.path().join(VERSION_2).join("log.ffff"), "").unwrap();
@@ -387,7 +390,7 @@ pub(crate) mod tests {
         let config = DataConfig { data_log_dir: split(&root, "log."), ..config };
         let zxid = start(&config).unwrap();
         let fences = directories(&config).map(|dir| dir.join(FENCE));
-        let note = root.path().join(NOTE);
+        let note = root.path().join(MARKER_FILE);
         let noted = fs::read_to_string(&note).unwrap();
         assert!(noted.contains(FENCE), "0.2.0 refuses a log that the note lacks");
         // As 0.2.0 has left it.

@@ -8,18 +8,18 @@ use ostler_tls::{Side, host_names, is_for_host, may_be_server};
 use ostler_types::ServerId;
 use tokio::time::timeout;
 
-use crate::complaints::About;
 use crate::hello::{Refusal, RefusalCode};
+use crate::log_throttle::Subject;
 use crate::membership::PeerAddress;
-use crate::secure::Handshakes;
 use crate::shared::Shared;
-use crate::socket::{Stream, look_up};
+use crate::socket::{Stream, resolve_host};
+use crate::tls::TlsHandshaker;
 
 /// Timeout for resolving a certificate's names while the peer waits for an answer.
-const LOOKUP: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of a certificate's names that are resolved.
-const MOST_NAMES: usize = 8;
+const MAX_NAMES: usize = 8;
 
 /// Checks that the encryption and certificate of `stream` are acceptable for server `server_id`.
 ///
@@ -31,9 +31,9 @@ pub async fn check(
     address: SocketAddr,
     server_id: ServerId,
 ) -> Result<(), Refusal> {
-    let Some(Handshakes { tls, .. }) = &shared.handshakes else { return Ok(()) };
+    let Some(TlsHandshaker { tls, .. }) = &shared.tls_handshaker else { return Ok(()) };
     let Stream::Tls(encrypted) = stream else {
-        if tls.takes_plain {
+        if tls.accepts_plaintext {
             return Ok(());
         }
         let me = shared.server_id();
@@ -65,10 +65,10 @@ pub async fn check(
     }
     let names = host_names(certificate);
     let reason = mismatch(server_id, &names, &homes);
-    if check == NameCheck::Told && !shared.complaint_is_due(About::Certificate(server_id), &reason) {
+    if check == NameCheck::Told && !shared.should_log(Subject::Certificate(server_id), &reason) {
         return Ok(());
     }
-    let is_same = timeout(LOOKUP, is_same_host(&names, &homes, address.ip()));
+    let is_same = timeout(LOOKUP_TIMEOUT, is_same_host(&names, &homes, address.ip()));
     if tls.names.looks_up && is_same.await == Ok(true) {
         return Ok(());
     }
@@ -84,7 +84,7 @@ pub async fn check(
 }
 
 fn mismatch(server_id: ServerId, names: &[String], homes: &[PeerAddress]) -> String {
-    let shown: Vec<_> = names.iter().take(MOST_NAMES).map(|name| name.escape_debug().to_string()).collect();
+    let shown: Vec<_> = names.iter().take(MAX_NAMES).map(|name| name.escape_debug().to_string()).collect();
     let hosts: Vec<_> = homes.iter().map(|home| home.host.as_str()).collect();
     format!(
         "the certificate of server {server_id} is for {}, but its address in the membership is {}; remedy: \
@@ -99,12 +99,12 @@ fn mismatch(server_id: ServerId, names: &[String], homes: &[PeerAddress]) -> Str
 /// a host name match a `server.N` line with an IP address, and vice versa.
 async fn is_same_host(names: &[String], homes: &[PeerAddress], ip: IpAddr) -> bool {
     let names = names.iter().map(String::as_str).filter(|name| !name.contains('*'));
-    leads_to(ip, homes.iter().map(|home| home.host.as_str())).await && leads_to(ip, names).await
+    resolves_to(ip, homes.iter().map(|home| home.host.as_str())).await && resolves_to(ip, names).await
 }
 
-async fn leads_to<'h>(ip: IpAddr, hosts: impl Iterator<Item = &'h str>) -> bool {
-    for host in hosts.take(MOST_NAMES) {
-        let found = look_up(&PeerAddress { host: host.to_owned(), port: 0 }).await.unwrap_or_default();
+async fn resolves_to<'h>(ip: IpAddr, hosts: impl Iterator<Item = &'h str>) -> bool {
+    for host in hosts.take(MAX_NAMES) {
+        let found = resolve_host(&PeerAddress { host: host.to_owned(), port: 0 }).await.unwrap_or_default();
         if found.iter().any(|address| address.ip().to_canonical() == ip.to_canonical()) {
             return true;
         }

@@ -11,24 +11,24 @@ use ostler_types::ServerId;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::complaints::About;
+use crate::compatibility::check_compatibility;
 use crate::frame::FrameReader;
-use crate::greet::{self, Answer, GreetError, Said};
+use crate::handshake::{self, Answer, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Purpose, Refusal, RefusalCode};
-use crate::judge::judge;
-use crate::links::{LinkEnd, LinkQueue, Linked};
-use crate::proof::{self, Mark, Transcript};
+use crate::links::{LinkEnd, LinkQueue, LinkedPeer};
+use crate::log_throttle::Subject;
+use crate::proof::{self, Mac, Transcript};
 use crate::shared::Shared;
 use crate::socket::{self, Stream};
-use crate::{PeerEvent, PeerTarget, Standing, certificate, secure};
+use crate::{PeerEvent, PeerTarget, Standing, certificate, tls};
 
-/// The backoff starts at zero, continues with this value, and doubles up to [`LONGEST_PAUSE`].
-const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The backoff starts at zero, continues with this value, and doubles up to [`MAX_BACKOFF`].
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Interval between handshakes while either server is uninitialized.
-const INTRODUCE_EVERY: Duration = Duration::from_millis(100);
+const HANDSHAKE_INTERVAL: Duration = Duration::from_millis(100);
 /// A link that lasted this long resets the backoff.
-const GOOD_LINK: Duration = Duration::from_secs(1);
+const STABLE_LINK: Duration = Duration::from_secs(1);
 
 /// The task that maintains one outbound link.
 pub(crate) struct Dialer {
@@ -36,8 +36,8 @@ pub(crate) struct Dialer {
     server_id: ServerId,
     /// The server's addresses, which may change.
     target: Rc<RefCell<PeerTarget>>,
-    kick: Rc<Notify>,
-    pause: Pause,
+    wake_dialer: Rc<Notify>,
+    pause: Backoff,
     /// The address of the last link.
     known_good: Option<SocketAddr>,
     /// The node whose link was lost, until it is known whether its process has exited.
@@ -49,14 +49,14 @@ enum Attempt {
     /// A link was established and lasted this long.
     Linked(Duration),
     /// Only a handshake took place, because one of the servers is uninitialized.
-    Introduced,
+    HandshakeOnly,
     Failed,
     /// This server is shutting down.
     Stopped,
 }
 
 /// An outbound connection on which the peer has answered the Hello.
-pub(crate) struct Introduced {
+pub(crate) struct OutboundConnection {
     pub stream: Stream,
     pub address: SocketAddr,
     pub frames: FrameReader,
@@ -65,22 +65,22 @@ pub(crate) struct Introduced {
     pub standing: Standing,
     /// The third handshake message, if the peer's release expects one.
     confirmation: Option<Vec<u8>>,
-    marks: Option<[Mark; 2]>,
+    macs: Option<[Mac; 2]>,
     /// Set if the peer has no secret and accepts one.
     wants_secret: bool,
 }
 
-impl Introduced {
+impl OutboundConnection {
     fn is_proven(&self) -> bool {
-        self.marks.is_some()
+        self.macs.is_some()
     }
 
     /// Completes the handshake. Returns the MACs for this server's frames and for the peer's.
-    pub(crate) async fn confirm(&mut self) -> Result<[Option<Mark>; 2], GreetError> {
+    pub(crate) async fn confirm(&mut self) -> Result<[Option<Mac>; 2], HandshakeError> {
         if let Some(message) = self.confirmation.take() {
-            greet::confirm(&mut self.stream, &message).await?;
+            handshake::confirm(&mut self.stream, &message).await?;
         }
-        Ok(self.marks.take().map_or([None, None], |marks| marks.map(Some)))
+        Ok(self.macs.take().map_or([None, None], |macs| macs.map(Some)))
     }
 }
 
@@ -94,13 +94,13 @@ pub(crate) enum DialError {
     #[error("cannot connect to {address}: {error}")]
     Connect { address: SocketAddr, error: io::Error },
     #[error("connected to {address}, but {error}")]
-    Greet { address: SocketAddr, error: GreetError },
+    Handshake { address: SocketAddr, error: HandshakeError },
     #[error("{address} refuses this server: {refusal}")]
     RefusedByThem { address: SocketAddr, refusal: Refusal },
     #[error("this server refuses {address}: {refusal}")]
     RefusedByUs { address: SocketAddr, refusal: Refusal },
     #[error("{address} did not have the ensemble's secret, which has now been sent to it")]
-    Told { address: SocketAddr },
+    SecretSent { address: SocketAddr },
 }
 
 impl Dialer {
@@ -108,9 +108,17 @@ impl Dialer {
         shared: Rc<Shared>,
         server_id: ServerId,
         target: Rc<RefCell<PeerTarget>>,
-        kick: Rc<Notify>,
+        wake_dialer: Rc<Notify>,
     ) -> Dialer {
-        Dialer { shared, server_id, target, kick, pause: Pause::default(), known_good: None, missed: None }
+        Dialer {
+            shared,
+            server_id,
+            target,
+            wake_dialer,
+            pause: Backoff::default(),
+            known_good: None,
+            missed: None,
+        }
     }
 
     /// Runs until it is aborted or the server stops.
@@ -121,67 +129,67 @@ impl Dialer {
                     self.pause.link_ended(lived);
                     self.pause.next()
                 }
-                Attempt::Introduced => INTRODUCE_EVERY,
+                Attempt::HandshakeOnly => HANDSHAKE_INTERVAL,
                 Attempt::Failed => self.pause.next(),
                 Attempt::Stopped => return,
             };
             if !pause.is_zero() {
                 // A wake-up and a timeout both start the next attempt.
-                let _ = timeout(pause, self.kick.notified()).await;
+                let _ = timeout(pause, self.wake_dialer.notified()).await;
             }
         }
     }
 
     async fn attempt(&mut self) -> Attempt {
-        let mut introduced = match self.dial().await {
-            Ok(introduced) => introduced,
-            Err(DialError::Told { .. }) => return Attempt::Introduced,
+        let mut connection = match self.dial().await {
+            Ok(connection) => connection,
+            Err(DialError::SecretSent { .. }) => return Attempt::HandshakeOnly,
             Err(error) => {
-                self.complain(&error);
+                self.log_failure(&error);
                 return Attempt::Failed;
             }
         };
-        let is_trusted = introduced.is_proven() || !self.shared.trust.is_required();
-        let mark = match introduced.confirm().await {
-            Ok([mark, _]) => mark,
+        let is_trusted = connection.is_proven() || !self.shared.trust.is_required();
+        let mac = match connection.confirm().await {
+            Ok([mac, _]) => mac,
             Err(error) => {
-                self.complain(&DialError::Greet { address: introduced.address, error });
+                self.log_failure(&DialError::Handshake { address: connection.address, error });
                 return Attempt::Failed;
             }
         };
         let unborn = self.shared.hello(self.server_id, Purpose::Link).from.cluster_id.is_none();
-        if unborn || introduced.hello.from.cluster_id.is_none() {
-            self.good_news();
-            let Introduced { hello, standing, .. } = introduced;
+        if unborn || connection.hello.from.cluster_id.is_none() {
+            self.log_recovery();
+            let OutboundConnection { hello, standing, .. } = connection;
             self.shared.emit(PeerEvent::Heard { hello, standing: Some(standing), is_trusted });
-            return Attempt::Introduced;
+            return Attempt::HandshakeOnly;
         }
-        self.link(introduced, mark).await
+        self.link(connection, mac).await
     }
 
     /// Sends until the link is lost.
-    async fn link(&mut self, introduced: Introduced, mark: Option<Mark>) -> Attempt {
-        let Introduced { stream, address, hello, version, standing, wants_secret, .. } = introduced;
+    async fn link(&mut self, connection: OutboundConnection, mac: Option<Mac>) -> Attempt {
+        let OutboundConnection { stream, address, hello, version, standing, wants_secret, .. } = connection;
         let (server_id, node_id) = (self.server_id, hello.from.node_id);
         if let Err(refusal) = self.shared.check_node_is_unique(&hello) {
-            self.complain(&DialError::RefusedByUs { address, refusal });
+            self.log_failure(&DialError::RefusedByUs { address, refusal });
             return Attempt::Failed;
         }
         self.shared.membership.met(&hello);
         self.known_good = Some(address);
         self.missed = None;
         let began = Instant::now();
-        self.good_news();
+        self.log_recovery();
         tracing::debug!(server = server_id.get(), %address, "linked");
         let mut link = OpenLink::new(&self.shared, server_id, node_id, wants_secret);
-        let linked = Linked { address, version, node_id, incarnation: hello.from.incarnation };
+        let linked = LinkedPeer { address, version, node_id, incarnation: hello.from.incarnation };
         self.shared.links.linked.lock().insert(server_id, linked);
-        let is_proven = mark.is_some();
+        let is_proven = mac.is_some();
         let number = link.queue.number;
         self.shared.emit(PeerEvent::Up { hello, version, standing, link: number });
         let end = tokio::select! {
-            end = link.queue.run(stream.split(), mark) => Some(end),
-            () = self.until_provable(), if !is_proven => None,
+            end = link.queue.run(stream.split(), mac) => Some(end),
+            () = self.wait_for_shared_secret(), if !is_proven => None,
         };
         drop(link);
         if let Some(LinkEnd::Stopped) = end {
@@ -189,7 +197,7 @@ impl Dialer {
         }
         self.missed = Some(node_id);
         if let Some(end) = end
-            && self.shared.complaint_is_due(About::To(server_id), &format!("lost: {end}"))
+            && self.shared.should_log(Subject::To(server_id), &format!("lost: {end}"))
         {
             tracing::warn!(server = server_id.get(), %address, "the link to a server is lost: {end}");
         }
@@ -198,8 +206,8 @@ impl Dialer {
 
     /// Waits until the two servers share a secret. An older link is then re-established, because its frames have no
     /// MAC.
-    async fn until_provable(&self) {
-        let mut pause = Pause::default();
+    async fn wait_for_shared_secret(&self) {
+        let mut pause = Backoff::default();
         loop {
             let mut changed = pin!(self.shared.trust.changed.notified());
             changed.as_mut().enable();
@@ -208,8 +216,8 @@ impl Dialer {
                 continue;
             }
             let target = self.target.borrow().clone();
-            let reached = reach_any(&self.shared, &target, None, Purpose::Link).await;
-            if reached.is_ok_and(|introduced| introduced.is_proven()) {
+            let connection = connect_to_any(&self.shared, &target, None, Purpose::Link).await;
+            if connection.is_ok_and(|connection| connection.is_proven()) {
                 return;
             }
             tokio::time::sleep(pause.next()).await;
@@ -217,17 +225,19 @@ impl Dialer {
     }
 
     /// Connects to one of the addresses, the last good one first, and performs the handshake.
-    async fn dial(&mut self) -> Result<Introduced, DialError> {
+    async fn dial(&mut self) -> Result<OutboundConnection, DialError> {
         let (shared, target) = (Rc::clone(&self.shared), &self.target.borrow().clone());
         let mut tried = self.known_good;
         let mut failed = None;
         if let Some(address) = tried {
             // The peer may need the secret, which is only sent to the address in the membership.
-            match reach(&shared, target.server_id, address, Place::MayBeThere, Purpose::Link).await {
-                Ok(introduced) if introduced.wants_secret && shared.trust.to_hand_over().is_some() => {
+            match connect_to(&shared, target.server_id, address, AddressSource::Unverified, Purpose::Link)
+                .await
+            {
+                Ok(connection) if connection.wants_secret && shared.trust.secret_to_deliver().is_some() => {
                     (self.known_good, tried) = (None, None);
                 }
-                Ok(introduced) => return Ok(introduced),
+                Ok(connection) => return Ok(connection),
                 Err(DialError::RefusedByUs { refusal, .. }) if refusal.code == RefusalCode::Unproven => {
                     (self.known_good, tried) = (None, None);
                 }
@@ -245,23 +255,23 @@ impl Dialer {
                 }
             }
         }
-        match reach_any(&shared, target, tried, Purpose::Link).await {
-            Ok(introduced) => Ok(introduced),
+        match connect_to_any(&shared, target, tried, Purpose::Link).await {
+            Ok(connection) => Ok(connection),
             Err(error) => Err(failed.unwrap_or(error)),
         }
     }
 
-    fn complain(&self, error: &DialError) {
+    fn log_failure(&self, error: &DialError) {
         let server_id = self.server_id;
         let text = error.to_string();
-        if self.shared.complaint_is_due(About::To(server_id), &text) {
+        if self.shared.should_log(Subject::To(server_id), &text) {
             tracing::warn!(server = server_id.get(), "no link to a server: {text}");
         }
     }
 
     /// Logs the recovery if a failure was logged.
-    fn good_news(&self) {
-        if self.shared.settle_complaints(About::To(self.server_id)) {
+    fn log_recovery(&self) {
+        if self.shared.mark_resolved(Subject::To(self.server_id)) {
             tracing::info!(server = self.server_id.get(), "the server is reachable again");
         }
     }
@@ -307,27 +317,30 @@ impl DialError {
 ///
 /// # Errors
 /// Returns the first error.
-pub(crate) async fn reach_any(
+pub(crate) async fn connect_to_any(
     shared: &Rc<Shared>,
     target: &PeerTarget,
     tried: Option<SocketAddr>,
     purpose: Purpose,
-) -> Result<Introduced, DialError> {
+) -> Result<OutboundConnection, DialError> {
     let mut failed = None;
     for configured in &target.addresses {
-        let found = match socket::look_up(configured).await {
+        let found = match socket::resolve_host(configured).await {
             Ok(found) => found,
             Err(error) => {
                 failed.get_or_insert(DialError::LookUp { host: configured.host.clone(), error });
                 continue;
             }
         };
-        let place =
-            if shared.is_home(target.server_id, configured) { Place::Home } else { Place::MayBeThere };
+        let source = if shared.is_home(target.server_id, configured) {
+            AddressSource::Membership
+        } else {
+            AddressSource::Unverified
+        };
         for address in found.into_iter().filter(|&address| Some(address) != tried) {
-            match reach(shared, target.server_id, address, place, purpose).await {
-                Ok(introduced) => return Ok(introduced),
-                Err(error @ DialError::Told { .. }) => return Err(error),
+            match connect_to(shared, target.server_id, address, source, purpose).await {
+                Ok(connection) => return Ok(connection),
+                Err(error @ DialError::SecretSent { .. }) => return Err(error),
                 Err(error) => {
                     failed.get_or_insert(error);
                 }
@@ -339,67 +352,69 @@ pub(crate) async fn reach_any(
 
 /// Source of an address, which determines whether the secret may be sent there.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum AddressSource {
     /// The address is in the membership.
-    Home,
+    Membership,
     /// A former address, or one that the peer announced itself.
-    MayBeThere,
+    Unverified,
 }
 
 /// Connects to `address` and performs the handshake, in which either side may refuse the other.
-pub async fn reach(
+pub async fn connect_to(
     shared: &Rc<Shared>,
     server_id: ServerId,
     address: SocketAddr,
-    place: Place,
+    source: AddressSource,
     purpose: Purpose,
-) -> Result<Introduced, DialError> {
+) -> Result<OutboundConnection, DialError> {
     let stream = socket::connect(address, shared.settings.connect_timeout)
         .await
         .map_err(|error| DialError::Connect { address, error })?;
-    let greet = |error| DialError::Greet { address, error };
-    let mut stream = secure::connect(shared.handshakes.as_ref(), stream, address).await.map_err(greet)?;
+    let handshake_error = |error| DialError::Handshake { address, error };
+    let mut stream =
+        tls::connect(shared.tls_handshaker.as_ref(), stream, address).await.map_err(handshake_error)?;
     let refuse = |refusal| DialError::RefusedByUs { address, refusal };
     certificate::check(shared, &stream, address, server_id).await.map_err(refuse)?;
     let mine = shared.hello(server_id, purpose);
-    let mut said = Greeting::Hello(mine.clone()).encode();
+    let mut sent = Greeting::Hello(mine.clone()).encode();
     let secrets = shared.trust.secrets();
-    if shared.trust.is_able() {
-        proof::show_in_hello(&mut said, &secrets).map_err(|error| greet(error.into()))?;
+    if shared.trust.supports_proofs() {
+        proof::append_hello_proofs(&mut sent, &secrets).map_err(|error| handshake_error(error.into()))?;
     }
-    greet::say(&mut stream, &said).await.map_err(greet)?;
+    handshake::send_greeting(&mut stream, &sent).await.map_err(handshake_error)?;
     let mut frames = FrameReader::new(MAX_GREETING_BYTES);
-    let Said { greeting, payload, shown } =
-        greet::hear_answer(&mut stream, &mut frames).await.map_err(greet)?;
+    let HandshakeMessage { greeting, payload, shown } =
+        handshake::read_answer(&mut stream, &mut frames).await.map_err(handshake_error)?;
     let (hello, version, standing) = match greeting {
         Answer::Yes { hello, version, standing } => (hello, version, standing),
         Answer::No(refusal) => return Err(DialError::RefusedByThem { address, refusal }),
     };
     // Apply the same checks as the peer, whose information may be stale.
     let expected = if hello.from.server_id == server_id {
-        judge(&mine, &hello).map_err(refuse)?
+        check_compatibility(&mine, &hello).map_err(refuse)?
     } else {
         return Err(refuse(Refusal::other_server(&mine, &hello)));
     };
-    let common = shown.as_ref().and_then(|shown| shown.in_answer(&said, &payload, &secrets));
-    let transcript = Transcript::new(&said, &payload);
+    let common = shown.as_ref().and_then(|shown| shown.in_answer(&sent, &payload, &secrets));
+    let transcript = Transcript::new(&sent, &payload);
     let wanted = shown.as_ref().and_then(|shown| shown.wants);
     if let Some(secret) = common {
         shared.confirmed(secret, hello.from.cluster_id);
-    } else if place == Place::Home
-        && let Some((key, secret)) = wanted.zip(shared.trust.to_hand_over())
+    } else if source == AddressSource::Membership
+        && let Some((key, secret)) = wanted.zip(shared.trust.secret_to_deliver())
     {
-        let message = transcript.hand_over(&secret, key).map_err(|error| greet(error.into()))?;
-        greet::confirm(&mut stream, &message).await.map_err(greet)?;
-        return Err(DialError::Told { address });
+        let message =
+            transcript.encrypt_secret(&secret, key).map_err(|error| handshake_error(error.into()))?;
+        handshake::confirm(&mut stream, &message).await.map_err(handshake_error)?;
+        return Err(DialError::SecretSent { address });
     } else {
         shared.trust.admit_unproven(&mine, &hello, shown.as_ref()).map_err(refuse)?;
     }
     shared.standing(&hello).map_err(refuse)?;
     if version != expected {
-        return Err(greet(GreetError::Version { chosen: version, expected }));
+        return Err(handshake_error(HandshakeError::Version { chosen: version, expected }));
     }
-    Ok(Introduced {
+    Ok(OutboundConnection {
         stream,
         address,
         frames,
@@ -407,27 +422,27 @@ pub async fn reach(
         version,
         standing,
         confirmation: shown
-            .map(|_| common.map_or_else(Transcript::nothing, |secret| transcript.confirm(secret))),
-        marks: common.map(|secret| transcript.marks(secret)),
+            .map(|_| common.map_or_else(Transcript::no_confirmation, |secret| transcript.confirm(secret))),
+        macs: common.map(|secret| transcript.macs(secret)),
         wants_secret: wanted.is_some(),
     })
 }
 
 /// Exponential backoff between connection attempts.
 #[derive(Default)]
-struct Pause {
+struct Backoff {
     /// Attempts since the last good link.
     attempts: u32,
     /// Number of consecutive short-lived links.
     short_links: u32,
 }
 
-impl Pause {
+impl Backoff {
     /// Number of consecutive short-lived links that are re-established without backoff.
     const SHORT_LINKS: u32 = 2;
 
     fn link_ended(&mut self, lived: Duration) {
-        self.short_links = if lived >= GOOD_LINK { 0 } else { self.short_links + 1 };
+        self.short_links = if lived >= STABLE_LINK { 0 } else { self.short_links + 1 };
         if self.links_are_good() {
             self.attempts = 0;
         }
@@ -444,7 +459,7 @@ impl Pause {
             // The first attempt may reach an exiting process whose listener still accepts.
             return Duration::ZERO;
         }
-        let pause = SHORTEST_PAUSE.saturating_mul(1 << (doublings - 2).min(10)).min(LONGEST_PAUSE);
+        let pause = MIN_BACKOFF.saturating_mul(1 << (doublings - 2).min(10)).min(MAX_BACKOFF);
         // Jitter keeps servers that disconnected together from retrying in lockstep. Without randomness it is zero.
         let jitter = getrandom::u32().unwrap_or(0) % 256;
         pause * (256 + jitter) / 512 + pause / 4
@@ -457,7 +472,7 @@ mod tests {
 
     #[test]
     fn pauses_begin_at_once_and_grow_to_half_a_second() {
-        let mut pause = Pause::default();
+        let mut pause = Backoff::default();
         assert_eq!([pause.next(), pause.next()], [Duration::ZERO; 2]);
         let about = |pause: Duration, expected| {
             let range = expected * 3 / 4..=expected * 5 / 4;
@@ -467,22 +482,22 @@ mod tests {
             about(pause.next(), Duration::from_millis(expected));
         }
         for _ in 0..100 {
-            about(pause.next(), LONGEST_PAUSE);
+            about(pause.next(), MAX_BACKOFF);
         }
-        pause.link_ended(GOOD_LINK);
+        pause.link_ended(STABLE_LINK);
         assert_eq!(pause.next(), Duration::ZERO);
     }
 
     #[test]
     fn links_that_never_last_are_not_made_without_pause() {
-        let mut pause = Pause::default();
+        let mut pause = Backoff::default();
         let mut total = Duration::ZERO;
         for _ in 0..20 {
             pause.link_ended(Duration::ZERO);
             total += pause.next();
         }
-        assert!(total > LONGEST_PAUSE * 5, "{total:?}");
-        pause.link_ended(GOOD_LINK);
+        assert!(total > MAX_BACKOFF * 5, "{total:?}");
+        pause.link_ended(STABLE_LINK);
         assert_eq!(pause.next(), Duration::ZERO);
     }
 
@@ -490,7 +505,8 @@ mod tests {
     async fn a_link_that_ends_leaves_no_trace() {
         let (shared, _events) = super::super::tests::shared();
         let link = OpenLink::new(&shared, 2.into(), 7, true);
-        let linked = Linked { address: ([127, 0, 0, 1], 1).into(), version: 1, node_id: 7, incarnation: 1 };
+        let linked =
+            LinkedPeer { address: ([127, 0, 0, 1], 1).into(), version: 1, node_id: 7, incarnation: 1 };
         shared.links.linked.lock().insert(2.into(), linked);
         assert_eq!(shared.open_links.get(), 1);
         drop(link);

@@ -16,14 +16,14 @@ use tokio::time::timeout;
 
 use crate::dialer::Dialer;
 use crate::hello::Myself;
-use crate::listening::Listening;
+use crate::listeners::Listeners;
 use crate::membership::PeerTarget;
-use crate::question::{self, Question};
+use crate::request::{self, Request};
 use crate::shared::{Answering, Shared};
-use crate::transfer::{self, Fetch};
+use crate::snapshot_transfer::{self, Fetch};
 
 /// Timeout for flushing queued frames at shutdown.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A command from the handle to the peer thread.
 pub enum Command {
@@ -33,7 +33,7 @@ pub enum Command {
     Listen(Vec<ListenAddress>),
     Snapshots(SnapshotStore),
     Fetch(Box<Fetch>),
-    Ask(Question),
+    Ask(Request),
     AnswerWith(Arc<Answering>),
     Stop,
 }
@@ -45,7 +45,7 @@ pub async fn run(
     mut commands: UnboundedReceiver<Command>,
 ) {
     let shared = Rc::new(shared);
-    let mut listening = Listening::new(Rc::clone(&shared), listeners);
+    let mut listening = Listeners::new(Rc::clone(&shared), listeners);
     let mut dialers = Dialers { shared: Rc::clone(&shared), running: HashMap::new() };
     let mut fetching: Option<JoinHandle<()>> = None;
     spawn_local(Rc::clone(&shared).agree());
@@ -78,14 +78,14 @@ pub async fn run(
                 }
                 let dialing = dialers.running.get(&fetch.server_id);
                 let target = dialing.map(|dialing| dialing.target.borrow().clone());
-                fetching = Some(spawn_local(transfer::fetch(Rc::clone(&shared), target, *fetch)));
+                fetching = Some(spawn_local(snapshot_transfer::fetch(Rc::clone(&shared), target, *fetch)));
             }
-            Command::Ask(question) => drop(spawn_local(question::ask(Rc::clone(&shared), question))),
+            Command::Ask(question) => drop(spawn_local(request::ask(Rc::clone(&shared), question))),
             Command::AnswerWith(answering) => *shared.answering.borrow_mut() = Some(answering),
             Command::Stop => {
                 listening.stop();
                 shared.links.close();
-                if timeout(LAST_WORDS, shared.all_links_ended()).await.is_err() {
+                if timeout(FLUSH_TIMEOUT, shared.all_links_ended()).await.is_err() {
                     tracing::debug!("timed out flushing frames to other servers at shutdown");
                 }
                 break;
@@ -117,7 +117,7 @@ impl Dialers {
                 Some(dialing) => {
                     let server_id = target.server_id;
                     if dialing.target.replace(target) != *dialing.target.borrow() {
-                        self.shared.kick(server_id);
+                        self.shared.wake_dialer(server_id);
                     }
                     self.running.insert(server_id, dialing);
                 }
@@ -126,7 +126,7 @@ impl Dialers {
         }
         for (server_id, dialing) in before {
             dialing.task.abort();
-            self.shared.kicks.borrow_mut().remove(&server_id);
+            self.shared.dialer_wakers.borrow_mut().remove(&server_id);
         }
     }
 
@@ -139,11 +139,11 @@ impl Dialers {
     }
 
     fn dial(&mut self, target: PeerTarget) {
-        let kick = Rc::new(Notify::new());
-        self.shared.kicks.borrow_mut().insert(target.server_id, Rc::clone(&kick));
+        let wake_dialer = Rc::new(Notify::new());
+        self.shared.dialer_wakers.borrow_mut().insert(target.server_id, Rc::clone(&wake_dialer));
         let server_id = target.server_id;
         let target = Rc::new(RefCell::new(target));
-        let dialer = Dialer::new(Rc::clone(&self.shared), server_id, Rc::clone(&target), kick);
+        let dialer = Dialer::new(Rc::clone(&self.shared), server_id, Rc::clone(&target), wake_dialer);
         let task = spawn_local(dialer.run());
         self.running.insert(server_id, Dialing { target, task });
     }

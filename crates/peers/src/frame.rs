@@ -4,7 +4,7 @@
 //! 0  length   u32  of the payload, 1 to the connection's limit
 //! 4  crc      u32  CRC-32C of the length's four bytes and the payload
 //! 8  payload  length bytes
-//!    mark     16 bytes, between servers that have proven that they belong together
+//!    mac     16 bytes, between servers that have proven that they belong together
 //! ```
 //! Integers are little-endian.
 
@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use subtle::ConstantTimeEq;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::proof::{MARK, Mark};
+use crate::proof::{MAC_BYTES, Mac};
 
 /// Bytes before the payload.
 pub(crate) const FRAME_HEADER: usize = 8;
@@ -86,13 +86,13 @@ pub struct FrameReader {
     buffer: BytesMut,
     limit: usize,
     /// Verifies the MAC of each frame, if set.
-    mark: Option<Mark>,
+    mac: Option<Mac>,
 }
 
 impl FrameReader {
     /// `limit` is the longest payload accepted, in bytes.
     pub fn new(limit: usize) -> FrameReader {
-        FrameReader { buffer: BytesMut::new(), limit, mark: None }
+        FrameReader { buffer: BytesMut::new(), limit, mac: None }
     }
 
     /// Appends received bytes to the buffer.
@@ -106,13 +106,13 @@ impl FrameReader {
     }
 
     /// Sets the MAC that all following frames must carry.
-    pub fn expect(&mut self, mark: Option<Mark>) {
-        self.mark = mark;
+    pub fn expect(&mut self, mac: Option<Mac>) {
+        self.mac = mac;
     }
 
     /// Returns whether frames must carry a MAC.
     pub fn is_marked(&self) -> bool {
-        self.mark.is_some()
+        self.mac.is_some()
     }
 
     /// Reads once from `stream` into the buffer.
@@ -138,26 +138,26 @@ impl FrameReader {
         if !(1..=self.limit).contains(&length) {
             return Err(BadFrame::Length { length: claimed, limit: self.limit });
         }
-        let mark_bytes = if self.mark.is_some() { MARK } else { 0 };
-        let Some((payload, mark)) = rest.get(..length + mark_bytes).map(|both| both.split_at(length)) else {
+        let mac_bytes = if self.mac.is_some() { MAC_BYTES } else { 0 };
+        let Some((payload, mac)) = rest.get(..length + mac_bytes).map(|both| both.split_at(length)) else {
             return Ok(None);
         };
         if crc32c::crc32c_append(crc32c::crc32c(&header[..4]), payload) != u32::from_le_bytes(crc) {
             return Err(BadFrame::Checksum { length });
         }
-        if let Some(expected) = &mut self.mark
-            && !bool::from(expected.next(payload).ct_eq(mark))
+        if let Some(expected) = &mut self.mac
+            && !bool::from(expected.next(payload).ct_eq(mac))
         {
             return Err(BadFrame::Mark { length });
         }
         if length <= COPY_BYTES {
             let payload = Bytes::copy_from_slice(payload);
-            self.buffer.advance(FRAME_HEADER + length + mark_bytes);
+            self.buffer.advance(FRAME_HEADER + length + mac_bytes);
             return Ok(Some(payload));
         }
         self.buffer.advance(FRAME_HEADER);
         let payload = self.buffer.split_to(length).freeze();
-        self.buffer.advance(mark_bytes);
+        self.buffer.advance(mac_bytes);
         Ok(Some(payload))
     }
 
@@ -187,14 +187,14 @@ impl FrameReader {
 /// Writes and flushes one frame, with its MAC if there is one.
 pub(crate) async fn write_frame(
     stream: &mut (impl AsyncWrite + Unpin),
-    mark: &mut Option<Mark>,
+    mac: &mut Option<Mac>,
     payload: &[u8],
 ) -> std::io::Result<()> {
     let header: [u8; FRAME_HEADER] = frame_header(payload);
     stream.write_all(&header).await?;
     stream.write_all(payload).await?;
-    if let Some(mark) = mark {
-        stream.write_all(&mark.next(payload)).await?;
+    if let Some(mac) = mac {
+        stream.write_all(&mac.next(payload)).await?;
     }
     stream.flush().await
 }
@@ -230,15 +230,15 @@ mod tests {
     }
 
     #[test]
-    fn a_marked_frame_counts_only_in_its_place() {
-        use super::super::proof::mark_for_tests as mark;
-        let mut sent = mark();
+    fn a_mac_is_valid_only_at_its_position() {
+        use super::super::proof::mac_for_tests as mac;
+        let mut sent = mac();
         let marked: Vec<_> = [&b"one"[..], &[2; COPY_BYTES + 1]]
             .map(|frame| [&framed(frame)[..], &sent.next(frame)].concat())
             .into();
         let read = |bytes: &[u8]| {
             let mut reader = FrameReader::new(MAX_FRAME_BYTES);
-            reader.expect(Some(mark()));
+            reader.expect(Some(mac()));
             reader.push(bytes);
             let first = reader.next()?;
             Ok((first, reader.next()?))

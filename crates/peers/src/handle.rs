@@ -18,11 +18,11 @@ use crate::event_loop::{self, Command};
 use crate::hello::{MAX_MEMBERS_BYTES, Myself};
 use crate::links::{Delivery, Links, Sent};
 use crate::membership::{KnownServers, PeerTarget};
-use crate::question::{Asked, Question};
-use crate::secure::Handshakes;
+use crate::request::{Asked, Request};
 use crate::settings::PeerSettings;
 use crate::shared::{Answering, Shared};
-use crate::transfer::Fetch;
+use crate::snapshot_transfer::Fetch;
+use crate::tls::TlsHandshaker;
 use crate::trust::Trust;
 
 /// Maximum number of threads for DNS lookups and snapshot file I/O. Slow lookups must not starve a snapshot transfer.
@@ -58,7 +58,7 @@ impl Peers {
         check(&myself.members);
         let trust = Trust::new(settings.secrets.clone(), settings.versions)?;
         let is_open = !trust.is_required() && settings.tls.as_ref().is_none_or(|tls| !tls.is_closed);
-        let handshakes = Handshakes::start(settings.tls.clone())?;
+        let tls_handshaker = TlsHandshaker::start(settings.tls.clone())?;
         listeners.iter().try_for_each(|listener| listener.set_nonblocking(true))?;
         let addresses: Vec<_> =
             listeners.iter().map(|listener| listener.local_addr()).collect::<io::Result<_>>()?;
@@ -76,8 +76,14 @@ impl Peers {
             let links = Arc::clone(&links);
             move || {
                 let _log = tracing::dispatcher::set_default(&log);
-                let shared =
-                    Shared::new(settings, (trust, handshakes), myself, membership, Box::new(on_event), links);
+                let shared = Shared::new(
+                    settings,
+                    (trust, tls_handshaker),
+                    myself,
+                    membership,
+                    Box::new(on_event),
+                    links,
+                );
                 let run = event_loop::run(shared, listeners, receiver);
                 tokio::task::LocalSet::new().block_on(&runtime, run);
                 // Do not wait for pending DNS lookups.
@@ -130,7 +136,7 @@ impl Peers {
         self.command(Command::Listen(addresses));
     }
 
-    /// Sends frames to a node, all or none, without waiting. What cannot be written at once is queued.
+    /// Sends frames to a node, all or none, without waiting. Unwritten bytes are queued.
     ///
     /// # Panics
     /// If a frame is empty or longer than [`MAX_FRAME_BYTES`](crate::MAX_FRAME_BYTES).
@@ -168,7 +174,7 @@ impl Peers {
     /// Sends a request to a linked server, with a timeout of `within` but at most 5 s. The callers of this method and
     /// of [`answer_with`](Self::answer_with) define the request format.
     pub fn ask(&self, server_id: ServerId, question: &[u8], within: Duration) -> Asked {
-        let (question, asked) = Question::new(server_id, question, within);
+        let (question, asked) = Request::new(server_id, question, within);
         self.command(Command::Ask(question));
         asked
     }

@@ -475,7 +475,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_later_release_may_say_more() {
+    fn unknown_trailing_bytes_are_ignored() {
         let more = [GOLDEN_HELLO, b"more"].concat();
         assert_eq!(Greeting::decode(&more), Ok(Greeting::Hello(hello())));
     }

@@ -7,18 +7,18 @@ use ostler_types::ServerId;
 use tokio::task::AbortHandle;
 
 use crate::hello::{Hello, Myself, Refusal, RefusalCode};
-use crate::links::Linked;
+use crate::links::LinkedPeer;
 
 /// The inbound links, at most one per server id.
 #[derive(Default)]
-pub struct Connected {
-    by_server: HashMap<ServerId, Incoming>,
+pub struct InboundLinks {
+    by_server: HashMap<ServerId, InboundLink>,
     /// Node id and incarnation of the last superseded process of each server.
     replaced: HashMap<ServerId, (u64, u64)>,
     counter: u64,
 }
 
-struct Incoming {
+struct InboundLink {
     node_id: u64,
     incarnation: u64,
     address: SocketAddr,
@@ -29,7 +29,7 @@ struct Incoming {
     number: u64,
 }
 
-impl Connected {
+impl InboundLinks {
     /// The server id and node id of each link.
     pub fn nodes(&self) -> impl Iterator<Item = (ServerId, u64)> {
         self.by_server.iter().map(|(&server_id, incoming)| (server_id, incoming.node_id))
@@ -37,7 +37,7 @@ impl Connected {
 
     /// Checks a new connection against the existing links. Of two processes with the same node id, the one that answers
     /// at the server's address (`dialed`) is admitted, and otherwise the later one.
-    pub(crate) fn admit(&self, hello: &Hello, dialed: Option<&Linked>) -> Result<(), Refusal> {
+    pub(crate) fn admit(&self, hello: &Hello, dialed: Option<&LinkedPeer>) -> Result<(), Refusal> {
         let from = &hello.from;
         let Some(first) = self.by_server.get(&from.server_id) else { return Ok(()) };
         let refuse = |code, reason| Err(Refusal { code, reason });
@@ -68,7 +68,7 @@ impl Connected {
     }
 
     /// Registers a link and closes the server's previous one. Returns the link's number.
-    pub(crate) fn enter(
+    pub(crate) fn register(
         &mut self,
         hello: &Hello,
         address: SocketAddr,
@@ -78,7 +78,7 @@ impl Connected {
         self.counter += 1;
         let (number, from) = (self.counter, &hello.from);
         let Myself { node_id, incarnation, .. } = *from;
-        let incoming = Incoming { node_id, incarnation, address, is_proven, task, number };
+        let incoming = InboundLink { node_id, incarnation, address, is_proven, task, number };
         if let Some(before) = self.by_server.insert(from.server_id, incoming) {
             before.task.abort();
             if before.incarnation != from.incarnation {
@@ -88,7 +88,7 @@ impl Connected {
         number
     }
 
-    pub(crate) fn leave(&mut self, server_id: ServerId, number: u64) {
+    pub(crate) fn unregister(&mut self, server_id: ServerId, number: u64) {
         if self.by_server.get(&server_id).is_some_and(|incoming| incoming.number == number) {
             self.by_server.remove(&server_id);
         }

@@ -14,15 +14,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_local};
 
-use crate::complaints::About;
+use crate::compatibility::check_compatibility;
 use crate::frame::{FrameReader, MAX_FRAME_BYTES, ReadError};
-use crate::greet::{self, GreetError, Said};
+use crate::handshake::{self, HandshakeError, HandshakeMessage};
 use crate::hello::{Greeting, Hello, MAX_GREETING_BYTES, Myself, Purpose, Refusal, RefusalCode};
-use crate::judge::judge;
-use crate::proof::{self, Mark, Transcript};
+use crate::log_throttle::Subject;
+use crate::proof::{self, Mac, Transcript};
 use crate::shared::Shared;
 use crate::socket::{self, Stream};
-use crate::{Credit, PeerEvent, Standing, certificate, question, secure, transfer};
+use crate::{Credit, PeerEvent, Standing, certificate, request, snapshot_transfer, tls};
 
 /// Maximum number of connections that have not completed the handshake; one more closes the oldest. An ensemble needs
 /// only a few, during startup.
@@ -36,31 +36,31 @@ const TOO_MANY: Line =
 /// Connections that have not completed the handshake, by number. Servers complete it immediately, so idle connections
 /// cannot lock them out.
 #[derive(Default)]
-struct Strangers {
+struct PendingHandshakes {
     counter: Cell<u64>,
     tasks: RefCell<BTreeMap<u64, AbortHandle>>,
 }
 
-/// Guard that removes a connection from [`Strangers`] when dropped.
-struct Stranger {
-    of: Rc<Strangers>,
+/// Guard that removes a connection from [`PendingHandshakes`] when dropped.
+struct PendingHandshake {
+    of: Rc<PendingHandshakes>,
     number: u64,
 }
 
-impl Strangers {
-    fn next(self: &Rc<Self>) -> Stranger {
+impl PendingHandshakes {
+    fn next(self: &Rc<Self>) -> PendingHandshake {
         self.counter.update(|counter| counter + 1);
-        Stranger { of: Rc::clone(self), number: self.counter.get() }
+        PendingHandshake { of: Rc::clone(self), number: self.counter.get() }
     }
 
     /// Removes and returns the oldest connection if the limit is reached.
-    fn surplus(&self) -> Option<AbortHandle> {
+    fn evict_oldest(&self) -> Option<AbortHandle> {
         let mut tasks = self.tasks.borrow_mut();
         if tasks.len() < STRANGERS { None } else { tasks.pop_first().map(|(_, task)| task) }
     }
 }
 
-impl Drop for Stranger {
+impl Drop for PendingHandshake {
     fn drop(&mut self) {
         self.of.tasks.borrow_mut().remove(&self.number);
     }
@@ -68,23 +68,23 @@ impl Drop for Stranger {
 
 /// Accepts connections until the task is aborted.
 pub async fn listen(shared: Rc<Shared>, listener: TcpListener) {
-    let strangers = Rc::new(Strangers::default());
+    let pending = Rc::new(PendingHandshakes::default());
     loop {
         match socket::accept(&listener).await {
             Ok((stream, address)) => {
-                if let Some(oldest) = strangers.surplus() {
+                if let Some(oldest) = pending.evict_oldest() {
                     oldest.abort();
                     if let Some(text) = log_rate_limit::due(TOO_MANY) {
                         tracing::warn!(%address, "{text}");
                     }
                 }
-                let stranger = strangers.next();
-                let number = stranger.number;
-                let task = spawn_local(receive(Rc::clone(&shared), stream, address, stranger));
-                strangers.tasks.borrow_mut().insert(number, task.abort_handle());
+                let pending_handshake = pending.next();
+                let number = pending_handshake.number;
+                let task = spawn_local(receive(Rc::clone(&shared), stream, address, pending_handshake));
+                pending.tasks.borrow_mut().insert(number, task.abort_handle());
             }
             Err(error) => {
-                if shared.complaint_is_due(About::Listening, &error.to_string()) {
+                if shared.should_log(Subject::Listener, &error.to_string()) {
                     tracing::warn!(%error, "cannot accept a connection of another server");
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -94,22 +94,27 @@ pub async fn listen(shared: Rc<Shared>, listener: TcpListener) {
 }
 
 /// A peer whose inbound connection was accepted.
-struct Guest {
+struct InboundPeer {
     hello: Hello,
-    we_are_born: bool,
+    we_are_initialized: bool,
     is_trusted: bool,
     /// The MACs for the peer's frames and for ours.
-    marks: [Option<Mark>; 2],
+    macs: [Option<Mac>; 2],
 }
 
 /// Handles one inbound connection.
-async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, stranger: Stranger) {
+async fn receive(
+    shared: Rc<Shared>,
+    stream: TcpStream,
+    address: SocketAddr,
+    pending_handshake: PendingHandshake,
+) {
     let mut frames = FrameReader::new(MAX_GREETING_BYTES);
-    let (mut stream, guest) = match welcome(&shared, stream, &mut frames, address).await {
+    let (mut stream, peer) = match accept_peer(&shared, stream, &mut frames, address).await {
         Ok(Some(met)) => met,
         Ok(None) => return,
         // Closed without a message: a port probe, or a server that is exiting.
-        Err(GreetError::Closed) => return,
+        Err(HandshakeError::Closed) => return,
         Err(error) => {
             if let Some(text) = log_rate_limit::due(Line::warning("closed a connection to the quorum port")) {
                 tracing::warn!(%address, "{text}: {error}");
@@ -117,19 +122,19 @@ async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, str
             return;
         }
     };
-    drop(stranger);
-    let Guest { hello, we_are_born, is_trusted, marks: [theirs, ours] } = guest;
+    drop(pending_handshake);
+    let InboundPeer { hello, we_are_initialized, is_trusted, macs: [theirs, ours] } = peer;
     if admit(&shared, &hello).is_err() {
         // Another connection won the race. The peer receives the refusal when it retries.
         return;
     }
     let server_id = hello.from.server_id;
-    let they_are_born = hello.from.cluster_id.is_some();
-    if they_are_born {
+    let peer_is_initialized = hello.from.cluster_id.is_some();
+    if peer_is_initialized {
         // The peer is up and may have information for an uninitialized server, so dial it without backoff.
-        shared.kick(server_id);
+        shared.wake_dialer(server_id);
     }
-    if !(we_are_born && they_are_born) {
+    if !(we_are_initialized && peer_is_initialized) {
         shared.emit(PeerEvent::Heard { hello, standing: None, is_trusted });
         return;
     }
@@ -142,11 +147,11 @@ async fn receive(shared: Rc<Shared>, stream: TcpStream, address: SocketAddr, str
                 // The peer retries.
                 return;
             };
-            if socket::be_patient(&stream).is_ok() {
-                transfer::serve(&shared, &mut stream, &mut frames, ours, server_id).await;
+            if socket::extend_timeout(&stream).is_ok() {
+                snapshot_transfer::serve(&shared, &mut stream, &mut frames, ours, server_id).await;
             }
         }
-        Purpose::Question => question::answer(&shared, &mut stream, &mut frames, ours).await,
+        Purpose::Question => request::answer(&shared, &mut stream, &mut frames, ours).await,
     }
 }
 
@@ -157,30 +162,30 @@ fn admit(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
 }
 
 /// Performs the TLS handshake, if any, and the peer handshake. Returns `None` if the connection must be closed.
-async fn welcome(
+async fn accept_peer(
     shared: &Shared,
     stream: TcpStream,
     frames: &mut FrameReader,
     address: SocketAddr,
-) -> Result<Option<(Stream, Guest)>, GreetError> {
-    let mut stream = secure::accept(shared.handshakes.as_ref(), stream).await?;
-    let guest = meet(shared, &mut stream, frames, address).await?;
-    Ok(guest.map(|guest| (stream, guest)))
+) -> Result<Option<(Stream, InboundPeer)>, HandshakeError> {
+    let mut stream = tls::accept(shared.tls_handshaker.as_ref(), stream).await?;
+    let peer = accept_handshake(shared, &mut stream, frames, address).await?;
+    Ok(peer.map(|peer| (stream, peer)))
 }
 
 /// Performs the accepting side of the peer handshake. Returns `None` if the connection must be closed.
-async fn meet(
+async fn accept_handshake(
     shared: &Shared,
     stream: &mut Stream,
     frames: &mut FrameReader,
     address: SocketAddr,
-) -> Result<Option<Guest>, GreetError> {
-    let Said { greeting: hello, payload, shown } = greet::hear_hello(stream, frames).await?;
+) -> Result<Option<InboundPeer>, HandshakeError> {
+    let HandshakeMessage { greeting: hello, payload, shown } = handshake::read_hello(stream, frames).await?;
     let mut mine = shared.hello(hello.from.server_id, hello.purpose);
     let secrets = shared.trust.secrets();
     let common = shown.as_ref().and_then(|shown| shown.in_hello(&payload, &secrets));
     let secured = certificate::check(shared, stream, address, hello.from.server_id).await;
-    let judged = secured.and_then(|()| judge(&mine, &hello)).and_then(|version| {
+    let checked = secured.and_then(|()| check_compatibility(&mine, &hello)).and_then(|version| {
         if common.is_none() {
             shared.trust.admit_unproven(&mine, &hello, shown.as_ref())?;
         }
@@ -189,7 +194,7 @@ async fn meet(
         Ok((version, standing))
     });
     let is_trusted = common.is_some() || !shared.trust.is_required();
-    let (version, standing) = match judged {
+    let (version, standing) = match checked {
         Ok(agreed) => agreed,
         Err(refusal) => {
             if let (RefusalCode::OtherCluster, true, Some(cluster_id)) =
@@ -201,33 +206,35 @@ async fn meet(
             return Ok(None);
         }
     };
-    let we_are_born = mine.from.cluster_id.is_some();
+    let we_are_initialized = mine.from.cluster_id.is_some();
     let (identity, is_member) = (mine.from.identity(), standing == Standing::Member);
     if !is_trusted {
         // Only members learn addresses and the length of the log.
         mine.from = Myself { members: String::new(), last_index: 0, last_term: 0, ..mine.from };
     }
     let mut answer = Greeting::Answer { hello: mine, version, standing }.encode();
-    let mut marks = [None, None];
+    let mut macs = [None, None];
     if shown.is_some() {
         let wants = common.is_none() && shared.trust.wants();
-        let wish = proof::show_in_answer(&mut answer, &payload, common, wants)?;
-        greet::say(stream, &answer).await?;
-        let message = greet::hear_confirmation(stream, frames).await?;
+        let ephemeral_key = proof::append_answer_proof(&mut answer, &payload, common, wants)?;
+        handshake::send_greeting(stream, &answer).await?;
+        let message = handshake::read_confirmation(stream, frames).await?;
         let transcript = Transcript::new(&payload, &answer);
         if let Some(secret) = common {
             if !transcript.is_confirmed(secret, &message) {
-                return Err(GreetError::NotConfirmed);
+                return Err(HandshakeError::NotConfirmed);
             }
-            marks = transcript.marks(secret).map(Some);
-        } else if let Some(secret) = wish.and_then(|wish| transcript.take_over(&message, wish)) {
-            shared.trust.bring(secret);
+            macs = transcript.macs(secret).map(Some);
+        } else if let Some(secret) =
+            ephemeral_key.and_then(|ephemeral_key| transcript.decrypt_secret(&message, ephemeral_key))
+        {
+            shared.trust.add_unconfirmed(secret);
             // Dial the sender to confirm that the secret is the ensemble's.
-            shared.kick(hello.from.server_id);
+            shared.wake_dialer(hello.from.server_id);
             return Ok(None);
         }
     } else {
-        greet::say(stream, &answer).await?;
+        handshake::send_greeting(stream, &answer).await?;
     }
     // A change of identity or membership closes the registered links, but this one was not registered yet. The peer
     // reconnects and receives the new status.
@@ -235,19 +242,19 @@ async fn meet(
     if has_left || shared.identity() != identity {
         return Ok(None);
     }
-    Ok(Some(Guest { hello, we_are_born, is_trusted, marks }))
+    Ok(Some(InboundPeer { hello, we_are_initialized, is_trusted, macs }))
 }
 
 /// Logs a refusal and sends it to the peer.
 async fn refuse(shared: &Shared, stream: &mut Stream, address: SocketAddr, hello: &Hello, refusal: Refusal) {
     let server_id = hello.from.server_id;
-    if shared.complaint_is_due(About::From(server_id), &refusal.reason)
+    if shared.should_log(Subject::From(server_id), &refusal.reason)
         && let Some(text) = log_rate_limit::due(Line::warning("refused a server"))
     {
         tracing::warn!(server = server_id.get(), %address, "{text}: {refusal}");
     }
     // The connection is closed whether or not the refusal arrives.
-    let _ = greet::say(stream, &Greeting::Refusal(refusal).encode()).await;
+    let _ = handshake::send_greeting(stream, &Greeting::Refusal(refusal).encode()).await;
 }
 
 /// Receives frames until the link closes.
@@ -267,10 +274,10 @@ async fn receive_frames(
             // Reading pauses when this many bytes are unprocessed.
             let unread_bytes = 2 * shared.settings.queue_bytes;
             let emit = |frames, credit| shared.emit(PeerEvent::Frames { server_id, node_id, frames, credit });
-            let error = pass_on(&mut stream, &mut frames, unread_bytes, emit).await;
+            let error = forward_frames(&mut stream, &mut frames, unread_bytes, emit).await;
             match error {
                 ReadError::Bad(error) => {
-                    if shared.complaint_is_due(About::From(server_id), &error.to_string()) {
+                    if shared.should_log(Subject::From(server_id), &error.to_string()) {
                         tracing::error!(
                             server = server_id.get(),
                             %address,
@@ -286,23 +293,23 @@ async fn receive_frames(
             }
         }
     });
-    let number = shared.connected.borrow_mut().enter(&hello, address, is_proven, task.abort_handle());
-    if shared.settle_complaints(About::From(server_id)) {
+    let number = shared.connected.borrow_mut().register(&hello, address, is_proven, task.abort_handle());
+    if shared.mark_resolved(Subject::From(server_id)) {
         tracing::info!(server = server_id.get(), %address, "the server is accepted again");
     }
     // The link is closed whether the task finished or was aborted.
     let _ = task.await;
-    shared.connected.borrow_mut().leave(server_id, number);
+    shared.connected.borrow_mut().unregister(server_id, number);
 }
 
 /// Emits frames as they arrive, and pauses while the unprocessed ones exceed the capacity.
-async fn pass_on(
+async fn forward_frames(
     stream: &mut (impl AsyncRead + Unpin),
     reader: &mut FrameReader,
-    room_bytes: usize,
+    capacity_bytes: usize,
     emit: impl Fn(Vec<Bytes>, Credit),
 ) -> ReadError {
-    let room = Arc::new(Semaphore::new(room_bytes));
+    let capacity = Arc::new(Semaphore::new(capacity_bytes));
     loop {
         let mut frames = Vec::new();
         let mut bytes = 0;
@@ -317,9 +324,9 @@ async fn pass_on(
             }
         };
         if !frames.is_empty() {
-            let bytes = bytes.min(room_bytes) as u32;
+            let bytes = bytes.min(capacity_bytes) as u32;
             let permit =
-                Arc::clone(&room).acquire_many_owned(bytes).await.expect("the semaphore is never closed");
+                Arc::clone(&capacity).acquire_many_owned(bytes).await.expect("the semaphore is never closed");
             emit(frames, Credit(permit));
         }
         if let Some(error) = ended {
@@ -338,17 +345,18 @@ mod tests {
 
     use super::super::frame::frame_header;
     use super::*;
-    use crate::inbound_links::Connected;
+    use crate::inbound_links::InboundLinks;
 
     #[tokio::test]
-    async fn what_is_not_dealt_with_takes_room() {
+    async fn unprocessed_frames_hold_buffer_capacity() {
         // The pipe holds one frame, and the receive buffer two.
         let payload = [7; 40];
         let (mut theirs, mut ours) = tokio::io::duplex(48);
         let passed = RefCell::new(Vec::new());
         let mut reader = FrameReader::new(100);
-        let passes =
-            pass_on(&mut ours, &mut reader, 100, |frames, credit| passed.borrow_mut().push((frames, credit)));
+        let passes = forward_frames(&mut ours, &mut reader, 100, |frames, credit| {
+            passed.borrow_mut().push((frames, credit))
+        });
         let deals = async {
             for _ in 0..8 {
                 theirs.write_all(&frame_header(&payload)).await.unwrap();
@@ -387,10 +395,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn links_end_that_have_proven_nothing_or_are_not_wanted_any_more() {
-        let (mut connected, tasks) = (Connected::default(), [(); 3].map(|()| endless()));
+    async fn unauthenticated_and_unwanted_links_are_closed() {
+        let (mut connected, tasks) = (InboundLinks::default(), [(); 3].map(|()| endless()));
         for (id, task) in (1..).zip(&tasks) {
-            connected.enter(&crate::testing::hello(id, ""), ([127, 0, 0, 1], 1).into(), id > 1, task.clone());
+            connected.register(
+                &crate::testing::hello(id, ""),
+                ([127, 0, 0, 1], 1).into(),
+                id > 1,
+                task.clone(),
+            );
         }
         let ended = async || {
             yield_now().await;
@@ -404,12 +417,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_link_that_has_proven_nothing_ends_some_time_after_a_secret_is_agreed() {
-        let agree = |renewed_after| {
+        let agree = |unauthenticated_grace| {
             let (mut shared, _) = crate::tests::shared();
-            shared.renewed_after = renewed_after;
+            shared.unauthenticated_grace = unauthenticated_grace;
             let (shared, link) = (Rc::new(shared), tokio::spawn(std::future::pending::<()>()));
             let (hello, address) = (crate::testing::hello(2, ""), ([127, 0, 0, 1], 1).into());
-            shared.connected.borrow_mut().enter(&hello, address, false, link.abort_handle());
+            shared.connected.borrow_mut().register(&hello, address, false, link.abort_handle());
             shared.has_agreed();
             link
         };
@@ -422,17 +435,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_oldest_stranger_gives_way_and_who_has_introduced_himself_is_none() {
-        let strangers = Rc::new(Strangers::default());
+    async fn the_oldest_pending_handshake_is_evicted_and_completed_ones_do_not_count() {
+        let pending = Rc::new(PendingHandshakes::default());
         let come = |_| {
-            let (stranger, task) = (strangers.next(), endless());
-            strangers.tasks.borrow_mut().insert(stranger.number, task.clone());
-            (stranger, task)
+            let (pending_handshake, task) = (pending.next(), endless());
+            pending.tasks.borrow_mut().insert(pending_handshake.number, task.clone());
+            (pending_handshake, task)
         };
         let mut crowd: Vec<_> = (0..STRANGERS).map(come).collect();
         crowd.remove(0);
-        assert!(strangers.surplus().is_none());
+        assert!(pending.evict_oldest().is_none());
         crowd.push(come(0));
-        assert_eq!(strangers.surplus().unwrap().id(), crowd[0].1.id());
+        assert_eq!(pending.evict_oldest().unwrap().id(), crowd[0].1.id());
     }
 }

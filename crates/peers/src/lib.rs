@@ -15,33 +15,33 @@
 //! thread never waits for a disk, and users of the handle do not wait for the thread.
 
 mod certificate;
-mod complaints;
+mod compatibility;
 mod dialer;
 mod event;
 mod event_loop;
 mod frame;
-mod greet;
 mod handle;
+mod handshake;
 mod hello;
 mod inbound_links;
 mod incoming;
-mod judge;
 mod links;
-mod listening;
+mod listeners;
+mod log_throttle;
 mod membership;
 mod proof;
-mod question;
+mod request;
 mod secret;
-mod secure;
 mod settings;
 mod shared;
+mod snapshot_transfer;
 mod socket;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod tls_error;
-mod transfer;
 mod trust;
 
 pub use event::{Credit, FetchError, PeerEvent};
@@ -53,12 +53,12 @@ pub use hello::{
 };
 pub use incoming::STRANGERS;
 pub use links::{Delivery, Sent};
-pub use listening::BACKLOG;
+pub use listeners::BACKLOG;
 pub use membership::{KnownServers, PeerAddress, PeerTarget};
 pub use ostler_node::Standing;
-pub use question::{AskError, Asked, MAX_ANSWER_BYTES, MAX_QUESTION_BYTES};
+pub use request::{AskError, Asked, MAX_ANSWER_BYTES, MAX_QUESTION_BYTES};
 pub use secret::{SECRET_FILE, Secret, SecretError};
-pub use secure::PeerTls;
 pub use settings::PeerSettings;
 pub use shared::{Answering, QUESTIONS, TRANSFERS};
+pub use tls::PeerTls;
 pub use trust::Secrets;

@@ -2,7 +2,7 @@
 //!
 //! A sending thread writes to the socket itself, because waking another thread costs more than the write. It never
 //! blocks: long frames, bytes that the socket does not accept immediately, and all later frames are left to the link's
-//! task. Each link has one [`Pen`], and only its holder writes, so frames stay in order and no lock is held during a
+//! task. Each link has one [`LinkWriter`], and only its holder writes, so frames stay in order and no lock is held during a
 //! system call.
 
 use std::collections::{BTreeMap, HashMap};
@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
 
 use crate::frame::{FRAME_HEADER, MAX_FRAME_BYTES, frame_header};
-use crate::proof::{MARK, Mark};
+use crate::proof::{MAC_BYTES, Mac};
 use crate::socket::Writer;
 
 /// Frames up to this size are coalesced into one write; longer ones are written without copying.
@@ -56,14 +56,14 @@ pub(crate) struct Links {
     opened: AtomicU64,
     queue_bytes: usize,
     /// The peer of each outbound link.
-    pub linked: Mutex<BTreeMap<ServerId, Linked>>,
+    pub linked: Mutex<BTreeMap<ServerId, LinkedPeer>>,
     /// Number of snapshots sent to other servers.
     pub snapshots_sent: Arc<AtomicU64>,
 }
 
 /// The peer of an outbound link.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Linked {
+pub(crate) struct LinkedPeer {
     pub address: SocketAddr,
     /// The negotiated protocol version.
     pub version: u16,
@@ -90,7 +90,7 @@ struct Outbox {
     /// Bytes not yet written, headers included.
     queued: usize,
     /// `None` while a thread or the task is writing.
-    pen: Option<Pen>,
+    writer: Option<LinkWriter>,
     /// Set when no more frames are accepted.
     is_closed: bool,
     /// Reason for closing the link without flushing the queue.
@@ -98,9 +98,9 @@ struct Outbox {
 }
 
 /// Exclusive write access to a link, with its buffer.
-struct Pen {
-    writer: Writer,
-    mark: Option<Mark>,
+struct LinkWriter {
+    socket: Writer,
+    mac: Option<Mac>,
     /// Unwritten frames with their headers and MACs.
     bytes: Vec<u8>,
     /// Bytes of these frames that [`Outbox::queued`] counts.
@@ -124,7 +124,7 @@ pub(crate) enum LinkEnd {
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("the peer sent unexpected data on a one-way link")]
-    Spoke,
+    UnexpectedData,
     #[error("the send queue overflowed because the peer reads too slowly")]
     Overflow,
     #[error("this server is shutting down")]
@@ -179,15 +179,15 @@ impl Links {
 }
 
 impl Link {
-    /// `room` is the maximum number of queued bytes.
-    fn send(&self, frames: Vec<Bytes>, delivery: Delivery, room: usize) -> Sent {
+    /// `capacity` is the maximum number of queued bytes.
+    fn send(&self, frames: Vec<Bytes>, delivery: Delivery, capacity: usize) -> Sent {
         let bytes: usize = frames.iter().map(|frame| FRAME_HEADER + frame.len()).sum();
         let mut outbox = self.outbox.lock();
         if outbox.is_closed {
             return Sent::NoLink;
         }
         // An empty queue accepts any size, or a frame longer than the limit could never be sent.
-        if outbox.queued > 0 && outbox.queued + bytes > room {
+        if outbox.queued > 0 && outbox.queued + bytes > capacity {
             if delivery == Delivery::OrBreak {
                 // Whatever came after the missing frame would be out of order.
                 outbox.is_closed = true;
@@ -198,14 +198,14 @@ impl Link {
             return Sent::Full;
         }
         outbox.queued += bytes;
-        if let Some(pen) = outbox.pen_for_sender(bytes) {
+        if let Some(writer) = outbox.writer_for_sender(bytes) {
             drop(outbox);
-            self.write_at_once(pen, &frames);
+            self.write_at_once(writer, &frames);
             return Sent::Queued;
         }
         outbox.frames.extend(frames);
         // The holder of the writer checks the queue before returning it.
-        let is_idle = outbox.pen.is_some();
+        let is_idle = outbox.writer.is_some();
         drop(outbox);
         if is_idle {
             self.work.notify_one();
@@ -214,15 +214,15 @@ impl Link {
     }
 
     /// Writes these frames, as far as the socket takes them.
-    fn write_at_once(&self, mut pen: Pen, frames: &[Bytes]) {
-        frames.iter().for_each(|frame| pen.add(frame));
-        let written = pen.writer.write_at_once(&pen.bytes);
+    fn write_at_once(&self, mut writer: LinkWriter, frames: &[Bytes]) {
+        frames.iter().for_each(|frame| writer.add(frame));
+        let written = writer.socket.write_at_once(&writer.bytes);
         let mut outbox = self.outbox.lock();
         match written {
             Ok(written) => {
-                pen.bytes.drain(..written);
-                if pen.bytes.is_empty() {
-                    outbox.queued -= std::mem::take(&mut pen.counted);
+                writer.bytes.drain(..written);
+                if writer.bytes.is_empty() {
+                    outbox.queued -= std::mem::take(&mut writer.counted);
                 }
             }
             Err(error) => {
@@ -230,8 +230,8 @@ impl Link {
                 outbox.broken = Some(error.into());
             }
         }
-        let is_done = pen.bytes.is_empty() && outbox.frames.is_empty() && !outbox.is_closed;
-        outbox.pen = Some(pen);
+        let is_done = writer.bytes.is_empty() && outbox.frames.is_empty() && !outbox.is_closed;
+        outbox.writer = Some(writer);
         drop(outbox);
         if !is_done {
             self.work.notify_one();
@@ -252,92 +252,92 @@ impl Link {
                 if let Some(end) = outbox.broken.take() {
                     return end;
                 }
-                outbox.pen_for_task()
+                outbox.writer_for_task()
             };
-            let Some((mut pen, frames)) = next else {
+            let Some((mut writer, frames)) = next else {
                 self.work.notified().await;
                 continue;
             };
-            let is_end = pen.bytes.is_empty() && frames.is_empty();
+            let is_end = writer.bytes.is_empty() && frames.is_empty();
             let written = if is_end {
-                pen.writer.stream().shutdown().await
+                writer.socket.stream().shutdown().await
             } else {
-                self.write(&mut pen, frames).await
+                self.write(&mut writer, frames).await
             };
             match written {
                 Ok(()) if is_end => return LinkEnd::Stopped,
-                Ok(()) => self.outbox.lock().pen = Some(pen),
+                Ok(()) => self.outbox.lock().writer = Some(writer),
                 Err(error) => return error.into(),
             }
         }
     }
 
     /// Writes all frames, coalescing the short ones.
-    async fn write(&self, pen: &mut Pen, frames: Vec<Bytes>) -> io::Result<()> {
+    async fn write(&self, writer: &mut LinkWriter, frames: Vec<Bytes>) -> io::Result<()> {
         for frame in frames {
             if frame.len() > GATHER_BYTES {
-                let mark = pen.begin(&frame);
-                pen.writer.stream().write_all(&pen.bytes).await?;
-                pen.bytes.clear();
-                pen.writer.stream().write_all(&frame).await?;
-                pen.end(mark);
-                self.flush(pen).await?;
+                let mac = writer.begin(&frame);
+                writer.socket.stream().write_all(&writer.bytes).await?;
+                writer.bytes.clear();
+                writer.socket.stream().write_all(&frame).await?;
+                writer.end(mac);
+                self.flush(writer).await?;
             } else {
-                pen.add(&frame);
-                if pen.bytes.len() >= WRITE_BYTES {
-                    self.flush(pen).await?;
+                writer.add(&frame);
+                if writer.bytes.len() >= WRITE_BYTES {
+                    self.flush(writer).await?;
                 }
             }
         }
-        self.flush(pen).await
+        self.flush(writer).await
     }
 
-    async fn flush(&self, pen: &mut Pen) -> io::Result<()> {
-        let stream = pen.writer.stream();
-        stream.write_all(&pen.bytes).await?;
+    async fn flush(&self, writer: &mut LinkWriter) -> io::Result<()> {
+        let stream = writer.socket.stream();
+        stream.write_all(&writer.bytes).await?;
         stream.flush().await?;
-        pen.bytes.clear();
-        self.outbox.lock().queued -= std::mem::take(&mut pen.counted);
+        writer.bytes.clear();
+        self.outbox.lock().queued -= std::mem::take(&mut writer.counted);
         Ok(())
     }
 }
 
 impl Outbox {
     /// Takes the writer if a sending thread can write this many bytes itself.
-    fn pen_for_sender(&mut self, bytes: usize) -> Option<Pen> {
+    fn writer_for_sender(&mut self, bytes: usize) -> Option<LinkWriter> {
         let is_next = self.frames.is_empty() && bytes <= AT_ONCE_BYTES;
-        self.pen.take_if(|pen| is_next && pen.bytes.is_empty() && pen.writer.writes_at_once())
+        self.writer.take_if(|writer| is_next && writer.bytes.is_empty() && writer.socket.writes_at_once())
     }
 
     /// Takes the writer and the queued frames if the task has work. If both are empty, the link must be shut down.
-    fn pen_for_task(&mut self) -> Option<(Pen, Vec<Bytes>)> {
+    fn writer_for_task(&mut self) -> Option<(LinkWriter, Vec<Bytes>)> {
         let is_work = self.is_closed || !self.frames.is_empty();
-        let pen = self.pen.take_if(|pen| is_work || !pen.bytes.is_empty())?;
-        Some((pen, std::mem::take(&mut self.frames)))
+        let writer = self.writer.take_if(|writer| is_work || !writer.bytes.is_empty())?;
+        Some((writer, std::mem::take(&mut self.frames)))
     }
 }
 
-impl Pen {
-    fn new(writer: Writer, mark: Option<Mark>) -> Pen {
-        Pen { writer, mark, bytes: Vec::new(), counted: 0 }
+impl LinkWriter {
+    fn new(socket: Writer, mac: Option<Mac>) -> LinkWriter {
+        LinkWriter { socket, mac, bytes: Vec::new(), counted: 0 }
     }
 
     fn add(&mut self, frame: &Bytes) {
-        let mark = self.begin(frame);
+        let mac = self.begin(frame);
         self.bytes.extend_from_slice(frame);
-        self.end(mark);
+        self.end(mac);
     }
 
     /// Appends a frame's header and returns its MAC.
-    fn begin(&mut self, frame: &Bytes) -> Option<[u8; MARK]> {
+    fn begin(&mut self, frame: &Bytes) -> Option<[u8; MAC_BYTES]> {
         self.bytes.extend_from_slice(&frame_header(frame));
         self.counted += FRAME_HEADER + frame.len();
-        self.mark.as_mut().map(|mark| mark.next(frame))
+        self.mac.as_mut().map(|mac| mac.next(frame))
     }
 
-    fn end(&mut self, mark: Option<[u8; MARK]>) {
-        if let Some(mark) = mark {
-            self.bytes.extend_from_slice(&mark);
+    fn end(&mut self, mac: Option<[u8; MAC_BYTES]>) {
+        if let Some(mac) = mac {
+            self.bytes.extend_from_slice(&mac);
         }
     }
 }
@@ -354,27 +354,27 @@ impl LinkQueue {
         let mut outbox = self.link.outbox.lock();
         outbox.is_closed = true;
         // Close the socket now, so that the peer notices before this server has handled the event.
-        outbox.pen = None;
+        outbox.writer = None;
     }
 
-    /// Sends on this connection until the link closes. Each frame carries a MAC if `mark` is set.
+    /// Sends on this connection until the link closes. Each frame carries a MAC if `mac` is set.
     pub async fn run(
         &mut self,
         (mut reader, writer): (impl AsyncRead + Unpin, Writer),
-        mark: Option<Mark>,
+        mac: Option<Mac>,
     ) -> LinkEnd {
-        self.link.outbox.lock().pen = Some(Pen::new(writer, mark));
-        let hears = async {
+        self.link.outbox.lock().writer = Some(LinkWriter::new(writer, mac));
+        let reads = async {
             match reader.read(&mut [0; 1]).await {
                 Ok(0) => LinkEnd::Closed,
-                Ok(_) => LinkEnd::Spoke,
+                Ok(_) => LinkEnd::UnexpectedData,
                 Err(error) => error.into(),
             }
         };
         tokio::select! {
             biased;
             () = self.link.overflow.notified() => LinkEnd::Overflow,
-            end = hears => end,
+            end = reads => end,
             end = self.link.write_rest() => end,
         }
     }
@@ -393,7 +393,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::super::frame::FrameReader;
-    use super::super::proof::mark_for_tests;
+    use super::super::proof::mac_for_tests;
     use super::super::socket::Stream;
     use super::*;
 
@@ -422,7 +422,7 @@ mod tests {
     }
 
     /// Runs the link's task until it blocks.
-    async fn turn(task: &mut (impl Future<Output = LinkEnd> + Unpin)) {
+    async fn run_until_blocked(task: &mut (impl Future<Output = LinkEnd> + Unpin)) {
         tokio::select! {
             biased;
             end = task => panic!("{end}"),
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_on_a_lost_link_does_not_go_on_the_next_one() {
+    fn frames_for_a_lost_link_are_not_sent_on_the_next_one() {
         let (links, first) = open(1000);
         assert_eq!(links.send(NODE, Some(first.number), frame(1), Delivery::OrBreak), Sent::Queued);
         let second = links.open(NODE);
@@ -499,8 +499,8 @@ mod tests {
     async fn senders_write_themselves_until_the_socket_is_full_and_again_when_it_is_not() {
         let (links, mut queue) = open(1 << 30);
         let (ours, mut theirs) = connection().await;
-        let mut task = pin!(queue.run(Stream::Plain(ours).split(), Some(mark_for_tests())));
-        turn(&mut task).await;
+        let mut task = pin!(queue.run(Stream::Plain(ours).split(), Some(mac_for_tests())));
+        run_until_blocked(&mut task).await;
         let sent = Cell::new(0_u32);
         // Returns the number of bytes that the sender left unwritten.
         let send = |len| {
@@ -510,11 +510,11 @@ mod tests {
             links.queued(NODE)
         };
         let mut reader = FrameReader::new(MAX_FRAME_BYTES);
-        reader.expect(Some(mark_for_tests()));
+        reader.expect(Some(mac_for_tests()));
         for _ in 0..2 {
             let first = sent.get();
             while send(1) > 0 {
-                turn(&mut task).await;
+                run_until_blocked(&mut task).await;
             }
             while send(GATHER_BYTES) == 0 {}
             let left = send(1);
@@ -533,7 +533,7 @@ mod tests {
         // Long frames are left to the task.
         assert!(send(AT_ONCE_BYTES) > 0);
         while links.queued(NODE) > 0 {
-            turn(&mut task).await;
+            run_until_blocked(&mut task).await;
         }
     }
 
@@ -545,7 +545,7 @@ mod tests {
         // The reader does not notice that the peer has closed the connection.
         let (silent, _other) = tokio::io::duplex(1);
         let mut task = pin!(queue.run((silent, writer), None));
-        turn(&mut task).await;
+        run_until_blocked(&mut task).await;
         drop(theirs);
         while links.send(NODE, None, frame(1), Delivery::MayDrop) == Sent::Queued {}
         assert_eq!(links.send(NODE, None, frame(1), Delivery::OrBreak), Sent::NoLink);
@@ -560,10 +560,10 @@ mod tests {
         // Senders write only to a socket that is known to take bytes.
         links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
         while links.queued(NODE) > 0 {
-            turn(&mut task).await;
+            run_until_blocked(&mut task).await;
         }
         while links.queued(NODE) == 0 {
-            turn(&mut task).await;
+            run_until_blocked(&mut task).await;
             links.send(NODE, None, frame(GATHER_BYTES), Delivery::MayDrop);
             sent += 1;
         }
@@ -581,7 +581,7 @@ mod tests {
         let mut task =
             pin!(queue.run((reader, Writer::Task(Box::new(tokio::io::BufWriter::new(writer)))), None));
         links.send(NODE, None, frame(1), Delivery::MayDrop);
-        turn(&mut task).await;
+        run_until_blocked(&mut task).await;
         assert_eq!(timeout(FAILED, theirs.read(&mut [0; 100])).await.unwrap().unwrap(), FRAME_HEADER + 1);
         let _next = links.open(NODE);
         assert!(matches!(timeout(FAILED, task).await, Ok(LinkEnd::Stopped)));

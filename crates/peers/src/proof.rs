@@ -11,13 +11,13 @@ use ring::rand::SystemRandom;
 use crate::hello::BadGreeting;
 use crate::secret::{AGREED_BYTES, Secret};
 
-const NONCE: usize = 32;
-const PUBLIC: usize = 32;
-const MAC: usize = 32;
+const NONCE_BYTES: usize = 32;
+const PUBLIC_KEY_BYTES: usize = 32;
+const PROOF_BYTES: usize = 32;
 /// Maximum number of secrets that a server proves, and so of proofs it computes per received Hello.
-pub(crate) const MOST_SECRETS: usize = 8;
+pub(crate) const MAX_SECRETS: usize = 8;
 /// The longest third message.
-pub(crate) const MAX_CONFIRM_BYTES: usize = 1 + PUBLIC + AGREED_BYTES + 16;
+pub(crate) const MAX_CONFIRM_BYTES: usize = 1 + PUBLIC_KEY_BYTES + AGREED_BYTES + 16;
 
 /// Domain separation prefixes, so that a proof for one purpose is invalid for any other.
 mod purpose {
@@ -31,44 +31,44 @@ mod purpose {
 
 /// The proofs appended to a Hello or an answer.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Shown {
+pub struct Proofs {
     /// Public key to encrypt a secret with, if the sender has no secret and accepts one.
-    pub(crate) wants: Option<[u8; PUBLIC]>,
+    pub(crate) wants: Option<[u8; PUBLIC_KEY_BYTES]>,
     /// One proof per secret of the sender; in an answer, only for the common secret.
-    proofs: Vec<[u8; MAC]>,
+    proofs: Vec<[u8; PROOF_BYTES]>,
     /// Length of the message prefix that the proofs cover.
     proven: usize,
 }
 
-impl fmt::Debug for Shown {
+impl fmt::Debug for Proofs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Shown({} proofs, wants one: {})", self.proofs.len(), self.wants.is_some())
+        write!(f, "Proofs({} proofs, wants one: {})", self.proofs.len(), self.wants.is_some())
     }
 }
 
-impl Shown {
+impl Proofs {
     /// Decodes the bytes after the first `known` bytes of `payload`. Returns `None` if the sender's release has no
     /// proofs.
-    pub fn decode(payload: &[u8], known: usize) -> Result<Option<Shown>, BadGreeting> {
+    pub fn decode(payload: &[u8], known: usize) -> Result<Option<Proofs>, BadGreeting> {
         let cut = BadGreeting("its proofs are truncated");
         let rest = payload.get(known..).unwrap_or_default();
         if rest.is_empty() {
             return Ok(None);
         }
-        let (&wants, rest) = rest.get(NONCE..).and_then(|rest| rest.split_first()).ok_or(cut)?;
+        let (&wants, rest) = rest.get(NONCE_BYTES..).and_then(|rest| rest.split_first()).ok_or(cut)?;
         let (wants, rest) = match wants {
             0 => (None, rest),
             _ => {
-                let (key, rest) = rest.split_first_chunk::<PUBLIC>().ok_or(cut)?;
+                let (key, rest) = rest.split_first_chunk::<PUBLIC_KEY_BYTES>().ok_or(cut)?;
                 (Some(*key), rest)
             }
         };
         let (&count, rest) = rest.split_first().ok_or(cut)?;
-        let proofs = rest.as_chunks::<MAC>().0.get(..usize::from(count)).ok_or(cut)?;
-        if proofs.len() > MOST_SECRETS {
+        let proofs = rest.as_chunks::<PROOF_BYTES>().0.get(..usize::from(count)).ok_or(cut)?;
+        if proofs.len() > MAX_SECRETS {
             return Err(BadGreeting("it has too many proofs"));
         }
-        Ok(Some(Shown { wants, proofs: proofs.to_vec(), proven: payload.len() - rest.len() }))
+        Ok(Some(Proofs { wants, proofs: proofs.to_vec(), proven: payload.len() - rest.len() }))
     }
 
     /// Returns whether the sender has a secret.
@@ -114,41 +114,42 @@ fn sign(key: &hmac::Key, parts: &[&[u8]]) -> hmac::Tag {
 /// No random numbers are available, or the peer's key is invalid.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("key generation or key agreement failed")]
-pub(crate) struct NoKey;
+pub(crate) struct KeyError;
 
-/// The private half of the key in [`Shown::wants`].
-pub(crate) struct Wish(EphemeralPrivateKey);
+/// The private half of the key in [`Proofs::wants`].
+pub(crate) struct EphemeralKey(EphemeralPrivateKey);
 
 /// Appends this server's proofs to a Hello.
-pub(crate) fn show_in_hello(hello: &mut Vec<u8>, secrets: &[Secret]) -> Result<(), NoKey> {
-    show(hello, secrets.len(), None)?;
+pub(crate) fn append_hello_proofs(hello: &mut Vec<u8>, secrets: &[Secret]) -> Result<(), KeyError> {
+    append_proof_header(hello, secrets.len(), None)?;
     let proofs: Vec<_> = secrets.iter().map(|secret| sign(secret.key(), &[purpose::HELLO, hello])).collect();
     proofs.iter().for_each(|proof| hello.extend_from_slice(proof.as_ref()));
     Ok(())
 }
 
 /// Appends to an answer the proof of the common secret, or a public key that requests a secret.
-pub(crate) fn show_in_answer(
+pub(crate) fn append_answer_proof(
     answer: &mut Vec<u8>,
     hello: &[u8],
     common: Option<&Secret>,
     wants: bool,
-) -> Result<Option<Wish>, NoKey> {
-    let wish = wants.then(|| EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()));
-    let wish = wish.transpose().map_err(|_| NoKey)?;
-    let public = wish.as_ref().map(|key| key.compute_public_key()).transpose().map_err(|_| NoKey)?;
-    show(answer, common.iter().len(), public.as_ref().map(AsRef::as_ref))?;
+) -> Result<Option<EphemeralKey>, KeyError> {
+    let ephemeral_key = wants.then(|| EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()));
+    let ephemeral_key = ephemeral_key.transpose().map_err(|_| KeyError)?;
+    let public =
+        ephemeral_key.as_ref().map(|key| key.compute_public_key()).transpose().map_err(|_| KeyError)?;
+    append_proof_header(answer, common.iter().len(), public.as_ref().map(AsRef::as_ref))?;
     if let Some(secret) = common {
         let proof = sign(secret.key(), &[purpose::ANSWER, &length(hello), hello, answer]);
         answer.extend_from_slice(proof.as_ref());
     }
-    Ok(wish.map(Wish))
+    Ok(ephemeral_key.map(EphemeralKey))
 }
 
 /// Appends the fields that precede the proofs.
-fn show(out: &mut Vec<u8>, proofs: usize, wants: Option<&[u8]>) -> Result<(), NoKey> {
-    let mut nonce = [0; NONCE];
-    getrandom::fill(&mut nonce).map_err(|_| NoKey)?;
+fn append_proof_header(out: &mut Vec<u8>, proofs: usize, wants: Option<&[u8]>) -> Result<(), KeyError> {
+    let mut nonce = [0; NONCE_BYTES];
+    getrandom::fill(&mut nonce).map_err(|_| KeyError)?;
     out.extend_from_slice(&nonce);
     out.push(u8::from(wants.is_some()));
     out.extend_from_slice(wants.unwrap_or_default());
@@ -167,7 +168,7 @@ impl Transcript {
     }
 
     /// Returns the third message for a connection without a common secret.
-    pub(crate) fn nothing() -> Vec<u8> {
+    pub(crate) fn no_confirmation() -> Vec<u8> {
         vec![0]
     }
 
@@ -185,41 +186,50 @@ impl Transcript {
     }
 
     /// Returns the third message that delivers `secret`, encrypted for the public key `wants`.
-    pub fn hand_over(&self, secret: &Secret, wants: [u8; PUBLIC]) -> Result<Vec<u8>, NoKey> {
-        let own = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(|_| NoKey)?;
-        let public = own.compute_public_key().map_err(|_| NoKey)?;
+    pub fn encrypt_secret(
+        &self,
+        secret: &Secret,
+        wants: [u8; PUBLIC_KEY_BYTES],
+    ) -> Result<Vec<u8>, KeyError> {
+        let own = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(|_| KeyError)?;
+        let public = own.compute_public_key().map_err(|_| KeyError)?;
         let key = self.shared_key(own, &wants, public.as_ref())?;
         let mut sealed = secret.text().as_bytes().to_vec();
-        key.seal_in_place_append_tag(only_nonce(), Aad::empty(), &mut sealed).map_err(|_| NoKey)?;
+        key.seal_in_place_append_tag(only_nonce(), Aad::empty(), &mut sealed).map_err(|_| KeyError)?;
         Ok([&[2][..], public.as_ref(), &sealed].concat())
     }
 
-    /// Decrypts the secret in a message from [`hand_over`](Self::hand_over).
-    pub fn take_over(&self, message: &[u8], wish: Wish) -> Option<Secret> {
+    /// Decrypts the secret in a message from [`encrypt_secret`](Self::encrypt_secret).
+    pub fn decrypt_secret(&self, message: &[u8], ephemeral_key: EphemeralKey) -> Option<Secret> {
         let (&[2], rest) = message.split_first_chunk()? else { return None };
-        let (public, sealed) = rest.split_first_chunk::<PUBLIC>()?;
-        let key = self.shared_key(wish.0, public, public).ok()?;
+        let (public, sealed) = rest.split_first_chunk::<PUBLIC_KEY_BYTES>()?;
+        let key = self.shared_key(ephemeral_key.0, public, public).ok()?;
         let mut sealed = sealed.to_vec();
         Secret::agreed(key.open_in_place(only_nonce(), Aad::empty(), &mut sealed).ok()?)
     }
 
     /// Derives a single-use key. `giver` is the public key of the server that has the secret.
-    fn shared_key(&self, own: EphemeralPrivateKey, other: &[u8], giver: &[u8]) -> Result<LessSafeKey, NoKey> {
+    fn shared_key(
+        &self,
+        own: EphemeralPrivateKey,
+        other: &[u8],
+        giver: &[u8],
+    ) -> Result<LessSafeKey, KeyError> {
         agree_ephemeral(own, &UnparsedPublicKey::new(&X25519, other), |shared| {
             let shared = hmac::Key::new(hmac::HMAC_SHA256, shared);
             let key = sign(&shared, &[purpose::HAND_OVER, giver, &self.bytes]);
             UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).map(LessSafeKey::new)
         })
         .and_then(|key| key)
-        .map_err(|_| NoKey)
+        .map_err(|_| KeyError)
     }
 
     /// Derives the MACs for frames from the dialing server and from the accepting one.
-    pub(crate) fn marks(&self, secret: &Secret) -> [Mark; 2] {
+    pub(crate) fn macs(&self, secret: &Secret) -> [Mac; 2] {
         [purpose::FROM_DIALER, purpose::FROM_DIALED].map(|from| {
             let key = sign(secret.key(), &[from, &self.bytes]);
             let key = UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).expect("both have 32 bytes");
-            Mark { key: LessSafeKey::new(key), frames: 0 }
+            Mac { key: LessSafeKey::new(key), frames: 0 }
         })
     }
 }
@@ -230,19 +240,19 @@ fn only_nonce() -> Nonce {
 }
 
 /// Length of the MAC after a frame.
-pub const MARK: usize = 16;
+pub const MAC_BYTES: usize = 16;
 
 /// Authenticates the frames of one direction of a connection. Detects changed, dropped, replayed and inserted frames.
 #[derive(Debug)]
-pub struct Mark {
+pub struct Mac {
     key: LessSafeKey,
     /// Number of frames so far, used as the nonce.
     frames: u64,
 }
 
-impl Mark {
+impl Mac {
     /// Returns the MAC of the next frame.
-    pub fn next(&mut self, payload: &[u8]) -> [u8; MARK] {
+    pub fn next(&mut self, payload: &[u8]) -> [u8; MAC_BYTES] {
         let mut nonce = [0; NONCE_LEN];
         nonce[..8].copy_from_slice(&self.frames.to_le_bytes());
         self.frames += 1;
@@ -254,9 +264,9 @@ impl Mark {
 }
 
 #[cfg(test)]
-pub(crate) fn mark_for_tests() -> Mark {
-    let [mark, _] = Transcript::new(b"", b"").marks(&Secret::new("a secret"));
-    mark
+pub(crate) fn mac_for_tests() -> Mac {
+    let [mac, _] = Transcript::new(b"", b"").macs(&Secret::new("a secret"));
+    mac
 }
 
 #[cfg(test)]
@@ -269,22 +279,22 @@ mod tests {
         Secret::new(&letter.repeat(AGREED_BYTES))
     }
 
-    fn shown(payload: &[u8], known: usize) -> Shown {
-        Shown::decode(payload, known).unwrap().unwrap()
+    fn shown(payload: &[u8], known: usize) -> Proofs {
+        Proofs::decode(payload, known).unwrap().unwrap()
     }
 
     #[test]
     fn both_find_the_secret_that_they_have_in_common() {
         let (a, b, c) = (secret("a"), secret("b"), secret("c"));
         let mut hello = b"hello".to_vec();
-        show_in_hello(&mut hello, &[a, b.clone()]).unwrap();
+        append_hello_proofs(&mut hello, &[a, b.clone()]).unwrap();
         let theirs = shown(&hello, 5);
         assert_eq!(theirs.in_hello(&hello, std::slice::from_ref(&c)), None);
         let both = [c, b.clone()];
         let common = theirs.in_hello(&hello, &both);
         assert_eq!(common, Some(&b));
         let mut answer = b"answer".to_vec();
-        assert!(show_in_answer(&mut answer, &hello, common, false).unwrap().is_none());
+        assert!(append_answer_proof(&mut answer, &hello, common, false).unwrap().is_none());
         let ours = shown(&answer, 6);
         assert_eq!(ours.in_answer(&hello, &answer, &both), common);
         assert_eq!(ours.in_answer(&answer, &answer, &both), None, "the answer to another Hello");
@@ -296,52 +306,52 @@ mod tests {
         assert!(transcript.is_confirmed(&b, &confirmed));
         assert!(!transcript.is_confirmed(&both[0], &confirmed));
         assert!(!Transcript::new(&answer, &hello).is_confirmed(&b, &confirmed), "another connection's");
-        assert!(!transcript.is_confirmed(&b, &Transcript::nothing()));
+        assert!(!transcript.is_confirmed(&b, &Transcript::no_confirmation()));
     }
 
     #[test]
-    fn a_secret_goes_only_to_whom_it_is_for() {
+    fn only_the_recipient_can_decrypt_a_secret() {
         let given = secret("f");
         let mut answer = b"answer".to_vec();
-        let wish = show_in_answer(&mut answer, b"hello", None, true).unwrap().unwrap();
+        let ephemeral_key = append_answer_proof(&mut answer, b"hello", None, true).unwrap().unwrap();
         let wants = shown(&answer, 6).wants.unwrap();
         let transcript = Transcript::new(b"hello", &answer);
-        let message = transcript.hand_over(&given, wants).unwrap();
+        let message = transcript.encrypt_secret(&given, wants).unwrap();
         assert_eq!(message.len(), MAX_CONFIRM_BYTES);
         assert!(!message.windows(4).any(|part| part == b"ffff"), "it is encrypted");
-        let other = show_in_answer(&mut Vec::new(), b"", None, true).unwrap().unwrap();
-        assert_eq!(transcript.take_over(&message, other), None);
-        assert_eq!(transcript.take_over(&message, wish), Some(given));
+        let other = append_answer_proof(&mut Vec::new(), b"", None, true).unwrap().unwrap();
+        assert_eq!(transcript.decrypt_secret(&message, other), None);
+        assert_eq!(transcript.decrypt_secret(&message, ephemeral_key), Some(given));
     }
 
     #[test]
-    fn no_two_introductions_are_the_same_and_a_transcript_knows_where_the_first_ends() {
+    fn hellos_are_unique_and_transcripts_are_unambiguous() {
         let [one, other] = [(); 2].map(|()| {
             let mut hello = Vec::new();
-            show_in_hello(&mut hello, &vec![secret("a"); MOST_SECRETS]).unwrap();
+            append_hello_proofs(&mut hello, &vec![secret("a"); MAX_SECRETS]).unwrap();
             hello
         });
         assert!(one != other && shown(&one, 0).has_secret());
         assert_eq!(Transcript::new(b"ab", b"c").bytes, b"\x02\0\0\0abc");
-        assert_eq!(Transcript::nothing(), [0]);
+        assert_eq!(Transcript::no_confirmation(), [0]);
     }
 
     #[test]
-    fn marks_tell_place_direction_and_connection() {
-        let marks = |hello: &[u8]| Transcript::new(hello, b"answer").marks(&secret("a"));
-        let ([mut one, mut back], [mut other, _]) = (marks(b"1"), marks(b"2"));
+    fn macs_depend_on_position_direction_and_connection() {
+        let macs = |hello: &[u8]| Transcript::new(hello, b"answer").macs(&secret("a"));
+        let ([mut one, mut back], [mut other, _]) = (macs(b"1"), macs(b"2"));
         let first = one.next(b"frame");
         let all = [first, one.next(b"frame"), back.next(b"frame"), other.next(b"frame")];
         assert!((1..4).all(|at| all[at] != first));
-        assert_eq!(marks(b"1")[0].next(b"frame"), first);
+        assert_eq!(macs(b"1")[0].next(b"frame"), first);
     }
 
     proptest! {
         #[test]
         fn hostile_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..400), known in 0..100usize) {
             let known_here = [secret("a")];
-            if let Ok(Some(shown)) = Shown::decode(&bytes, known) {
-                prop_assert!(shown.proofs.len() <= MOST_SECRETS);
+            if let Ok(Some(shown)) = Proofs::decode(&bytes, known) {
+                prop_assert!(shown.proofs.len() <= MAX_SECRETS);
                 prop_assert_eq!(shown.in_hello(&bytes, &known_here), None);
                 prop_assert_eq!(shown.in_answer(&bytes, &bytes, &known_here), None);
             }

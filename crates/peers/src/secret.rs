@@ -9,7 +9,7 @@ pub use ostler_node::SECRET_FILE;
 use ring::{hmac, pbkdf2};
 
 /// Minimum length of a configured secret, which is exposed to unlimited guessing.
-const SHORTEST: usize = 32;
+const MIN_SECRET_CHARS: usize = 32;
 /// Number of random bytes in a generated secret, which is written in hexadecimal.
 const RANDOM_BYTES: usize = 32;
 /// Length of a generated secret's text.
@@ -17,7 +17,7 @@ pub(crate) const AGREED_BYTES: usize = 2 * RANDOM_BYTES;
 /// PBKDF2 iterations. Each password guess costs about 50 ms.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).unwrap();
 /// Maximum number of secrets in a file: the old and the new one during a rotation, with a margin.
-const MOST: usize = 4;
+const MAX_SECRETS_IN_FILE: usize = 4;
 
 /// A shared secret. `Debug` prints neither the text nor the derived key.
 #[derive(Clone)]
@@ -42,7 +42,7 @@ pub enum SecretError {
     Empty(PathBuf),
     /// A secret is too short.
     #[error(
-        "{}:{line}: a secret must have at least {SHORTEST} characters; remedy: generate one with `openssl \
+        "{}:{line}: a secret must have at least {MIN_SECRET_CHARS} characters; remedy: generate one with `openssl \
          rand -hex 32`",
         .path.display()
     )]
@@ -53,7 +53,7 @@ pub enum SecretError {
         line: usize,
     },
     /// The file has more secrets than a rotation needs.
-    #[error("{}: more than {MOST} secrets; remedy: remove those that no server uses any more", .0.display())]
+    #[error("{}: more than {MAX_SECRETS_IN_FILE} secrets; remedy: remove those that no server uses any more", .0.display())]
     Many(PathBuf),
 }
 
@@ -121,7 +121,7 @@ impl Secret {
             if secret.is_empty() || secret.starts_with('#') {
                 continue;
             }
-            if secret.chars().count() < SHORTEST {
+            if secret.chars().count() < MIN_SECRET_CHARS {
                 return Err(SecretError::Short { path: path.to_owned(), line });
             }
             secrets.push(Secret::new(secret));
@@ -131,7 +131,7 @@ impl Secret {
         }
         match secrets.len() {
             0 => Err(SecretError::Empty(path.to_owned())),
-            1..=MOST => Ok(secrets),
+            1..=MAX_SECRETS_IN_FILE => Ok(secrets),
             _ => Err(SecretError::Many(path.to_owned())),
         }
     }
@@ -139,7 +139,7 @@ impl Secret {
     /// Loads the ensemble's generated secret, if this server has stored one.
     pub fn load(directory: &Path) -> io::Result<Option<Secret>> {
         match std::fs::read(directory.join(SECRET_FILE)) {
-            Ok(text) => match Secret::kept(text.trim_ascii()) {
+            Ok(text) => match Secret::parse_stored(text.trim_ascii()) {
                 Some(secret) => Ok(Some(secret)),
                 None => {
                     tracing::warn!(
@@ -156,7 +156,7 @@ impl Secret {
 
     /// Parses a file written by [`Secret::store`]. The checksum detects a changed digit; files of earlier builds have
     /// none.
-    fn kept(text: &[u8]) -> Option<Secret> {
+    fn parse_stored(text: &[u8]) -> Option<Secret> {
         let (secret, checksum) = text.split_at_checked(AGREED_BYTES)?;
         let secret = Secret::agreed(secret)?;
         (checksum.is_empty() || checksum == secret.checksum().as_bytes()).then_some(secret)
@@ -224,21 +224,21 @@ mod tests {
     }
 
     #[test]
-    fn only_what_a_server_would_make_is_taken_for_an_agreed_secret_and_no_two_are_the_same() {
+    fn agreed_secrets_are_validated_and_unique() {
         let texts = ["a".repeat(AGREED_BYTES), "a".repeat(AGREED_BYTES - 1), "x".repeat(AGREED_BYTES)];
         assert_eq!(texts.map(|text| Secret::agreed(text.as_bytes()).is_some()), [true, false, false]);
         assert_ne!(Secret::random().unwrap(), Secret::random().unwrap());
     }
 
     #[test]
-    fn a_file_of_an_operators_may_have_two_for_the_time_of_a_change() {
+    fn a_secret_file_may_hold_two_secrets_during_rotation() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("secrets");
         let read = |text: &str| {
             std::fs::write(&path, text).unwrap();
             Secret::read_all(&path).map_err(|error| error.to_string())
         };
-        let (old, new) = ("o".repeat(SHORTEST), "n".repeat(SHORTEST));
+        let (old, new) = ("o".repeat(MIN_SECRET_CHARS), "n".repeat(MIN_SECRET_CHARS));
         let secrets = read(&format!("# since May\n{new}\r\n\n {old}\n")).unwrap();
         assert_eq!(secrets, [Secret::new(&new), Secret::new(&old)]);
         let refused = read("# none\n").unwrap_err();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::hello::{PROTOCOL, Versions};
-use crate::secure::PeerTls;
+use crate::tls::PeerTls;
 use crate::trust::Secrets;
 
 /// Settings of the peer transport.

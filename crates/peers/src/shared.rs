@@ -13,12 +13,12 @@ use ostler_types::ServerId;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::spawn_local;
 
-use crate::complaints::{About, Complaints};
 use crate::hello::{Hello, Identity, Myself, Purpose, Refusal};
-use crate::inbound_links::Connected;
+use crate::inbound_links::InboundLinks;
 use crate::links::Links;
+use crate::log_throttle::{LogThrottle, Subject};
 use crate::secret::Secret;
-use crate::secure::Handshakes;
+use crate::tls::TlsHandshaker;
 use crate::trust::Trust;
 use crate::{KnownServers, PeerAddress, PeerEvent, PeerSettings, Standing};
 
@@ -28,10 +28,10 @@ pub const TRANSFERS: usize = 8;
 pub const QUESTIONS: usize = 8;
 
 /// Interval for checking whether the shared secret can be generated.
-const AGREE_EVERY: Duration = Duration::from_millis(250);
+const AGREE_INTERVAL: Duration = Duration::from_millis(250);
 /// Grace period after agreeing on a secret. Members re-establish their links within it; the remaining unauthenticated
 /// links are then closed.
-const RENEWED_AFTER: Duration = Duration::from_secs(10);
+const UNAUTHENTICATED_GRACE: Duration = Duration::from_secs(10);
 
 /// Handler for requests. Runs on a blocking thread, and may be called concurrently.
 pub type Answering = dyn Fn(Bytes) -> Vec<u8> + Send + Sync;
@@ -44,16 +44,16 @@ pub struct Shared {
     on_event: Box<dyn Fn(PeerEvent)>,
     pub trust: Rc<Trust>,
     /// The TLS handshake thread, if TLS is configured.
-    pub handshakes: Option<Handshakes>,
+    pub tls_handshaker: Option<TlsHandshaker>,
     /// Linked nodes that had no secret when the link was established.
     pub(crate) without_secret: RefCell<HashSet<u64>>,
     pub links: Arc<Links>,
-    pub connected: RefCell<Connected>,
-    /// [`RENEWED_AFTER`], except in tests.
-    pub(crate) renewed_after: Duration,
-    complaints: RefCell<Complaints>,
+    pub connected: RefCell<InboundLinks>,
+    /// [`UNAUTHENTICATED_GRACE`], except in tests.
+    pub(crate) unauthenticated_grace: Duration,
+    log_throttle: RefCell<LogThrottle>,
     /// Wakes a server's dialer from its backoff.
-    pub(crate) kicks: RefCell<HashMap<ServerId, Rc<Notify>>>,
+    pub(crate) dialer_wakers: RefCell<HashMap<ServerId, Rc<Notify>>>,
     /// The snapshots that other servers may fetch.
     pub snapshots: RefCell<Option<SnapshotStore>>,
     /// Rate limit for outgoing snapshots.
@@ -75,7 +75,7 @@ pub struct Shared {
 impl Shared {
     pub fn new(
         settings: PeerSettings,
-        (trust, handshakes): (Trust, Option<Handshakes>),
+        (trust, tls_handshaker): (Trust, Option<TlsHandshaker>),
         myself: Myself,
         membership: Arc<dyn KnownServers>,
         on_event: Box<dyn Fn(PeerEvent)>,
@@ -88,13 +88,13 @@ impl Shared {
             membership,
             on_event,
             trust: Rc::new(trust),
-            handshakes,
+            tls_handshaker,
             without_secret: RefCell::default(),
             links,
             connected: RefCell::default(),
-            renewed_after: RENEWED_AFTER,
-            complaints: RefCell::default(),
-            kicks: RefCell::default(),
+            unauthenticated_grace: UNAUTHENTICATED_GRACE,
+            log_throttle: RefCell::default(),
+            dialer_wakers: RefCell::default(),
             snapshots: RefCell::default(),
             sending: Arc::new(Semaphore::new(TRANSFERS)),
             answering: RefCell::default(),
@@ -171,7 +171,7 @@ impl Shared {
         self.keep_secret();
         let shared = Rc::clone(self);
         spawn_local(async move {
-            tokio::time::sleep(shared.renewed_after).await;
+            tokio::time::sleep(shared.unauthenticated_grace).await;
             shared.connected.borrow_mut().close_unproven();
         });
     }
@@ -196,18 +196,18 @@ impl Shared {
                 self.trust.agree_on(secret);
                 self.has_agreed();
             }
-            tokio::time::sleep(AGREE_EVERY).await;
+            tokio::time::sleep(AGREE_INTERVAL).await;
         }
     }
 
     /// Whether to log `cause` now.
-    pub(crate) fn complaint_is_due(&self, about: About, cause: &str) -> bool {
-        self.complaints.borrow_mut().is_due(about, cause)
+    pub(crate) fn should_log(&self, about: Subject, cause: &str) -> bool {
+        self.log_throttle.borrow_mut().is_due(about, cause)
     }
 
     /// Marks the subject's problems as resolved. Returns whether the recovery should be logged.
-    pub(crate) fn settle_complaints(&self, about: About) -> bool {
-        self.complaints.borrow_mut().settle(about)
+    pub(crate) fn mark_resolved(&self, about: Subject) -> bool {
+        self.log_throttle.borrow_mut().resolve(about)
     }
 
     pub(crate) async fn all_links_ended(&self) {
@@ -217,9 +217,9 @@ impl Shared {
     }
 
     /// Makes the server's dialer retry immediately.
-    pub(crate) fn kick(&self, server_id: ServerId) {
-        if let Some(kick) = self.kicks.borrow().get(&server_id) {
-            kick.notify_one();
+    pub(crate) fn wake_dialer(&self, server_id: ServerId) {
+        if let Some(wake_dialer) = self.dialer_wakers.borrow().get(&server_id) {
+            wake_dialer.notify_one();
         }
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
 use crate::PeerAddress;
-use crate::tls_error::explained;
+use crate::tls_error::explain_io_error;
 
 /// A connection to another server.
 pub(crate) enum Stream {
@@ -56,7 +56,7 @@ impl AsyncRead for Stream {
                     Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                         Poll::Ready(Ok(()))
                     }
-                    read => read.map_err(|error| explained(error, *side, trust_store)),
+                    read => read.map_err(|error| explain_io_error(error, *side, trust_store)),
                 }
             }
         }
@@ -136,9 +136,9 @@ impl Writer {
 
 /// TCP timeout for unacknowledged bytes and for keepalive on an idle connection. Heartbeats detect a lost leader
 /// sooner.
-const DEAD_AFTER: Duration = Duration::from_secs(5);
+const TCP_TIMEOUT: Duration = Duration::from_secs(5);
 /// TCP timeout for connections whose peer may stop reading for a while.
-const PATIENT: Duration = Duration::from_secs(60);
+const EXTENDED_TCP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a DNS lookup, which delays only the link to that server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -169,7 +169,7 @@ pub async fn connect(address: SocketAddr, limit: Duration) -> io::Result<TcpStre
 }
 
 /// Resolves a host name.
-pub async fn look_up(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> {
+pub async fn resolve_host(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> {
     match timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((address.host.as_str(), address.port))).await {
         Ok(found) => Ok(found?.collect()),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "DNS lookup timed out")),
@@ -177,22 +177,22 @@ pub async fn look_up(address: &PeerAddress) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Extends the TCP timeout for a peer that may block on its disk.
-pub(crate) fn be_patient(stream: &Stream) -> io::Result<()> {
+pub(crate) fn extend_timeout(stream: &Stream) -> io::Result<()> {
     let stream = match stream {
         Stream::Plain(stream) => stream,
         Stream::Tls(encrypted) => encrypted.stream.get_ref().0,
     };
     #[cfg(target_os = "linux")]
-    SockRef::from(stream).set_tcp_user_timeout(Some(PATIENT))?;
+    SockRef::from(stream).set_tcp_user_timeout(Some(EXTENDED_TCP_TIMEOUT))?;
     Ok(())
 }
 
 fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
-    let keepalive = TcpKeepalive::new().with_time(DEAD_AFTER / 2).with_interval(Duration::from_secs(1));
+    let keepalive = TcpKeepalive::new().with_time(TCP_TIMEOUT / 2).with_interval(Duration::from_secs(1));
     socket.set_tcp_keepalive(&keepalive)?;
     #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(DEAD_AFTER))?;
+    socket.set_tcp_user_timeout(Some(TCP_TIMEOUT))?;
     Ok(())
 }

@@ -21,9 +21,9 @@ pub struct Server {
 }
 
 /// Returns the same status for every server.
-pub struct Everybody(pub Result<Standing, Refusal>);
+pub struct FixedStatus(pub Result<Standing, Refusal>);
 
-impl KnownServers for Everybody {
+impl KnownServers for FixedStatus {
     fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
         self.0.clone()
     }
@@ -35,7 +35,7 @@ impl Server {
     }
 
     pub fn with(settings: PeerSettings, myself: Myself, standing: Standing) -> Server {
-        Server::asking(settings, myself, Arc::new(Everybody(Ok(standing))))
+        Server::asking(settings, myself, Arc::new(FixedStatus(Ok(standing))))
     }
 
     pub fn asking(settings: PeerSettings, myself: Myself, membership: Arc<dyn KnownServers>) -> Server {

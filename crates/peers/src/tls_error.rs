@@ -5,7 +5,7 @@ use std::io;
 use ostler_tls::{Side, explain, rustls};
 
 /// Adds cause and remedy to a TLS error. A peer that rejects our certificate reports that after the handshake.
-pub(crate) fn explained(error: io::Error, side: Side, trust_store: &str) -> io::Error {
+pub(crate) fn explain_io_error(error: io::Error, side: Side, trust_store: &str) -> io::Error {
     match tls_error(&error) {
         Some(tls) => io::Error::other(between_servers(tls, side, trust_store)),
         None => error,

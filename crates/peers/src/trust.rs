@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
 use crate::hello::{Hello, Refusal, RefusalCode, Versions};
-use crate::proof::Shown;
+use crate::proof::Proofs;
 use crate::secret::Secret;
 
 /// First protocol version in which servers prove the ensemble's secret.
-const PROVES: u16 = 4;
+const PROOF_VERSION: u16 = 4;
 /// Maximum number of received but unconfirmed secrets. An unauthenticated peer may send any number.
-const BROUGHT: usize = 4;
+const MAX_UNCONFIRMED: usize = 4;
 
 /// The sources of a server's secrets.
 #[derive(Clone, Debug, Default)]
@@ -33,25 +33,25 @@ pub struct Secrets {
 
 /// The authentication state of this server.
 pub(crate) struct Trust {
-    is_able: bool,
+    supports_proofs: bool,
     configured: Vec<Secret>,
     directory: Option<PathBuf>,
-    known: RefCell<Known>,
+    known: RefCell<TrustState>,
     /// Notified when a new secret becomes available.
     pub changed: Notify,
 }
 
 #[derive(Default)]
-struct Known {
+struct TrustState {
     /// The secret on which the servers have agreed.
     agreed: Option<Secret>,
     /// Set once the agreed secret is on disk.
     is_stored: bool,
     /// Unconfirmed secrets. One is adopted when a server that this one dialed proves it.
-    brought: VecDeque<Brought>,
+    unconfirmed: VecDeque<UnconfirmedSecret>,
 }
 
-struct Brought {
+struct UnconfirmedSecret {
     secret: Secret,
     /// Cluster of a server that proved this secret while this server was uninitialized. Several clusters may be
     /// reachable, such as an old ensemble and one restored from its snapshot.
@@ -60,17 +60,17 @@ struct Brought {
 
 impl Trust {
     pub fn new(secrets: Secrets, versions: Versions) -> io::Result<Trust> {
-        let is_able = versions.newest >= PROVES;
-        let Secrets { configured, directory } = if is_able { secrets } else { Secrets::default() };
+        let supports_proofs = versions.newest >= PROOF_VERSION;
+        let Secrets { configured, directory } = if supports_proofs { secrets } else { Secrets::default() };
         let agreed = directory.as_deref().map(Secret::load).transpose()?.flatten();
         let is_stored = agreed.is_some();
-        let known = RefCell::new(Known { agreed, is_stored, brought: VecDeque::new() });
-        Ok(Trust { is_able, configured, directory, known, changed: Notify::new() })
+        let known = RefCell::new(TrustState { agreed, is_stored, unconfirmed: VecDeque::new() });
+        Ok(Trust { supports_proofs, configured, directory, known, changed: Notify::new() })
     }
 
     /// Returns whether this server supports proofs. False when it emulates an older release.
-    pub(crate) fn is_able(&self) -> bool {
-        self.is_able
+    pub(crate) fn supports_proofs(&self) -> bool {
+        self.supports_proofs
     }
 
     /// Returns whether peers must prove a secret.
@@ -86,23 +86,25 @@ impl Trust {
     /// Returns all secrets that this server can prove, in order of preference.
     pub fn secrets(&self) -> Vec<Secret> {
         let known = self.known.borrow();
-        let brought = known.brought.iter().map(|brought| &brought.secret);
-        self.configured.iter().chain(&known.agreed).chain(brought).cloned().collect()
+        let unconfirmed = known.unconfirmed.iter().map(|unconfirmed| &unconfirmed.secret);
+        self.configured.iter().chain(&known.agreed).chain(unconfirmed).cloned().collect()
     }
 
     /// Returns the secret to deliver to members without one. Configured secrets are never delivered.
-    pub(crate) fn to_hand_over(&self) -> Option<Secret> {
+    pub(crate) fn secret_to_deliver(&self) -> Option<Secret> {
         self.known.borrow().agreed.clone().filter(|_| self.configured.is_empty())
     }
 
     /// Records a secret received from a peer. It is adopted only after a member confirms it.
-    pub(crate) fn bring(&self, secret: Secret) {
-        if !self.wants() || self.known.borrow().brought.iter().any(|brought| brought.secret == secret) {
+    pub(crate) fn add_unconfirmed(&self, secret: Secret) {
+        if !self.wants()
+            || self.known.borrow().unconfirmed.iter().any(|unconfirmed| unconfirmed.secret == secret)
+        {
             return;
         }
         let mut known = self.known.borrow_mut();
-        known.brought.truncate(BROUGHT - 1);
-        known.brought.push_front(Brought { secret, cluster_id: None });
+        known.unconfirmed.truncate(MAX_UNCONFIRMED - 1);
+        known.unconfirmed.push_front(UnconfirmedSecret { secret, cluster_id: None });
         self.changed.notify_waiters();
     }
 
@@ -111,10 +113,12 @@ impl Trust {
     /// whether a new secret was adopted.
     pub(crate) fn confirmed(&self, secret: &Secret, cluster_id: Option<u64>, is_member: bool) -> bool {
         let mut known = self.known.borrow_mut();
-        let Some(brought) = known.brought.iter_mut().find(|brought| brought.secret == *secret) else {
+        let Some(unconfirmed) =
+            known.unconfirmed.iter_mut().find(|unconfirmed| unconfirmed.secret == *secret)
+        else {
             return false;
         };
-        brought.cluster_id = cluster_id;
+        unconfirmed.cluster_id = cluster_id;
         drop(known);
         if is_member {
             self.agree_on(secret.clone());
@@ -124,12 +128,12 @@ impl Trust {
 
     /// Called when this server joins a cluster. Returns whether it adopted that cluster's secret.
     pub fn join(&self, cluster_id: u64) -> bool {
-        let brought = std::mem::take(&mut self.known.borrow_mut().brought);
+        let unconfirmed = std::mem::take(&mut self.known.borrow_mut().unconfirmed);
         let (shown, mut others): (VecDeque<_>, VecDeque<_>) =
-            brought.into_iter().partition(|brought| brought.cluster_id == Some(cluster_id));
-        others.retain(|brought| brought.cluster_id.is_none());
-        self.known.borrow_mut().brought = others;
-        let Some(Brought { secret, .. }) = shown.into_iter().next() else { return false };
+            unconfirmed.into_iter().partition(|unconfirmed| unconfirmed.cluster_id == Some(cluster_id));
+        others.retain(|unconfirmed| unconfirmed.cluster_id.is_none());
+        self.known.borrow_mut().unconfirmed = others;
+        let Some(UnconfirmedSecret { secret, .. }) = shown.into_iter().next() else { return false };
         self.agree_on(secret);
         true
     }
@@ -137,7 +141,7 @@ impl Trust {
     /// Adopts `secret` as the ensemble's secret.
     pub(crate) fn agree_on(&self, secret: Secret) {
         let mut known = self.known.borrow_mut();
-        known.brought.clear();
+        known.unconfirmed.clear();
         known.agreed = Some(secret);
         known.is_stored = false;
         tracing::info!("other servers must now authenticate with the ensemble's secret");
@@ -171,11 +175,12 @@ impl Trust {
         &self,
         me: &Hello,
         them: &Hello,
-        shown: Option<&Shown>,
+        shown: Option<&Proofs>,
     ) -> Result<(), Refusal> {
         // An uninitialized server has not received the secret yet. It learns that a cluster exists, but is not trusted.
-        let may_be_told = self.configured.is_empty() && them.from.cluster_id.is_none() && shown.is_some();
-        if !self.is_required() || may_be_told {
+        let may_receive_secret =
+            self.configured.is_empty() && them.from.cluster_id.is_none() && shown.is_some();
+        if !self.is_required() || may_receive_secret {
             return Ok(());
         }
         let (mine, theirs) = (me.from.server_id, them.from.server_id);
@@ -220,24 +225,24 @@ mod tests {
     }
 
     #[test]
-    fn the_last_few_secrets_that_were_brought_are_shown_until_one_is_confirmed() {
+    fn recent_unconfirmed_secrets_are_proven_until_one_is_confirmed() {
         let (_dir, trust) = wanting();
         let mut changed = std::pin::pin!(trust.changed.notified());
-        secrets([1, 2, 3, 4, 5, 5]).into_iter().for_each(|secret| trust.bring(secret));
+        secrets([1, 2, 3, 4, 5, 5]).into_iter().for_each(|secret| trust.add_unconfirmed(secret));
         assert!(changed.as_mut().enable() && trust.secrets() == secrets([5, 4, 3, 2]));
         let [dropped, right, late] = secrets([1, 3, 6]);
         assert!(!trust.confirmed(&dropped, Some(7), true) && !trust.is_required());
         assert!(trust.confirmed(&right, Some(7), true) && !trust.wants());
-        trust.bring(late);
+        trust.add_unconfirmed(late);
         assert_eq!(trust.secrets(), [right]);
     }
 
     #[test]
     fn a_server_that_joins_takes_the_secret_of_that_cluster_and_forgets_those_of_others() {
         for (cluster_id, left) in [(7, 1), (8, 2)] {
-            let ((_dir, trust), brought) = (wanting(), secrets([1, 2]));
-            brought.iter().for_each(|secret| trust.bring(secret.clone()));
-            assert!(!trust.confirmed(&brought[0], Some(7), false));
+            let ((_dir, trust), unconfirmed) = (wanting(), secrets([1, 2]));
+            unconfirmed.iter().for_each(|secret| trust.add_unconfirmed(secret.clone()));
+            assert!(!trust.confirmed(&unconfirmed[0], Some(7), false));
             assert_eq!([trust.join(cluster_id), trust.is_required()], [cluster_id == 7; 2]);
             assert_eq!(trust.secrets(), secrets([left]));
         }

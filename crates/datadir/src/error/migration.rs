@@ -59,7 +59,7 @@ pub enum MigrationError {
     /// A log is corrupt.
     #[error(
         "{}: {source}\nThe old server itself would not start from it, or would start without what follows. Import from the \
-         files of another server of the ensemble{}", file.display(), cut(file, source)
+         files of another server of the ensemble{}", file.display(), truncation_advice(file, source)
     )]
     Log {
         file: PathBuf,
@@ -133,7 +133,7 @@ pub enum SnapshotProblem {
 }
 
 /// Returns advice on truncating a corrupt log, for users who have no other server.
-fn cut(file: &Path, damage: &FileError) -> String {
+fn truncation_advice(file: &Path, damage: &FileError) -> String {
     match damage.offset() {
         0 => String::new(),
         _ if file.extension().is_some_and(|extension| extension == "zstd") => String::new(),

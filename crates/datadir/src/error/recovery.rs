@@ -6,7 +6,7 @@ use ostler_node::DataError;
 use ostler_storage::{DataDirError, DiskError, RecoverError, SUBDIRECTORY, SnapshotError};
 
 use super::MigrationError;
-use crate::UNFINISHED;
+use crate::IMPORT_WORK_DIR;
 
 /// The server cannot start from the data directory. The directory is unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -20,7 +20,7 @@ pub enum RecoveryError {
     /// An import or restore is incomplete, and starting empty would look like data loss.
     #[error(
         "the data in {} is not complete. Remedy: run `ostler import-zookeeper` or `ostler snapshot restore` again, or \
-         remove {UNFINISHED} there to start without its data", .0.display()
+         remove {IMPORT_WORK_DIR} there to start without its data", .0.display()
     )]
     Unfinished(PathBuf),
     /// A member's data, with a configuration that names no member.

@@ -9,7 +9,7 @@ use ostler_storage::{DiskError, Identity, SUBDIRECTORY};
 use ostler_tree::State;
 
 pub use crate::error::NewDataError;
-use crate::{UNFINISHED as WORK, lost_data, recovery};
+use crate::{IMPORT_WORK_DIR as WORK, lost_data, recovery};
 
 /// The new directories: that of the log first, dataDir last; they may be the same.
 pub struct NewData {
@@ -33,9 +33,9 @@ impl NewData {
         NewData::refuse_existing([data_dir, log_dir])?;
         let mut dirs = vec![log_dir.to_owned(), data_dir.to_owned()];
         for dir in &mut dirs {
-            fs::create_dir_all(&*dir).map_err(refused("create", dir))?;
+            fs::create_dir_all(&*dir).map_err(io_error("create", dir))?;
             // One directory may have been given by two names.
-            *dir = dir.canonicalize().map_err(refused("find", dir))?;
+            *dir = dir.canonicalize().map_err(io_error("find", dir))?;
         }
         dirs.dedup();
         let mut locks = Vec::new();
@@ -43,7 +43,7 @@ impl NewData {
             locks.push(lock(dir)?);
             let work = dir.join(WORK);
             remove(&work)?;
-            fs::create_dir(&work).map_err(refused("create", &work))?;
+            fs::create_dir(&work).map_err(io_error("create", &work))?;
         }
         Ok(NewData { dirs, _locks: locks })
     }
@@ -67,7 +67,7 @@ impl NewData {
         }
         for dir in &self.dirs {
             let (made, name) = (dir.join(WORK).join(SUBDIRECTORY), dir.join(SUBDIRECTORY));
-            fs::rename(&made, &name).map_err(refused("rename to", &name))?;
+            fs::rename(&made, &name).map_err(io_error("rename to", &name))?;
             sync(dir)?;
             remove(&dir.join(WORK))?;
         }
@@ -87,7 +87,7 @@ impl NewData {
 
 /// Locks `dir` while a command creates data in it.
 pub fn lock(dir: &Path) -> Result<File, NewDataError> {
-    let file = File::open(dir).map_err(refused("open", dir))?;
+    let file = File::open(dir).map_err(io_error("open", dir))?;
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => Err(NewDataError::Busy(dir.to_owned())),
         // Some file systems cannot lock directories.
@@ -96,19 +96,19 @@ pub fn lock(dir: &Path) -> Result<File, NewDataError> {
 }
 
 /// Returns a closure that wraps an I/O error with its operation and path.
-pub fn refused<'p>(op: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> DiskError + use<'p> {
+pub fn io_error<'p>(op: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> DiskError + use<'p> {
     move |source| DiskError { op, path: path.to_owned(), source }
 }
 
 /// Removes a directory if it exists.
 pub fn remove(dir: &Path) -> Result<(), DiskError> {
     match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(refused("remove", dir)(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error("remove", dir)(error)),
         _ => Ok(()),
     }
 }
 
 /// Fsyncs a directory.
 pub fn sync(dir: &Path) -> Result<(), DiskError> {
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(refused("sync", dir))
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(io_error("sync", dir))
 }

@@ -31,7 +31,7 @@ const WORK: &str = "ostler.recovering";
 /// Marker file in the work directory of dataDir: the new data is durable and the directories may be exchanged.
 const READY: &str = "ready";
 /// Marker file in each new `ostler` directory that identifies the recovery that created it.
-const MARK: &str = "recovered";
+const RECOVERY_MARKER: &str = "recovered";
 
 /// Describes the surviving data and the effect of recovering from it. `Display` prints the text report.
 #[derive(Clone, Debug, Serialize)]
@@ -76,12 +76,12 @@ pub struct Survivor {
     state: SharedState,
     old: Identity,
     /// Locks the old data until the new data replaces it.
-    held: DataDir,
+    locked: DataDir,
 }
 
 /// The contents read from a data directory.
-struct Read {
-    held: DataDir,
+struct DirContents {
+    locked: DataDir,
     identity: Identity,
     /// The state in the snapshot.
     state: State,
@@ -95,11 +95,11 @@ struct Read {
 /// # Errors
 /// A file system operation failed. The call can be retried.
 pub fn finish_interrupted(data_dir: &Path, data_log_dir: &Path) -> Result<Option<NewCluster>, RecoverError> {
-    let places = Places::new(data_dir, data_log_dir);
-    match fs::read_to_string(places.ready()) {
-        Ok(mark) => places.finish(mark.trim()).map(Some),
+    let swap = SwapDirs::new(data_dir, data_log_dir);
+    match fs::read_to_string(swap.ready()) {
+        Ok(mark) => swap.finish(mark.trim()).map(Some),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(RecoverError::Io { what: "read", path: places.ready(), source }),
+        Err(source) => Err(RecoverError::Io { what: "read", path: swap.ready(), source }),
     }
 }
 
@@ -121,7 +121,7 @@ pub fn examine_damaged(data_dir: &Path, data_log_dir: &Path) -> Result<Survivor,
     let config = config_of(data_dir, data_log_dir)?;
     let read = match read(&config) {
         Err(RecoverError::Recovery(error)) => match lost_data::fault(&error, &config) {
-            Some(damage) => read_remains(&config, damage)?.ok_or(error)?,
+            Some(damage) => read_salvaged(&config, damage)?.ok_or(error)?,
             None => return Err(error.into()),
         },
         read => read?,
@@ -142,7 +142,7 @@ fn config_of(data_dir: &Path, data_log_dir: &Path) -> Result<DataConfig, Recover
     Ok(config)
 }
 
-fn read(config: &DataConfig) -> Result<Read, RecoverError> {
+fn read(config: &DataConfig) -> Result<DirContents, RecoverError> {
     let directory = recovery::open(config)?;
     if directory.is_fresh().map_err(RecoveryError::from)? {
         return Err(RecoverError::NoData(config.data_dir.clone()));
@@ -150,24 +150,24 @@ fn read(config: &DataConfig) -> Result<Read, RecoverError> {
     let Recovered { data_dir, identity, state, log_tail, .. } =
         recovery::recover(directory, recovery::new_identity(), config)?.data;
     let commit = log_tail.hard_state.commit;
-    Ok(Read { held: data_dir, identity, state, log: log_tail.entries, commit, damage: None })
+    Ok(DirContents { locked: data_dir, identity, state, log: log_tail.entries, commit, damage: None })
 }
 
 /// Reads the data before the corruption, if there is any.
-fn read_remains(config: &DataConfig, damage: String) -> Result<Option<Read>, RecoveryError> {
-    let held = recovery::open_beside_zookeeper(config)?;
-    let Some(Remains { identity, snapshot, entries, commit }) = held.remains()? else { return Ok(None) };
+fn read_salvaged(config: &DataConfig, damage: String) -> Result<Option<DirContents>, RecoveryError> {
+    let locked = recovery::open_beside_zookeeper(config)?;
+    let Some(Remains { identity, snapshot, entries, commit }) = locked.remains()? else { return Ok(None) };
     let state = match &snapshot {
         Some(info) => recovery::read_snapshot(info)?,
         None => State::with_index_seed(ostler_platform::random::random_id()),
     };
     let log = ostler_node::log_entries(entries)?;
-    Ok(Some(Read { held, identity, state, log, commit, damage: Some(damage) }))
+    Ok(Some(DirContents { locked, identity, state, log, commit, damage: Some(damage) }))
 }
 
 impl Survivor {
-    fn new(config: DataConfig, read: Read) -> Result<Survivor, RecoverError> {
-        let Read { held, identity, state, log, commit, damage } = read;
+    fn new(config: DataConfig, read: DirContents) -> Result<Survivor, RecoverError> {
+        let DirContents { locked, identity, state, log, commit, damage } = read;
         let snapshot = state.applied_index().0;
         let state: SharedState = Arc::new(parking_lot::RwLock::new(state));
         ostler_engine::replay(&state, &log)?;
@@ -191,7 +191,7 @@ impl Survivor {
                 sessions: state.sessions().len(),
             }
         };
-        Ok(Survivor { report, config, state, old: identity, held })
+        Ok(Survivor { report, config, state, old: identity, locked })
     }
 
     pub fn report(&self) -> &RecoverReport {
@@ -208,8 +208,8 @@ impl Survivor {
     /// # Errors
     /// A write failed. Either the old data is unchanged, or the next run completes the recovery.
     pub fn found_new_cluster(self) -> Result<NewCluster, RecoverError> {
-        let places = Places::new(&self.config.data_dir, &self.config.data_log_dir);
-        places.clear()?;
+        let swap = SwapDirs::new(&self.config.data_dir, &self.config.data_log_dir);
+        swap.clear()?;
         let identity = recovery::new_identity().succeeding(self.old.cluster_id);
         let members = {
             let state = self.state.read();
@@ -232,9 +232,9 @@ impl Survivor {
         }
         self.keep_secret()?;
         let mark = format!("{:016x}", identity.cluster_id);
-        places.mark(&mark)?;
-        let done = places.finish(&mark)?;
-        drop(self.held);
+        swap.mark(&mark)?;
+        let done = swap.finish(&mark)?;
+        drop(self.locked);
         Ok(done)
     }
 
@@ -276,15 +276,15 @@ impl Survivor {
 }
 
 /// The directories whose data is exchanged: dataLogDir first and dataDir last. They may be the same.
-struct Places {
+struct SwapDirs {
     dirs: Vec<PathBuf>,
 }
 
-impl Places {
-    fn new(data_dir: &Path, data_log_dir: &Path) -> Places {
+impl SwapDirs {
+    fn new(data_dir: &Path, data_log_dir: &Path) -> SwapDirs {
         let mut dirs = vec![data_log_dir.to_owned(), data_dir.to_owned()];
         dirs.dedup();
-        Places { dirs }
+        SwapDirs { dirs }
     }
 
     fn ready(&self) -> PathBuf {
@@ -308,7 +308,7 @@ impl Places {
     /// Durably marks the new data as complete.
     fn mark(&self, mark: &str) -> Result<(), RecoverError> {
         for dir in &self.dirs {
-            write_durably(&dir.join(WORK).join(SUBDIRECTORY).join(MARK), mark)?;
+            write_durably(&dir.join(WORK).join(SUBDIRECTORY).join(RECOVERY_MARKER), mark)?;
             sync(&dir.join(WORK))?;
             sync(dir)?;
         }
@@ -319,7 +319,8 @@ impl Places {
     fn finish(&self, mark: &str) -> Result<NewCluster, RecoverError> {
         for dir in &self.dirs {
             let (current, new) = (dir.join(SUBDIRECTORY), dir.join(WORK).join(SUBDIRECTORY));
-            let is_new = fs::read_to_string(current.join(MARK)).is_ok_and(|text| text.trim() == mark);
+            let is_new =
+                fs::read_to_string(current.join(RECOVERY_MARKER)).is_ok_and(|text| text.trim() == mark);
             if !is_new {
                 renameat_with(CWD, &current, CWD, &new, RenameFlags::EXCHANGE).map_err(|error| {
                     RecoverError::Io {
@@ -442,20 +443,20 @@ mod tests {
     const NEW: &str = "00000000000000ab";
 
     /// Directories with old data, and new data that is complete.
-    fn prepared(dirs: &[PathBuf]) -> Places {
+    fn prepared(dirs: &[PathBuf]) -> SwapDirs {
         for dir in dirs {
             for (at, text) in [(dir.join(SUBDIRECTORY), "old"), (dir.join(WORK).join(SUBDIRECTORY), "new")] {
                 fs::create_dir_all(&at).unwrap();
                 fs::write(at.join("data"), text).unwrap();
             }
         }
-        let places = Places { dirs: dirs.to_vec() };
-        places.mark(NEW).unwrap();
-        places
+        let swap = SwapDirs { dirs: dirs.to_vec() };
+        swap.mark(NEW).unwrap();
+        swap
     }
 
-    fn assert_finished(places: &Places) {
-        for dir in &places.dirs {
+    fn assert_finished(swap: &SwapDirs) {
+        for dir in &swap.dirs {
             assert_eq!(fs::read_to_string(dir.join(SUBDIRECTORY).join("data")).unwrap(), "new");
             let old = dir.join(format!("ostler.before-{NEW}")).join("data");
             assert_eq!(fs::read_to_string(old).unwrap(), "old");
@@ -474,7 +475,7 @@ mod tests {
 
     /// After a crash at any step, the next run does the remaining steps.
     #[test]
-    fn an_interrupted_change_of_places_is_finished() {
+    fn an_interrupted_exchange_is_finished() {
         let steps: [fn(&[PathBuf]); 6] = [
             |_| {},
             |dirs| exchange(&dirs[0]),
@@ -486,32 +487,32 @@ mod tests {
         for crash_after in 0..steps.len() {
             let root = tempfile::tempdir().unwrap();
             let dirs = ["log", "data"].map(|name| root.path().join(name));
-            let places = prepared(&dirs);
+            let swap = prepared(&dirs);
             for step in &steps[..=crash_after] {
                 step(&dirs);
             }
             let done = finish_interrupted(&dirs[1], &dirs[0]).unwrap().unwrap();
             assert_eq!((done.cluster_id.as_str(), done.kept.len()), (NEW, 2));
-            assert_finished(&places);
+            assert_finished(&swap);
             assert!(finish_interrupted(&dirs[1], &dirs[0]).unwrap().is_none(), "there is nothing left to do");
         }
     }
 
     #[test]
-    fn one_directory_for_both_changes_places_once() {
+    fn a_shared_directory_is_exchanged_once() {
         let root = tempfile::tempdir().unwrap();
-        let places = prepared(&[root.path().to_owned()]);
+        let swap = prepared(&[root.path().to_owned()]);
         finish_interrupted(root.path(), root.path()).unwrap().unwrap();
-        assert_finished(&places);
+        assert_finished(&swap);
     }
 
     #[test]
-    fn before_everything_is_durable_nothing_changes_places() {
+    fn nothing_is_exchanged_before_the_new_data_is_durable() {
         let root = tempfile::tempdir().unwrap();
-        let places = prepared(&[root.path().to_owned()]);
-        fs::remove_file(places.ready()).unwrap();
+        let swap = prepared(&[root.path().to_owned()]);
+        fs::remove_file(swap.ready()).unwrap();
         assert!(finish_interrupted(root.path(), root.path()).unwrap().is_none());
-        places.clear().unwrap();
+        swap.clear().unwrap();
         assert_eq!(fs::read_to_string(root.path().join(SUBDIRECTORY).join("data")).unwrap(), "old");
         assert!(!root.path().join(WORK).exists());
     }

@@ -26,9 +26,9 @@ use crate::recovery;
 ///
 /// The new epoch is also at least the number of seconds since 2020 plus this margin. A later restore therefore always
 /// exceeds an earlier one, whichever snapshots they use.
-const EPOCHS_FOR_CLOCKS: u64 = 3_600;
+const CLOCK_SKEW_EPOCHS: u64 = 3_600;
 /// 2020 in Unix seconds.
-const EPOCHS_BEGAN: u64 = 1_577_836_800;
+const EPOCH_ORIGIN_SECONDS: u64 = 1_577_836_800;
 
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {
@@ -116,20 +116,21 @@ pub fn verify_snapshot(file: &Path) -> Result<SnapshotInfo, SnapshotError> {
 ///
 /// # Errors
 /// The file or the new directory cannot be used.
-pub fn restore_snapshot(options: &RestoreOptions, tell: Tell<'_>) -> Result<RestoreReport, RestoreError> {
+pub fn restore_snapshot(options: &RestoreOptions, progress: Tell<'_>) -> Result<RestoreReport, RestoreError> {
     refuse_existing(options)?;
     let reader = SnapshotReader::open(&RealDisk, &options.file)?;
     let info = reader.info();
     let percent = |read: u64| read * 100 / info.raw_bytes.max(1);
-    let mut tell_reading =
-        |read| tell(format_args!("reading {}: {} %", options.file.display(), percent(read)));
-    let state = recovery::restore_telling(reader, &info, &mut tell_reading).map_err(|error| match error {
-        DataError::Read(error) => RestoreError::File(error),
-        error => RestoreError::Content(error),
-    })?;
+    let mut report_reading =
+        |read| progress(format_args!("reading {}: {} %", options.file.display(), percent(read)));
+    let state =
+        recovery::restore_with_progress(reader, &info, &mut report_reading).map_err(|error| match error {
+            DataError::Read(error) => RestoreError::File(error),
+            error => RestoreError::Content(error),
+        })?;
     let (cluster_id, created_ms) = (info.meta.identity.cluster_id, info.meta.created_ms);
     let source = Source { cluster_id, snapshot: options.file.clone(), created_ms, moment: None };
-    make(state, source, options, tell)
+    create_data_dir(state, source, options, progress)
 }
 
 /// Creates a data directory from a point in time in a store.
@@ -139,13 +140,13 @@ pub fn restore_snapshot(options: &RestoreOptions, tell: Tell<'_>) -> Result<Rest
 pub fn restore_past(
     past: &PastOptions,
     options: &RestoreOptions,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<RestoreReport, RestoreError> {
     refuse_existing(options)?;
-    let Past { state, told } = read_past(past, tell)?;
+    let Past { state, told } = read_past(past, progress)?;
     let (snapshot, created_ms) = (options.file.join(&told.snapshot), told.snapshot_ms as u64);
     let cluster_id = u64::from_str_radix(&told.cluster_id, 16).expect("reports have the id in hexadecimal");
-    make(state, Source { cluster_id, snapshot, created_ms, moment: Some(told) }, options, tell)
+    create_data_dir(state, Source { cluster_id, snapshot, created_ms, moment: Some(told) }, options, progress)
 }
 
 fn refuse_existing(options: &RestoreOptions) -> Result<(), NewDataError> {
@@ -161,14 +162,14 @@ struct Source {
     moment: Option<PastReport>,
 }
 
-fn make(
+fn create_data_dir(
     mut state: State,
     Source { cluster_id, snapshot, created_ms, moment }: Source,
     options: &RestoreOptions,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<RestoreReport, RestoreError> {
     let snapshot_zxid = state.last_zxid();
-    let zxid = first_unseen(snapshot_zxid, created_ms, clock::wall_ms() as u64);
+    let zxid = first_unused_zxid(snapshot_zxid, created_ms, clock::wall_ms() as u64);
     let raised = zxid.map(|zxid| state.apply(&Command::Bootstrap { zxid }, None));
     if !matches!(raised, Some(Outcome::Bootstrapped { .. })) {
         return Err(RestoreError::Zxid(snapshot_zxid));
@@ -179,7 +180,7 @@ fn make(
     state.refound(Default::default());
     let (zxid, znodes, sessions) = (state.last_zxid(), state.node_count() - 1, state.sessions().len());
     let ended_ephemerals = ephemerals - state.ephemeral_count();
-    tell(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
+    progress(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
     let identity = crate::recovery::new_identity().succeeding(cluster_id);
     NewData::begin(&options.into, options.log_dir())?.fill_as(identity, state)?;
     Ok(RestoreReport {
@@ -198,10 +199,10 @@ fn make(
 }
 
 /// The beginning of an epoch that no client of the old cluster has seen; `None` if there is none.
-pub(crate) fn first_unseen(zxid: Zxid, created_ms: u64, now_ms: u64) -> Option<Zxid> {
+pub(crate) fn first_unused_zxid(zxid: Zxid, created_ms: u64, now_ms: u64) -> Option<Zxid> {
     let epoch = u64::try_from(zxid.0 >> 32).ok()?;
     let passed = now_ms.saturating_sub(created_ms) / 1000;
-    let by_clock = (now_ms / 1000).saturating_sub(EPOCHS_BEGAN).checked_add(EPOCHS_FOR_CLOCKS)?;
+    let by_clock = (now_ms / 1000).saturating_sub(EPOCH_ORIGIN_SECONDS).checked_add(CLOCK_SKEW_EPOCHS)?;
     let epoch = epoch.checked_add(passed)?.checked_add(1)?.max(by_clock);
     i64::try_from(epoch).ok()?.checked_mul(1 << 32).map(Zxid)
 }
@@ -271,27 +272,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zxids_go_on_beyond_an_election_in_every_second() {
+    fn zxids_skip_one_epoch_per_second() {
         let epoch = |number: i64| Zxid(number << 32 | 77);
         let saved = epoch(10_000);
-        assert_eq!(first_unseen(saved, 1_000, 61_000), Some(Zxid(10_061 << 32)));
-        assert_eq!(first_unseen(saved, 61_000, 1_000), Some(Zxid(10_001 << 32)), "a clock was wrong");
-        assert_eq!(first_unseen(Zxid(i64::MAX), 0, 1_000), None);
-        assert_eq!(first_unseen(saved, 0, u64::MAX), None);
+        assert_eq!(first_unused_zxid(saved, 1_000, 61_000), Some(Zxid(10_061 << 32)));
+        assert_eq!(first_unused_zxid(saved, 61_000, 1_000), Some(Zxid(10_001 << 32)), "a clock was wrong");
+        assert_eq!(first_unused_zxid(Zxid(i64::MAX), 0, 1_000), None);
+        assert_eq!(first_unused_zxid(saved, 0, u64::MAX), None);
     }
 
     #[test]
     fn a_later_restore_goes_beyond_an_earlier_one() {
-        let at = |second: u64| (EPOCHS_BEGAN + 200_000_000 + second) * 1000;
+        let at = |second: u64| (EPOCH_ORIGIN_SECONDS + 200_000_000 + second) * 1000;
         let saved = Zxid(5 << 32 | 77);
-        let restored = first_unseen(saved, at(0), at(10)).unwrap();
-        let restored_again = first_unseen(restored, at(20), at(30)).unwrap();
-        let first_one_again = first_unseen(saved, at(0), at(60)).unwrap();
+        let restored = first_unused_zxid(saved, at(0), at(10)).unwrap();
+        let restored_again = first_unused_zxid(restored, at(20), at(30)).unwrap();
+        let first_one_again = first_unused_zxid(saved, at(0), at(60)).unwrap();
         assert!(restored < restored_again && restored_again < first_one_again);
     }
 
     #[test]
-    fn a_report_counts_in_words_that_fit() {
+    fn a_report_uses_singular_and_plural() {
         let report = |sessions, ended_sessions| RestoreReport {
             data_dir: "/new".into(),
             cluster_id: String::new(),

@@ -5,7 +5,7 @@ use std::net::Shutdown;
 
 use super::super::frame::{FRAME_HEADER, frame_header};
 use super::super::hello::{Greeting, MAGIC};
-use super::super::proof::{Transcript, show_in_hello};
+use super::super::proof::{Transcript, append_hello_proofs};
 use super::*;
 
 fn greeting(greeting: &Greeting) -> Vec<u8> {
@@ -79,19 +79,19 @@ fn a_process_that_was_taken_for_a_copy_may_return_when_it_is_the_only_one() {
 /// Sends a Hello as server 2 with proofs of `secrets`, runs `meanwhile`, and sends an empty third message.
 fn is_closed_after(server: &Server, secrets: &[Secret], meanwhile: impl FnOnce()) {
     let mut said = Greeting::Hello(hello(2, 1)).encode();
-    show_in_hello(&mut said, secrets).unwrap();
+    append_hello_proofs(&mut said, secrets).unwrap();
     let mut stream = connect(server);
     stream.write_all(&[&MAGIC[..], &frame_header(&said), &said].concat()).unwrap();
     assert!(matches!(read_greeting(&mut stream), Greeting::Answer { standing: Standing::Member, .. }));
     meanwhile();
-    let last = Transcript::nothing();
+    let last = Transcript::no_confirmation();
     // On a busy machine the handshake may have timed out.
     let _ = stream.write_all(&[&frame_header(&last)[..], &last].concat());
     wait_closed(stream);
 }
 
 #[test]
-fn a_link_that_was_not_in_yet_ends_when_the_server_becomes_another() {
+fn a_pending_link_closes_when_the_identity_changes() {
     let one = Server::new(1);
     is_closed_after(&one, &[], || {
         one.peers.set_myself(Myself { cluster_id: Some(0xc2), ..myself(1) });
@@ -100,7 +100,7 @@ fn a_link_that_was_not_in_yet_ends_when_the_server_becomes_another() {
 }
 
 #[test]
-fn a_link_that_was_not_in_yet_ends_when_its_server_is_removed() {
+fn a_pending_link_closes_when_its_server_is_removed() {
     struct Changing(Mutex<Standing>);
     impl KnownServers for Changing {
         fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {
@@ -161,7 +161,7 @@ fn accept_with(listener: &TcpListener, to: u8, version: u16) -> TcpStream {
 }
 
 #[test]
-fn damaged_frames_end_the_link_and_are_told_once() {
+fn corrupt_frames_close_the_link_and_are_logged_once() {
     let log = Log::start();
     let mut one = Server::new(1);
     for _ in 0..3 {
@@ -193,7 +193,7 @@ fn impossible_lengths_end_the_link_before_any_payload_comes() {
 }
 
 #[test]
-fn strangers_are_turned_away() {
+fn invalid_handshakes_are_rejected() {
     let log = Log::start();
     let one = Server::new(1);
     let mut damaged = greeting(&Greeting::Hello(hello(2, 1)));
@@ -225,7 +225,7 @@ fn strangers_are_turned_away() {
 }
 
 #[test]
-fn a_crowd_of_strangers_does_not_stop_the_others_for_long() {
+fn idle_connections_do_not_lock_out_servers() {
     let log = Log::start();
     let (one, mut two) = (Server::new(1), Server::new(2));
     let crowd: Vec<_> = (0..100).map(|_| TcpStream::connect(one.address()).unwrap()).collect();
@@ -293,7 +293,7 @@ fn a_receiver_that_is_not_done_stops_the_flow() {
 }
 
 #[test]
-fn a_link_that_is_cut_comes_back_and_nobody_is_gone() {
+fn a_cut_link_reconnects_without_a_gone_event() {
     let log = Log::start();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let mut one = Server::new(1);

@@ -35,7 +35,7 @@ fn three_servers_exchange_frames_in_order() {
 }
 
 #[test]
-fn whoever_is_told_of_an_event_may_use_the_handle_at_once() {
+fn the_event_callback_may_use_the_handle() {
     let mut one = Server::new(1);
     let handle = Arc::new(OnceLock::<Weak<Peers>>::new());
     let echo = {
@@ -55,7 +55,7 @@ fn whoever_is_told_of_an_event_may_use_the_handle_at_once() {
         }
     };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-    let everybody = Arc::new(Everybody(Ok(Standing::Member)));
+    let everybody = Arc::new(FixedStatus(Ok(Standing::Member)));
     let two =
         Arc::new(Peers::start(PeerSettings::default(), vec![listener], myself(2), everybody, echo).unwrap());
     handle.set(Arc::downgrade(&two)).unwrap();
@@ -92,7 +92,7 @@ fn a_server_that_ends_is_gone_and_one_that_returns_is_linked_again() {
     one.wait_down(2);
     one.wait_gone(2);
     assert_eq!(one.peers.send(myself(2).node_id, vec!["x".into()], Delivery::MayDrop), Sent::NoLink);
-    let everybody = Arc::new(Everybody(Ok(Standing::Member)));
+    let everybody = Arc::new(FixedStatus(Ok(Standing::Member)));
     let myself_again = Myself { incarnation: 99, ..myself(2) };
     let mut two = Server::at(address, PeerSettings::default(), myself_again, everybody);
     two.peers.set_targets(vec![one.target()]);
@@ -166,7 +166,7 @@ fn a_server_that_gets_another_address_keeps_its_links_and_is_found_there() {
 }
 
 #[test]
-fn unborn_servers_introduce_themselves_until_they_belong_to_a_cluster() {
+fn uninitialized_servers_repeat_handshakes_until_they_have_a_cluster() {
     let unborn = |id| Myself { cluster_id: None, ..myself(id) };
     let mut one = Server::with(PeerSettings::default(), unborn(1), Standing::Member);
     let mut two = Server::with(PeerSettings::default(), unborn(2), Standing::Member);
@@ -198,7 +198,7 @@ fn unborn_servers_introduce_themselves_until_they_belong_to_a_cluster() {
 }
 
 #[test]
-fn an_unborn_server_learns_whom_it_may_replace() {
+fn an_uninitialized_server_learns_which_node_it_may_replace() {
     let (mut one, mut two) = (
         Server::with(PeerSettings::default(), myself(1), Standing::Replaceable { node_id: 0xabc }),
         Server::with(PeerSettings::default(), Myself { cluster_id: None, ..myself(2) }, Standing::Member),
@@ -224,7 +224,7 @@ fn an_unborn_server_learns_whom_it_may_replace() {
 }
 
 #[test]
-fn a_server_that_becomes_another_begins_anew() {
+fn a_change_of_identity_restarts_all_links() {
     let log = Log::start();
     let (mut one, mut two) = pair();
     // The list of members is not part of the identity.
@@ -277,7 +277,7 @@ fn a_name_is_looked_up() {
 }
 
 #[test]
-fn the_membership_hears_of_a_server_whoever_has_dialed() {
+fn the_membership_is_notified_whichever_side_dials() {
     struct Meeting(std::sync::mpsc::Sender<ServerId>);
     impl KnownServers for Meeting {
         fn standing(&self, _: &Hello) -> Result<Standing, Refusal> {

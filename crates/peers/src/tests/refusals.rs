@@ -126,11 +126,11 @@ fn a_server_that_reaches_itself() {
 /// Returns server 1 with a membership that refuses every peer.
 fn refusing(code: RefusalCode, reason: &str) -> Server {
     let refusal = Refusal { code, reason: reason.to_owned() };
-    Server::asking(PeerSettings::default(), myself(1), Arc::new(Everybody(Err(refusal))))
+    Server::asking(PeerSettings::default(), myself(1), Arc::new(FixedStatus(Err(refusal))))
 }
 
 #[test]
-fn what_the_membership_says() {
+fn refusal_by_the_membership() {
     let log = Log::start();
     let reason = "node 00000000000000d2 was removed from the ensemble; remedy: stop it";
     let one = refusing(RefusalCode::NotAMember, reason);
@@ -138,7 +138,7 @@ fn what_the_membership_says() {
 }
 
 #[test]
-fn what_the_membership_of_the_dialing_server_says() {
+fn refusal_by_the_membership_of_the_dialing_server() {
     let log = Log::start();
     let (mut one, two) = (refusing(RefusalCode::Data, "its log is too short"), Server::new(2));
     one.peers.set_targets(vec![two.target()]);

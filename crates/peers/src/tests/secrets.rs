@@ -211,7 +211,7 @@ fn a_secret_of_an_operators_is_needed_from_the_start_and_can_be_changed() {
 }
 
 #[test]
-fn nobody_has_to_prove_anything_while_a_member_cannot() {
+fn no_proof_is_required_while_a_member_lacks_support() {
     let ensemble = Ensemble::new();
     let older = Versions { oldest: 1, newest: 3 };
     let [mut one, mut two] = [1, 2].map(|id| ensemble.start(id, &[]));
@@ -261,7 +261,7 @@ fn an_empty_server_that_proves_nothing_is_not_believed() {
 }
 
 #[test]
-fn an_empty_server_is_told_even_if_nobody_has_missed_the_old_one() {
+fn an_empty_server_gets_the_secret_even_if_the_old_one_was_never_seen_to_exit() {
     let ensemble = Ensemble::new();
     let mut one = ensemble.start(1, &[]);
     let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

@@ -119,7 +119,7 @@ impl Server {
 }
 
 #[test]
-fn a_snapshot_arrives_and_its_progress_is_told() {
+fn a_snapshot_arrives_and_its_progress_is_reported() {
     let (one, info) = sender(40 << 20);
     let mut two = Server::new(2);
     two.peers.set_targets(vec![one.target()]);
@@ -139,7 +139,7 @@ fn a_snapshot_arrives_and_its_progress_is_told() {
 }
 
 #[test]
-fn a_transfer_that_is_cut_again_and_again_goes_on_where_it_was() {
+fn a_repeatedly_cut_transfer_resumes_at_its_offset() {
     let log = Log::start();
     let (one, info) = sender(6 << 20);
     let mut cuts = [100, 300, 1 << 10, 700_000, 5, 600_000].into_iter().cycle();
@@ -225,7 +225,7 @@ fn wait_empty(disk: &SimDisk) {
 }
 
 #[test]
-fn what_cannot_be_had_is_refused_for_its_reason() {
+fn failed_fetches_report_their_cause() {
     let (one, info) = sender(10);
     let mut two = Server::new(2);
     two.peers.set_targets(vec![one.target()]);
@@ -260,7 +260,7 @@ fn what_cannot_be_had_is_refused_for_its_reason() {
 }
 
 #[test]
-fn a_new_fetch_takes_the_place_of_one_that_is_under_way() {
+fn a_new_fetch_cancels_the_one_in_progress() {
     let (one, info) = sender(8 << 20);
     // The first fetch stalls.
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -293,7 +293,7 @@ fn a_slow_rate_still_moves() {
 }
 
 #[test]
-fn a_snapshot_with_marks_arrives_in_one_go_at_the_configured_rate_and_is_counted() {
+fn an_authenticated_snapshot_arrives_in_one_attempt_at_the_configured_rate() {
     let (log, store_of_one) = (Log::start(), store(&SimDisk::new(1)));
     let info = snapshot(&store_of_one, 9 << 10);
     // Three chunks of 4 KiB, each of which takes a tenth of a second.

@@ -102,7 +102,7 @@ fn link(one: &mut Server, two: &mut Server) {
 }
 
 #[test]
-fn each_step_of_an_introduction_understands_the_one_before() {
+fn each_step_of_a_tls_rollout_is_compatible_with_the_previous_one() {
     let files = Files::new();
     let key = files.issue("127.0.0.1");
     let mut plain = Server::new(1);
@@ -226,7 +226,7 @@ fn a_server_finds_new_files_by_itself() {
     let write = |key| files.security(ONLY_TLS, &key, NameCheck::Required);
     let mut tls = PeerTls::load(&write(files.issue("127.0.0.1")), Arc::default()).unwrap().unwrap();
     assert_eq!(log.count("TLS between servers"), 1);
-    Arc::get_mut(&mut tls).unwrap().look_every = Duration::from_millis(1);
+    Arc::get_mut(&mut tls).unwrap().reload_interval = Duration::from_millis(1);
     write(files.issue("127.0.0.1"));
     let settings = PeerSettings { tls: Some(tls), ..PeerSettings::default() };
     let _one = Server::with(settings, myself(1), Standing::Member);
@@ -234,19 +234,19 @@ fn a_server_finds_new_files_by_itself() {
 }
 
 #[test]
-fn strangers_in_the_middle_of_a_handshake_are_in_nobodys_way() {
+fn stalled_tls_handshakes_do_not_block_others() {
     let files = Files::new();
     let key = files.issue("127.0.0.1");
     let mut one = files.start(1, ONLY_TLS, &key);
-    let strangers: Vec<_> = (0..STRANGERS + 5)
+    let pending: Vec<_> = (0..STRANGERS + 5)
         .map(|_| {
-            let mut stranger = TcpStream::connect(one.address()).unwrap();
-            stranger.write_all(b"\x16\x03\x01\x02\x00").unwrap();
-            stranger
+            let mut pending_handshake = TcpStream::connect(one.address()).unwrap();
+            pending_handshake.write_all(b"\x16\x03\x01\x02\x00").unwrap();
+            pending_handshake
         })
         .collect();
     link(&mut one, &mut files.start(2, ONLY_TLS, &key));
-    drop(strangers);
+    drop(pending);
 }
 
 #[test]
@@ -265,7 +265,7 @@ fn a_port_is_called_open_to_all_unless_it_asks_for_a_secret_or_for_certificates(
 }
 
 #[test]
-fn a_certificate_for_another_address_does_not_fit_because_its_server_calls_from_home() {
+fn a_certificate_for_another_address_is_refused_even_from_the_membership_address() {
     let (log, files) = (Log::start(), Files::new());
     let [one, two] =
         [(1, "127.0.0.1"), (2, "127.0.0.2")].map(|(id, name)| files.start(id, ONLY_TLS, &files.issue(name)));
@@ -274,7 +274,7 @@ fn a_certificate_for_another_address_does_not_fit_because_its_server_calls_from_
 }
 
 #[test]
-fn nobody_is_refused_for_his_name_unless_that_is_asked_for() {
+fn host_names_are_enforced_only_if_configured() {
     let (log, files) = (Log::start(), Files::new());
     let key = files.issue("127.0.0.2");
     for check in [NameCheck::Off, NameCheck::Told] {

@@ -9,7 +9,7 @@ use super::times::Utc;
 
 /// Tolerance for backward clock corrections. Entry times follow the servers' clocks; corrections up to this size do not
 /// affect which entry is the last before a point in time.
-pub(super) const SET_BACK_MS: i64 = 60_000;
+pub(super) const CLOCK_CORRECTION_MS: i64 = 60_000;
 
 /// The time range that a backup store covers for one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub(super) fn last_not_later<E>(
     for entry in times {
         match entry? {
             (index, Some(time_ms)) if time_ms <= at_ms => last = Some(index),
-            (_, Some(time_ms)) if time_ms > at_ms.saturating_add(SET_BACK_MS) => break,
+            (_, Some(time_ms)) if time_ms > at_ms.saturating_add(CLOCK_CORRECTION_MS) => break,
             _ => {}
         }
     }
@@ -122,13 +122,13 @@ mod tests {
         assert_eq!(last(&times, i64::MAX), Some(14));
         // A clock is set back a little, and from a wrong day to the right one.
         assert_eq!(last(&[Some(100), Some(250), Some(190), Some(260)], 200), Some(12));
-        let tomorrow = 200 + 2 * SET_BACK_MS;
+        let tomorrow = 200 + 2 * CLOCK_CORRECTION_MS;
         assert_eq!(last(&[Some(100), Some(tomorrow), Some(190)], 200), Some(10));
     }
 
     #[test]
     fn an_error_behind_the_moment_does_not_matter() {
-        let entries = [Ok((1, Some(5))), Ok((2, Some(10 + 2 * SET_BACK_MS))), Err("gone")];
+        let entries = [Ok((1, Some(5))), Ok((2, Some(10 + 2 * CLOCK_CORRECTION_MS))), Err("gone")];
         assert_eq!(last_not_later(entries.into_iter(), 10), Ok(Some(1)));
         assert_eq!(last_not_later([Ok((1, Some(5))), Err("gone")].into_iter(), 10), Err("gone"));
     }

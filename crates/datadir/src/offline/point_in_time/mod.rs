@@ -1,10 +1,10 @@
 //! Point-in-time reads from a backup store: loads the newest snapshot before that time and replays the archived log up
 //! to it.
 
-mod after;
+mod after_zxid;
 mod choose;
 mod error;
-mod find;
+mod last_seen;
 mod show;
 mod subtree;
 #[cfg(test)]
@@ -32,7 +32,7 @@ use crate::recovery;
 
 pub use choose::Range;
 pub use error::PastError;
-pub use find::{Named, Seen, find};
+pub use last_seen::{Named, Seen, find};
 pub use show::{Shown, ShownZnode, show};
 pub use subtree::{PastSubtree, PastZnode};
 pub use times::{GivenTime, Utc};
@@ -138,46 +138,46 @@ struct Archive {
 ///
 /// # Errors
 /// The store does not cover that time, or cannot be read.
-pub fn read_past(options: &PastOptions, tell: Tell<'_>) -> Result<Past, PastError> {
+pub fn read_past(options: &PastOptions, progress: Tell<'_>) -> Result<Past, PastError> {
     if options.is_single_snapshot() {
         return match options.moment {
             Moment::At(_) | Moment::After(_) if Path::new(&options.store).exists() => {
                 Err(PastError::SingleSnapshot(options.store.clone()))
             }
-            _ => read_file(Path::new(&options.store), tell),
+            _ => read_file(Path::new(&options.store), progress),
         };
     }
     let archive = Archive::open(options)?;
     match options.moment {
         Moment::Newest => {
-            let (saved, state) = archive.newest(i64::MAX, tell)?;
-            archive.follow(saved, state, archive.contents.reach(saved.index), tell)
+            let (saved, state) = archive.newest(i64::MAX, progress)?;
+            archive.replay_through(saved, state, archive.contents.reach(saved.index), progress)
         }
         Moment::At(at_ms) => {
-            let (saved, state) = archive.newest(at_ms, tell)?;
-            tell(format_args!("looking for the last entry before {}", Utc(at_ms)));
+            let (saved, state) = archive.newest(at_ms, progress)?;
+            progress(format_args!("looking for the last entry before {}", Utc(at_ms)));
             let last = archive.last_before(saved.index, at_ms)?;
-            archive.follow(saved, state, last, tell)
+            archive.replay_through(saved, state, last, progress)
         }
-        Moment::After(zxid) => archive.after(zxid, tell),
+        Moment::After(zxid) => archive.after(zxid, progress),
     }
 }
 
 /// Loads the state in a snapshot.
-fn restore(reader: SnapshotReader, name: &str, tell: Tell<'_>) -> Result<State, PastError> {
+fn restore(reader: SnapshotReader, name: &str, progress: Tell<'_>) -> Result<State, PastError> {
     let info = reader.info();
     let percent = |read: u64| read * 100 / info.raw_bytes.max(1);
-    let mut tell_reading = |read| tell(format_args!("reading {name}: {} %", percent(read)));
-    recovery::restore_telling(reader, &info, &mut tell_reading).map_err(|error| match error {
+    let mut report_reading = |read| progress(format_args!("reading {name}: {} %", percent(read)));
+    recovery::restore_with_progress(reader, &info, &mut report_reading).map_err(|error| match error {
         DataError::Read(error) => PastError::Snapshot(error),
         error => PastError::Content(error),
     })
 }
 
-fn read_file(file: &Path, tell: Tell<'_>) -> Result<Past, PastError> {
+fn read_file(file: &Path, progress: Tell<'_>) -> Result<Past, PastError> {
     let reader = SnapshotReader::open(&RealDisk, file)?;
     let (info, name) = (reader.info(), file.display().to_string());
-    let state = restore(reader, &name, tell)?;
+    let state = restore(reader, &name, progress)?;
     let told = PastReport {
         cluster_id: format!("{:016x}", info.meta.identity.cluster_id),
         snapshot: name,
@@ -214,22 +214,22 @@ impl Archive {
     fn open_snapshot(
         &self,
         saved: &SavedSnapshot,
-        tell: Tell<'_>,
+        progress: Tell<'_>,
     ) -> Result<(SnapshotReader, Option<TempDir>), PastError> {
         let name = saved.name();
         if let StoreAddress::Directory(directory) = &self.address {
             return Ok((SnapshotReader::open(&RealDisk, &directory.join(name))?, None));
         }
-        tell(format_args!("copying {name}, {} MiB", saved.bytes >> 20));
+        progress(format_args!("copying {name}, {} MiB", saved.bytes >> 20));
         let directory = tempfile::tempdir().map_err(StoreError::Copy)?;
         let copy = directory.path().join("copy.snap");
         self.store.fetch_snapshot(saved, &copy)?;
         Ok((SnapshotReader::open(&RealDisk, &copy)?, Some(directory)))
     }
 
-    fn restore(&self, saved: &SavedSnapshot, tell: Tell<'_>) -> Result<State, PastError> {
-        let (reader, _directory) = self.open_snapshot(saved, tell)?;
-        restore(reader, &saved.name(), tell)
+    fn restore(&self, saved: &SavedSnapshot, progress: Tell<'_>) -> Result<State, PastError> {
+        let (reader, _directory) = self.open_snapshot(saved, progress)?;
+        restore(reader, &saved.name(), progress)
     }
 
     /// The entries from `first` on, up to the first that is missing.
@@ -240,10 +240,10 @@ impl Archive {
     }
 
     /// Returns the newest usable snapshot whose state is not later than `at_ms`.
-    fn newest(&self, at_ms: i64, tell: Tell<'_>) -> Result<(&SavedSnapshot, State), PastError> {
+    fn newest(&self, at_ms: i64, progress: Tell<'_>) -> Result<(&SavedSnapshot, State), PastError> {
         let mut damaged = None;
         for saved in self.contents.snapshots.iter().rev().filter(|saved| saved.created_ms as i64 <= at_ms) {
-            match self.restore(saved, tell) {
+            match self.restore(saved, progress) {
                 Ok(state) if state.time_ms() <= at_ms => return Ok((saved, state)),
                 // The time in a file name has whole seconds and comes from one server's clock.
                 Ok(_) => {}
@@ -266,7 +266,7 @@ impl Archive {
     fn last_before(&self, after: u64, at_ms: i64) -> Result<u64, PastError> {
         // A file archived by then has only earlier entries, unless clocks differ.
         let is_before = |file: &&SavedLog| {
-            file.first > after && (file.read_ms as i64).saturating_add(choose::SET_BACK_MS) < at_ms
+            file.first > after && (file.read_ms as i64).saturating_add(choose::CLOCK_CORRECTION_MS) < at_ms
         };
         let near = self.contents.log.iter().filter(is_before).map(|file| file.first).max();
         for first in near.into_iter().chain([after + 1]) {
@@ -282,12 +282,12 @@ impl Archive {
     }
 
     /// Replays the entries after a snapshot, up to and including `last`.
-    fn follow(
+    fn replay_through(
         &self,
         saved: &SavedSnapshot,
         state: State,
         last: u64,
-        tell: Tell<'_>,
+        progress: Tell<'_>,
     ) -> Result<Past, PastError> {
         let state: SharedState = Arc::new(RwLock::new(state));
         let (mut waiting, mut bytes) = (Vec::new(), 0);
@@ -299,15 +299,15 @@ impl Archive {
             if bytes >= APPLIED_BYTES {
                 replay(&state, &waiting)?;
                 let applied = state.read().applied_index().0.saturating_sub(saved.index);
-                tell(format_args!("{applied} of {count} log entries applied"));
+                progress(format_args!("{applied} of {count} log entries applied"));
                 (waiting, bytes) = (Vec::new(), 0);
             }
         }
         replay(&state, &waiting)?;
-        Ok(self.tell(saved, state))
+        Ok(self.describe(saved, state))
     }
 
-    fn tell(&self, saved: &SavedSnapshot, state: SharedState) -> Past {
+    fn describe(&self, saved: &SavedSnapshot, state: SharedState) -> Past {
         let state = Arc::into_inner(state).expect("the state has no other owner").into_inner();
         let index = state.applied_index().0;
         // Informational only, so errors are ignored.

@@ -43,8 +43,8 @@ pub struct ShownZnode {
 ///
 /// # Errors
 /// The store does not cover that time, or cannot be read.
-pub fn show(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Shown, PastError> {
-    let past = read_past(options, tell)?;
+pub fn show(options: &PastOptions, path: &str, progress: Tell<'_>) -> Result<Shown, PastError> {
+    let past = read_past(options, progress)?;
     let znode = past.state.lookup(path).map(|znode| {
         let mut children: Vec<String> = znode.children().map(str::to_owned).collect();
         children.sort_unstable();
@@ -65,8 +65,8 @@ pub fn show(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Shown, 
     });
     let moment = past.told;
     drop(past.state);
-    let can_look = znode.is_none() && !options.is_single_snapshot();
-    let last_seen = if can_look { find(options, path, tell)? } else { None };
+    let can_search = znode.is_none() && !options.is_single_snapshot();
+    let last_seen = if can_search { find(options, path, progress)? } else { None };
     Ok(Shown { path: path.to_owned(), moment, znode, last_seen })
 }
 

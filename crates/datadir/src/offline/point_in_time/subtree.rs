@@ -6,7 +6,7 @@ use ostler_types::{Acl, NodeKind, Stat};
 use super::Past;
 
 /// The reserved subtree, which is left out of a copy of the root.
-const ZOOKEEPERS: &str = "/zookeeper";
+const RESERVED_SUBTREE: &str = "/zookeeper";
 
 /// A znode at a point in time, including fields that clients cannot read.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,7 +63,7 @@ impl Past {
 fn children(path: &str, znode: &ZnodeRef<'_>) -> Vec<String> {
     let parent = path.trim_end_matches('/');
     let mut paths: Vec<String> = znode.children().map(|name| format!("{parent}/{name}")).collect();
-    paths.retain(|path| path != ZOOKEEPERS);
+    paths.retain(|path| path != RESERVED_SUBTREE);
     paths.sort_unstable();
     paths
 }

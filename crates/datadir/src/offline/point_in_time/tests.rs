@@ -154,7 +154,7 @@ fn a_transaction_names_a_state_in_the_middle_of_an_entry() {
 }
 
 #[test]
-fn it_is_found_when_a_znode_was_last_there() {
+fn the_last_state_with_a_znode_is_found() {
     let store = tempfile::tempdir().unwrap();
     let store = store.path();
     put_snapshot(store, 1, None);
@@ -173,7 +173,7 @@ fn it_is_found_when_a_znode_was_last_there() {
 }
 
 #[test]
-fn what_the_store_lacks_is_said_and_made_up_for() {
+fn gaps_in_the_store_are_reported_and_worked_around() {
     let store = tempfile::tempdir().unwrap();
     let store = store.path();
     put_snapshot(store, 1, None);

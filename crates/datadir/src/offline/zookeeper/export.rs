@@ -9,9 +9,9 @@ use ostler_types::SessionId;
 use ostler_zkfiles::{SnapshotWriter, TreeDigest};
 use serde::Serialize;
 
-use super::{TELL_EVERY, Tell, VERSION_2};
+use super::{PROGRESS_INTERVAL, Tell, VERSION_2};
 use crate::error::MigrationError;
-use crate::offline::new_data::{NewDataError, refused, remove, sync};
+use crate::offline::new_data::{NewDataError, io_error, remove, sync};
 use crate::offline::recover;
 
 /// Temporary name of the output directory until the export is complete.
@@ -40,25 +40,25 @@ pub fn export_zookeeper(
     data_dir: &Path,
     data_log_dir: &Path,
     into: &Path,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<ExportReport, MigrationError> {
     let last_name = into.join(VERSION_2);
     if last_name.exists() {
         return Err(NewDataError::Exists(last_name).into());
     }
-    tell(format_args!("reading {}", data_dir.display()));
+    progress(format_args!("reading {}", data_dir.display()));
     let source = recover::examine(data_dir, data_log_dir)?;
     let state = source.state().read();
 
     let work = into.join(WORK);
     // An export that was interrupted may have left another snapshot, and ZooKeeper starts from the highest.
     remove(&work)?;
-    fs::create_dir_all(&work).map_err(refused("create", &work))?;
+    fs::create_dir_all(&work).map_err(io_error("create", &work))?;
     let name = format!("snapshot.{:x}", state.last_zxid().0);
     let file = work.join(&name);
-    write(&state, &file, tell).map_err(refused("write", &file))?;
+    write(&state, &file, progress).map_err(io_error("write", &file))?;
     sync(&work)?;
-    fs::rename(&work, &last_name).map_err(refused("rename to", &last_name))?;
+    fs::rename(&work, &last_name).map_err(io_error("rename to", &last_name))?;
     sync(into)?;
     Ok(ExportReport {
         snapshot: last_name.join(name),
@@ -70,7 +70,7 @@ pub fn export_zookeeper(
     })
 }
 
-fn write(state: &State, path: &Path, tell: Tell<'_>) -> io::Result<()> {
+fn write(state: &State, path: &Path, progress: Tell<'_>) -> io::Result<()> {
     let timeout = |timeout_ms| i32::try_from(timeout_ms).unwrap_or(i32::MAX);
     let sessions: Vec<(SessionId, i32)> =
         state.sessions().map(|(id, row)| (id, timeout(row.timeout_ms))).collect();
@@ -81,8 +81,8 @@ fn write(state: &State, path: &Path, tell: Tell<'_>) -> io::Result<()> {
     let mut writer = SnapshotWriter::new(BufWriter::new(file), &sessions, acls)?;
     let (mut written, all) = (0, state.node_count() as u64 - 1);
     state.show_stored(|znode| {
-        if written % TELL_EVERY == 0 {
-            tell(format_args!("writing {}: {written} of {all} znodes", path.display()));
+        if written % PROGRESS_INTERVAL == 0 {
+            progress(format_args!("writing {}: {written} of {all} znodes", path.display()));
         }
         written += 1;
         writer.znode(znode.path, znode.data, number(znode.acl), &znode.stat)

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use ostler_storage::DiskError;
 
-use crate::offline::new_data::{refused, sync};
+use crate::offline::new_data::{io_error, sync};
 
 /// The file name, in `version-2`.
 pub(crate) const FENCE: &str = "log.7fffffffffffffff";
@@ -34,6 +34,6 @@ pub(crate) fn write_fence(dir: &Path) -> Result<(), DiskError> {
         file.sync_all()?;
         fs::rename(&temporary, &path)
     };
-    write().map_err(refused("write", &path))?;
+    write().map_err(io_error("write", &path))?;
     sync(dir)
 }

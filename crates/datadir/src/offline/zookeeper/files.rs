@@ -9,7 +9,7 @@ use ostler_zkfiles::{SnapshotName, log_zxid};
 
 use super::{FENCE, VERSION_2};
 use crate::error::MigrationError;
-use crate::offline::new_data::refused;
+use crate::offline::new_data::io_error;
 
 /// The files of one server.
 pub(super) struct Files {
@@ -67,7 +67,7 @@ fn is_same(one: &Path, other: &Path) -> bool {
 fn version_2(dir: &Path) -> Result<PathBuf, MigrationError> {
     let below = dir.join(VERSION_2);
     // An unreadable file is not a missing one.
-    let is_there = below.try_exists().map_err(refused("access", &below))?;
+    let is_there = below.try_exists().map_err(io_error("access", &below))?;
     Ok(if is_there { below } else { dir.to_owned() })
 }
 
@@ -77,8 +77,8 @@ pub(super) fn named<T>(
     parse: impl Fn(&str) -> Option<T>,
 ) -> Result<Vec<(T, PathBuf)>, MigrationError> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir).map_err(refused("list", dir))? {
-        let entry = entry.map_err(refused("list", dir))?;
+    for entry in fs::read_dir(dir).map_err(io_error("list", dir))? {
+        let entry = entry.map_err(io_error("list", dir))?;
         if let Some(name) = entry.file_name().to_str().and_then(&parse) {
             found.push((name, entry.path()));
         }

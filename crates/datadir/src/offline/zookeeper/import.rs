@@ -10,10 +10,10 @@ use std::time::SystemTime;
 use ostler_tree::{Imported, State};
 use serde::Serialize;
 
+use super::client_export::{self, SeenZnode};
 use super::files::{Files, refuse_misplaced};
 use super::keeper::{self, KeeperFiles};
 use super::replay::{self, Replayed};
-use super::seen::{self, SeenZnode};
 use super::{Tell, VERSION_2};
 use crate::error::MigrationError;
 use crate::offline::new_data::NewData;
@@ -137,10 +137,10 @@ impl Source {
             .any(|path| path.metadata().and_then(|file| file.modified()).is_ok_and(|written| written > time))
     }
 
-    fn replay(&self, ignore_gaps: bool, tell: Tell<'_>) -> Result<Replayed, MigrationError> {
+    fn replay(&self, ignore_gaps: bool, progress: Tell<'_>) -> Result<Replayed, MigrationError> {
         match self {
-            Source::ZooKeeper(files) => replay::replay(files, ignore_gaps, tell),
-            Source::Keeper(files) => keeper::replay(files, ignore_gaps, tell),
+            Source::ZooKeeper(files) => replay::replay(files, ignore_gaps, progress),
+            Source::Keeper(files) => keeper::replay(files, ignore_gaps, progress),
         }
     }
 }
@@ -149,7 +149,7 @@ impl Source {
 ///
 /// # Errors
 /// The files are unusable, or the new directory cannot be written. Existing files are unchanged.
-pub fn import_zookeeper(options: &ImportOptions, tell: Tell<'_>) -> Result<ImportReport, MigrationError> {
+pub fn import_zookeeper(options: &ImportOptions, progress: Tell<'_>) -> Result<ImportReport, MigrationError> {
     let source = Source::find(&options.data_dir, options.log_dir.as_ref().unwrap_or(&options.data_dir))?;
     let into_log_dir = options.into_log_dir.as_ref().unwrap_or(&options.into);
     for dir in [into_log_dir, &options.into] {
@@ -157,14 +157,14 @@ pub fn import_zookeeper(options: &ImportOptions, tell: Tell<'_>) -> Result<Impor
     }
     let target = NewData::begin(&options.into, into_log_dir)?;
     let (origin, began) = (source.origin(), SystemTime::now());
-    let mut replayed = source.replay(options.ignore_gaps, &mut *tell)?;
+    let mut replayed = source.replay(options.ignore_gaps, &mut *progress)?;
     if source.was_written_since(began) {
         replayed.notes.push(format!(
             "{origin} has written to its log meanwhile, so it is running: this import is usable for a \
              rehearsal, but lacks all later writes"
         ));
     }
-    fill(target, origin, replayed, options, tell)
+    fill(target, origin, replayed, options, progress)
 }
 
 /// Makes a data directory of znodes that a client has read, parents first.
@@ -174,15 +174,15 @@ pub fn import_zookeeper(options: &ImportOptions, tell: Tell<'_>) -> Result<Impor
 pub fn import_seen(
     options: &ImportOptions,
     znodes: impl Iterator<Item = Result<SeenZnode, String>>,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<ImportReport, MigrationError> {
     let target = NewData::begin(&options.into, options.into_log_dir.as_ref().unwrap_or(&options.into))?;
-    let replayed = seen::gather(znodes, &mut *tell)?;
-    fill(target, Origin::Export, replayed, options, tell)
+    let replayed = client_export::build_state(znodes, &mut *progress)?;
+    fill(target, Origin::Export, replayed, options, progress)
 }
 
 /// An imported state with its report. The state does not belong to a cluster yet.
-pub(crate) struct Gathered {
+pub(crate) struct ImportedState {
     pub state: State,
     pub report: ImportReport,
 }
@@ -194,19 +194,19 @@ pub(crate) struct Gathered {
 pub(crate) fn read_in_place(
     data_dir: &Path,
     log_dir: &Path,
-    tell: Tell<'_>,
-) -> Result<Option<Gathered>, MigrationError> {
+    progress: Tell<'_>,
+) -> Result<Option<ImportedState>, MigrationError> {
     refuse_misplaced(data_dir, log_dir)?;
     let Some(files) = Files::find(data_dir, log_dir)? else { return Ok(None) };
     let (source, began) = (Source::ZooKeeper(files), SystemTime::now());
-    let replayed = source.replay(false, tell).map_err(|error| match error {
+    let replayed = source.replay(false, progress).map_err(|error| match error {
         MigrationError::NoLog(dir) => MigrationError::NoLogToTakeOver(dir),
         error => error,
     })?;
     if source.was_written_since(began) {
         return Err(MigrationError::Running(source.dirs()[1].to_owned()));
     }
-    gather(Origin::ZooKeeper, replayed, data_dir).map(Some)
+    build_state(Origin::ZooKeeper, replayed, data_dir).map(Some)
 }
 
 /// Writes the replayed state to `target`.
@@ -215,18 +215,18 @@ fn fill(
     origin: Origin,
     replayed: Replayed,
     options: &ImportOptions,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<ImportReport, MigrationError> {
-    let Gathered { state, mut report } = gather(origin, replayed, &options.into)?;
+    let ImportedState { state, mut report } = build_state(origin, replayed, &options.into)?;
     let znodes = report.znodes;
-    tell(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
+    progress(format_args!("writing {znodes} znodes to {}, and reading them back", options.into.display()));
     report.cluster_id = format!("{:016x}", target.fill(state)?.cluster_id);
     Ok(report)
 }
 
 /// Builds the state and its report for the data directory `into`.
-fn gather(origin: Origin, replayed: Replayed, into: &Path) -> Result<Gathered, MigrationError> {
-    let Replayed { importer, last, snapshot, transactions, is_as_noted, log_end, mut notes } = replayed;
+fn build_state(origin: Origin, replayed: Replayed, into: &Path) -> Result<ImportedState, MigrationError> {
+    let Replayed { importer, last, snapshot, transactions, digest_matches, log_end, mut notes } = replayed;
     let tree_digest = importer.tree_digest();
     let Imported { state, orphans, hidden, locked, containers, ttls, unknown_schemes } =
         importer.finish(last)?;
@@ -270,10 +270,10 @@ fn gather(origin: Origin, replayed: Replayed, into: &Path) -> Result<Gathered, M
         sessions,
         data_bytes,
         tree_digest: format!("{tree_digest:016x}"),
-        tree_digest_matches: is_as_noted,
+        tree_digest_matches: digest_matches,
         notes,
     };
-    Ok(Gathered { state, report })
+    Ok(ImportedState { state, report })
 }
 
 /// Refuses to write into the old server's own directory.

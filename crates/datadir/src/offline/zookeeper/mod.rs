@@ -1,24 +1,24 @@
 //! `ostler import-zookeeper` and `ostler export-zookeeper`: migration from Apache ZooKeeper or ClickHouse Keeper, and
 //! back to ZooKeeper.
 
+mod client_export;
 mod export;
 mod fence;
 mod files;
 mod import;
 mod keeper;
 mod replay;
-mod seen;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 
 pub use crate::error::{KeeperError, MigrationError};
+pub use client_export::SeenZnode;
 pub use export::{ExportReport, export_zookeeper};
 pub(crate) use fence::{FENCE, write_fence};
-pub(crate) use import::{Gathered, read_in_place};
 pub use import::{ImportOptions, ImportReport, Origin, import_seen, import_zookeeper};
-pub use seen::SeenZnode;
+pub(crate) use import::{ImportedState, read_in_place};
 
 /// Callback that receives progress messages.
 pub type Tell<'t> = &'t mut dyn FnMut(fmt::Arguments<'_>);
@@ -27,4 +27,4 @@ pub type Tell<'t> = &'t mut dyn FnMut(fmt::Arguments<'_>);
 pub(crate) const VERSION_2: &str = "version-2";
 
 /// Records between two progress reports.
-const TELL_EVERY: u64 = 1 << 12;
+const PROGRESS_INTERVAL: u64 = 1 << 12;

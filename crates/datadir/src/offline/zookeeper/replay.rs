@@ -14,9 +14,9 @@ use ostler_zkfiles::{
 };
 
 use super::files::Files;
-use super::{TELL_EVERY, Tell};
+use super::{PROGRESS_INTERVAL, Tell};
 use crate::error::{MigrationError, SnapshotProblem};
-use crate::offline::new_data::refused;
+use crate::offline::new_data::io_error;
 
 /// The result of replaying a snapshot and its log.
 pub(super) struct Replayed {
@@ -28,7 +28,7 @@ pub(super) struct Replayed {
     /// Number of transactions replayed on the snapshot.
     pub(super) transactions: u64,
     /// Whether the tree matches the last digest that the old server recorded, if it kept digests.
-    pub(super) is_as_noted: Option<bool>,
+    pub(super) digest_matches: Option<bool>,
     /// Number and term of the last entry, if the log has them.
     pub(super) log_end: Option<(u64, u64)>,
     /// Warnings about non-fatal problems.
@@ -36,8 +36,12 @@ pub(super) struct Replayed {
 }
 
 /// Reads the newest intact snapshot and the log after it.
-pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result<Replayed, MigrationError> {
-    let Start { importer, zxid, snapshot, written_until, notes } = Start::find(files, tell)?;
+pub(super) fn replay(
+    files: &Files,
+    ignore_gaps: bool,
+    progress: Tell<'_>,
+) -> Result<Replayed, MigrationError> {
+    let BaseState { importer, zxid, snapshot, written_until, notes } = BaseState::find(files, progress)?;
     let mut replay = Replay {
         from: zxid,
         log_end: Zxid::ZERO,
@@ -49,7 +53,7 @@ pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result
             last: Stamp { zxid, time_ms: clock::wall_ms() },
             snapshot,
             transactions: 0,
-            is_as_noted: None,
+            digest_matches: None,
             log_end: None,
             notes,
         },
@@ -69,7 +73,7 @@ pub(super) fn replay(files: &Files, ignore_gaps: bool, tell: Tell<'_>) -> Result
     let first_zxids: Vec<Zxid> = files.logs.iter().map(|&(first, _)| first).collect();
     let needed = logs_after(&first_zxids, zxid).len();
     for (_, file) in &files.logs[files.logs.len() - needed..] {
-        replay.log(file, &mut *tell)?;
+        replay.log(file, &mut *progress)?;
     }
     let log_end = replay.log_end;
     if log_end < zxid && is_transaction(zxid) && files.logs.last().is_some_and(|&(first, _)| first <= zxid) {
@@ -103,7 +107,7 @@ fn is_transaction(zxid: Zxid) -> bool {
 const FIRST: [Zxid; 2] = [Zxid(1), Zxid(0x1_0000_0001)];
 
 /// The state before the log.
-struct Start {
+struct BaseState {
     importer: Importer,
     zxid: Zxid,
     snapshot: Option<String>,
@@ -112,23 +116,23 @@ struct Start {
     notes: Vec<String>,
 }
 
-impl Start {
+impl BaseState {
     /// Loads the newest intact snapshot. ZooKeeper 3.4 writes no initial snapshot; until its first one, the log has
     /// everything.
-    fn find(files: &Files, tell: Tell<'_>) -> Result<Start, MigrationError> {
+    fn find(files: &Files, progress: Tell<'_>) -> Result<BaseState, MigrationError> {
         let mut unusable = Vec::new();
         for (name, path) in &files.snapshots {
-            match load(path, name.compression, &mut *tell)? {
+            match load(path, name.compression, &mut *progress)? {
                 Ok((importer, written_until)) => {
-                    let passed_over = |(file, problem): &(PathBuf, SnapshotProblem)| {
+                    let skipped = |(file, problem): &(PathBuf, SnapshotProblem)| {
                         format!("skipped {}: {problem}", file.display())
                     };
-                    return Ok(Start {
+                    return Ok(BaseState {
                         importer,
                         zxid: name.zxid,
                         snapshot: path.file_name().map(|name| name.to_string_lossy().into_owned()),
                         written_until,
-                        notes: unusable.iter().map(passed_over).collect(),
+                        notes: unusable.iter().map(skipped).collect(),
                     });
                 }
                 Err(problem) => unusable.push((path.clone(), problem)),
@@ -138,7 +142,7 @@ impl Start {
             return Err(MigrationError::NoUsableSnapshot(unusable));
         }
         let importer = Importer::of_new_server(ostler_platform::random::random_id());
-        Ok(Start { importer, zxid: Zxid::ZERO, snapshot: None, written_until: None, notes: Vec::new() })
+        Ok(BaseState { importer, zxid: Zxid::ZERO, snapshot: None, written_until: None, notes: Vec::new() })
     }
 }
 
@@ -148,18 +152,18 @@ type Loaded = (Importer, Option<TreeDigest>);
 fn load(
     path: &Path,
     compression: Compression,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<Result<Loaded, SnapshotProblem>, MigrationError> {
-    let file = File::open(path).map_err(refused("open", path))?;
+    let file = File::open(path).map_err(io_error("open", path))?;
     let input = decompress(compression, BufReader::with_capacity(1 << 20, file));
     let mut importer = Importer::new(ostler_platform::random::random_id());
     let read = || -> Result<Option<TreeDigest>, SnapshotProblem> {
         let mut reader = SnapshotReader::open(input)?;
         let mut entries = 0;
         loop {
-            if entries % TELL_EVERY == 0 {
+            if entries % PROGRESS_INTERVAL == 0 {
                 let mib = reader.offset() >> 20;
-                tell(format_args!("reading {}: {mib} MiB, {entries} entries", path.display()));
+                progress(format_args!("reading {}: {mib} MiB, {entries} entries", path.display()));
             }
             entries += 1;
             match reader.next_entry()? {
@@ -193,7 +197,7 @@ impl Replay {
     fn compared(self) -> Replayed {
         let Replay { digest, mut replayed, .. } = self;
         let found = replayed.importer.tree_digest();
-        replayed.is_as_noted = digest.map(|expected| expected == found);
+        replayed.digest_matches = digest.map(|expected| expected == found);
         if let Some(expected) = digest.filter(|&expected| expected != found) {
             replayed.notes.push(format!(
                 "the tree has digest {found:016x}, but ZooKeeper recorded {expected:016x} after this \
@@ -204,9 +208,9 @@ impl Replay {
         replayed
     }
 
-    fn log(&mut self, path: &Path, tell: Tell<'_>) -> Result<(), MigrationError> {
+    fn log(&mut self, path: &Path, progress: Tell<'_>) -> Result<(), MigrationError> {
         let damaged = |source| MigrationError::Log { file: path.to_owned(), source };
-        let file = File::open(path).map_err(refused("open", path))?;
+        let file = File::open(path).map_err(io_error("open", path))?;
         let mut reader = LogReader::open(file).map_err(damaged)?;
         while let Some(transaction) = reader.next_transaction().map_err(damaged)? {
             self.log_end = transaction.zxid;
@@ -219,9 +223,9 @@ impl Replay {
                 self.gap(MigrationError::Gap { file: path.to_owned(), last, next })?;
             }
             self.apply(transaction);
-            if self.replayed.transactions.is_multiple_of(TELL_EVERY) {
+            if self.replayed.transactions.is_multiple_of(PROGRESS_INTERVAL) {
                 let count = self.replayed.transactions;
-                tell(format_args!("applying {}: {count} transactions", path.display()));
+                progress(format_args!("applying {}: {count} transactions", path.display()));
             }
         }
         if let Some(end) = reader.end().filter(|end| end.is_torn) {

@@ -42,7 +42,7 @@ fn read(dir: &Path, ignore_gaps: bool) -> Result<(State, replay::Replayed), Migr
     let mut replayed = replay(&files, ignore_gaps, &mut quiet)?;
     let importer = std::mem::replace(&mut replayed.importer, ostler_tree::Importer::new(0));
     // With gaps the digest is expected to differ.
-    assert!(ignore_gaps || replayed.is_as_noted != Some(false));
+    assert!(ignore_gaps || replayed.digest_matches != Some(false));
     Ok((importer.finish(replayed.last)?.state, replayed))
 }
 
@@ -117,7 +117,7 @@ fn real_directories_are_what_their_servers_held() {
         assert_as_recorded(name, &state);
         assert_eq!(replayed.notes, [""; 0], "{name}");
         // ZooKeeper 3.4 has no digests, and one server had them disabled.
-        assert_eq!(replayed.is_as_noted.is_some(), !["old", "gzip"].contains(&name), "{name}");
+        assert_eq!(replayed.digest_matches.is_some(), !["old", "gzip"].contains(&name), "{name}");
     }
 }
 
@@ -145,7 +145,7 @@ fn remove(copy: &TempDir, prefix: &str) {
 }
 
 #[test]
-fn a_damaged_snapshot_is_passed_over_for_the_one_before() {
+fn a_corrupt_snapshot_is_skipped_for_the_previous_one() {
     let copy = copy("stopped");
     let newest = copy.path().join(VERSION_2).join("snapshot.25");
     let mut bytes = fs::read(&newest).unwrap();
@@ -185,7 +185,7 @@ fn missing_files_are_noticed() {
 }
 
 #[test]
-fn a_damaged_snapshot_tells_that_the_log_is_too_short() {
+fn a_corrupt_snapshot_reveals_that_the_log_is_too_short() {
     let copy = copy("stopped");
     remove(&copy, "log.26");
     let newest = copy.path().join(VERSION_2).join("snapshot.2b");
@@ -199,7 +199,7 @@ fn a_damaged_snapshot_tells_that_the_log_is_too_short() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_snapshot_is_worth_a_word() {
+fn a_log_that_ends_before_the_snapshot_causes_a_warning() {
     let copy = copy("old");
     remove(&copy, "log.20");
     assert_eq!(read(copy.path(), false).unwrap().1.notes, [""; 0], "the snapshot was the last that it did");
@@ -258,7 +258,7 @@ fn in_and_out_and_in_again_is_the_same() {
     assert!(matches!(error, MigrationError::NoLog(_)), "{error}: it might be elsewhere");
     let (state, replayed) = read(&dir("out"), true).unwrap();
     assert_as_recorded("killed", &state);
-    assert!(replayed.is_as_noted.is_some());
+    assert!(replayed.digest_matches.is_some());
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn an_export_holds_nothing_of_an_interrupted_one() {
 }
 
 #[test]
-fn files_named_like_keepers_directories_are_no_matter() {
+fn files_named_like_keepers_directories_are_ignored() {
     let root = copy("stopped");
     for name in ["log", "logs", "snapshots"] {
         fs::write(root.path().join(name), b"what somebody has kept").unwrap();
@@ -364,7 +364,7 @@ proptest! {
 
     /// Corrupts transaction contents but keeps the checksums valid.
     #[test]
-    fn whatever_a_log_says_makes_a_sound_state_or_none(
+    fn any_log_yields_a_valid_state_or_an_error(
         changes in prop::collection::vec((any::<prop::sample::Index>(), 0..60usize, any::<u8>()), 1..20),
     ) {
         let copy = copy("killed");

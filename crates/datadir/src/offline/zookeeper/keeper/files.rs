@@ -7,7 +7,7 @@ use ostler_zkfiles::keeper::{LogName, SnapshotName};
 
 use super::super::files::named;
 use crate::error::MigrationError;
-use crate::offline::new_data::refused;
+use crate::offline::new_data::io_error;
 
 /// The files of one server.
 pub(in crate::offline::zookeeper) struct KeeperFiles {
@@ -27,9 +27,9 @@ impl KeeperFiles {
     ) -> Result<Option<Self>, MigrationError> {
         let snapshot_dir = below(data_dir, &["snapshots"])?;
         let log_dir = below(log_dir, &["log", "logs"])?;
-        let mut snapshots = whole(named(&snapshot_dir, SnapshotName::parse)?);
+        let mut snapshots = complete_files(named(&snapshot_dir, SnapshotName::parse)?);
         snapshots.sort_by_key(|(name, _)| std::cmp::Reverse(*name));
-        let mut logs = whole(named(&log_dir, LogName::parse)?);
+        let mut logs = complete_files(named(&log_dir, LogName::parse)?);
         logs.sort_unstable();
         let is_there = !snapshots.is_empty() || !logs.is_empty();
         Ok(is_there.then_some(KeeperFiles { snapshot_dir, log_dir, snapshots, logs }))
@@ -51,14 +51,14 @@ fn below(dir: &Path, names: &[&str]) -> Result<PathBuf, MigrationError> {
             Ok(_) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             // An unreadable directory is not a missing one.
-            Err(error) => return Err(refused("access", &below)(error).into()),
+            Err(error) => return Err(io_error("access", &below)(error).into()),
         }
     }
     Ok(dir.to_owned())
 }
 
 /// Drops incomplete files, which Keeper marks with a `tmp_` file.
-fn whole<N>(mut files: Vec<(N, PathBuf)>) -> Vec<(N, PathBuf)> {
+fn complete_files<N>(mut files: Vec<(N, PathBuf)>) -> Vec<(N, PathBuf)> {
     files.retain(|(_, path)| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         !path.with_file_name(format!("tmp_{name}")).exists()

@@ -11,10 +11,10 @@ use ostler_zkfiles::keeper::{LogName, LogReader, Position, Storage, read_snapsho
 use ostler_zkfiles::{Entry, FileError};
 
 use super::super::replay::Replayed;
-use super::super::{TELL_EVERY, Tell};
+use super::super::{PROGRESS_INTERVAL, Tell};
 use super::KeeperFiles;
 use crate::error::{KeeperError, MigrationError, SnapshotProblem};
-use crate::offline::new_data::refused;
+use crate::offline::new_data::io_error;
 
 /// Keeper gives every session this password.
 const PASSWORD: [u8; 16] = [0; 16];
@@ -24,10 +24,10 @@ const PASSWORD: [u8; 16] = [0; 16];
 pub(in crate::offline::zookeeper) fn replay(
     files: &KeeperFiles,
     ignore_gaps: bool,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<Replayed, MigrationError> {
     let mut notes = Vec::new();
-    let (storage, position, snapshot) = start(files, &mut notes, &mut *tell)?;
+    let (storage, position, snapshot) = start(files, &mut notes, &mut *progress)?;
     let logs = files.logs_after(position.index);
     let newest = files.snapshots.first().map_or(0, |(name, _)| name.index);
     let mut replay = Replay {
@@ -42,8 +42,8 @@ pub(in crate::offline::zookeeper) fn replay(
     if logs.is_empty() && position.index > 0 {
         replay.gap(MigrationError::NoLog(files.log_dir.clone()))?;
     }
-    let runs = Runs::find(logs, &mut replay.notes, &mut *tell)?;
-    replay.logs(logs, &runs, &mut *tell)?;
+    let runs = Runs::find(logs, &mut replay.notes, &mut *progress)?;
+    replay.logs(logs, &runs, &mut *progress)?;
     let last = replay.position.index;
     if newest > last {
         replay.gap(KeeperError::LogTooShort { last, needed: newest }.into())?;
@@ -52,8 +52,8 @@ pub(in crate::offline::zookeeper) fn replay(
     if let Some((path, next)) = storage.beyond_counting() {
         return Err(KeeperError::Counter { path: path.to_owned(), next }.into());
     }
-    let is_as_noted = storage.is_as_noted();
-    if is_as_noted == Some(false) {
+    let digest_matches = storage.is_as_noted();
+    if digest_matches == Some(false) {
         notes.push(
             "the znodes do not match the digest that Keeper recorded after its last request: compare with \
              another server before you use \
@@ -64,24 +64,24 @@ pub(in crate::offline::zookeeper) fn replay(
     let last = Stamp { zxid: storage.zxid(), time_ms };
     let importer = importer(storage)?;
     let log_end = Some((position.index, position.term));
-    Ok(Replayed { importer, last, snapshot, transactions: entries, is_as_noted, log_end, notes })
+    Ok(Replayed { importer, last, snapshot, transactions: entries, digest_matches, log_end, notes })
 }
 
 type Start = (Storage, Position, Option<String>);
 
 /// Loads the newest intact snapshot, or returns an empty state if there are no snapshots.
-fn start(files: &KeeperFiles, notes: &mut Vec<String>, tell: Tell<'_>) -> Result<Start, MigrationError> {
+fn start(files: &KeeperFiles, notes: &mut Vec<String>, progress: Tell<'_>) -> Result<Start, MigrationError> {
     let mut unusable: Vec<(PathBuf, SnapshotProblem)> = Vec::new();
     for (_, path) in &files.snapshots {
-        let file = File::open(path).map_err(refused("open", path))?;
+        let file = File::open(path).map_err(io_error("open", path))?;
         let read = read_snapshot(BufReader::with_capacity(1 << 20, file), |bytes, znodes| {
-            tell(format_args!("reading {}: {} MiB, {znodes} znodes", path.display(), bytes >> 20));
+            progress(format_args!("reading {}: {} MiB, {znodes} znodes", path.display(), bytes >> 20));
         });
         match read {
             Ok((storage, position)) => {
-                let passed_over =
+                let skipped =
                     unusable.iter().map(|(file, problem)| format!("skipped {}: {problem}", file.display()));
-                notes.extend(passed_over);
+                notes.extend(skipped);
                 let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
                 return Ok((storage, position, name));
             }
@@ -112,15 +112,15 @@ impl Runs {
     fn find(
         logs: &[(LogName, PathBuf)],
         notes: &mut Vec<String>,
-        tell: Tell<'_>,
+        progress: Tell<'_>,
     ) -> Result<Runs, MigrationError> {
         let (mut runs, mut entries, mut next) = (Vec::new(), 0, None);
         for (name, path) in logs {
             let damaged = |source| MigrationError::Log { file: path.clone(), source };
             let mut reader = open(*name, path)?;
             while let Some(entry) = reader.next_entry().map_err(damaged)? {
-                if entries % TELL_EVERY == 0 {
-                    tell(format_args!("checking {}: {entries} entries", path.display()));
+                if entries % PROGRESS_INTERVAL == 0 {
+                    progress(format_args!("checking {}: {entries} entries", path.display()));
                 }
                 let first = entry.position.index;
                 if next != Some(first) {
@@ -147,7 +147,7 @@ impl Runs {
 }
 
 fn open(name: LogName, path: &Path) -> Result<LogReader<'static>, MigrationError> {
-    let file = File::open(path).map_err(refused("open", path))?;
+    let file = File::open(path).map_err(io_error("open", path))?;
     let damaged = |source: FileError| MigrationError::Log { file: path.to_owned(), source };
     LogReader::open(file, name.is_compressed).map_err(damaged)
 }
@@ -170,7 +170,7 @@ impl Replay {
         &mut self,
         logs: &[(LogName, PathBuf)],
         runs: &Runs,
-        tell: Tell<'_>,
+        progress: Tell<'_>,
     ) -> Result<(), MigrationError> {
         let (mut runs, mut at, mut end) = (runs.0.iter().peekable(), 0, u64::MAX);
         for (name, path) in logs {
@@ -194,8 +194,8 @@ impl Replay {
                 }
                 self.position = entry.position;
                 self.entries += 1;
-                if self.entries.is_multiple_of(TELL_EVERY) {
-                    tell(format_args!("applying {}: {} entries", path.display(), self.entries));
+                if self.entries.is_multiple_of(PROGRESS_INTERVAL) {
+                    progress(format_args!("applying {}: {} entries", path.display(), self.entries));
                 }
             }
         }

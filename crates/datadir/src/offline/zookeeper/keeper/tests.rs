@@ -30,7 +30,7 @@ fn copy() -> TempDir {
 fn read(dir: &TempDir, ignore_gaps: bool) -> Result<(State, Vec<String>), MigrationError> {
     let files = KeeperFiles::find(dir.path(), dir.path())?.expect("there are files");
     let replayed = replay(&files, ignore_gaps, &mut |_| {})?;
-    assert!(ignore_gaps || replayed.is_as_noted == Some(true));
+    assert!(ignore_gaps || replayed.digest_matches == Some(true));
     Ok((replayed.importer.finish(replayed.last)?.state, replayed.notes))
 }
 
@@ -39,7 +39,7 @@ fn refused(dir: &TempDir) -> MigrationError {
 }
 
 #[test]
-fn a_tree_of_keeper_goes_on() {
+fn a_keeper_tree_is_imported() {
     let (state, notes) = read(&copy(), false).unwrap();
     assert_eq!(notes, [""; 0]);
     let znode = state.lookup("/a/s-0000000007").unwrap();
@@ -94,7 +94,7 @@ fn import(from: &Path, into: PathBuf) -> Result<ImportReport, MigrationError> {
 }
 
 #[test]
-fn the_import_knows_whose_files_it_is_given() {
+fn the_import_detects_the_kind_of_files() {
     let dir = copy();
     let report = import(dir.path(), dir.path().join("new")).unwrap();
     assert_eq!((report.origin, report.tree_digest_matches), (Origin::Keeper, Some(true)));

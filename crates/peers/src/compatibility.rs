@@ -7,9 +7,9 @@ use crate::hello::{Hello, Myself, Purpose, Refusal, RefusalCode};
 
 /// Checks `them` against `me` and returns the protocol version to use. Checks that need the membership, other
 /// connections or a secret are done elsewhere.
-pub fn judge(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
-    judge_identity(me, them)?;
-    let version = judge_release(me, them)?;
+pub fn check_compatibility(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
+    check_identity(me, them)?;
+    let version = check_release(me, them)?;
     if them.purpose != Purpose::Link && (me.from.cluster_id.is_none() || them.from.cluster_id.is_none()) {
         return refuse(
             RefusalCode::Unborn,
@@ -28,7 +28,7 @@ fn refuse<T>(code: RefusalCode, reason: String) -> Result<T, Refusal> {
 }
 
 /// Checks that each server is the one the other expects, and that their clusters do not differ.
-fn judge_identity(me: &Hello, them: &Hello) -> Result<(), Refusal> {
+fn check_identity(me: &Hello, them: &Hello) -> Result<(), Refusal> {
     let (my_id, their_id) = (me.from.server_id, them.from.server_id);
     if them.from.incarnation == me.from.incarnation && them.from.node_id == me.from.node_id {
         return refuse(
@@ -69,7 +69,7 @@ fn judge_identity(me: &Hello, them: &Hello) -> Result<(), Refusal> {
 }
 
 /// Checks that the releases are compatible.
-fn judge_release(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
+fn check_release(me: &Hello, them: &Hello) -> Result<u16, Refusal> {
     let (my_id, their_id) = (me.from.server_id, them.from.server_id);
     let Some(version) = me.versions.common(them.versions) else {
         return refuse(
@@ -137,10 +137,10 @@ mod tests {
     }
 
     /// Returns server 1's verdict on server 2's Hello after `change`.
-    fn judged(change: impl FnOnce(&mut Hello)) -> Result<u16, Refusal> {
+    fn checked(change: impl FnOnce(&mut Hello)) -> Result<u16, Refusal> {
         let mut them = hello(myself(2), 1);
         change(&mut them);
-        judge(&hello(myself(1), 2), &them)
+        check_compatibility(&hello(myself(1), 2), &them)
     }
 
     #[test]
@@ -148,14 +148,14 @@ mod tests {
         let refused: [(RefusalCode, Result<u16, Refusal>, &str); 8] = [
             (
                 RefusalCode::OtherCluster,
-                judged(|them| them.from.cluster_id = Some(0xc2)),
+                checked(|them| them.from.cluster_id = Some(0xc2)),
                 "server 1 belongs to cluster 00000000000000c1, but server 2 to cluster 00000000000000c2; remedy: \
                  check the server.N lines for an address of another ensemble; a server joins this one only with an \
                  empty dataDir and dataLogDir",
             ),
             (
                 RefusalCode::Versions,
-                judged(|them| {
+                checked(|them| {
                     them.versions = Versions { oldest: 2, newest: 3 };
                     them.software = "ostler 9".to_owned();
                 }),
@@ -164,37 +164,37 @@ mod tests {
             ),
             (
                 RefusalCode::Features,
-                judged(|them| them.from.features = Versions { oldest: 2, newest: 2 }),
+                checked(|them| them.from.features = Versions { oldest: 2, newest: 2 }),
                 "server 1 (ostler 0.1) applies feature levels 1, but server 2 (ostler 0.1) applies 2; remedy: \
                  upgrade through a release that applies both",
             ),
             (
                 RefusalCode::Itself,
-                judged(|them| *them = hello(myself(1), 3)),
+                checked(|them| *them = hello(myself(1), 3)),
                 "server 1 has reached itself: the address of server 2 leads to it; remedy: correct that server.N \
                  line",
             ),
             (
                 RefusalCode::OtherServer,
-                judged(|them| them.to_server_id = 3.into()),
+                checked(|them| them.to_server_id = 3.into()),
                 "server 2 looked for server 3 and found server 1; remedy: check myid there and the server.N lines \
                  here and there",
             ),
             (
                 RefusalCode::Copied,
-                judged(|them| them.from.node_id = 0xd1),
+                checked(|them| them.from.node_id = 0xd1),
                 "server 1 and server 2 both run with the disk of node 00000000000000d1: a data directory was \
                  copied; remedy: empty the copy's dataDir and dataLogDir and let it join as a new server",
             ),
             (
                 RefusalCode::SameServerId,
-                judged(|them| them.from.server_id = 1.into()),
+                checked(|them| them.from.server_id = 1.into()),
                 "two servers have the id 1 (nodes 00000000000000d1 and 00000000000000d2); remedy: give each server \
                  its own myid",
             ),
             (
                 RefusalCode::Unborn,
-                judged(|them| {
+                checked(|them| {
                     them.from.cluster_id = None;
                     them.purpose = Purpose::Snapshot;
                 }),
@@ -202,14 +202,14 @@ mod tests {
                  server 2 and server 1",
             ),
         ];
-        for (code, judged, reason) in refused {
-            assert_eq!(judged, Err(Refusal { code, reason: reason.to_owned() }));
+        for (code, checked, reason) in refused {
+            assert_eq!(checked, Err(Refusal { code, reason: reason.to_owned() }));
         }
     }
 
     #[test]
-    fn the_highest_common_version_is_spoken_and_unborn_servers_are_heard() {
-        assert_eq!(judged(|them| them.versions = Versions { oldest: 1, newest: 9 }), Ok(1));
-        assert_eq!(judged(|them| them.from.cluster_id = None), Ok(1));
+    fn the_highest_common_version_is_used_and_uninitialized_servers_are_accepted() {
+        assert_eq!(checked(|them| them.versions = Versions { oldest: 1, newest: 9 }), Ok(1));
+        assert_eq!(checked(|them| them.from.cluster_id = None), Ok(1));
     }
 }

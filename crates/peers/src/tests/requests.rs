@@ -35,7 +35,7 @@ fn a_server_that_cannot_be_asked_is_named_with_the_reason() {
 }
 
 #[test]
-fn a_server_without_an_answer_says_so() {
+fn a_server_reports_why_it_has_no_response() {
     let (one, two) = pair();
     let ask = || two.peers.ask(1.into(), b"?", SOON).wait().unwrap_err().to_string();
     assert_eq!(ask(), "server 1 has not answered: it is just starting");
@@ -46,7 +46,7 @@ fn a_server_without_an_answer_says_so() {
 }
 
 #[test]
-fn slow_answers_keep_nobody_but_the_one_that_asked() {
+fn slow_responses_delay_only_their_requester() {
     let (ask_on, held) = std::sync::mpsc::channel::<()>();
     let held = Mutex::new(held);
     let (mut one, two) = answered(move |_| {

@@ -1,10 +1,10 @@
 //! A request to another server and its response, on a separate connection.
 //!
 //! ```text
-//! question  0  version  u8   1
-//!           1  bytes of the question
-//! answer    0  kind     u8   1 a part, 2 the end, others: there is no answer
-//!           1  bytes of the answer, in a part
+//! request   0  version  u8   1
+//!           1  bytes of the request
+//! response  0  kind     u8   1: a part, 2: the end, others: an error
+//!           1  bytes of the response, in a part
 //! ```
 //! Both are sent as frames. Responses are split into parts so that heartbeats can be sent in between.
 
@@ -22,22 +22,22 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::dialer::{Place, reach};
+use crate::dialer::{AddressSource, connect_to};
 use crate::frame::{FrameReader, write_frame};
 use crate::hello::Purpose;
-use crate::links::Linked;
-use crate::proof::Mark;
+use crate::links::LinkedPeer;
+use crate::proof::Mac;
 use crate::shared::Shared;
 
 /// Timeout from a request to the end of its response.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a request, in bytes.
 pub const MAX_QUESTION_BYTES: usize = 64 << 10;
 /// Maximum size of a response, in bytes.
 pub const MAX_ANSWER_BYTES: usize = 16 << 20;
 const PART_BYTES: usize = 256 << 10;
 /// First protocol version that supports requests.
-const ANSWERS: u16 = 4;
+const REQUEST_VERSION: u16 = 4;
 
 /// Frame types of a response.
 mod kind {
@@ -102,24 +102,24 @@ impl Future for Asked {
 }
 
 /// An outgoing request with the channel for its response.
-pub struct Question {
+pub struct Request {
     server_id: ServerId,
     text: Vec<u8>,
     within: Duration,
     answer: oneshot::Sender<Result<Vec<u8>, AskError>>,
 }
 
-impl Question {
-    pub fn new(server_id: ServerId, text: &[u8], within: Duration) -> (Question, Asked) {
+impl Request {
+    pub fn new(server_id: ServerId, text: &[u8], within: Duration) -> (Request, Asked) {
         let (answer, asked) = oneshot::channel();
         let text = [&[1], text].concat();
-        (Question { server_id, text, within: within.min(PATIENCE), answer }, Asked(asked))
+        (Request { server_id, text, within: within.min(REQUEST_TIMEOUT), answer }, Asked(asked))
     }
 }
 
 /// Sends a request and delivers the response to the caller.
-pub async fn ask(shared: Rc<Shared>, question: Question) {
-    let Question { server_id, text, within, mut answer } = question;
+pub async fn ask(shared: Rc<Shared>, request: Request) {
+    let Request { server_id, text, within, mut answer } = request;
     let result = tokio::select! {
         result = timeout(within, exchange(&shared, server_id, &text)) => result,
         () = answer.closed() => return,
@@ -128,24 +128,25 @@ pub async fn ask(shared: Rc<Shared>, question: Question) {
     let _ = answer.send(result.unwrap_or(Err(AskError::Late(server_id))));
 }
 
-async fn exchange(shared: &Rc<Shared>, server_id: ServerId, question: &[u8]) -> Result<Vec<u8>, AskError> {
-    if question.len() > 1 + MAX_QUESTION_BYTES {
+async fn exchange(shared: &Rc<Shared>, server_id: ServerId, request: &[u8]) -> Result<Vec<u8>, AskError> {
+    if request.len() > 1 + MAX_QUESTION_BYTES {
         return Err(AskError::LongQuestion);
     }
-    let _place = shared.asking.acquire().await.expect("the semaphore is never closed");
+    let _permit = shared.asking.acquire().await.expect("the semaphore is never closed");
     let linked = shared.links.linked.lock().get(&server_id).copied();
-    let Linked { address, version, .. } = linked.ok_or(AskError::NotConnected(server_id))?;
-    if version < ANSWERS {
+    let LinkedPeer { address, version, .. } = linked.ok_or(AskError::NotConnected(server_id))?;
+    if version < REQUEST_VERSION {
         return Err(AskError::Older(server_id));
     }
     let failed = |cause: &dyn std::fmt::Display| AskError::Failed { server_id, cause: cause.to_string() };
-    let reached = reach(shared, server_id, address, Place::MayBeThere, Purpose::Question).await;
-    let mut reached = reached.map_err(|error| failed(&error))?;
-    let [mut mark, theirs] = reached.confirm().await.map_err(|error| failed(&error))?;
-    let (mut stream, mut frames) = (reached.stream, reached.frames);
+    let connection =
+        connect_to(shared, server_id, address, AddressSource::Unverified, Purpose::Question).await;
+    let mut connection = connection.map_err(|error| failed(&error))?;
+    let [mut mac, theirs] = connection.confirm().await.map_err(|error| failed(&error))?;
+    let (mut stream, mut frames) = (connection.stream, connection.frames);
     frames.expect(theirs);
     frames.limit_to(1 + PART_BYTES);
-    write_frame(&mut stream, &mut mark, question).await.map_err(|error| failed(&error))?;
+    write_frame(&mut stream, &mut mac, request).await.map_err(|error| failed(&error))?;
     let mut answer = Vec::new();
     loop {
         let part = frames.read(&mut stream).await.map_err(|error| failed(&error))?;
@@ -165,40 +166,40 @@ async fn exchange(shared: &Rc<Shared>, server_id: ServerId, question: &[u8]) -> 
 }
 
 /// Serves one request on an accepted connection.
-pub async fn answer<S>(shared: &Shared, stream: &mut S, frames: &mut FrameReader, mut mark: Option<Mark>)
+pub async fn answer<S>(shared: &Shared, stream: &mut S, frames: &mut FrameReader, mut mac: Option<Mac>)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     frames.limit_to(1 + MAX_QUESTION_BYTES);
     let answered = async {
         // The peer may cancel before sending the request.
-        let Ok(question) = frames.read(stream).await else { return Ok(()) };
-        match find(shared, question).await {
+        let Ok(request) = frames.read(stream).await else { return Ok(()) };
+        match run_handler(shared, request).await {
             Ok(answer) => {
                 for part in answer.chunks(PART_BYTES) {
-                    write_frame(stream, &mut mark, &[&[kind::PART], part].concat()).await?;
+                    write_frame(stream, &mut mac, &[&[kind::PART], part].concat()).await?;
                 }
-                write_frame(stream, &mut mark, &[kind::END]).await?;
+                write_frame(stream, &mut mac, &[kind::END]).await?;
             }
-            Err(kind) => write_frame(stream, &mut mark, &[kind]).await?,
+            Err(kind) => write_frame(stream, &mut mac, &[kind]).await?,
         }
         stream.shutdown().await
     };
     // The requesting server reports failures.
-    let _: Result<io::Result<()>, _> = timeout(PATIENCE, answered).await;
+    let _: Result<io::Result<()>, _> = timeout(REQUEST_TIMEOUT, answered).await;
 }
 
 /// Runs the handler. Returns the response, or the frame type of the error.
-async fn find(shared: &Shared, mut question: Bytes) -> Result<Vec<u8>, u8> {
-    if question.get_u8() != 1 {
+async fn run_handler(shared: &Shared, mut request: Bytes) -> Result<Vec<u8>, u8> {
+    if request.get_u8() != 1 {
         return Err(kind::NOT_UNDERSTOOD);
     }
     let answering = shared.answering.borrow().clone().ok_or(kind::NOT_READY)?;
-    let place = Arc::clone(&shared.answers).acquire_owned().await.expect("the semaphore is never closed");
+    let permit = Arc::clone(&shared.answers).acquire_owned().await.expect("the semaphore is never closed");
     let found = spawn_blocking(move || {
         // Hold the permit until the handler returns, even if the request is cancelled.
-        let _place = place;
-        answering(question)
+        let _permit = permit;
+        answering(request)
     });
     let answer = found.await.map_err(|_| kind::FAILED)?;
     if answer.len() > MAX_ANSWER_BYTES { Err(kind::TOO_LONG) } else { Ok(answer) }

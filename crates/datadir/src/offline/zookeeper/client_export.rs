@@ -7,9 +7,9 @@ use ostler_tree::{Importer, Stamp};
 use ostler_types::{Acl, Stat, StoredStat, Zxid, open_acl};
 
 use super::replay::Replayed;
-use super::{TELL_EVERY, Tell};
+use super::{PROGRESS_INTERVAL, Tell};
 use crate::error::MigrationError;
-use crate::offline::restore::first_unseen;
+use crate::offline::restore::first_unused_zxid;
 
 /// A znode read through the client protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,17 +21,17 @@ pub struct SeenZnode {
 }
 
 /// Imports the znodes, which must be ordered parents first.
-pub(super) fn gather(
+pub(super) fn build_state(
     znodes: impl Iterator<Item = Result<SeenZnode, String>>,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<Replayed, MigrationError> {
     let mut importer = Importer::new(ostler_platform::random::random_id());
     let mut lists = HashMap::from([(open_acl(), -1)]);
     let mut newest = Zxid::ZERO;
     for (count, znode) in (0_u64..).zip(znodes) {
         let SeenZnode { path, data, acl, stat } = znode.map_err(MigrationError::Export)?;
-        if count.is_multiple_of(TELL_EVERY) {
-            tell(format_args!("reading {count} znodes"));
+        if count.is_multiple_of(PROGRESS_INTERVAL) {
+            progress(format_args!("reading {count} znodes"));
         }
         let number = lists.len() as i64;
         let acl = *lists.entry(acl).or_insert_with_key(|acl| {
@@ -45,13 +45,13 @@ pub(super) fn gather(
     let time_ms = clock::wall_ms();
     // Clients may have seen later zxids that no longer appear in any znode.
     let now = time_ms.cast_unsigned();
-    let zxid = first_unseen(newest, now, now).unwrap_or(newest);
+    let zxid = first_unused_zxid(newest, now, now).unwrap_or(newest);
     Ok(Replayed {
         importer,
         last: Stamp { zxid, time_ms },
         snapshot: None,
         transactions: 0,
-        is_as_noted: None,
+        digest_matches: None,
         log_end: None,
         notes: Vec::new(),
     })
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_versions_go_on() {
+    fn sequence_numbers_and_versions_continue() {
         let znode = |path: &str, stat| {
             Ok(SeenZnode { path: path.to_owned(), data: b"d".to_vec(), acl: open_acl(), stat })
         };
@@ -86,7 +86,7 @@ mod tests {
         let stat =
             Stat { version: 4, cversion: 12, num_children: 2, czxid: Zxid(5 << 32), ..Stat::default() };
         let znodes = [znode("/", Stat::default()), znode("/a", stat), znode("/a/b", Stat::default())];
-        let replayed = gather(znodes.into_iter(), &mut |_| {}).unwrap();
+        let replayed = build_state(znodes.into_iter(), &mut |_| {}).unwrap();
         let state = replayed.importer.finish(replayed.last).unwrap().state;
         let found = state.lookup("/a").unwrap().stat();
         assert_eq!((found.version, found.num_children), (4, 1));
@@ -94,7 +94,7 @@ mod tests {
         assert!(state.last_zxid() > Zxid(6 << 32));
 
         let broken = [znode("/", Stat::default()), Err("line 3: no".to_owned())];
-        let error = gather(broken.into_iter(), &mut |_| {}).map(drop).unwrap_err();
+        let error = build_state(broken.into_iter(), &mut |_| {}).map(drop).unwrap_err();
         assert_eq!(error.to_string(), "line 3: no");
     }
 }

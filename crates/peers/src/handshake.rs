@@ -10,19 +10,19 @@ use tokio::time::timeout;
 
 use crate::frame::{FrameReader, ReadError, frame_header};
 use crate::hello::{BadGreeting, Greeting, Hello, MAGIC, Refusal};
-use crate::proof::{MAX_CONFIRM_BYTES, NoKey, Shown};
+use crate::proof::{KeyError, MAX_CONFIRM_BYTES, Proofs};
 
 /// Timeout for each handshake message.
-const PATIENCE: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A failed handshake.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum GreetError {
+pub(crate) enum HandshakeError {
     /// The peer closed or reset the connection.
     #[error("the peer closed the connection during the handshake")]
     Closed,
     #[error("the handshake timed out after two seconds: the peer is stalled or is not an Ostler server")]
-    Silent,
+    Timeout,
     #[error("the peer does not use Ostler's peer protocol; is this the quorum port of an Ostler server?")]
     NotOstler,
     #[error(
@@ -36,45 +36,45 @@ pub(crate) enum GreetError {
          this lasts: set portUnification=true \
          and ssl.quorum.* there before sslQuorum=true here"
     )]
-    TakesNoTls,
+    TlsRejected,
     #[error("the TLS handshake timed out after five seconds")]
-    SlowHandshake,
+    TlsTimeout,
     #[error("{0}")]
     Tls(String),
     #[error(transparent)]
     Bad(#[from] BadGreeting),
     #[error("the handshake message is corrupt: {0}")]
-    Damaged(ReadError),
+    Corrupt(ReadError),
     #[error("the peer sent an unexpected handshake message")]
-    OutOfTurn,
+    UnexpectedMessage,
     #[error("authentication failed: the handshake of a server of this ensemble was replayed or modified")]
     NotConfirmed,
     #[error(transparent)]
-    NoKey(#[from] NoKey),
+    KeyError(#[from] KeyError),
     #[error("the peer chose version {chosen} of the peer protocol, expected {expected}")]
     Version { chosen: u16, expected: u16 },
     #[error(transparent)]
     Io(io::Error),
 }
 
-impl From<io::Error> for GreetError {
-    fn from(error: io::Error) -> GreetError {
+impl From<io::Error> for HandshakeError {
+    fn from(error: io::Error) -> HandshakeError {
         match error.kind() {
             io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe | io::ErrorKind::UnexpectedEof => {
-                GreetError::Closed
+                HandshakeError::Closed
             }
-            _ => GreetError::Io(error),
+            _ => HandshakeError::Io(error),
         }
     }
 }
 
 /// A received handshake message with its raw bytes.
 #[derive(Debug)]
-pub(crate) struct Said<T> {
+pub(crate) struct HandshakeMessage<T> {
     pub(crate) greeting: T,
     pub payload: Bytes,
     /// The appended proofs; `None` if the sender's release has none.
-    pub shown: Option<Shown>,
+    pub shown: Option<Proofs>,
 }
 
 /// The accepting server's reply to a Hello.
@@ -85,7 +85,10 @@ pub enum Answer {
 }
 
 /// Sends a Hello, an answer or a refusal.
-pub async fn say(stream: &mut (impl AsyncWrite + Unpin), payload: &[u8]) -> Result<(), GreetError> {
+pub async fn send_greeting(
+    stream: &mut (impl AsyncWrite + Unpin),
+    payload: &[u8],
+) -> Result<(), HandshakeError> {
     write(stream, &[&MAGIC[..], &frame_header(payload), payload].concat()).await
 }
 
@@ -93,75 +96,78 @@ pub async fn say(stream: &mut (impl AsyncWrite + Unpin), payload: &[u8]) -> Resu
 pub(crate) async fn confirm(
     stream: &mut (impl AsyncWrite + Unpin),
     message: &[u8],
-) -> Result<(), GreetError> {
+) -> Result<(), HandshakeError> {
     write(stream, &[&frame_header(message), message].concat()).await
 }
 
-async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), GreetError> {
+async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<(), HandshakeError> {
     let written = async {
         stream.write_all(bytes).await?;
         // TLS may buffer the last bytes.
         stream.flush().await
     };
-    timeout(PATIENCE, written).await.map_err(|_| GreetError::Silent)??;
+    timeout(HANDSHAKE_TIMEOUT, written).await.map_err(|_| HandshakeError::Timeout)??;
     Ok(())
 }
 
 /// Waits for the Hello of a server that has connected.
-pub(crate) async fn hear_hello<S: AsyncRead + Unpin>(
+pub(crate) async fn read_hello<S: AsyncRead + Unpin>(
     stream: &mut S,
     frames: &mut FrameReader,
-) -> Result<Said<Hello>, GreetError> {
-    let Said { greeting, payload, shown } = hear(stream, frames).await?;
+) -> Result<HandshakeMessage<Hello>, HandshakeError> {
+    let HandshakeMessage { greeting, payload, shown } = read_message(stream, frames).await?;
     match greeting {
-        Greeting::Hello(greeting) => Ok(Said { greeting, payload, shown }),
-        Greeting::Answer { .. } | Greeting::Refusal(_) => Err(GreetError::OutOfTurn),
+        Greeting::Hello(greeting) => Ok(HandshakeMessage { greeting, payload, shown }),
+        Greeting::Answer { .. } | Greeting::Refusal(_) => Err(HandshakeError::UnexpectedMessage),
     }
 }
 
 /// Waits for the answer to our Hello.
-pub(crate) async fn hear_answer<S: AsyncRead + Unpin>(
+pub(crate) async fn read_answer<S: AsyncRead + Unpin>(
     stream: &mut S,
     frames: &mut FrameReader,
-) -> Result<Said<Answer>, GreetError> {
-    let Said { greeting, payload, shown } = hear(stream, frames).await?;
+) -> Result<HandshakeMessage<Answer>, HandshakeError> {
+    let HandshakeMessage { greeting, payload, shown } = read_message(stream, frames).await?;
     let greeting = match greeting {
         Greeting::Answer { hello, version, standing } => Answer::Yes { hello, version, standing },
         Greeting::Refusal(refusal) => Answer::No(refusal),
-        Greeting::Hello(_) => return Err(GreetError::OutOfTurn),
+        Greeting::Hello(_) => return Err(HandshakeError::UnexpectedMessage),
     };
-    Ok(Said { greeting, payload, shown })
+    Ok(HandshakeMessage { greeting, payload, shown })
 }
 
-async fn hear<S: AsyncRead + Unpin>(
+async fn read_message<S: AsyncRead + Unpin>(
     stream: &mut S,
     frames: &mut FrameReader,
-) -> Result<Said<Greeting>, GreetError> {
-    let heard = async {
-        while !frames.skip(MAGIC).map_err(|_| GreetError::NotOstler)? {
+) -> Result<HandshakeMessage<Greeting>, HandshakeError> {
+    let received = async {
+        while !frames.skip(MAGIC).map_err(|_| HandshakeError::NotOstler)? {
             frames.fill(stream).await.map_err(read_error)?;
         }
         let payload = frames.read(stream).await.map_err(read_error)?;
         let (greeting, known) = Greeting::decode_known(&payload)?;
-        let shown = Shown::decode(&payload, known)?;
-        Ok(Said { greeting, payload, shown })
+        let shown = Proofs::decode(&payload, known)?;
+        Ok(HandshakeMessage { greeting, payload, shown })
     };
-    timeout(PATIENCE, heard).await.map_err(|_| GreetError::Silent)?
+    timeout(HANDSHAKE_TIMEOUT, received).await.map_err(|_| HandshakeError::Timeout)?
 }
 
 /// Waits for the third message of a connection.
-pub(crate) async fn hear_confirmation<S: AsyncRead + Unpin>(
+pub(crate) async fn read_confirmation<S: AsyncRead + Unpin>(
     stream: &mut S,
     frames: &mut FrameReader,
-) -> Result<Bytes, GreetError> {
+) -> Result<Bytes, HandshakeError> {
     frames.limit_to(MAX_CONFIRM_BYTES);
-    timeout(PATIENCE, frames.read(stream)).await.map_err(|_| GreetError::Silent)?.map_err(read_error)
+    timeout(HANDSHAKE_TIMEOUT, frames.read(stream))
+        .await
+        .map_err(|_| HandshakeError::Timeout)?
+        .map_err(read_error)
 }
 
-fn read_error(error: ReadError) -> GreetError {
+fn read_error(error: ReadError) -> HandshakeError {
     match error {
-        ReadError::Closed | ReadError::Cut => GreetError::Closed,
+        ReadError::Closed | ReadError::Cut => HandshakeError::Closed,
         ReadError::Io(error) => error.into(),
-        error @ ReadError::Bad(_) => GreetError::Damaged(error),
+        error @ ReadError::Bad(_) => HandshakeError::Corrupt(error),
     }
 }

@@ -31,11 +31,11 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, sleep_until, timeout};
 
-use crate::complaints::About;
-use crate::dialer::reach_any;
+use crate::dialer::connect_to_any;
 use crate::frame::{FrameReader, ReadError, write_frame};
 use crate::hello::Purpose;
-use crate::proof::Mark;
+use crate::log_throttle::Subject;
+use crate::proof::Mac;
 use crate::shared::Shared;
 use crate::{FetchError, PeerEvent, PeerTarget};
 
@@ -46,9 +46,9 @@ const CHUNK_HEADER: usize = 9;
 /// Maximum number of received chunks queued for the disk.
 const CHUNKS_WAITING: usize = 16;
 /// Timeout for a transfer that makes no progress.
-const STUCK: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of consecutive attempts without progress after which a fetch fails.
-const FRUITLESS_ATTEMPTS: u32 = 10;
+const MAX_ATTEMPTS: u32 = 10;
 /// Delay after the first attempt without progress. Grows linearly.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Bytes between two reports of progress.
@@ -63,9 +63,9 @@ pub(crate) struct Fetch {
 }
 
 /// Why one attempt ended before the end of the file.
-enum Stop {
+enum AttemptError {
     /// The next attempt may get further.
-    Again(String),
+    Retry(String),
     Failed(FetchError),
     /// Writing failed. The writer thread returns the error.
     Disk,
@@ -101,19 +101,19 @@ pub async fn serve<S>(
     shared: &Shared,
     stream: &mut S,
     frames: &mut FrameReader,
-    mut mark: Option<Mark>,
+    mut mac: Option<Mac>,
     to: ServerId,
 ) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     frames.limit_to(1 << 10);
-    let request = match timeout(STUCK, frames.read(stream)).await {
+    let request = match timeout(STALL_TIMEOUT, frames.read(stream)).await {
         Ok(Ok(request)) => request,
         // The peer cancelled the request.
         _ => return,
     };
     let Some((ticket, offset)) = decode_request(&request) else {
-        if shared.complaint_is_due(About::Snapshot(to), "request") {
+        if shared.should_log(Subject::Snapshot(to), "request") {
             tracing::warn!(
                 server = to.get(),
                 "received a snapshot request that this release does not support"
@@ -130,7 +130,7 @@ pub async fn serve<S>(
                 offset,
                 "sending a snapshot"
             );
-            match send_file(shared, stream, &mut mark, Arc::new(file), ticket.file_bytes, offset).await {
+            match send_file(shared, stream, &mut mac, Arc::new(file), ticket.file_bytes, offset).await {
                 Ok(()) => {
                     shared.links.snapshots_sent.fetch_add(1, Ordering::Relaxed);
                     tracing::info!(server = to.get(), index = ticket.index, "snapshot sent");
@@ -151,13 +151,13 @@ pub async fn serve<S>(
                 "a server requested a snapshot that does not exist"
             );
             // If the reply is lost, the peer retries.
-            let _ = write_frame(stream, &mut mark, &[2]).await;
+            let _ = write_frame(stream, &mut mac, &[2]).await;
         }
         Err(error) => {
-            if shared.complaint_is_due(About::Snapshot(to), &error.to_string()) {
+            if shared.should_log(Subject::Snapshot(to), &error.to_string()) {
                 tracing::error!(server = to.get(), "a snapshot cannot be sent: {error}");
             }
-            let _ = write_frame(stream, &mut mark, &[2]).await;
+            let _ = write_frame(stream, &mut mac, &[2]).await;
         }
     }
 }
@@ -171,7 +171,7 @@ async fn open(shared: &Shared, ticket: SnapshotTicket) -> Result<Option<Snapshot
 async fn send_file(
     shared: &Shared,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    mark: &mut Option<Mark>,
+    mac: &mut Option<Mac>,
     file: Arc<SnapshotFile>,
     file_bytes: u64,
     mut offset: u64,
@@ -193,7 +193,7 @@ async fn send_file(
         if n < bytes {
             return Err("the file was truncated".to_owned());
         }
-        timeout(STUCK, write_frame(stream, mark, &chunk))
+        timeout(STALL_TIMEOUT, write_frame(stream, mac, &chunk))
             .await
             .map_err(|_| "write timed out after 30 seconds".to_owned())?
             .map_err(broken)?;
@@ -224,24 +224,24 @@ async fn receive(
     // From here on only that thread touches the file, its removal included.
     let writer = spawn_blocking(move || write(file, waiting));
     let target = target.ok_or(FetchError::NoTarget(server_id))?;
-    let mut received = Received { server_id, node_id, ticket, bytes: 0, reported: 0, chunks };
+    let mut received = Download { server_id, node_id, ticket, bytes: 0, reported: 0, chunks };
     let mut attempts = 0;
     while received.bytes < ticket.file_bytes {
         let before = received.bytes;
         match pull(shared, &target, &mut received).await {
             Ok(()) => {}
-            Err(Stop::Disk) => break,
-            Err(Stop::Failed(error)) => return Err(error),
-            Err(Stop::Again(cause)) => {
+            Err(AttemptError::Disk) => break,
+            Err(AttemptError::Failed(error)) => return Err(error),
+            Err(AttemptError::Retry(cause)) => {
                 attempts = if received.bytes > before { 1 } else { attempts + 1 };
-                if shared.complaint_is_due(About::Snapshot(server_id), &cause) {
+                if shared.should_log(Subject::Snapshot(server_id), &cause) {
                     tracing::warn!(
                         server = server_id.get(),
                         received = received.bytes,
                         "snapshot download interrupted, resuming: {cause}"
                     );
                 }
-                if attempts >= FRUITLESS_ATTEMPTS {
+                if attempts >= MAX_ATTEMPTS {
                     return Err(FetchError::Broken { attempts, cause });
                 }
                 sleep(PAUSE * attempts).await;
@@ -249,7 +249,7 @@ async fn receive(
         }
     }
     drop(received);
-    shared.settle_complaints(About::Snapshot(server_id));
+    shared.mark_resolved(Subject::Snapshot(server_id));
     match writer.await {
         Ok(written) => Ok(written?),
         Err(_) => Err(FetchError::Ended),
@@ -265,7 +265,7 @@ fn write(mut file: IncomingSnapshot, mut chunks: Receiver<Bytes>) -> Result<Inco
 }
 
 /// Progress of a snapshot download.
-struct Received {
+struct Download {
     server_id: ServerId,
     node_id: u64,
     ticket: SnapshotTicket,
@@ -277,50 +277,52 @@ struct Received {
 }
 
 /// One attempt, on one connection.
-async fn pull(shared: &Rc<Shared>, target: &PeerTarget, received: &mut Received) -> Result<(), Stop> {
-    let again = |error: &dyn std::fmt::Display| Stop::Again(error.to_string());
-    let mut reached =
-        reach_any(shared, target, None, Purpose::Snapshot).await.map_err(|error| again(&error))?;
-    if reached.hello.from.node_id != received.node_id {
-        return Err(Stop::Failed(FetchError::OtherNode { found: reached.hello.from.node_id }));
+async fn pull(shared: &Rc<Shared>, target: &PeerTarget, received: &mut Download) -> Result<(), AttemptError> {
+    let again = |error: &dyn std::fmt::Display| AttemptError::Retry(error.to_string());
+    let mut connection =
+        connect_to_any(shared, target, None, Purpose::Snapshot).await.map_err(|error| again(&error))?;
+    if connection.hello.from.node_id != received.node_id {
+        return Err(AttemptError::Failed(FetchError::OtherNode { found: connection.hello.from.node_id }));
     }
-    let [mut mark, theirs] = reached.confirm().await.map_err(|error| again(&error))?;
-    let (mut stream, mut frames) = (reached.stream, reached.frames);
+    let [mut mac, theirs] = connection.confirm().await.map_err(|error| again(&error))?;
+    let (mut stream, mut frames) = (connection.stream, connection.frames);
     frames.expect(theirs);
-    write_frame(&mut stream, &mut mark, &encode_request(&received.ticket, received.bytes))
+    write_frame(&mut stream, &mut mac, &encode_request(&received.ticket, received.bytes))
         .await
         .map_err(|error| again(&error))?;
     frames.limit_to(CHUNK_HEADER + CHUNK_BYTES as usize);
     while received.bytes < received.ticket.file_bytes {
-        let frame = match timeout(STUCK, frames.read(&mut stream)).await {
+        let frame = match timeout(STALL_TIMEOUT, frames.read(&mut stream)).await {
             Ok(Ok(frame)) => frame,
             Ok(Err(error @ ReadError::Bad(_))) => {
-                return Err(Stop::Again(format!("data was corrupted in transit: {error}")));
+                return Err(AttemptError::Retry(format!("data was corrupted in transit: {error}")));
             }
             Ok(Err(error)) => return Err(again(&error)),
-            Err(_) => return Err(Stop::Again("read timed out after 30 seconds".to_owned())),
+            Err(_) => return Err(AttemptError::Retry("read timed out after 30 seconds".to_owned())),
         };
         received.take(shared, frame).await?;
     }
     Ok(())
 }
 
-impl Received {
-    async fn take(&mut self, shared: &Shared, mut frame: Bytes) -> Result<(), Stop> {
+impl Download {
+    async fn take(&mut self, shared: &Shared, mut frame: Bytes) -> Result<(), AttemptError> {
         let kind = frame.get_u8();
         if kind == 2 {
-            return Err(Stop::Failed(FetchError::Missing));
+            return Err(AttemptError::Failed(FetchError::Missing));
         }
         if kind != 1 || frame.len() <= 8 {
-            return Err(Stop::Again("the peer sent an invalid snapshot chunk".to_owned()));
+            return Err(AttemptError::Retry("the peer sent an invalid snapshot chunk".to_owned()));
         }
         let offset = frame.get_u64_le();
         let end = offset.saturating_add(frame.len() as u64);
         if offset != self.bytes || end > self.ticket.file_bytes {
-            return Err(Stop::Again("the peer sent a snapshot chunk outside the requested range".to_owned()));
+            return Err(AttemptError::Retry(
+                "the peer sent a snapshot chunk outside the requested range".to_owned(),
+            ));
         }
         if self.chunks.send(frame).await.is_err() {
-            return Err(Stop::Disk);
+            return Err(AttemptError::Disk);
         }
         self.bytes = end;
         if end - self.reported >= PROGRESS_BYTES {
@@ -361,24 +363,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_next_part_of_the_file_is_taken_and_progress_is_told_now_and_then() {
+    async fn only_the_next_chunk_is_accepted_and_progress_is_reported() {
         let ((shared, events), (chunks, mut written)) = (super::super::tests::shared(), channel(4));
         let at = 2 * PROGRESS_BYTES - 2;
         let (server_id, ticket) = (2.into(), SnapshotTicket { file_bytes: at + 4, ..TICKET });
         let mut received =
-            Received { server_id, node_id: 2, ticket, bytes: at, reported: PROGRESS_BYTES, chunks };
+            Download { server_id, node_id: 2, ticket, bytes: at, reported: PROGRESS_BYTES, chunks };
         let chunk = |kind: u8, offset: u64, bytes: &[u8]| {
             Bytes::from([&[kind][..], &offset.to_le_bytes(), bytes].concat())
         };
         for wrong in [chunk(3, at, b"a"), chunk(1, at, b""), chunk(1, at + 1, b"a"), chunk(1, at, b"abcde")] {
-            assert!(matches!(received.take(&shared, wrong).await, Err(Stop::Again(_))));
+            assert!(matches!(received.take(&shared, wrong).await, Err(AttemptError::Retry(_))));
         }
         for (offset, told) in (at..).zip([0, 1, 0]) {
             assert!(received.take(&shared, chunk(1, offset, b"a")).await.is_ok());
             assert_eq!((written.try_recv().unwrap(), events.try_iter().count()), ("a".into(), told));
         }
         drop(written);
-        assert!(matches!(received.take(&shared, chunk(1, at + 3, b"a")).await, Err(Stop::Disk)));
+        assert!(matches!(received.take(&shared, chunk(1, at + 3, b"a")).await, Err(AttemptError::Disk)));
     }
 
     proptest! {

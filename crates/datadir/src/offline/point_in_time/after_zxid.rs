@@ -12,8 +12,8 @@ use super::{Archive, Past, PastError};
 use crate::offline::zookeeper::Tell;
 
 impl Archive {
-    pub(super) fn after(&self, zxid: Zxid, tell: Tell<'_>) -> Result<Past, PastError> {
-        let (saved, state) = self.newest_up_to(zxid, tell)?;
+    pub(super) fn after(&self, zxid: Zxid, progress: Tell<'_>) -> Result<Past, PastError> {
+        let (saved, state) = self.newest_up_to(zxid, progress)?;
         let mut nearest = state.last_zxid();
         let state: SharedState = Arc::new(RwLock::new(state));
         if nearest < zxid {
@@ -30,18 +30,18 @@ impl Archive {
         if nearest != zxid || state.read().last_zxid() != zxid {
             return Err(PastError::NoTransaction { zxid, nearest: Some(nearest) });
         }
-        Ok(self.tell(saved, state))
+        Ok(self.describe(saved, state))
     }
 
     /// Returns the newest usable snapshot at or before `zxid`. Falls back to an older one if it is corrupt.
-    fn newest_up_to(&self, zxid: Zxid, tell: Tell<'_>) -> Result<(&SavedSnapshot, State), PastError> {
+    fn newest_up_to(&self, zxid: Zxid, progress: Tell<'_>) -> Result<(&SavedSnapshot, State), PastError> {
         let mut snapshots: Vec<&SavedSnapshot> = self.contents.snapshots.iter().collect();
         let (mut before, mut beyond) = (0, snapshots.len());
         let mut damaged = None;
         // The zxid is stored inside each snapshot, so use a binary search to open few of them.
         while before < beyond {
             let middle = before.midpoint(beyond);
-            match self.open_snapshot(snapshots[middle], tell) {
+            match self.open_snapshot(snapshots[middle], progress) {
                 Ok((reader, _directory)) if reader.info().meta.zxid <= zxid.0 => before = middle + 1,
                 Ok(_) => beyond = middle,
                 Err(error @ PastError::Snapshot(_)) => {
@@ -52,7 +52,7 @@ impl Archive {
             }
         }
         for &saved in snapshots[..before].iter().rev() {
-            match self.restore(saved, tell) {
+            match self.restore(saved, progress) {
                 Ok(state) => return Ok((saved, state)),
                 Err(error @ (PastError::Snapshot(_) | PastError::Content(_))) => damaged = Some(error),
                 Err(error) => return Err(error),

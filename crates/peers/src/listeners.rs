@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, spawn_blocking, spawn_local};
 
 use crate::shared::Shared;
-use crate::socket::look_up;
+use crate::socket::resolve_host;
 use crate::{PeerAddress, incoming};
 
 /// Listen backlog of the quorum port.
@@ -22,22 +22,22 @@ pub const BACKLOG: i32 = 128;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The open listeners. They stay open until shutdown, because a peer with a stale membership connects to the old ports.
-pub(crate) struct Listening {
-    open: Rc<Open>,
+pub(crate) struct Listeners {
+    open: Rc<OpenPorts>,
     /// The task that opens additional ports.
     opening: Option<AbortHandle>,
 }
 
-struct Open {
+struct OpenPorts {
     shared: Rc<Shared>,
     ports: RefCell<Vec<(SocketAddr, AbortHandle)>>,
 }
 
-impl Listening {
-    pub fn new(shared: Rc<Shared>, listeners: Vec<std::net::TcpListener>) -> Listening {
-        let open = Rc::new(Open { shared, ports: RefCell::default() });
+impl Listeners {
+    pub fn new(shared: Rc<Shared>, listeners: Vec<std::net::TcpListener>) -> Listeners {
+        let open = Rc::new(OpenPorts { shared, ports: RefCell::default() });
         listeners.into_iter().for_each(|listener| open.add(listener));
-        Listening { open, opening: None }
+        Listeners { open, opening: None }
     }
 
     /// Listens at these addresses as well, as soon as they can be opened.
@@ -61,7 +61,7 @@ impl Listening {
     }
 }
 
-impl Open {
+impl OpenPorts {
     fn add(&self, listener: std::net::TcpListener) {
         let listener =
             TcpListener::from_std(listener).expect("this is a runtime with I/O, and the socket is ready");
@@ -74,7 +74,7 @@ impl Open {
     async fn open_all(self: Rc<Self>, mut closed: Vec<(ListenAddress, bool)>) {
         loop {
             let mut failed = Vec::new();
-            for (address, is_told) in closed {
+            for (address, is_logged) in closed {
                 match self.open(address.clone()).await {
                     Ok(false) => {}
                     Ok(true) => tracing::info!(
@@ -82,7 +82,7 @@ impl Open {
                         "listening for other servers here as well: this is the server's address in the membership"
                     ),
                     Err(error) => {
-                        if !is_told {
+                        if !is_logged {
                             tracing::warn!(
                                 "{error}. This is the server's address in the membership, so other servers \
                                  will connect to it. Retrying, and still listening on the previous address"
@@ -104,9 +104,9 @@ impl Open {
     async fn open(&self, address: ListenAddress) -> Result<bool, ListenError> {
         let found = match &address.host {
             // If the lookup fails, the bind fails too and reports the error.
-            Some(host) => {
-                look_up(&PeerAddress { host: host.clone(), port: address.port }).await.unwrap_or_default()
-            }
+            Some(host) => resolve_host(&PeerAddress { host: host.clone(), port: address.port })
+                .await
+                .unwrap_or_default(),
             None => Vec::new(),
         };
         let is_open = |(open, _): &(SocketAddr, AbortHandle)| {

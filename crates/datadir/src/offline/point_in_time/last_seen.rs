@@ -39,7 +39,7 @@ impl Named {
     }
 }
 
-fn look(state: &State, path: &str) -> Option<Seen> {
+fn probe(state: &State, path: &str) -> Option<Seen> {
     state.lookup(path)?;
     let Named { zxid, time_ms } = Named::of(state);
     Some(Seen { zxid, time_ms, is_newest: true, before_deletion: None })
@@ -49,17 +49,17 @@ fn look(state: &State, path: &str) -> Option<Seen> {
 const DELETION_MS: i64 = 60_000;
 const PAUSE_MS: i64 = 1_000;
 /// Maximum number of znodes to count during the search, which limits it to a few seconds.
-const MOST_COUNTED: usize = 500_000_000;
+const MAX_COUNTED: usize = 500_000_000;
 
 /// Detects the start of a subtree's final deletion.
 #[derive(Default)]
-struct Decline {
+struct DeletionDetector {
     znodes: usize,
     shrunk_ms: i64,
     begin: Option<Named>,
 }
 
-impl Decline {
+impl DeletionDetector {
     /// Records the subtree's size after an entry. `before` is the state before the entry.
     fn add(&mut self, before: Named, time_ms: i64, znodes: usize) {
         if znodes > self.znodes {
@@ -80,10 +80,10 @@ fn before_deletion(
     saved: &SavedSnapshot,
     path: &str,
     seen_ms: i64,
-    tell: Tell<'_>,
+    progress: Tell<'_>,
 ) -> Result<Option<Named>, PastError> {
-    let shared: SharedState = Arc::new(RwLock::new(archive.restore(saved, tell)?));
-    let (mut decline, mut counted) = (Decline::default(), 0);
+    let shared: SharedState = Arc::new(RwLock::new(archive.restore(saved, progress)?));
+    let (mut detector, mut counted) = (DeletionDetector::default(), 0);
     for entry in archive.entries(saved.index + 1).map_while(Result::ok) {
         let before = Named::of(&shared.read());
         replay(&shared, &[entry])?;
@@ -93,16 +93,16 @@ fn before_deletion(
             continue;
         }
         let znodes = state.all_descendants_count(path).map_or(0, |below| below + 1);
-        decline.add(before, time_ms, znodes);
+        detector.add(before, time_ms, znodes);
         counted += znodes;
-        if counted > MOST_COUNTED {
+        if counted > MAX_COUNTED {
             return Ok(None);
         }
         if znodes == 0 && time_ms >= seen_ms {
             break;
         }
     }
-    Ok(decline.begin)
+    Ok(detector.begin)
 }
 
 /// Finds the last state with a znode at `path`, up to the point in time in `options`. Searches the newest snapshot and
@@ -110,7 +110,7 @@ fn before_deletion(
 ///
 /// # Errors
 /// The store cannot be read.
-pub fn find(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Option<Seen>, PastError> {
+pub fn find(options: &PastOptions, path: &str, progress: Tell<'_>) -> Result<Option<Seen>, PastError> {
     let archive = Archive::open(options)?;
     let snapshots = &archive.contents.snapshots;
     let (mut end, mut is_gone_later) = (archive.contents.end(), false);
@@ -119,7 +119,7 @@ pub fn find(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Option<
             end = saved.index;
             continue;
         }
-        let state = match archive.restore(saved, tell) {
+        let state = match archive.restore(saved, progress) {
             Ok(state) => state,
             // Fall back to an older snapshot and replay more of the log.
             Err(PastError::Snapshot(_) | PastError::Content(_)) => continue,
@@ -134,19 +134,19 @@ pub fn find(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Option<
             end = saved.index;
             continue;
         }
-        let mut seen = look(&state, path);
+        let mut seen = probe(&state, path);
         let state: SharedState = Arc::new(RwLock::new(state));
         // Entries after a gap in the log are covered by a later snapshot.
         for entry in archive.entries(saved.index + 1).map_while(Result::ok) {
             if entry.index.0 > end {
                 break;
             }
-            tell(format_args!("searching log entry {} of {end}", entry.index));
+            progress(format_args!("searching log entry {} of {end}", entry.index));
             let is_over = replay_until(&state, &entry, &mut |state| {
                 if is_beyond(state) {
                     return true;
                 }
-                match look(state, path) {
+                match probe(state, path) {
                     Some(found) => seen = Some(found),
                     None => seen.iter_mut().for_each(|seen| seen.is_newest = false),
                 }
@@ -160,7 +160,7 @@ pub fn find(options: &PastOptions, path: &str, tell: Tell<'_>) -> Result<Option<
             let is_newest = seen.is_newest && !is_gone_later;
             let before_deletion = match is_newest {
                 true => None,
-                false => before_deletion(&archive, saved, path, seen.time_ms, tell)?,
+                false => before_deletion(&archive, saved, path, seen.time_ms, progress)?,
             };
             return Ok(Some(Seen { is_newest, before_deletion, ..seen }));
         }
@@ -176,11 +176,11 @@ mod tests {
     #[test]
     fn a_deletion_begins_with_the_first_child_that_goes_for_good() {
         let begin = |entries: &[(i64, usize)]| {
-            let mut decline = Decline::default();
+            let mut detector = DeletionDetector::default();
             for &(time_ms, znodes) in entries {
-                decline.add(Named { zxid: String::new(), time_ms: time_ms - 1 }, time_ms, znodes);
+                detector.add(Named { zxid: String::new(), time_ms: time_ms - 1 }, time_ms, znodes);
             }
-            decline.begin.map(|named| named.time_ms + 1)
+            detector.begin.map(|named| named.time_ms + 1)
         };
         assert_eq!(begin(&[(0, 5), (10, 0)]), Some(10), "at once");
         assert_eq!(begin(&[(0, 5), (10, 4), (20, 4), (30, 2), (40, 0)]), Some(10));

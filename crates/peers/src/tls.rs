@@ -21,16 +21,16 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::greet::GreetError;
+use crate::handshake::HandshakeError;
 use crate::socket::{Encrypted, Stream};
 use crate::tls_error::{between_servers, tls_error};
 
 /// Timeout for a TLS handshake.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a refused server has to read the TLS alert.
 const LINGER: Duration = Duration::from_secs(1);
 /// Poll interval for the key and trust stores. A change takes effect at the second poll.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// Audience of the certificate, for expiry warnings.
 const SHOWN_TO: &str = "other servers";
 
@@ -40,7 +40,7 @@ pub struct PeerTls {
     /// This server connects with TLS.
     connects: bool,
     /// This server also accepts plaintext.
-    pub(crate) takes_plain: bool,
+    pub(crate) accepts_plaintext: bool,
     /// Set if every peer needs a valid certificate.
     pub is_closed: bool,
     pub(crate) names: NameChecks,
@@ -48,8 +48,8 @@ pub struct PeerTls {
     trust_store: Arc<str>,
     keys: Mutex<Keys>,
     watch: Mutex<(Reloader<ServerConfig>, Reloader<ClientConfig>)>,
-    /// [`LOOK_EVERY`], except in tests.
-    pub(crate) look_every: Duration,
+    /// [`RELOAD_INTERVAL`], except in tests.
+    pub(crate) reload_interval: Duration,
     ends: Arc<CertificateEnds>,
 }
 
@@ -85,13 +85,13 @@ impl PeerTls {
         let trust_store = settings.trust_store.as_ref().map(|store| store.path.display().to_string());
         Ok(Some(Arc::new(PeerTls {
             connects: has_tls,
-            takes_plain: is_unified || !has_tls,
+            accepts_plaintext: is_unified || !has_tls,
             is_closed: has_tls && !is_unified && settings.client_auth == ClientAuth::Need,
             names,
             trust_store: trust_store.unwrap_or_default().into(),
             keys: Mutex::new(Keys { accepting: accepting.config, connecting: connecting.config }),
             watch: Mutex::new((of_accepting, of_connecting)),
-            look_every: LOOK_EVERY,
+            reload_interval: RELOAD_INTERVAL,
             ends,
         })))
     }
@@ -120,16 +120,16 @@ impl PeerTls {
 }
 
 /// Handle to the TLS handshake thread. Dropping it stops the thread.
-pub struct Handshakes {
+pub struct TlsHandshaker {
     pub(crate) tls: Arc<PeerTls>,
     thread: Handle,
     /// Never used for sending: the thread exits when this is dropped.
     _stop: oneshot::Sender<()>,
 }
 
-impl Handshakes {
+impl TlsHandshaker {
     /// `None` without TLS.
-    pub fn start(tls: Option<Arc<PeerTls>>) -> io::Result<Option<Handshakes>> {
+    pub fn start(tls: Option<Arc<PeerTls>>) -> io::Result<Option<TlsHandshaker>> {
         let Some(tls) = tls else { return Ok(None) };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let (stop, stopped) = oneshot::channel::<()>();
@@ -139,56 +139,60 @@ impl Handshakes {
         std::thread::Builder::new().name("ostler-peers-tls".to_owned()).spawn(move || {
             let _log = tracing::dispatcher::set_default(&log);
             runtime.block_on(async {
-                let looks = async {
+                let reloads = async {
                     loop {
-                        tokio::time::sleep(watched.look_every).await;
+                        tokio::time::sleep(watched.reload_interval).await;
                         watched.look();
                         watched.ends.warn(SystemTime::now());
                     }
                 };
                 tokio::select! {
-                    () = looks => {}
+                    () = reloads => {}
                     _ = stopped => {}
                 }
             });
         })?;
-        Ok(Some(Handshakes { tls, thread, _stop: stop }))
+        Ok(Some(TlsHandshaker { tls, thread, _stop: stop }))
     }
 
     /// Runs a handshake on the thread. Dropping the future cancels it.
     async fn run(
         &self,
-        handshake: impl Future<Output = Result<Encrypted, GreetError>> + Send + 'static,
-    ) -> Result<Stream, GreetError> {
+        handshake: impl Future<Output = Result<Encrypted, HandshakeError>> + Send + 'static,
+    ) -> Result<Stream, HandshakeError> {
         let (mut sender, done) = oneshot::channel();
         self.thread.spawn(async move {
             let result = tokio::select! {
-                result = timeout(PATIENCE, handshake) => result.unwrap_or(Err(GreetError::SlowHandshake)),
+                result = timeout(TLS_HANDSHAKE_TIMEOUT, handshake) => result.unwrap_or(Err(HandshakeError::TlsTimeout)),
                 () = sender.closed() => return,
             };
             // The caller may have cancelled.
             let _ = sender.send(result);
         });
         // The thread ends only with the server.
-        let encrypted = done.await.map_err(|_| GreetError::Closed)??;
+        let encrypted = done.await.map_err(|_| HandshakeError::Closed)??;
         Ok(Stream::Tls(Box::new(encrypted)))
     }
 }
 
 /// Detects whether an inbound connection uses TLS, and performs the handshake if so.
-pub async fn accept(handshakes: Option<&Handshakes>, stream: TcpStream) -> Result<Stream, GreetError> {
+pub async fn accept(
+    tls_handshaker: Option<&TlsHandshaker>,
+    stream: TcpStream,
+) -> Result<Stream, HandshakeError> {
     let mut first = [0];
-    let peeked = timeout(PATIENCE, stream.peek(&mut first)).await.map_err(|_| GreetError::Silent)?;
+    let peeked =
+        timeout(TLS_HANDSHAKE_TIMEOUT, stream.peek(&mut first)).await.map_err(|_| HandshakeError::Timeout)?;
     if peeked? == 0 {
-        return Err(GreetError::Closed);
+        return Err(HandshakeError::Closed);
     }
     if first != [FIRST_BYTE] {
         // Plaintext is refused only after the Hello, so that the peer receives the reason.
         return Ok(Stream::Plain(stream));
     }
-    let handshakes = handshakes.ok_or(GreetError::UnexpectedTls)?;
+    let tls_handshaker = tls_handshaker.ok_or(HandshakeError::UnexpectedTls)?;
     let (config, trust_store) =
-        (handshakes.tls.keys.lock().accepting.clone(), handshakes.tls.trust_store.clone());
+        (tls_handshaker.tls.keys.lock().accepting.clone(), tls_handshaker.tls.trust_store.clone());
     let handshake = async move {
         match TlsAcceptor::from(config).accept(stream).into_fallible().await {
             Ok(stream) => Ok(Encrypted { stream: stream.into(), side: Side::Server, trust_store }),
@@ -198,19 +202,19 @@ pub async fn accept(handshakes: Option<&Handshakes>, stream: TcpStream) -> Resul
             }
         }
     };
-    handshakes.run(handshake).await
+    tls_handshaker.run(handshake).await
 }
 
 /// Secures a connection to another server, if this server connects with TLS.
 pub async fn connect(
-    handshakes: Option<&Handshakes>,
+    tls_handshaker: Option<&TlsHandshaker>,
     stream: TcpStream,
     address: SocketAddr,
-) -> Result<Stream, GreetError> {
-    let Some(handshakes) = handshakes.filter(|handshakes| handshakes.tls.connects) else {
+) -> Result<Stream, HandshakeError> {
+    let Some(tls_handshaker) = tls_handshaker.filter(|tls_handshaker| tls_handshaker.tls.connects) else {
         return Ok(Stream::Plain(stream));
     };
-    let tls = &handshakes.tls;
+    let tls = &tls_handshaker.tls;
     let (config, trust_store) = (tls.keys.lock().connecting.clone(), tls.trust_store.clone());
     let handshake = async move {
         match TlsConnector::from(config).connect(address.ip().into(), stream).await {
@@ -218,7 +222,7 @@ pub async fn connect(
             Err(error) => Err(failed(&error, Side::Client, &trust_store)),
         }
     };
-    handshakes.run(handshake).await
+    tls_handshaker.run(handshake).await
 }
 
 /// Drains and closes the stream. Closing with unread input would discard the TLS alert.
@@ -234,12 +238,14 @@ async fn linger(mut stream: TcpStream) {
     let _ = timeout(LINGER, reads_out).await;
 }
 
-fn failed(error: &io::Error, side: Side, trust_store: &str) -> GreetError {
+fn failed(error: &io::Error, side: Side, trust_store: &str) -> HandshakeError {
     match tls_error(error) {
-        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => GreetError::TakesNoTls,
-        Some(error) => GreetError::Tls(between_servers(error, side, trust_store)),
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
+            HandshakeError::TlsRejected
+        }
+        Some(error) => HandshakeError::Tls(between_servers(error, side, trust_store)),
         // Only a plaintext port or a stopping server closes without an alert.
-        None if side == Side::Client => GreetError::TakesNoTls,
-        None => GreetError::Closed,
+        None if side == Side::Client => HandshakeError::TlsRejected,
+        None => HandshakeError::Closed,
     }
 }

@@ -53,7 +53,8 @@ pub enum SecretError {
         line: usize,
     },
     /// The file has more secrets than a rotation needs.
-    #[error("{}: more than {MAX_SECRETS_IN_FILE} secrets; remedy: remove those that no server uses any more", .0.display())]
+    #[error("{}: more than {MAX_SECRETS_IN_FILE} secrets; remedy: remove those that no server uses any \
+     more", .0.display())]
     Many(PathBuf),
 }
 

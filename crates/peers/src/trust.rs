@@ -186,13 +186,16 @@ impl Trust {
         let (mine, theirs) = (me.from.server_id, them.from.server_id);
         let reason = match shown {
             None => format!(
-                "server {theirs} ({}) cannot prove that it belongs to the ensemble of server {mine}; remedy: upgrade server \
+                "server {theirs} ({}) cannot prove that it belongs to the ensemble of server {mine}; \
+                 remedy: upgrade server \
                  {theirs}",
                 them.software
             ),
             Some(shown) if shown.has_secret() => format!(
-                "server {theirs} and server {mine} know different secrets, so they do not belong to one ensemble; remedy: \
-                 give both the same quorum.secretFile or quorum.auth settings, or, where there are none, remove the file quorum-secret beside the \
+                "server {theirs} and server {mine} know different secrets, so they do not belong to one \
+                 ensemble; remedy: \
+                 give both the same quorum.secretFile or quorum.auth settings, or, where there are none, \
+                 remove the file quorum-secret beside the \
                  snapshots of the server with the wrong secret and restart it"
             ),
             Some(_) if self.configured.is_empty() => format!(
@@ -201,7 +204,8 @@ impl Trust {
                  {theirs} can be reached there"
             ),
             Some(_) => format!(
-                "server {theirs} knows no secret, and server {mine} has one by quorum.secretFile or quorum.auth; remedy: give \
+                "server {theirs} knows no secret, and server {mine} has one by quorum.secretFile or \
+                 quorum.auth; remedy: give \
                  server {theirs} the same settings and files"
             ),
         };

@@ -14,7 +14,8 @@ use super::{KeeperError, NewDataError, RecoverError};
 pub enum MigrationError {
     /// There are no files.
     #[error(
-        "{} holds no files of ZooKeeper or ClickHouse Keeper; give the dataDir of zoo.cfg, or the directory with Keeper's \
+        "{} holds no files of ZooKeeper or ClickHouse Keeper; give the dataDir of zoo.cfg, or the \
+         directory with Keeper's \
          `snapshots` and `log`", .0.display()
     )]
     NoFiles(PathBuf),
@@ -23,7 +24,8 @@ pub enum MigrationError {
     BothKinds(PathBuf),
     /// There is no snapshot, and the log does not reach back to the beginning.
     #[error(
-        "there is no snapshot, and the log begins with transaction {first}: what came before is missing; import from the \
+        "there is no snapshot, and the log begins with transaction {first}: what came before is missing; \
+         import from the \
          files of another server, or from a backup; --ignore-gaps continues without it"
     )]
     NoBeginning {
@@ -39,7 +41,8 @@ pub enum MigrationError {
     /// There is no log, so transactions after the snapshot would be lost unnoticed.
     #[error(
         "{} holds no transaction log, so everything after the snapshot would be missing; if the log is in another \
-         directory (dataLogDir of zoo.cfg, log_storage_path of Keeper), give it with --log-dir; --ignore-gaps imports the \
+         directory (dataLogDir of zoo.cfg, log_storage_path of Keeper), give it with --log-dir; \
+         --ignore-gaps imports the \
          snapshot alone", .0.display()
     )]
     NoLog(PathBuf),
@@ -58,7 +61,8 @@ pub enum MigrationError {
     Misplaced { file: PathBuf, snapshot_dir: PathBuf, log_dir: PathBuf },
     /// A log is corrupt.
     #[error(
-        "{}: {source}\nThe old server itself would not start from it, or would start without what follows. Import from the \
+        "{}: {source}\nThe old server itself would not start from it, or would start without what follows. \
+         Import from the \
          files of another server of the ensemble{}", file.display(), truncation_advice(file, source)
     )]
     Log {
@@ -68,7 +72,8 @@ pub enum MigrationError {
     },
     /// Transactions are missing.
     #[error(
-        "{}: transaction {next} follows {last}, so some between them are missing; look for a log file that was moved or \
+        "{}: transaction {next} follows {last}, so some between them are missing; look for a log file that \
+         was moved or \
          deleted, or import from the files of another server; --ignore-gaps continues without them, as \
          ZooKeeper would",
         file.display()

@@ -15,7 +15,8 @@ pub enum RecoveryError {
     #[error(transparent)]
     Data(#[from] DataError),
     /// A directory is missing and must not be created.
-    #[error("{} does not exist and datadir.autocreate is false; create it, or correct dataDir or dataLogDir", .0.display())]
+    #[error("{} does not exist and datadir.autocreate is false; create it, or correct dataDir or \
+     dataLogDir", .0.display())]
     Missing(PathBuf),
     /// An import or restore is incomplete, and starting empty would look like data loss.
     #[error(
@@ -32,7 +33,8 @@ pub enum RecoveryError {
     NoServerLines(PathBuf),
     /// A volume of another ensemble is mounted by mistake.
     #[error(
-        "{} has the data of another ensemble (cluster {cluster_id:016x}), which is left unchanged. Remedy: mount this server's \
+        "{} has the data of another ensemble (cluster {cluster_id:016x}), which is left unchanged. Remedy: \
+         mount this server's \
          own volume, or an empty one", dir.display()
     )]
     OtherEnsemble { dir: PathBuf, cluster_id: u64 },
@@ -41,13 +43,15 @@ pub enum RecoveryError {
     TakeOver(Box<MigrationError>),
     /// The fence cannot be written.
     #[error(
-        "cannot keep ZooKeeper from starting on its outdated files: {0}. Remedy: let this server's user write to `version-2`, \
+        "cannot keep ZooKeeper from starting on its outdated files: {0}. Remedy: let this server's user \
+         write to `version-2`, \
          or move that directory away"
     )]
     NoFence(DiskError),
     /// ZooKeeper has written to its files since the take-over.
     #[error(
-        "ZooKeeper has written {} after this server had taken its data over, so each has writes that the other lacks. Remedy: \
+        "ZooKeeper has written {} after this server had taken its data over, so each has writes that the \
+         other lacks. Remedy: \
          stop all servers. To keep ZooKeeper's data, move everything named `ostler*` out of their dataDir \
          and dataLogDir; \
          to keep Ostler's, move `version-2` away", .0.display()
@@ -55,14 +59,17 @@ pub enum RecoveryError {
     ZooKeeperWentOn(PathBuf),
     /// ZooKeeper's files were put beside data that did not come from them.
     #[error(
-        "{} is data of ZooKeeper that is newer than this server's own data, and was never taken over. Remedy: stop all servers. \
-         To use ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; to keep Ostler's, move \
+        "{} is data of ZooKeeper that is newer than this server's own data, and was never taken over. \
+         Remedy: stop all servers. \
+         To use ZooKeeper's data, move everything named `ostler*` out of their dataDir and dataLogDir; to \
+         keep Ostler's, move \
          `version-2` away", .0.display()
     )]
     ZooKeeperDataAppeared(PathBuf),
     /// A standalone server has lost its writes since it took over ZooKeeper's data.
     #[error(
-        "the data that this server has written since it took over that of ZooKeeper is gone. Remedy: bring {SUBDIRECTORY} back, \
+        "the data that this server has written since it took over that of ZooKeeper is gone. Remedy: bring \
+         {SUBDIRECTORY} back, \
          or restore a backup; or remove {}, to start from ZooKeeper's old data again", .0.display()
     )]
     TakenOverAndLost(PathBuf),

@@ -261,7 +261,8 @@ impl fmt::Display for RestoreReport {
         }
         write!(
             f,
-            "Start a server with this dataDir. To make an ensemble of it, start others with empty directories and add each \
+            "Start a server with this dataDir. To make an ensemble of it, start others with empty \
+             directories and add each \
              with `ostler reconfig --add`."
         )
     }

@@ -234,7 +234,10 @@ fn a_change_of_identity_restarts_all_links() {
     one.peers.set_myself(Myself { cluster_id: Some(0xc2), ..myself(1) });
     one.wait_down(2);
     two.wait_down(1);
-    log.wait("refuses this server: server 2 belongs to cluster 00000000000000c1, but server 1 to cluster 00000000000000c2");
+    log.wait(
+        "refuses this server: server 2 belongs to cluster 00000000000000c1, but server 1 to cluster \
+     00000000000000c2",
+    );
     one.peers.set_myself(myself(1));
     one.wait_up(2);
     two.wait_up(1);

@@ -142,7 +142,10 @@ fn a_certificate_of_another_authority_or_past_its_end_is_refused() {
     others.trust(&files.authority);
     let foreign = others.start(2, ONLY_TLS, &others.issue("127.0.0.1"));
     foreign.peers.set_targets(vec![one.target()]);
-    log.wait("closed a connection to the quorum port: the other server's certificate is signed by an authority that is not in");
+    log.wait(
+        "closed a connection to the quorum port: the other server's certificate is signed by an \
+     authority that is not in",
+    );
     log.wait("the other server does not accept this server's certificate");
     let client = files.authority.client("billing", HOUR).unwrap();
     let client = files.start(4, ONLY_TLS, &client);

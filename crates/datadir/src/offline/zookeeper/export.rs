@@ -106,7 +106,8 @@ impl fmt::Display for ExportReport {
         writeln!(f, "  {znodes} znodes ({ephemerals} ephemeral), {sessions} sessions")?;
         write!(
             f,
-            "Start ZooKeeper with a dataDir that holds this version-2 directory; every server of an ensemble needs a copy. \
+            "Start ZooKeeper with a dataDir that holds this version-2 directory; every server of an \
+             ensemble needs a copy. \
              Clients that have been connected to Ostler get new sessions."
         )
     }

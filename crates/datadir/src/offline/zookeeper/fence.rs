@@ -17,7 +17,8 @@ pub(crate) const FENCE: &str = "log.7fffffffffffffff";
 
 /// Must not be empty: ZooKeeper deletes an empty last log and starts.
 const TEXT: &str = "Ostler has taken over this data, and the files in this directory are out of date. This file keeps \
-    ZooKeeper from starting on them.\nTo keep the writes made since, use `ostler export-zookeeper`. To give them up, stop \
+    ZooKeeper from starting on them.\nTo keep the writes made since, use `ostler export-zookeeper`. To \
+    give them up, stop \
     Ostler and remove this file from dataDir and dataLogDir of every server.\n";
 
 /// Writes the fence durably into a `version-2` directory, unless it is there.

@@ -237,12 +237,14 @@ fn build_state(origin: Origin, replayed: Replayed, into: &Path) -> Result<Import
     }
     if hidden > 0 {
         notes.push(format!(
-            "left out /zookeeper/ostler and what is below it ({hidden} znodes): Ostler's servers answer for that path themselves"
+            "left out /zookeeper/ostler and what is below it ({hidden} znodes): Ostler's servers answer \
+             for that path themselves"
         ));
     }
     if locked > 0 {
         notes.push(format!(
-            "{locked} znodes have no access control list in these files: only the super user can use them, or give them one"
+            "{locked} znodes have no access control list in these files: only the super user can use them, \
+             or give them one"
         ));
     }
     for scheme in unknown_schemes {
@@ -311,7 +313,8 @@ impl fmt::Display for ImportReport {
         }
         writeln!(
             f,
-            "  {znodes} znodes ({ephemerals} ephemeral, {} containers, {} with a time to live), {} quotas, {sessions} sessions",
+            "  {znodes} znodes ({ephemerals} ephemeral, {} containers, {} with a time to live), {} quotas, \
+             {sessions} sessions",
             self.containers, self.ttls, self.quotas
         )?;
         let digest = match self.tree_digest_matches {
@@ -336,7 +339,8 @@ impl fmt::Display for ImportReport {
         if let Some((index, term)) = self.log_end {
             writeln!(
                 f,
-                "  the log ends with entry {index} of term {term}: of several servers, import from that with the highest \
+                "  the log ends with entry {index} of term {term}: of several servers, import from that \
+                 with the highest \
                  term, and then the highest entry"
             )?;
         }

@@ -98,7 +98,7 @@ impl fmt::Display for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:", self.store)?;
         if self.clusters.is_empty() {
-            return write!(f, " there are no backups");
+            return write!(f, " no backups found");
         }
         self.clusters.iter().try_for_each(|cluster| write!(f, "\n{cluster}"))
     }
@@ -115,7 +115,7 @@ impl fmt::Display for ClusterListing {
                 Moment(first.created_ms),
                 Moment(*last_ms)
             )?,
-            _ => write!(f, ": there is no snapshot, so nothing can be restored")?,
+            _ => write!(f, ": no snapshot, so nothing can be restored")?,
         }
         for SnapshotListing { index, created_ms, bytes, checked, .. } in snapshots {
             let checked = if *checked { "checked" } else { "not checked" };
@@ -126,7 +126,7 @@ impl fmt::Display for ClusterListing {
             )?;
         }
         for Hole { after, next } in holes {
-            write!(f, "\n  missing: what came after log entry {after} and before {next}")?;
+            write!(f, "\n  missing: log entries after {after} and before {next}")?;
         }
         Ok(())
     }

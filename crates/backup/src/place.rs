@@ -15,12 +15,12 @@ pub struct Listed {
 /// Why a store cannot be used. The text names the place.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
-    #[error("{0} is not there")]
+    #[error("{0} not found")]
     Missing(String),
     #[error("{place}: {source}")]
     Failed { place: String, source: Box<dyn std::error::Error + Send + Sync> },
     /// An answer that did not come.
-    #[error("{place} has not answered within {seconds} s")]
+    #[error("{place}: request timed out after {seconds} s")]
     Slow { place: String, seconds: u64 },
 }
 

@@ -96,8 +96,8 @@ fn without_xml(text: &str) -> String {
 
 /// What to say if nothing but the machine itself could know who this is, and must not be asked.
 fn missing_credentials(settings: &StoreSettings) -> Option<&'static str> {
-    const EXPECTED: &str = "there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-         AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN";
+    const EXPECTED: &str = "no credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+     AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN";
     let ways: [&[&str]; 6] = [
         &["AWS_ACCESS_KEY_ID"],
         &["AWS_SECRET_ACCESS_KEY"],
@@ -111,7 +111,7 @@ fn missing_credentials(settings: &StoreSettings) -> Option<&'static str> {
     } else if settings.is_true("AWS_EC2_METADATA_DISABLED") {
         Some(EXPECTED)
     } else if settings.has(&["AWS_PROFILE"]) || settings.has(&["AWS_SHARED_CREDENTIALS_FILE"]) {
-        Some("files with profiles are not read: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+        Some("AWS profile files are not supported: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
     } else {
         None
     }

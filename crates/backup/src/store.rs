@@ -28,7 +28,8 @@ pub enum StoreError {
     Log { name: String, error: ArchivedLogError },
     /// Entries are missing between those that were archived.
     #[error(
-        "the archived log has no entries between {after} and {next}: it can be followed up to {after}, and again from a later snapshot"
+        "the archived log has no entries between {after} and {next}: restore is possible up to {after}, \
+         and again from a later snapshot"
     )]
     Hole {
         /// The last entry before the hole.
@@ -38,14 +39,14 @@ pub enum StoreError {
     },
     /// Two histories in one folder could not be told apart.
     #[error(
-        "the store has log entries that this server lacks. If it was started from an old copy of its data, have its backups in \
-         another place (ostler.backup.to): what is in this one stays as it is"
+        "the store has log entries that this server lacks. If the server was started from an old copy of \
+         its data, set ostler.backup.to to a new location; the existing backups are left unchanged"
     )]
     OtherHistory,
     /// Clients matter more than backups.
     #[error(
-        "{store} is on the disk of this server's data, which need the {free_mib} MiB that are left: make room there, lower \
-         ostler.backup.keep, or have backups on another disk"
+        "{store} is on the same disk as this server's data, which needs the remaining {free_mib} MiB: \
+         free disk space, lower ostler.backup.keep, or move the backups to another disk"
     )]
     Crowded { store: String, free_mib: u64 },
     /// The copy cannot be written.
@@ -164,7 +165,7 @@ impl Store {
         let indexes =
             log.entries.first().zip(log.entries.last()).map(|(first, last)| (first.index, last.index));
         if indexes != Some((file.first, file.last)) || log.identity.cluster_id != file.cluster_id {
-            return Err(wrong(ArchivedLogError::Damaged("it has other entries than its name says")));
+            return Err(wrong(ArchivedLogError::Damaged("its entries do not match its file name")));
         }
         Ok(log.entries)
     }

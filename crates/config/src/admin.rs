@@ -74,8 +74,8 @@ pub(crate) fn resolve(
     let tls = tls.ok()?;
     if port != 0 && ports(listen, metrics, ensemble).contains(&port) {
         let text = format!(
-            "there is no admin HTTP server: its port, {port}, is one that servers of this ensemble use for something else; \
-             choose another with admin.serverPort"
+            "the admin HTTP server is disabled: servers of this ensemble already use port {port} for \
+             another purpose; choose another with admin.serverPort"
         );
         reader.note("admin.serverPort", text);
         return None;
@@ -111,9 +111,9 @@ fn tls(reader: &mut Reader, stores: Option<&TlsSettings>) -> Result<Option<Admin
         }
         None => {
             let without = if is_forced {
-                "there is no admin HTTP server"
+                "the admin HTTP server is disabled"
             } else {
-                "the admin HTTP server takes no HTTPS"
+                "the admin HTTP server does not accept HTTPS"
             };
             reader.note(name, format!("{name} needs ssl.quorum.keyStore.location: {without}"));
             if is_forced { Err(Reported) } else { Ok(None) }
@@ -128,7 +128,7 @@ fn command_url(reader: &mut Reader) -> String {
     let Some(text) = reader.text(name) else { return usual.to_owned() };
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte);
     if !text.bytes().all(is_plain) {
-        let text = format!("{name}={} counts as {usual}: it is no path", printable(&text));
+        let text = format!("{name}={} is treated as {usual}: not a valid path", printable(&text));
         reader.note(name, text);
         return usual.to_owned();
     }
@@ -141,7 +141,7 @@ fn number(reader: &mut Reader, name: &'static str, range: RangeInclusive<i64>) -
     let Some(text) = reader.text(name) else { return usual };
     java::decode(&text).filter(|number| range.contains(number)).unwrap_or_else(|| {
         let (least, most) = (range.start(), range.end());
-        let text = format!("{name}={} counts as {usual}: it is not from {least} to {most}", printable(&text));
+        let text = format!("{name}={} is treated as {usual}: expected {least} to {most}", printable(&text));
         reader.note(name, text);
         usual
     })

@@ -51,9 +51,8 @@ pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<Ba
     let settings = match &to {
         StoreAddress::Directory(path) => {
             if data_dir.is_some_and(|data_dir| path.starts_with(data_dir)) {
-                let text = format!(
-                    "{to_name} is below dataDir: whatever destroys the data destroys the backups too"
-                );
+                let text =
+                    format!("{to_name} is inside dataDir: if the data is lost, the backups are lost too");
                 reader.note(to_name, text);
             }
             StoreSettings::default()

@@ -91,13 +91,15 @@ pub(crate) fn resolve(
     }
     if lines.is_empty() {
         if around.server_id.is_some() {
-            reader.problem(
-                "server.*",
-                "--id is this server's number among server.N lines, and there are none".to_owned(),
-            );
+            reader
+                .problem("server.*", "--id selects one of the server.N lines, but there are none".to_owned());
         }
         if peer_type == Some(Role::Observer) {
-            reader.note("peerType", "peerType=observer: there are no server lines, so there is nobody to observe; the server runs alone".to_owned());
+            reader.note(
+                "peerType",
+                "peerType=observer is ignored because there are no server lines; the server runs standalone"
+                    .to_owned(),
+            );
         }
         accept_plain_majority(reader, &BTreeMap::new());
         return Ok(None);
@@ -113,8 +115,10 @@ pub(crate) fn resolve(
     check_hosts(reader, &servers, server_id);
     let role = servers[&server_id].role;
     if let Some(stated) = peer_type.filter(|&stated| stated != role) {
-        let text =
-            format!("peerType={stated}, but the line of server.{server_id} says {role}; the line decides");
+        let text = format!(
+            "peerType={stated}, but the line of server.{server_id} says {role}; the server line \
+             takes precedence"
+        );
         reader.note("peerType", text);
     }
     let version = dynamic_file.as_deref().map_or(Zxid(0), dynamic_file::version);
@@ -179,7 +183,7 @@ fn servers(
             None => reader.wrong(name, value, ServerSpec::EXPECTED),
             Some(spec) => {
                 if servers.insert(id, spec).is_some() {
-                    reader.problem(name, format!("{}: server {id} has another line", printable(name)));
+                    reader.problem(name, format!("{}: duplicate line for server {id}", printable(name)));
                 }
             }
         }
@@ -205,7 +209,7 @@ fn check_members(
     let voters = servers.values().filter(|spec| spec.votes()).count();
     let last = servers.last_key_value().map_or_else(String::new, |(id, _)| format!("server.{id}"));
     if voters == 0 {
-        let text = "every server is an observer: nobody could decide; make at least one a participant";
+        let text = "every server is an observer, so there can be no quorum; make at least one a participant";
         reader.problem(&last, text.to_owned());
         return Err(Reported);
     }
@@ -229,7 +233,7 @@ fn check_members(
         if spec.addresses.len() > 1 && !several_addresses {
             reader.problem(
                 &name,
-                format!("{name} has several addresses: that needs multiAddress.enabled=true"),
+                format!("{name} has several addresses, which requires multiAddress.enabled=true"),
             );
             wrong = true;
         }
@@ -238,9 +242,9 @@ fn check_members(
         return Err(Reported);
     }
     if voters == 2 {
-        reader.note(&last, "2 participants survive no failure; 3 survive one".to_owned());
+        reader.note(&last, "2 participants tolerate no failure; 3 tolerate one".to_owned());
     } else if voters.is_multiple_of(2) {
-        let text = format!("{voters} participants survive no more failures than {}", voters - 1);
+        let text = format!("{voters} participants tolerate no more failures than {}", voters - 1);
         reader.note(&last, text);
     }
     Ok(())
@@ -258,12 +262,12 @@ fn check_hosts(reader: &mut Reader, servers: &BTreeMap<ServerId, ServerSpec>, se
         let name = format!("server.{id}");
         if *id == server_id {
             let text = format!(
-                "{name} is this server and should have the name that the others use for it: they cannot be told \
-                 0.0.0.0; quorumListenOnAllIPs=true is how to listen on every interface"
+                "{name} is this server and should use a host name that the other servers can connect to, \
+                 not 0.0.0.0; set quorumListenOnAllIPs=true to listen on every interface"
             );
             reader.note(&name, text);
         } else {
-            reader.problem(&name, format!("{name} is another server: 0.0.0.0 is no address to find it at"));
+            reader.problem(&name, format!("{name} is another server and cannot be reached at 0.0.0.0"));
         }
     }
 }
@@ -293,7 +297,7 @@ fn server_id(
     let (id, source) = match (around.server_id, written) {
         (Some(asked), Some(written)) if asked != written => {
             let text = format!(
-                "--id {asked}, but {} says {written}: the data is server {written}'s",
+                "--id {asked}, but {} says {written}: the data belongs to server {written}",
                 path.display()
             );
             return Err(report(text));
@@ -304,7 +308,8 @@ fn server_id(
             Some((&only, _)) if servers.len() == 1 => return Ok(only),
             _ => {
                 let text = format!(
-                    "{} is missing: expected a file that says which of the server.N lines this server is, or --id N",
+                    "{} is missing: create it with this server's id (the N of its server.N line), or use \
+                     --id N",
                     path.display()
                 );
                 return Err(report(text));
@@ -315,7 +320,8 @@ fn server_id(
         let known: Vec<_> = servers.keys().map(|id| format!("server.{id}")).collect();
         let known = known.join(", ");
         let text = format!(
-            "{source} says this is server {id}, which has no line among {known}; one that is to join has a line too"
+            "{source} says this is server {id}, which has no line among {known}; a joining server also \
+             needs its own line"
         );
         return Err(report(text));
     }

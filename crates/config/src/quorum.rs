@@ -76,13 +76,14 @@ pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
             reader.problem("sslQuorum", text);
         }
         None if security.is_unified => {
-            let text =
-                format!("portUnification has no effect without {key_store}: servers talk in plain text");
+            let text = format!(
+                "portUnification has no effect without {key_store}: connections between servers are not encrypted"
+            );
             reader.note("portUnification", text);
         }
         Some(tls) if tls.trust_store.is_none() && (security.has_tls || security.is_unified) => {
             let text = format!(
-                "{key_store} needs {trust_store}, the file with the authorities that other servers' certificates are checked against"
+                "{key_store} needs {trust_store}, the file with the CA certificates that verify other servers"
             );
             reader.problem(key_store, text);
         }
@@ -113,9 +114,7 @@ fn logins(reader: &mut Reader) -> Option<QuorumLogins> {
     let jaas_file = reader.text("ostler.jaasFile").filter(|path| !path.is_empty());
     let missing = match (&jaas_file, servers_demand) {
         _ if !is_enabled => return None,
-        (Some(_), true) if reader.text("quorum.secretFile").is_some() => {
-            "it is replaced by quorum.secretFile"
-        }
+        (Some(_), true) if reader.text("quorum.secretFile").is_some() => "quorum.secretFile takes precedence",
         (Some(jaas_file), true) => {
             return Some(QuorumLogins { jaas_file: jaas_file.into(), learner, server: sections });
         }
@@ -123,8 +122,8 @@ fn logins(reader: &mut Reader) -> Option<QuorumLogins> {
         (_, false) => "quorum.auth.serverRequireSasl is not true",
     };
     let text = format!(
-        "{enabled} has no effect, since {missing}: servers prove to each other that they know a secret, on which they agree by \
-         themselves or which quorum.secretFile names"
+        "{enabled} has no effect, since {missing}: servers authenticate with a shared secret, which they \
+         generate or read from quorum.secretFile"
     );
     reader.note(enabled, text);
     None

@@ -112,12 +112,12 @@ impl<'a> Reader<'a> {
         match table::find(&given.key).map(|setting| setting.name) {
             Some("server.*" | "group.*" | "weight.*") => self.add(given),
             Some("version") => {
-                let text =
-                    "version: it belongs into the name of this file, after the last dot; remove the line";
+                let text = "version: the version belongs in the name of this file, after the last dot; remove \
+                     the line";
                 self.problem_at(given.origin, text.to_owned());
             }
             _ => {
-                let text = format!("{}: only server.N lines belong into this file", printable(&given.key));
+                let text = format!("{}: only server.N lines are allowed in this file", printable(&given.key));
                 self.problem_at(given.origin, text);
             }
         }
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
             && let Some(line) = earlier.line()
             && earlier.is_same_file(given.origin)
         {
-            self.note_at(given.origin, format!("{name} replaces line {line}, which sets it too"));
+            self.note_at(given.origin, format!("{name} overrides the value on line {line}"));
         }
         self.given.insert(name, given);
     }
@@ -206,14 +206,14 @@ impl<'a> Reader<'a> {
         let unknown = std::mem::take(&mut self.unknown);
         let more = unknown.len().saturating_sub(MAX_PROBLEMS_SHOWN);
         for given in unknown.iter().take(MAX_PROBLEMS_SHOWN) {
-            let mut text = format!("{}: unknown setting, without effect", printable(&given.key));
+            let mut text = format!("{}: unknown setting, ignored", printable(&given.key));
             if let Some(near) = table::near(&given.key) {
                 text.push_str(&format!("; did you mean {near}?"));
             }
             self.note_at(given.origin, text);
         }
         if more > 0 {
-            self.note_at(Origin::BuiltIn, format!("{more} more settings are unknown and without effect"));
+            self.note_at(Origin::BuiltIn, format!("{more} more settings are unknown and ignored"));
         }
     }
 
@@ -334,7 +334,7 @@ impl<'a> Reader<'a> {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         let is_on = value.eq_ignore_ascii_case("true");
         if !is_on && !value.eq_ignore_ascii_case("false") {
-            self.counts_as(name, &value, "false", "only true switches it on");
+            self.counts_as(name, &value, "false", "only true enables it");
         }
         is_on
     }
@@ -343,14 +343,17 @@ impl<'a> Reader<'a> {
     pub(crate) fn yes(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         if !["yes", "no", "false"].contains(&value.as_str()) {
-            self.counts_as(name, &value, "no", "only yes switches it on");
+            self.counts_as(name, &value, "no", "only yes enables it");
         }
         value == "yes"
     }
 
     /// Notes a value that ZooKeeper takes for another one.
     fn counts_as(&mut self, name: &'static str, value: &str, counted: &str, why: &str) {
-        self.note(name, format!("{} counts as {counted}, as in ZooKeeper: {why}", assignment(name, value)));
+        self.note(
+            name,
+            format!("{} is treated as {counted}, as in ZooKeeper: {why}", assignment(name, value)),
+        );
     }
 
     /// A time in hours, or with a unit.
@@ -387,7 +390,7 @@ impl<'a> Reader<'a> {
         let value = self.text(name)?;
         let number = java::decode(&value);
         if number.is_none() {
-            self.counts_as(name, &value, default(name), "it is no number");
+            self.counts_as(name, &value, default(name), "not a number");
             return None;
         }
         self.in_range(name, &value, number, range)
@@ -402,7 +405,7 @@ impl<'a> Reader<'a> {
     /// Raises `value` to `least`, saying so.
     pub(crate) fn at_least(&mut self, name: &'static str, value: i64, least: i64) -> i64 {
         if value < least {
-            self.note(name, format!("{name}={value} counts as {least}, the least there is"));
+            self.note(name, format!("{name}={value} is treated as {least}, the minimum"));
         }
         value.max(least)
     }
@@ -410,7 +413,7 @@ impl<'a> Reader<'a> {
     /// Raises no objection to a value above `most`, but uses `most` and notes it.
     pub(crate) fn at_most(&mut self, name: &'static str, value: i64, most: i64) -> i64 {
         if value > most {
-            self.note(name, format!("{name}={value} counts as {most}, the most there is"));
+            self.note(name, format!("{name}={value} is treated as {most}, the maximum"));
         }
         value.min(most)
     }

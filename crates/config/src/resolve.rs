@@ -128,7 +128,7 @@ fn client_address(
             // Every interface agrees with any of them.
             let same_host = host.is_none() || line.host.is_none() || host == line.host;
             if port != line.port || !same_host {
-                let text = format!("clientPort and the server line disagree: the latter says {line}");
+                let text = format!("clientPort and the server line disagree: the server line has {line}");
                 reader.problem("clientPort", text);
             }
             Ok(Some(ListenAddress { host: host.or(line.host), port }))
@@ -142,7 +142,10 @@ fn client_address(
         }
         (None, _) if reader.text("secureClientPort").is_some() => Ok(None),
         (None, _) => {
-            reader.missing("clientPort", "nobody could connect; expected clientPort=2181 or the like");
+            reader.missing(
+                "clientPort",
+                "clients cannot connect without it; add a line such as clientPort=2181",
+            );
             Err(Reported)
         }
     }
@@ -168,8 +171,8 @@ fn host(reader: &mut Reader, name: &'static str) -> Result<Option<String>, Repor
     let Some(text) = reader.text(name) else { return Ok(None) };
     if text.is_empty() {
         let text = format!(
-            "{name} is empty, which means {THIS_MACHINE}, as in ZooKeeper: nobody on another machine can connect; remove \
-             the line to listen on every interface"
+            "{name} is empty, which means {THIS_MACHINE}, as in ZooKeeper: remote clients cannot connect; \
+             remove the line to listen on every interface"
         );
         reader.note(name, text);
         return Ok(Some(THIS_MACHINE.to_owned()));
@@ -204,7 +207,7 @@ fn listen(
         [("linearizableClientPort", port_of(&linearizable)), ("secureClientPort", port_of(&secure))]
     {
         if let Some(port) = port.filter(|&port| Some(port) == client_port) {
-            reader.problem(name, format!("{name}={port} is the client port; it must be another one"));
+            reader.problem(name, format!("{name}={port} is the client port; choose a different port"));
         }
     }
     Some(ListenConfig {
@@ -240,8 +243,8 @@ fn throttle(reader: &mut Reader) -> Option<ConnectionThrottle> {
     let (needed, most) = (u64::from(cost(renew).get()), throttle.capacity());
     if needed > most {
         let text = format!(
-            "connection_throttle_tokens={tokens}: no client could ever come back with its session, which costs {needed} \
-             tokens (connection_throttle_renew_session_weight) of {most} at most"
+            "connection_throttle_tokens={tokens}: no client could reconnect to its session, which costs \
+             {needed} tokens (connection_throttle_renew_session_weight) while the bucket holds {most}"
         );
         reader.problem("connection_throttle_tokens", text);
     }
@@ -251,7 +254,10 @@ fn throttle(reader: &mut Reader) -> Option<ConnectionThrottle> {
 fn data(reader: &mut Reader) -> Option<DataConfig> {
     let data_dir = directory(reader, "dataDir");
     if data_dir.is_none() {
-        reader.missing("dataDir", "expected dataDir=/path/to/data, where everything acknowledged is kept");
+        reader.missing(
+            "dataDir",
+            "expected dataDir=/path/to/data, the directory for the server's persistent data",
+        );
     }
     // One directory under two names must not be locked twice.
     let data_log_dir = directory(reader, "dataLogDir")
@@ -307,8 +313,8 @@ fn segment_bytes(reader: &mut Reader) -> NonZeroU64 {
     let mut kib = reader.system_number("preAllocSize", i64::MIN..=i64::MAX);
     if kib <= 0 {
         kib = 65536;
-        let text =
-            "preAllocSize cannot switch preallocation off, the log is made of segments; the default is used";
+        let text = "preAllocSize cannot disable preallocation, because the log consists of fixed-size segments; \
+             the default is used";
         reader.note("preAllocSize", text.to_owned());
     }
     let kib = reader.at_least("preAllocSize", kib, MIN_SEGMENT_KIB);
@@ -325,10 +331,14 @@ fn sessions(reader: &mut Reader) -> Option<SessionConfig> {
     let timeouts = min.zip(max).and_then(|(min, max)| {
         if min > max {
             let text = format!(
-                "minSessionTimeout {min} ms is above maxSessionTimeout {max} ms (unset, they are 2 and 20 times \
-                 tickTime)"
+                "minSessionTimeout {min} ms is above maxSessionTimeout {max} ms (the defaults are 2 and \
+                 20 times tickTime)"
             );
-            let name = if reader.text("minSessionTimeout").is_some() { "minSessionTimeout" } else { "maxSessionTimeout" };
+            let name = if reader.text("minSessionTimeout").is_some() {
+                "minSessionTimeout"
+            } else {
+                "maxSessionTimeout"
+            };
             reader.problem(name, text);
         }
         SessionTimeouts::new(min, max)
@@ -388,8 +398,8 @@ fn elections(reader: &mut Reader) -> ElectionTiming {
     let heartbeat = reader.number("ostler.heartbeatTicks", 1..=500);
     if heartbeat * 2 > election {
         let text = format!(
-            "ostler.heartbeatTicks={heartbeat} leaves no heartbeat to lose: expected at most half of \
-             ostler.electionTicks, which is {election}"
+            "ostler.heartbeatTicks={heartbeat} lets one lost heartbeat trigger an election: expected at \
+             most half of ostler.electionTicks, which is {election}"
         );
         let name = "ostler.heartbeatTicks";
         let name = if reader.text(name).is_some() { name } else { "ostler.electionTicks" };
@@ -409,9 +419,9 @@ fn warn_of_short_sessions(reader: &mut Reader, timeouts: SessionTimeouts, electi
     if third_ms < election_ms {
         let set = reader.text("minSessionTimeout").is_some();
         let text = format!(
-            "a session timeout of {} ms, the shortest granted, is too short to outlast every election: a third of it, \
-             {third_ms} ms, is less than the {election_ms} ms an election may take, and such a client may lose its \
-             connection to it; minSessionTimeout={} fits",
+            "the minimum session timeout of {} ms is too short to outlast every election: a third of it, \
+             {third_ms} ms, is less than the {election_ms} ms an election may take, so such a client may \
+             be disconnected; set minSessionTimeout={}",
             timeouts.min_ms(),
             election_ms * 3
         );
@@ -513,7 +523,7 @@ fn metrics(reader: &mut Reader) -> Option<MetricsConfig> {
         }
         MetricsConfig::NO_PROVIDER => {}
         MetricsConfig::NULL_PROVIDER => {
-            reader.note(name, format!("{name}={class}: the word mntr shows metrics all the same"));
+            reader.note(name, format!("{name}={class}: the mntr command still shows metrics"));
         }
         _ => {
             let known = [

@@ -81,12 +81,12 @@ pub(crate) fn resolve(reader: &mut Reader) -> Option<SaslConfig> {
     ];
     let others = others.into_iter().filter(|&(_, is_set)| is_set).map(|(name, _)| name);
     for name in super_users.iter().map(|(name, _)| name.as_str()).chain(others) {
-        reader.note(name, format!("{name} has no effect without ostler.jaasFile: nobody logs in by SASL"));
+        reader.note(name, format!("{name} has no effect without ostler.jaasFile: SASL is disabled"));
     }
     for (name, _) in reader.given_for("authProvider.*").into_iter().filter(|(_, class)| class == PROVIDER) {
         let text = format!(
-            "{name}={PROVIDER} is refused: ostler.jaasFile is missing, and clients that should log in could not; set it to the \
-             file that Java's option java.security.auth.login.config names, or remove the provider"
+            "{name}={PROVIDER} is refused: ostler.jaasFile is missing, so SASL clients could not log in; \
+             set it to the file of the Java option java.security.auth.login.config, or remove the provider"
         );
         reader.problem(&name, text);
     }
@@ -98,7 +98,7 @@ fn exact_switch(reader: &mut Reader, name: &'static str) -> bool {
     let is_on = reader.system_switch(name);
     let is_exact = reader.text(name).as_deref() == Some("true");
     if is_on && !is_exact {
-        reader.note(name, format!("{name} counts as false, as in ZooKeeper: write true in small letters"));
+        reader.note(name, format!("{name} is treated as false, as in ZooKeeper: write true in lower case"));
     }
     is_exact
 }
@@ -127,26 +127,24 @@ pub fn required(reader: &mut Reader, [has_digest, has_sasl, has_x509]: [bool; 3]
     for scheme in &schemes {
         match scheme.as_str() {
             "sasl" if !has_sasl => {
-                let text = format!(
-                    "{name}: nobody could log in by SASL; set ostler.jaasFile to the file with the users"
-                );
+                let text =
+                    format!("{name}: SASL is not configured; set ostler.jaasFile to the file with the users");
                 reader.problem(name, text);
             }
             "digest" if !has_digest => {
-                let text = format!(
-                    "{name}: DigestAuthenticationProvider.enabled=false switches the scheme digest off"
-                );
+                let text =
+                    format!("{name}: DigestAuthenticationProvider.enabled=false disables the digest scheme");
                 reader.problem(name, text);
             }
             "x509" if !has_x509 => {
                 let text = format!(
-                    "{name}: no client could show a certificate; set secureClientPort and its ssl settings, with ssl.clientAuth=want \
-                     or need"
+                    "{name}: client certificates are not enabled; set secureClientPort and its ssl \
+                     settings, with ssl.clientAuth=want or need"
                 );
                 reader.problem(name, text);
             }
             "sasl" | "digest" | "x509" | "ip" => {}
-            _ => reader.wrong(name, scheme, "sasl, x509, digest or ip, or several of them with commas"),
+            _ => reader.wrong(name, scheme, "sasl, x509, digest or ip, or a comma-separated list of them"),
         }
     }
     schemes

@@ -17,7 +17,7 @@ const QUOTES: [char; 8] = ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '
 /// The first slip in a value, if there is one.
 pub fn find(value: &str) -> Option<Slip<'_>> {
     if let Some(start) = comment(value) {
-        let text = "a comment needs a line of its own, which begins with #";
+        let text = "a comment must be on its own line, starting with #";
         return Some(Slip { text, meant: value[..start].trim_end() });
     }
     if value.starts_with(QUOTES) || value.ends_with(QUOTES) {
@@ -44,11 +44,11 @@ pub fn path(path: &str) -> Option<&'static str> {
     let mut start = path.chars();
     let is_drive = start.next().is_some_and(|c| c.is_ascii_alphabetic()) && start.next() == Some(':');
     if path.starts_with('~') {
-        Some("nothing replaces ~ here, it would be a directory below the current one; write the whole path")
+        Some("~ is not expanded and would name a subdirectory of the current directory; use the full path")
     } else if path.starts_with('$') || path.contains("${") {
-        Some("nothing replaces variables here, it would be a directory of that name; write the whole path")
+        Some("variables are not expanded and would become part of the directory name; use the full path")
     } else if is_drive {
-        Some("a Windows path would be a directory below the current one; write one of this machine")
+        Some("a Windows path would name a subdirectory of the current directory; use a path on this machine")
     } else {
         None
     }
@@ -61,7 +61,7 @@ pub(crate) fn left_behind(name: &str, value: &str) -> String {
         return String::new();
     }
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    format!("; earlier starts have left data in {}: move it to the right place", path.display())
+    format!("; earlier runs have left data in {}: move it to the intended directory", path.display())
 }
 
 #[cfg(test)]

@@ -69,8 +69,8 @@ pub(crate) fn resolve(reader: &mut Reader, has_port: bool) -> Option<ClientTls> 
     }
     if trust_store.is_none() && *client_auth != ClientAuth::None {
         let text = format!(
-            "{port} needs ssl.trustStore.location, the file with the authorities that clients' certificates are checked \
-             against, or ssl.clientAuth=none"
+            "{port} needs ssl.trustStore.location, the file with the CA certificates that verify clients, \
+             or ssl.clientAuth=none"
         );
         reader.problem(port, text);
     }

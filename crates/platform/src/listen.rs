@@ -78,7 +78,8 @@ fn remedy(port_use: PortUse, error: &Error) -> String {
     match error.kind() {
         ErrorKind::AddrInUse if matches!(port_use, PortUse::Admin) => {
             format!(
-                "another program is running there: choose another port with {port}, or set admin.enableServer=false"
+                "another program is using this port: choose another port with {port}, or set \
+                 admin.enableServer=false"
             )
         }
         ErrorKind::AddrInUse => {
@@ -98,8 +99,8 @@ fn remedy(port_use: PortUse, error: &Error) -> String {
 fn other_number(member: Option<ServerId>, error: &Error) -> String {
     match (member, error.kind()) {
         (Some(id), ErrorKind::AddrInUse | ErrorKind::AddrNotAvailable) => format!(
-            ". Or this is not server {id}, as myid in dataDir or --id says: if myid was copied from that server, write this \
-             server's own number into it"
+            ". Also check that this is server {id}, as set by myid in dataDir or --id: if myid was copied \
+             from that server, write this server's own id into it"
         ),
         _ => String::new(),
     }
@@ -136,7 +137,8 @@ pub fn bind(
                 %address,
                 error = %source,
                 attempts = attempts.map_or(0, NonZeroU32::get),
-                "cannot listen there yet, trying again every second (electionPortBindRetry; 0 is without end)"
+                "cannot listen on this address yet, retrying every second (electionPortBindRetry; 0 is \
+                 unlimited)"
             );
         }
         std::thread::sleep(PAUSE);

@@ -152,7 +152,7 @@ impl<W: Write> Write for Output<W> {
             // Waits its turn like any other, or is dropped like any other and counted next time.
             tracing::warn!(
                 lines = dropped - self.told,
-                "log lines were dropped: nobody takes them as fast as they come"
+                "log lines were dropped: standard error is not being read fast enough"
             );
             self.told = dropped;
         }

@@ -58,17 +58,17 @@ impl CertificateEnds {
             if seconds_left < 0 {
                 tracing::error!(
                     certificate = subject,
-                    "the certificate for {peers} has ended, and they refuse it: renew it"
+                    "the certificate for {peers} has expired and they will refuse it: renew it"
                 );
             } else if days >= 2 {
                 tracing::warn!(
                     certificate = subject,
-                    "the certificate for {peers} ends in {days} days: renew it"
+                    "the certificate for {peers} expires in {days} days: renew it"
                 );
             } else {
                 tracing::warn!(
                     certificate = subject,
-                    "the certificate for {peers} ends in {hours} hours: renew it"
+                    "the certificate for {peers} expires in {hours} hours: renew it"
                 );
             }
         }

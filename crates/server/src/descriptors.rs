@@ -27,8 +27,8 @@ pub(crate) fn for_clients(config: &ServerConfig, workers: usize) -> Option<usize
         tracing::warn!(
             limit,
             clients = places,
-            "few clients can be connected at a time: this process may have no more open files; raise the hard limit \
-             (ulimit -Hn, LimitNOFILE= of a systemd unit, --ulimit nofile= of a container)"
+            "the open file limit allows only a few client connections; raise the hard limit (ulimit -Hn, \
+             LimitNOFILE= of a systemd unit, --ulimit nofile= of a container)"
         );
     }
     Some(places)

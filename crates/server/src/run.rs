@@ -55,7 +55,7 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
     phase.store(STOPPED, Ordering::Relaxed);
     handle.close();
     if watcher.join().is_err() {
-        tracing::error!("the thread that watches for signals had panicked");
+        tracing::error!("the signal handling thread panicked");
     }
     log_rate_limit::finish();
     tracing::info!("stopped");
@@ -67,7 +67,8 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
 fn forbid_core_dumps() {
     let maximum = getrlimit(Resource::Core).maximum;
     if let Err(error) = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum }) {
-        tracing::warn!(%error, "after a crash, a core dump could have keys and passwords in it: ulimit -c 0 prevents that");
+        tracing::warn!(%error, "failed to disable core dumps, which could contain keys and passwords; run \
+         ulimit -c 0 before starting the server");
     }
 }
 
@@ -98,7 +99,7 @@ const STOPPED: u8 = 3;
 fn on_signal(signal: i32, phase: &AtomicU8, first: &Sender<i32>) {
     match phase.load(Ordering::Relaxed) {
         STARTING => {
-            tracing::info!(signal, "stopped before it served; the data is as it was");
+            tracing::info!(signal, "stopped during startup; the data is unchanged");
             ostler_platform::process::exit(ostler_platform::process::EXIT_SUCCESS);
         }
         SERVING => {
@@ -142,7 +143,7 @@ impl StartMessage {
             tracing::info!(%address, "serving linearizable reads");
         }
         if let Some(address) = server.metrics_address() {
-            tracing::info!(%address, path = "/metrics", "serving metrics over plain HTTP, to whoever can reach it");
+            tracing::info!(%address, path = "/metrics", "serving metrics over plain HTTP, without authentication");
         }
         let here = reachable(address);
         let absolute = |path: &std::path::Path| {
@@ -191,8 +192,8 @@ fn member(ensemble: &EnsembleConfig, security: &QuorumSecurity) -> String {
     let is_unified = security.is_unified && security.tls.is_some();
     let how = match (security.has_tls, is_unified) {
         (true, false) => "with TLS",
-        (_, true) => "with TLS or in plain text: shield it from others",
-        (false, false) => "in plain text: shield it from others",
+        (_, true) => "with TLS or in plain text: restrict access to it",
+        (false, false) => "in plain text: restrict access to it",
     };
     format!(
         "server {} of {} ({}); port {port} is for the other servers, {how}",

@@ -428,7 +428,7 @@ impl Server {
         self.rest.push(spawn("segments", move || {
             spares.run(|news| match news {
                 Some(error) => {
-                    tracing::warn!(%error, "cannot prepare the next log segment, trying on");
+                    tracing::warn!(%error, "cannot prepare the next log segment, retrying");
                     room.for_log(error.obstacle());
                 }
                 None => tracing::info!("the next log segment can be prepared again"),
@@ -477,7 +477,7 @@ impl Server {
             // The data was lost for a while, and the ensemble still has this server with it.
             let data_dir = self.data.snapshot_dir().parent();
             if let Some(Err(error)) = data_dir.map(lost_data::forget) {
-                tracing::warn!(%error, "the next start will not know that the data can be used again");
+                tracing::warn!(%error, "failed to record that the data is usable again; the next start will still treat it as lost");
             }
         }
         is_serving
@@ -560,6 +560,6 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<Jo
 fn join(thread: JoinHandle<()>) {
     if thread.join().is_err() {
         // Reached only in a program that has not called `abort_on_panic`.
-        tracing::error!("a thread of the server had panicked");
+        tracing::error!("a server thread panicked");
     }
 }

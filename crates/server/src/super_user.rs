@@ -28,7 +28,7 @@ pub(crate) fn appoint(config: &mut ServerConfig, is_local: bool) -> Option<PathB
             Some(file)
         }
         Err(error) => {
-            tracing::warn!(file = %file.display(), %error, "there is no super user: its password cannot be used");
+            tracing::warn!(file = %file.display(), %error, "the super user is disabled: cannot use its password file");
             None
         }
     }
@@ -41,7 +41,7 @@ fn identity(file: &Path) -> io::Result<String> {
         opened => opened?,
     };
     if opened.metadata()?.mode() & 0o077 != 0 {
-        let text = "others may read it; take that from them with chmod 600, or remove it and start again";
+        let text = "the file is accessible to other users; run chmod 600 on it, or remove it, and restart";
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
     }
     let mut text = String::new();

@@ -127,7 +127,7 @@ const SECTIONS: [(&str, &[Setting]); 7] = [
     ("TLS between servers", quorum_tls::SETTINGS),
     ("Access, admin and audit", security::SETTINGS),
     ("Ensemble", ensemble::SETTINGS),
-    ("Ostler's own", own::SETTINGS),
+    ("Ostler-specific settings", own::SETTINGS),
 ];
 
 /// The table in the order of the documentation: heading and rows.

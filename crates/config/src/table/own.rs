@@ -7,150 +7,199 @@ pub(super) const SETTINGS: &[Setting] = &[
         "takeOverZooKeeper",
         "false",
         "true/false",
-        "a server without data takes over what Apache ZooKeeper has in dataDir and dataLogDir, and keeps ZooKeeper from starting there again. See [taking over a volume](migration.md#take-over-a-volume)",
+        "Makes a server without data import Apache ZooKeeper's data from `dataDir` and `dataLogDir`, and \
+         prevents ZooKeeper from starting there again. See [taking over a \
+         volume](migration.md#take-over-a-volume).",
     ),
     honoured(
         "ostler.takeOverLogDir",
         "(dataLogDir)",
         "path",
-        "ZooKeeper's dataLogDir, if this server keeps its own log in another directory",
+        "Specifies ZooKeeper's `dataLogDir` for a takeover, if this server keeps its own log in a \
+         different directory.",
     ),
     honoured(
         "ostler.rootOwners",
         "(none)",
         "names",
-        "SASL users, separated by commas. In a new, empty tree only they have permissions on `/`, `/zookeeper` and `/zookeeper/quota`. Existing data keeps its ACLs",
+        "Lists SASL users, separated by commas. In a new, empty tree only these users have permissions on \
+         `/`, `/zookeeper` and `/zookeeper/quota`. Existing data keeps its ACLs.",
     ),
     honoured(
         "linearizableClientPort",
         "(none)",
         "port",
-        "one more client port, on the same host, whose reads are linearizable: each waits until this server has everything acknowledged before it; 0 takes any free port and logs it",
+        "Opens an additional client port, on the same host, with linearizable reads: each read waits \
+         until this server has applied all previously acknowledged writes. 0 selects a free port and logs \
+         it.",
     ),
     honoured(
         "ostler.tickMs",
         "50",
         "ms",
-        "unit of the next two settings, 1 to 10000; the same on every server. tickTime has no part in elections",
+        "Sets the tick length for `ostler.electionTicks` and `ostler.heartbeatTicks`, from 1 to 10000. \
+         Use the same value on every server. `tickTime` does not affect elections.",
     ),
     honoured(
         "ostler.electionTicks",
         "8",
         "ticks",
-        "a server calls an election after this time without a leader, and up to as much again at random; 2 to 1000. With slow disks or long distances the servers wait longer by themselves. A leader whose process dies is replaced sooner, because its connections close",
+        "Sets the election timeout, from 2 to 1000. A server starts an election after a random one to two \
+         times this long without a leader. The timeout grows automatically with slow disks or high \
+         network latency. A leader whose process crashes is replaced sooner, because its connections \
+         close.",
     ),
     honoured(
         "ostler.heartbeatTicks",
         "2",
         "ticks",
-        "how often a leader sends a heartbeat; at most half of ostler.electionTicks",
+        "Sets the interval between the leader's heartbeats. Must be at most half of `ostler.electionTicks`.",
     ),
     honoured(
         "ostler.snapshotBytesPerSecond",
         "104857600",
         "bytes/s",
-        "limit for the snapshots that this server sends to servers that lag, all of them together, and once more each for `ostler snapshot save` and for backups; 0 is no limit",
+        "Limits the total bandwidth for sending snapshots to lagging servers. The same limit applies \
+         separately to `ostler snapshot save` and to backups. 0 disables the limit.",
     ),
     honoured(
         "ostler.memoryLimit",
         "(the container's, or the machine's)",
         "bytes",
-        "the most memory that this server uses, also with a unit (`512M`, `2G`). Near this, or near the limit of its container, [the tree must not grow](operations.md#memory). 0 is no limit at all",
+        "Sets the maximum memory of this server. Accepts a unit (`512M`, `2G`). Near this limit or the \
+         container's, [writes that grow the tree are refused](operations.md#memory). 0 disables both \
+         checks.",
     )
     .alias(&["memoryLimit"]),
     honoured(
         "quorum.secretFile",
         "(none)",
         "path",
-        "file with a secret of at least 32 characters, the same on every server, that servers prove to each other that they know. Without it they agree on one by themselves. [Between servers](security.md#between-servers) tells more",
+        "Specifies a file with the shared secret that authenticates servers to each other. The secret \
+         must have at least 32 characters and be the same on every server. If unset, the servers agree on \
+         a secret automatically. See [between servers](security.md#between-servers).",
     ),
     honoured(
         "ostler.sessionExpiriesPerSecond",
         "0",
         "sessions/s",
-        "limit for the sessions that expire in a second while this server leads, up to a twentieth of it at once; 0 is no limit. See [many sessions are about to expire](troubleshooting.md#many-sessions-are-about-to-expire), also for the next two",
+        "Limits the rate of session expiries, with bursts of up to a twentieth of the value. 0 disables \
+         the limit. Only the leader's value applies. See [many sessions are about to \
+         expire](troubleshooting.md#many-sessions-are-about-to-expire), which also covers the next two \
+         settings.",
     ),
     honoured(
         "ostler.sessionTimeoutJitterPercent",
         "0",
         "percent",
-        "while this server leads, each session expires later by up to this share of its timeout, 0 to 100",
+        "Delays each session's expiry by up to this percentage of its timeout, from 0 to 100. Only the \
+         leader's value applies.",
     ),
     honoured(
         "ostler.sessionExpiryAlarmPercent",
         "20",
         "percent",
-        "a leader raises an alarm when this share of all sessions, 0 to 100, has less than a third of the timeout left; 0 is no alarm",
+        "Raises an alarm when this percentage of all sessions, from 0 to 100, has less than a third of \
+         its timeout left. 0 disables the alarm. Only the leader's value applies.",
     ),
     honoured(
         "ostler.admins",
         "(none)",
         "scheme:id,...",
-        "users who may read the [records of sessions](troubleshooting.md#why-did-my-session-expire), besides the super user, as in an ACL: digest:user:hash, sasl:user, x509:name, ip:address/bits, world:anyone",
+        "Lists the identities that may read [session \
+         records](troubleshooting.md#why-did-my-session-expire), besides the super user. Uses ACL syntax: \
+         `digest:user:hash`, `sasl:user`, `x509:name`, `ip:address/bits` or `world:anyone`.",
     ),
     honoured(
         "ostler.http.anonymousZnodes",
-        "(false; true in ensembles founded before 0.3.0)",
+        "(false; true in ensembles created before 0.3.0)",
         "true/false",
-        "other machines may use znodes [over HTTP](security.md#the-http-port) without a verified identity, if the plain client port would serve them",
+        "Allows remote clients to access znodes [over HTTP](security.md#the-http-port) without a verified \
+         identity, provided that the plaintext client port would accept them.",
     ),
     honoured(
         "ostler.jaasFile",
         "(none)",
         "path",
-        "the file with the users who [log in by SASL](security.md#logins-by-sasl), which Apache ZooKeeper gets as an option of Java; the same users on every server",
+        "Specifies the JAAS file with the users for [SASL authentication](security.md#logins-by-sasl), \
+         which Apache ZooKeeper takes as a Java option. Every server must have the same users.",
     )
     .alias(&["java.security.auth.login.config"]),
     honoured(
         "ostler.availabilityZone",
         "(none)",
         "text",
-        "the zone in which this server is, for ClickHouse, which can prefer servers in its own",
+        "Sets this server's availability zone. ClickHouse can prefer servers in its own zone.",
     ),
     honoured(
         "ostler.audit.file",
         "(zookeeper_audit.log in dataDir)",
         "path",
-        "the newest file of the audit log; older ones are beside it. `/dev/stdout` is for containers, and has no limit",
+        "Specifies the current audit log file. Rotated files are kept in the same directory. In \
+         containers, use `/dev/stdout`, which has no size limit.",
     ),
-    honoured("ostler.audit.fileBytes", "10485760", "bytes", "the most that one file takes, at least 1 MiB"),
-    honoured("ostler.audit.files", "10", "files", "how many there are, with the newest"),
-    honoured("ostler.audit.format", "text", "text/json", "ZooKeeper's lines, or a JSON object for each"),
+    honoured(
+        "ostler.audit.fileBytes",
+        "10485760",
+        "bytes",
+        "Sets the maximum size of one audit log file. The minimum is 1 MiB.",
+    ),
+    honoured(
+        "ostler.audit.files",
+        "10",
+        "files",
+        "Sets the number of audit log files to keep, including the current one.",
+    ),
+    honoured(
+        "ostler.audit.format",
+        "text",
+        "text/json",
+        "Selects the audit log format: ZooKeeper's text lines, or one JSON object per line.",
+    ),
     honoured(
         "ostler.backup.to",
         "(none)",
         "path or s3://bucket/prefix",
-        "the store for [backups](operations.md#backups), the same on every server; one of them writes. Credentials for a bucket come from the environment",
+        "Specifies the destination of [backups](operations.md#backups). Use the same value on every \
+         server; one of them writes the backups. S3 credentials are read from the environment.",
     ),
     honoured(
         "ostler.backup.interval",
         "6",
         "hours",
-        "how often a snapshot is copied there; also a time with a unit (`30m`, `1d`)",
+        "Sets the interval between snapshot backups. Accepts a unit (`30m`, `1d`).",
     ),
     honoured(
         "ostler.backup.keep",
         "168",
         "hours",
-        "how far back every moment can be restored; also a time with a unit. The newest three snapshots always stay",
+        "Sets the retention period for point-in-time restore. Accepts a unit. The newest three snapshots \
+         are always kept.",
     ),
     honoured(
         "ostler.backup.logSeconds",
         "10",
         "s",
-        "how often the log is copied there, 1 to 3600: as much is lost if all servers are",
+        "Sets the interval at which the log is archived to the backup store, from 1 to 3600. If all \
+         servers are lost, the writes of up to this interval are lost.",
     ),
     honoured(
         "ostler.endedSessionsKept",
         "10000",
         "sessions",
-        "number of ended sessions whose records each server keeps, 1 to 100000; some hundred bytes each",
+        "Sets the number of ended sessions for which each server keeps a record, from 1 to 100000. A \
+         record takes a few hundred bytes.",
     ),
-    honoured("ostler.endedSessionsKeptHours", "72", "hours", "time for which it keeps them, 1 to 8760"),
+    honoured(
+        "ostler.endedSessionsKeptHours",
+        "72",
+        "hours",
+        "Sets the retention period for records of ended sessions, from 1 to 8760.",
+    ),
     honoured(
         "ostler.test.peerVersions",
-        "(all it knows)",
+        "(all supported)",
         "OLDEST..NEWEST",
-        "for tests of upgrades only: speak just these versions of the protocol between servers",
+        "Restricts the supported versions of the protocol between servers. For upgrade tests only.",
     ),
 ];

@@ -3,10 +3,10 @@
 use super::tls::{NO_BCFKS, NO_DOWNLOADS, UNKNOWN};
 use super::{Refusal, Setting, honoured, no_effect, refused};
 
-const NOT_READ: &str = "ZooKeeper does not read it between servers, nor does this server";
+const NOT_READ: &str = "neither ZooKeeper nor Ostler uses it for connections between servers";
 
 const NO_CLASSES: Refusal = Refusal {
-    why: "classes of Java cannot be loaded, and servers would have no keys",
+    why: "Java classes cannot be loaded, so servers would have no keys",
     instead: "remove it and set ssl.quorum.keyStore.location and ssl.quorum.trustStore.location",
 };
 
@@ -15,41 +15,48 @@ pub(super) const SETTINGS: &[Setting] = &[
         "sslQuorum",
         "false",
         "true/false",
-        "this server connects to the others with TLS, and takes nothing else from them unless portUnification=true. \
-         [Between servers](security.md#between-servers) has the steps for a running ensemble",
+        "Uses TLS for connections to other servers, and refuses plaintext from them unless \
+         `portUnification=true`. To enable it in a running ensemble, see [between \
+         servers](security.md#between-servers).",
     ),
     honoured(
         "portUnification",
         "false",
         "true/false",
-        "this server takes both TLS and plain text from the others, whatever sslQuorum says",
+        "Accepts both TLS and plaintext connections from other servers, regardless of `sslQuorum`.",
     ),
     no_effect(
         "sslQuorumReloadCertFiles",
         "false",
         "true/false",
-        "take up new key and trust stores without a restart",
-        "new files are always taken up, within some ten seconds",
+        "Reloads changed key and trust stores without a restart.",
+        "changed files are always reloaded, within about ten seconds",
     )
     .met(&["true"]),
     honoured(
         "ssl.quorum.keyStore.location",
         "(none)",
         "path",
-        "file with this server's key and certificates: PEM, PKCS#12 or JKS, whatever its name",
+        "Specifies the file with this server's private key and certificate chain. The format (PEM, \
+         PKCS#12 or JKS) is detected from the content.",
     ),
-    honoured("ssl.quorum.keyStore.password", "(none)", "secret", "of that file and of the key in it"),
+    honoured(
+        "ssl.quorum.keyStore.password",
+        "(none)",
+        "secret",
+        "Sets the password of the key store and of its private key.",
+    ),
     honoured(
         "ssl.quorum.keyStore.passwordPath",
         "(none)",
         "path",
-        "file with that password; wins over ssl.quorum.keyStore.password",
+        "Specifies a file with the key store password. Overrides `ssl.quorum.keyStore.password`.",
     ),
     refused(
         "ssl.quorum.keyStore.type",
         "(by content)",
         "JKS/PEM/PKCS12",
-        "kind of that file, which its content tells",
+        "Sets the key store format.",
         &["JKS", "PEM", "PKCS12", ""],
         NO_BCFKS,
     ),
@@ -57,20 +64,20 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ssl.quorum.trustStore.location",
         "(none)",
         "path",
-        "file with the authorities and certificates that other servers' certificates are checked against",
+        "Specifies the file with the CA certificates and trusted certificates that verify other servers.",
     ),
-    honoured("ssl.quorum.trustStore.password", "(none)", "secret", "of that file"),
+    honoured("ssl.quorum.trustStore.password", "(none)", "secret", "Sets the password of the trust store."),
     honoured(
         "ssl.quorum.trustStore.passwordPath",
         "(none)",
         "path",
-        "file with that password; wins over ssl.quorum.trustStore.password",
+        "Specifies a file with the trust store password. Overrides `ssl.quorum.trustStore.password`.",
     ),
     refused(
         "ssl.quorum.trustStore.type",
         "(by content)",
         "JKS/PEM/PKCS12",
-        "kind of that file, which its content tells",
+        "Sets the trust store format.",
         &["JKS", "PEM", "PKCS12", ""],
         NO_BCFKS,
     ),
@@ -78,58 +85,66 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ssl.quorum.clientAuth",
         "need",
         "none/want/need",
-        "whether a server that connects to this one must show a certificate",
+        "Specifies whether a connecting server must present a certificate.",
     ),
     honoured(
         "ssl.quorum.protocol",
         "(ssl.quorum.enabledProtocols)",
         "protocol",
-        "the only protocol, if ssl.quorum.enabledProtocols is not set: TLSv1.2 or TLSv1.3; TLS is both",
+        "Selects a single TLS version, `TLSv1.2` or `TLSv1.3`, if `ssl.quorum.enabledProtocols` is not \
+         set. `TLS` enables both.",
     ),
-    honoured("ssl.quorum.enabledProtocols", "(TLSv1.3,TLSv1.2)", "protocols", "separated by commas"),
+    honoured(
+        "ssl.quorum.enabledProtocols",
+        "(TLSv1.3,TLSv1.2)",
+        "protocols",
+        "Lists the enabled TLS versions, separated by commas.",
+    ),
     honoured(
         "ssl.quorum.ciphersuites",
-        "(all there are)",
+        "(all supported)",
         "cipher suites",
-        "by Java's names, separated by commas. Those with CBC, static RSA or DHE are left out with a warning",
+        "Lists the enabled cipher suites by their Java names, separated by commas. Suites with CBC, \
+         static RSA or DHE are skipped with a warning.",
     ),
     honoured(
         "ssl.quorum.hostnameVerification",
         "(true if fips-mode=false)",
         "true/false",
-        "whether a server is refused whose certificate is not for its host in the membership. If neither this nor fips-mode is set, \
-         such a server is served, as in ZooKeeper 3.9, and the log tells",
+        "Refuses a server whose certificate does not match its host in the membership. If neither this \
+         setting nor `fips-mode` is set, the server is accepted, as in ZooKeeper 3.9, and the mismatch is \
+         logged.",
     ),
     honoured(
         "ssl.quorum.clientHostnameVerification",
         "(ssl.quorum.hostnameVerification)",
         "true/false",
-        "the same for servers that connect to this one",
+        "Applies hostname verification to servers that connect to this one.",
     ),
     honoured(
         "ssl.quorum.allowReverseDnsLookup",
         "true",
         "true/false",
-        "whether that check may look names up, to compare them with addresses",
+        "Allows DNS lookups during hostname verification, to match names to addresses.",
     ),
     honoured(
         "fips-mode",
         "true",
         "true/false",
-        "false: names are checked between servers, see ssl.quorum.hostnameVerification. It has no other effect: there is one set of \
-         rules for TLS, and clients can log in by DIGEST-MD5",
+        "If false, enables hostname verification between servers; see `ssl.quorum.hostnameVerification`. \
+         It has no other effect: the TLS rules are the same, and DIGEST-MD5 remains available to clients.",
     ),
     honoured(
         "ostler.ssl.quorum.crlFile",
         "(none)",
         "path",
-        "file with lists of revoked certificates, in PEM or DER. ZooKeeper has no such setting",
+        "Specifies a file with certificate revocation lists, in PEM or DER format. Specific to Ostler.",
     ),
     refused(
         "ssl.quorum.crl",
         "false",
         "true/false",
-        "ask for lists of revoked certificates",
+        "Downloads certificate revocation lists.",
         &["false"],
         NO_DOWNLOADS,
     ),
@@ -137,23 +152,36 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ssl.quorum.ocsp",
         "false",
         "true/false",
-        "ask whether a certificate is revoked",
+        "Checks certificate revocation with OCSP.",
         &["false"],
         NO_DOWNLOADS,
     ),
-    refused("ssl.quorum.context.supplier.class", "(none)", "class", "source of keys", &[""], NO_CLASSES),
+    refused(
+        "ssl.quorum.context.supplier.class",
+        "(none)",
+        "class",
+        "Specifies a class that supplies the TLS context.",
+        &[""],
+        NO_CLASSES,
+    ),
     no_effect(
         "ssl.quorum.handshakeDetectionTimeoutMillis",
         "5000",
         "ms",
-        "wait to tell TLS from plain text",
-        "another server has a few seconds for each step of its introduction",
+        "Sets the timeout for detecting TLS or plaintext.",
+        "each step of the handshake between servers has a fixed timeout of a few seconds",
     ),
-    no_effect("ssl.quorum.authProvider", "x509", "text", "provider that judges certificates", NOT_READ),
-    no_effect("ssl.quorum.sslProvider", "JDK", "text", "TLS implementation", NOT_READ).met(&[
+    no_effect(
+        "ssl.quorum.authProvider",
+        "x509",
+        "text",
+        "Selects the provider that authenticates certificates.",
+        NOT_READ,
+    ),
+    no_effect("ssl.quorum.sslProvider", "JDK", "text", "Selects the TLS implementation.", NOT_READ).met(&[
         "JDK",
         "OPENSSL",
         "OPENSSL_REFCNT",
     ]),
-    refused("ssl.quorum.*", "(none)", "text", "any other setting of this group", &[], UNKNOWN),
+    refused("ssl.quorum.*", "(none)", "text", "Matches any other setting with this prefix.", &[], UNKNOWN),
 ];

@@ -2,24 +2,24 @@
 
 use super::{Refusal, Setting, honoured, no_effect, refused};
 
-const QUORUM_SECRET: &str = "servers prove to each other that they know a secret, on which they agree by themselves or which \
-                             `quorum.secretFile` names, and need no SASL for it";
-const KERBEROS_LIBRARY: &str = "the Kerberos library of the system reads krb5.conf and the key file by itself, and needs no logins of its own";
-const NO_SAMPLE_QUEUE: &str =
-    "figures are counted where they arise; there is no queue of samples and nobody to work it off";
-const OTHER_PROVIDER: &str = "PrometheusMetricsProvider has no such setting here";
+const QUORUM_SECRET: &str = "servers authenticate with a shared secret, which they generate or read from \
+ `quorum.secretFile`, and do not need SASL";
+const KERBEROS_LIBRARY: &str =
+    "the system's Kerberos library reads krb5.conf and the keytab directly, and needs no login";
+const NO_SAMPLE_QUEUE: &str = "metrics are recorded inline, without a sample queue or worker threads";
+const OTHER_PROVIDER: &str = "Ostler's Prometheus endpoint has no such setting";
 
 const NO_METRICS_TLS: Refusal = Refusal {
-    why: "there is no TLS for metrics: they would go in plain text, or not be served at all",
+    why: "the metrics port does not support TLS, so metrics would be sent unencrypted or not at all",
     instead: "remove it and let a TLS proxy on this machine forward to metricsProvider.httpPort on 127.0.0.1",
 };
 const NO_SUCH_RULE: Refusal = Refusal {
-    why: "ZooKeeper has no such setting, and clients that should be turned away may be served",
+    why: "ZooKeeper has no such setting, and ignoring it could admit clients that should be refused",
     instead: "correct its name, or remove it",
 };
 const BUILT_IN_ONLY: Refusal = Refusal {
-    why: "only the providers world, auth, digest, ip, x509 and sasl exist; nodes protected by others could not be \
-          reached, or clients that should be checked would not be",
+    why: "only the providers world, auth, digest, ip, x509 and sasl exist; znodes protected by another \
+     provider would be inaccessible, or its checks would be skipped",
     instead: "remove it, and use digest, sasl or ip ACLs",
 };
 
@@ -28,7 +28,8 @@ pub(super) const SETTINGS: &[Setting] = &[
         "authProvider.*",
         "(none)",
         "class",
-        "one more authentication provider; DigestAuthenticationProvider, IPAuthenticationProvider and X509AuthenticationProvider are accepted, and SASLAuthenticationProvider with `ostler.jaasFile`",
+        "Adds an authentication provider. DigestAuthenticationProvider, IPAuthenticationProvider and \
+         X509AuthenticationProvider are accepted, as is SASLAuthenticationProvider with `ostler.jaasFile`.",
         &[
             "org.apache.zookeeper.server.auth.X509AuthenticationProvider",
             "org.apache.zookeeper.server.auth.DigestAuthenticationProvider",
@@ -37,45 +38,56 @@ pub(super) const SETTINGS: &[Setting] = &[
         ],
         BUILT_IN_ONLY,
     ),
-    honoured("DigestAuthenticationProvider.enabled", "true", "true/false", "the digest scheme"),
+    honoured(
+        "DigestAuthenticationProvider.enabled",
+        "true",
+        "true/false",
+        "Enables the `digest` authentication scheme.",
+    ),
     honoured(
         "DigestAuthenticationProvider.digestAlg",
         "SHA1",
         "hash",
-        "of `user:password`: SHA1, SHA-224, SHA-256, SHA-384 or SHA-512",
+        "Selects the hash algorithm for `user:password`: SHA1, SHA-224, SHA-256, SHA-384 or SHA-512.",
     ),
     honoured(
         "DigestAuthenticationProvider.superDigest",
         "(none)",
         "user:base64",
-        "digest of the super user, who passes every ACL",
+        "Sets the digest of the super user, who bypasses all ACLs.",
     ),
     honoured(
         "IPAuthenticationProvider.usexforwardedfor",
         "false",
         "true/false",
-        "clients of the admin HTTP server come through a proxy: their address is the last one in `X-Forwarded-For`",
+        "Makes the admin HTTP server use the last address in `X-Forwarded-For` as the client's address. \
+         For use behind a proxy.",
     ),
     honoured(
         "SASLAuthenticationProvider.superPassword",
         "(none)",
         "secret",
-        "password of the SASL user `super`, instead of the one in `ostler.jaasFile`",
+        "Sets the password of the SASL user `super`. Overrides the password in `ostler.jaasFile`.",
     ),
-    honoured("superUser", "(none)", "text", "SASL user who is the super user"),
-    honoured("superUser.*", "(none)", "text", "more of them, as in `superUser.1`"),
+    honoured("superUser", "(none)", "text", "Grants super user rights to this SASL user."),
+    honoured(
+        "superUser.*",
+        "(none)",
+        "text",
+        "Grants super user rights to further SASL users, as in `superUser.1`.",
+    ),
     no_effect(
         "letAnySaslUserDoX",
         "(none)",
         "text",
-        "the SASL user whose ACL entries mean every SASL user",
-        "an ACL entry means the user it names and no other; give each user an entry",
+        "Names a SASL user whose ACL entries apply to every SASL user.",
+        "an ACL entry applies only to the user it names; give each user an entry",
     ),
     refused(
         "ensembleAuthName",
         "(none)",
         "text",
-        "names of this ensemble, to turn away clients of another",
+        "Names this ensemble, so that clients of another one are refused.",
         &[],
         BUILT_IN_ONLY,
     ),
@@ -83,146 +95,210 @@ pub(super) const SETTINGS: &[Setting] = &[
         "allowSaslFailedClients",
         "false",
         "true/false",
-        "a client whose SASL login fails is served without a user, instead of being closed",
+        "Keeps a client's connection open, unauthenticated, after a failed SASL login.",
     ),
     honoured(
         "sessionRequireClientSASLAuth",
         "false",
         "true/false",
-        "only clients that have logged in by SASL are served; replaces the next two",
+        "Serves only clients that have authenticated with SASL. Overrides `enforce.auth.enabled` and \
+         `enforce.auth.schemes`.",
     ),
     honoured(
         "enforce.auth.enabled",
         "false",
         "true/false",
-        "only clients with an identity of one of the next setting's schemes are served",
+        "Serves only clients that have authenticated with a scheme in `enforce.auth.schemes`.",
     ),
     honoured(
         "enforce.auth.schemes",
         "(none)",
         "schemes",
-        "`sasl`, `x509`, `digest` or `ip`, or several of them with commas",
+        "Lists the schemes that satisfy `enforce.auth.enabled`, separated by commas: `sasl`, `x509`, \
+         `digest` or `ip`.",
     ),
-    refused("enforce.auth.*", "(none)", "text", "any other setting of this group", &[], NO_SUCH_RULE),
-    honoured("sasl.serverconfig", "Server", "text", "the section of `ostler.jaasFile` with the users"),
+    refused(
+        "enforce.auth.*",
+        "(none)",
+        "text",
+        "Matches any other setting with this prefix.",
+        &[],
+        NO_SUCH_RULE,
+    ),
+    honoured(
+        "sasl.serverconfig",
+        "Server",
+        "text",
+        "Names the section of `ostler.jaasFile` that lists the users.",
+    ),
     honoured(
         "kerberos.removeHostFromPrincipal",
         "false",
         "true/false",
-        "with [Kerberos](security.md#kerberos), `app/host1@EXAMPLE.COM` is the user `app@EXAMPLE.COM`",
+        "Removes the host from [Kerberos](security.md#kerberos) principals, so that \
+         `app/host1@EXAMPLE.COM` becomes the user `app@EXAMPLE.COM`.",
     ),
     honoured(
         "kerberos.removeRealmFromPrincipal",
         "false",
         "true/false",
-        "likewise, `ann@EXAMPLE.COM` is `ann`",
+        "Removes the realm from Kerberos principals, so that `ann@EXAMPLE.COM` becomes the user `ann`.",
     ),
     honoured(
         "security.auth_to_local",
         "DEFAULT",
         "rules",
-        "rules for such names in Hadoop's syntax; who fits none cannot log in",
+        "Sets the rules that map Kerberos principals to user names, in Hadoop's syntax. A principal that \
+         matches no rule cannot log in.",
     ),
     no_effect(
         "kerberos.canonicalizeHostNames",
         "false",
         "true/false",
-        "names of servers for SASL between them",
+        "Canonicalizes host names for SASL between servers.",
         QUORUM_SECRET,
     ),
-    no_effect("kerberos.minReLoginTimeMs", "60000", "ms", "Kerberos logins", KERBEROS_LIBRARY),
-    no_effect("requireKerberosConfig", "(none)", "true/false", "Kerberos configuration", KERBEROS_LIBRARY),
-    no_effect("kinit", "/usr/bin/kinit", "path", "Kerberos program", KERBEROS_LIBRARY),
+    no_effect(
+        "kerberos.minReLoginTimeMs",
+        "60000",
+        "ms",
+        "Sets the minimum interval between Kerberos logins.",
+        KERBEROS_LIBRARY,
+    ),
+    no_effect(
+        "requireKerberosConfig",
+        "(none)",
+        "true/false",
+        "Requires a Kerberos configuration.",
+        KERBEROS_LIBRARY,
+    ),
+    no_effect(
+        "kinit",
+        "/usr/bin/kinit",
+        "path",
+        "Specifies the path of the `kinit` program.",
+        KERBEROS_LIBRARY,
+    ),
     honoured(
         "quorum.auth.enableSasl",
         "false",
         "true/false",
-        "servers prove to each other that they know a name and password in `ostler.jaasFile`, if the next two are true as well. \
-         [Between servers](security.md#between-servers) tells more",
+        "Authenticates servers to each other with a user name and password from `ostler.jaasFile`. Takes \
+         effect only if the next two settings are also true. See [between \
+         servers](security.md#between-servers).",
     ),
-    honoured("quorum.auth.learnerRequireSasl", "false", "true/false", "must be true for the next one"),
+    honoured(
+        "quorum.auth.learnerRequireSasl",
+        "false",
+        "true/false",
+        "Must be true if `quorum.auth.serverRequireSasl` is true.",
+    ),
     honoured(
         "quorum.auth.serverRequireSasl",
         "false",
         "true/false",
-        "take only servers that know such a name and password",
+        "Accepts only servers that authenticate with a valid user name and password.",
     ),
     honoured(
         "quorum.auth.learner.saslLoginContext",
         "QuorumLearner",
         "text",
-        "the section of `ostler.jaasFile` with this server's name and password",
+        "Names the section of `ostler.jaasFile` with this server's user name and password.",
     ),
     honoured(
         "quorum.auth.server.saslLoginContext",
         "QuorumServer",
         "text",
-        "the section with those of all servers that may connect",
+        "Names the section of `ostler.jaasFile` with the credentials of all servers that may connect.",
     ),
     no_effect(
         "quorum.auth.kerberos.servicePrincipal",
         "zkquorum/localhost",
         "text",
-        "Kerberos principal between servers",
+        "Sets the Kerberos principal for connections between servers.",
         QUORUM_SECRET,
     ),
-    no_effect("quorum.auth.*", "(none)", "text", "any other setting of this group", QUORUM_SECRET),
+    no_effect(
+        "quorum.auth.*",
+        "(none)",
+        "text",
+        "Matches any other setting with this prefix.",
+        QUORUM_SECRET,
+    ),
     honoured(
         "admin.enableServer",
         "true",
         "true/false",
-        "the admin HTTP server; every value but `false` means `true`",
+        "Enables the admin HTTP server. Any value other than `false` is treated as `true`.",
     ),
     honoured(
         "admin.serverAddress",
         "0.0.0.0",
         "host",
-        "its address. Without it, only this machine reaches the port if only this machine reaches `clientPort`, clients need TLS or a login, or there is no configuration file",
+        "Sets the address of the admin HTTP server. If unset, the server listens only on loopback when \
+         `clientPort` does, when clients need TLS or a login, or when there is no configuration file.",
     ),
     honoured(
         "admin.serverPort",
         "8080",
         "port",
-        "its port; 0 takes any free port and logs it. A server whose port is taken warns, and serves its clients without it",
+        "Sets the port of the admin HTTP server. 0 selects a free port and logs it. If the port is in \
+         use, the server logs a warning and runs without the admin HTTP server.",
     ),
-    honoured("admin.idleTimeout", "30000", "ms", "a connection on which nothing moves for so long is closed"),
-    honoured("admin.commandURL", "/commands", "path", "where its commands are"),
+    honoured(
+        "admin.idleTimeout",
+        "30000",
+        "ms",
+        "Closes an admin HTTP connection that has been idle for this long.",
+    ),
+    honoured("admin.commandURL", "/commands", "path", "Sets the URL path of the admin commands."),
     no_effect(
         "admin.httpVersion",
         "11",
         "number",
-        "its HTTP version",
-        "the admin HTTP server speaks HTTP/1.1",
+        "Selects the admin server's HTTP version.",
+        "the admin HTTP server always uses HTTP/1.1",
     )
     .met(&["11"]),
     honoured(
         "admin.portUnification",
         "false",
         "true/false",
-        "its port takes HTTPS as well as HTTP, with the key and trust stores of `ssl.quorum.*`",
+        "Accepts both HTTPS and HTTP on the admin port, using the key and trust stores of `ssl.quorum.*`.",
     ),
-    honoured("admin.forceHttps", "false", "true/false", "its port takes HTTPS alone; wins over the former"),
-    honoured("admin.needClientAuth", "false", "true/false", "over HTTPS, clients must show a certificate"),
+    honoured(
+        "admin.forceHttps",
+        "false",
+        "true/false",
+        "Accepts only HTTPS on the admin port. Overrides `admin.portUnification`.",
+    ),
+    honoured(
+        "admin.needClientAuth",
+        "false",
+        "true/false",
+        "Requires HTTPS clients of the admin port to present a certificate.",
+    ),
     honoured(
         "admin.rateLimiterIntervalInMS",
         "300000",
         "ms",
-        "time from one `snapshot` command to the next; one that comes earlier is refused",
+        "Sets the minimum interval between `snapshot` commands. An earlier command is refused.",
     ),
-    honoured("admin.snapshot.enabled", "true", "true/false", "the command `snapshot`"),
+    honoured("admin.snapshot.enabled", "true", "true/false", "Enables the `snapshot` admin command."),
     no_effect(
         "admin.restore.enabled",
         "true",
         "true/false",
-        "the command `restore`",
-        "a running server takes no snapshot back: `ostler snapshot restore` makes a data directory of one",
+        "Enables the `restore` admin command.",
+        "a running server cannot restore a snapshot; use `ostler snapshot restore` to create a data \
+         directory from one",
     )
     .met(&["true", "false"]),
     no_effect(
         "admin.*",
         "(none)",
         "text",
-        "any other setting of the admin server",
+        "Matches any other setting with this prefix.",
         "ZooKeeper has no such setting",
     )
     .met(&[]),
@@ -230,47 +306,56 @@ pub(super) const SETTINGS: &[Setting] = &[
         "metricsProvider.className",
         "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider",
         "class",
-        "where metrics are published besides `mntr`: nowhere by default, on an HTTP port with `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider`",
+        "Selects where metrics are published besides `mntr`. The default adds nothing; \
+         `org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` opens an HTTP port for \
+         Prometheus.",
     ),
     honoured(
         "metricsProvider.httpHost",
         "(all interfaces)",
         "host",
-        "address of that port. Plain HTTP: anybody who reaches it can read the metrics",
+        "Sets the address of the Prometheus port. It uses plain HTTP, and any client that can reach it \
+         can read the metrics.",
     ),
-    honoured("metricsProvider.httpPort", "7000", "port", "that port; `/metrics` is served there"),
+    honoured(
+        "metricsProvider.httpPort",
+        "7000",
+        "port",
+        "Sets the Prometheus port, which serves `/metrics`.",
+    ),
     honoured(
         "metricsProvider.exportJvmInfo",
         "true",
         "true/false",
-        "there, also figures of the process (`process_*`: CPU time, memory, descriptors, start). There is no JVM, hence no `jvm_*`",
+        "Includes process metrics (`process_*`: CPU time, memory, file descriptors, start time) on the \
+         Prometheus port. There are no `jvm_*` metrics.",
     ),
     no_effect(
         "metricsProvider.numWorkerThreads",
         "1",
         "threads",
-        "threads that record metrics",
+        "Sets the number of threads that record metrics.",
         NO_SAMPLE_QUEUE,
     ),
     no_effect(
         "metricsProvider.maxQueueSize",
         "1000000",
         "samples",
-        "queue of metrics to record",
+        "Sets the size of the sample queue.",
         NO_SAMPLE_QUEUE,
     ),
     no_effect(
         "metricsProvider.workerShutdownTimeoutMs",
         "1000",
         "ms",
-        "wait for those threads at stop",
+        "Sets the shutdown timeout of the metrics threads.",
         NO_SAMPLE_QUEUE,
     ),
     refused(
         "metricsProvider.httpsPort",
         "(none)",
         "port",
-        "the same over HTTPS, in newer ZooKeepers",
+        "Sets the HTTPS port for metrics in newer ZooKeeper versions.",
         &[],
         NO_METRICS_TLS,
     ),
@@ -278,23 +363,37 @@ pub(super) const SETTINGS: &[Setting] = &[
         "metricsProvider.ssl.*",
         "(none)",
         "text",
-        "keys and certificates of that port",
+        "Configures TLS for the metrics port.",
         &[],
         NO_METRICS_TLS,
     ),
-    no_effect("metricsProvider.*", "(none)", "text", "any other setting of that class", OTHER_PROVIDER),
+    no_effect(
+        "metricsProvider.*",
+        "(none)",
+        "text",
+        "Matches any other setting with this prefix.",
+        OTHER_PROVIDER,
+    ),
     honoured(
         "audit.enable",
         "false",
         "true/false",
-        "the [audit log](security.md#the-audit-log): who changed what, and who could not log in",
+        "Enables the [audit log](security.md#the-audit-log), which records changes with their authors, \
+         and failed logins.",
     ),
     no_effect(
         "audit.impl.class",
         "org.apache.zookeeper.audit.Slf4jAuditLogger",
         "class",
-        "implementation of the audit log",
-        "the audit log has the lines of Slf4jAuditLogger, in files of its own (ostler.audit.file)",
+        "Selects the audit log implementation.",
+        "the audit log uses the format of Slf4jAuditLogger and is written to its own files \
+         (ostler.audit.file)",
     ),
-    no_effect("jmx.log4j.disable", "false", "true/false", "log settings through JMX", "there is no JMX"),
+    no_effect(
+        "jmx.log4j.disable",
+        "false",
+        "true/false",
+        "log settings through JMX",
+        "Disables log configuration through JMX.",
+    ),
 ];

@@ -2,22 +2,22 @@
 
 use super::{Refusal, Setting, honoured, no_effect, refused};
 
-const ANY_PROVIDER: &str = "Ostler brings its own implementation, rustls";
+const ANY_PROVIDER: &str = "Ostler always uses rustls";
 
 pub(super) const NO_BCFKS: Refusal = Refusal {
-    why: "only Java's Bouncy Castle reads such a store, and the port would have no key",
+    why: "only Java's Bouncy Castle can read this store type, so the port would have no key",
     instead: "convert it to PKCS12 with keytool -importkeystore, and remove the type",
 };
 pub(super) const NO_DOWNLOADS: Refusal = Refusal {
-    why: "nothing is asked of the hosts that certificates name, so revoked clients would get in",
-    instead: "remove it and give ostler.ssl.crlFile the authority's list of revoked certificates",
+    why: "Ostler does not contact CRL or OCSP servers, so revoked certificates would be accepted",
+    instead: "remove it and set ostler.ssl.crlFile to the CA's certificate revocation list",
 };
 const NO_CLASSES: Refusal = Refusal {
-    why: "classes of Java cannot be loaded, and clients that it would turn away would get in",
+    why: "Java classes cannot be loaded, so clients that the provider would refuse would be accepted",
     instead: "remove it; certificates are then checked against ssl.trustStore.location, and their names are x509 identities",
 };
 pub(super) const UNKNOWN: Refusal = Refusal {
-    why: "ZooKeeper has no such setting, and something that it should protect may be open",
+    why: "ZooKeeper has no such setting, and ignoring it could leave something unprotected",
     instead: "correct its name, or remove it",
 };
 
@@ -26,54 +26,68 @@ pub(super) const SETTINGS: &[Setting] = &[
         "secureClientPort",
         "(none)",
         "port",
-        "where clients connect with TLS, besides clientPort or instead of it; 0 takes any free port and logs it",
+        "Sets the port for TLS client connections, in addition to or instead of `clientPort`. 0 selects a \
+         free port and logs it.",
     ),
-    honoured("secureClientPortAddress", "(all interfaces)", "host", "its address, as clientPortAddress"),
+    honoured(
+        "secureClientPortAddress",
+        "(all interfaces)",
+        "host",
+        "Sets the address of the TLS port. The syntax is that of `clientPortAddress`.",
+    ),
     honoured(
         "client.portUnification",
         "false",
         "true/false",
-        "clientPort takes TLS as well as plain text, and tells them apart by their first byte",
+        "Accepts both TLS and plaintext connections on `clientPort`. The protocol is detected from the \
+         first byte.",
     ),
     no_effect(
         "client.certReload",
         "false",
         "true/false",
-        "take up new key and trust stores without a restart",
-        "new files are always taken up, within some ten seconds",
+        "Reloads changed key and trust stores without a restart.",
+        "changed files are always reloaded, within about ten seconds",
     )
     .met(&["true"]),
     honoured(
         "netty.server.outstandingHandshake.limit",
         "-1",
         "handshakes",
-        "TLS handshakes in progress at a time; a connection above it is closed at once. 0 or less is no limit",
+        "Sets the maximum number of concurrent TLS handshakes. Further connections are closed \
+         immediately. 0 or less disables the limit.",
     ),
     honoured(
         "netty.server.earlyDropSecureConnectionHandshakes",
         "false",
         "true/false",
-        "while the server cannot serve sessions, close TLS connections before the handshake; four-letter words over TLS are not \
-         answered then either",
+        "Closes TLS connections before the handshake while the server cannot serve sessions. Four-letter \
+         words over TLS are then unavailable too.",
     ),
     honoured(
         "ssl.keyStore.location",
         "(none)",
         "path",
-        "file with the server's key and certificates: PEM, PKCS#12 or JKS, whatever its name",
+        "Specifies the file with the server's private key and certificate chain. The format (PEM, PKCS#12 \
+         or JKS) is detected from the content.",
     ),
-    honoured("ssl.keyStore.password", "(none)", "secret", "of that file and of the key in it"),
+    honoured(
+        "ssl.keyStore.password",
+        "(none)",
+        "secret",
+        "Sets the password of the key store and of its private key.",
+    ),
     honoured(
         "ssl.keyStore.passwordPath",
         "(none)",
         "path",
-        "file with that password; wins over ssl.keyStore.password",
+        "Specifies a file with the key store password. Overrides `ssl.keyStore.password`.",
     ),
     refused(
         "ssl.keyStore.type",
         "(by content)",
         "JKS/PEM/PKCS12",
-        "kind of that file, which its content tells",
+        "Sets the key store format.",
         &["JKS", "PEM", "PKCS12", ""],
         NO_BCFKS,
     ),
@@ -81,60 +95,75 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ssl.trustStore.location",
         "(none)",
         "path",
-        "file with the authorities and certificates that clients' certificates are checked against; needed unless ssl.clientAuth=none",
+        "Specifies the file with the CA certificates and trusted certificates that verify clients. \
+         Required unless `ssl.clientAuth=none`.",
     ),
-    honoured("ssl.trustStore.password", "(none)", "secret", "of that file"),
+    honoured("ssl.trustStore.password", "(none)", "secret", "Sets the password of the trust store."),
     honoured(
         "ssl.trustStore.passwordPath",
         "(none)",
         "path",
-        "file with that password; wins over ssl.trustStore.password",
+        "Specifies a file with the trust store password. Overrides `ssl.trustStore.password`.",
     ),
     refused(
         "ssl.trustStore.type",
         "(by content)",
         "JKS/PEM/PKCS12",
-        "kind of that file, which its content tells",
+        "Sets the trust store format.",
         &["JKS", "PEM", "PKCS12", ""],
         NO_BCFKS,
     ),
-    honoured("ssl.clientAuth", "need", "none/want/need", "whether clients must show a certificate"),
+    honoured(
+        "ssl.clientAuth",
+        "need",
+        "none/want/need",
+        "Specifies whether clients must present a certificate.",
+    ),
     honoured(
         "ssl.protocol",
         "(ssl.enabledProtocols)",
         "protocol",
-        "the only protocol, if ssl.enabledProtocols is not set: TLSv1.2 or TLSv1.3; TLS is both",
+        "Selects a single TLS version, `TLSv1.2` or `TLSv1.3`, if `ssl.enabledProtocols` is not set. \
+         `TLS` enables both.",
     ),
-    honoured("ssl.enabledProtocols", "(TLSv1.3,TLSv1.2)", "protocols", "separated by commas"),
+    honoured(
+        "ssl.enabledProtocols",
+        "(TLSv1.3,TLSv1.2)",
+        "protocols",
+        "Lists the enabled TLS versions, separated by commas.",
+    ),
     honoured(
         "ssl.ciphersuites",
-        "(all there are)",
+        "(all supported)",
         "cipher suites",
-        "by Java's names, separated by commas. Those with CBC, static RSA or DHE are left out with a warning",
+        "Lists the enabled cipher suites by their Java names, separated by commas. Suites with CBC, \
+         static RSA or DHE are skipped with a warning.",
     ),
     honoured(
         "ssl.hostnameVerification",
         "true",
         "true/false",
-        "of a server: whether ssl.clientHostnameVerification counts",
+        "Must be true for `ssl.clientHostnameVerification` to take effect. It has no other effect on a \
+         server.",
     ),
     honoured(
         "ssl.clientHostnameVerification",
         "false",
         "true/false",
-        "whether a client's certificate must be for the address that it comes from",
+        "Requires a client's certificate to match the address that the client connects from.",
     ),
     honoured(
         "ssl.allowReverseDnsLookup",
         "false",
         "true/false",
-        "for that check, the certificate may also name the host that a name server gives for the address, and the address for the host",
+        "Lets client hostname verification also accept the host name from a reverse DNS lookup of the \
+         client's address, if that name resolves back to the address.",
     ),
     refused(
         "ssl.crl",
         "false",
         "true/false",
-        "ask for lists of revoked certificates",
+        "Downloads certificate revocation lists.",
         &["false"],
         NO_DOWNLOADS,
     ),
@@ -142,7 +171,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ssl.ocsp",
         "false",
         "true/false",
-        "ask whether a certificate is revoked",
+        "Checks certificate revocation with OCSP.",
         &["false"],
         NO_DOWNLOADS,
     ),
@@ -150,33 +179,41 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ostler.ssl.crlFile",
         "(none)",
         "path",
-        "file with lists of revoked certificates, in PEM or DER. ZooKeeper has no such setting",
+        "Specifies a file with certificate revocation lists, in PEM or DER format. Specific to Ostler.",
     ),
-    refused("ssl.authProvider", "x509", "scheme", "provider that judges certificates", &["x509"], NO_CLASSES),
+    refused(
+        "ssl.authProvider",
+        "x509",
+        "scheme",
+        "Selects the provider that authenticates certificates.",
+        &["x509"],
+        NO_CLASSES,
+    ),
     honoured(
         "X509AuthenticationProvider.superUser",
         "(none)",
         "name",
-        "the client with a certificate of this name, spelt as in an x509 ACL, is the super user",
+        "Grants super user rights to the client whose certificate has this name, written as in an `x509` \
+         ACL.",
     ),
     no_effect(
         "ssl.context.supplier.class",
         "(none)",
         "class",
-        "source of the TLS context between servers",
-        "neither ZooKeeper's client port nor this one reads it",
+        "Specifies a class that supplies the TLS context.",
+        "neither ZooKeeper nor Ostler uses it for the client port",
     ),
     no_effect(
         "ssl.handshakeDetectionTimeoutMillis",
         "5000",
         "ms",
-        "wait to tell TLS from plain text",
-        "nio.sessionlessCnxnTimeout is how long a client may be silent, on each port",
+        "Sets the timeout for detecting TLS or plaintext.",
+        "nio.sessionlessCnxnTimeout limits how long a new connection may be idle, on every client port",
     ),
-    no_effect("ssl.sslProvider", "JDK", "text", "TLS implementation", ANY_PROVIDER).met(&[
+    no_effect("ssl.sslProvider", "JDK", "text", "Selects the TLS implementation.", ANY_PROVIDER).met(&[
         "JDK",
         "OPENSSL",
         "OPENSSL_REFCNT",
     ]),
-    refused("ssl.*", "(none)", "text", "any other setting of this group", &[], UNKNOWN),
+    refused("ssl.*", "(none)", "text", "Matches any other setting with this prefix.", &[], UNKNOWN),
 ];

@@ -63,7 +63,7 @@ fn admin(config: &AdminConfig) -> Vec<TcpListener> {
     let any_port = || bind(&ListenAddress { port: 0, ..config.listen.clone() });
     let bound = bind(&config.listen);
     bound.or_else(|error| if config.or_any_port { any_port() } else { Err(error) }).unwrap_or_else(|error| {
-        tracing::warn!("{error}. There is no admin HTTP server until the next start");
+        tracing::warn!("{error}. The admin HTTP server is disabled until the next start");
         Vec::new()
     })
 }

@@ -76,10 +76,12 @@ fn https(
         Err(error) => error,
     };
     if tls.is_forced {
-        tracing::warn!("there is no admin HTTP server, because it has no key: {error}");
+        tracing::warn!("the admin HTTP server is disabled because its key cannot be loaded: {error}");
         (ports.admin, ports.addresses.admin) = (Vec::new(), None);
     } else {
-        tracing::warn!("the admin HTTP server takes no HTTPS, because it has no key: {error}");
+        tracing::warn!(
+            "the admin HTTP server does not accept HTTPS because its key cannot be loaded: {error}"
+        );
     }
     None
 }

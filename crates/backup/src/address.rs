@@ -1,4 +1,4 @@
-//! Where a store is, and how to get in.
+//! The address of a backup store.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,10 +9,10 @@ use crate::proxy::{self, Proxies};
 use crate::s3_variables;
 
 const S3: &str = "s3://";
-/// What begins so is about Amazon's services, and about stores that speak as they do.
+/// Prefix of the variables that configure Amazon S3 and compatible stores.
 const VARIABLES: &str = "AWS_";
 
-/// The place of a store: `/var/backups/ostler`, or `s3://bucket/prefix`.
+/// The location of a store: `/var/backups/ostler` or `s3://bucket/prefix`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreAddress {
     Directory(PathBuf),
@@ -34,7 +34,7 @@ impl FromStr for StoreAddress {
         };
         let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
         let prefix = prefix.trim_matches('/');
-        // Others would have to be written in another way in each request.
+        // Other characters would need URL encoding.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.=/".contains(c);
         let has_gap = prefix.split('/').any(|part| matches!(part, "" | "." | "..")) && !prefix.is_empty();
         if bucket.is_empty() || !bucket.chars().chain(prefix.chars()).all(is_plain) || has_gap {
@@ -54,19 +54,20 @@ impl fmt::Display for StoreAddress {
     }
 }
 
-/// Credentials, region and endpoint of S3, under the names of Amazon's variables, and proxies. A directory needs none.
+/// S3 credentials, region, endpoint and proxies, keyed by environment variable name. Not used for a directory.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct StoreSettings(BTreeMap<String, String>);
 
 impl StoreSettings {
-    /// The variables of the environment that begin with `AWS_`, and the proxy variables.
+    /// Reads the `AWS_*` and proxy variables from the environment.
     pub fn from_env() -> StoreSettings {
         // A value that is not UTF-8 is kept, so that `check` reports it.
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         StoreSettings::new(std::env::vars_os().map(|(name, value)| (text(name), text(value))))
     }
 
-    /// These and no others. Line breaks around a value are removed: a secret that was made from a file often ends with one.
+    /// Uses only the given variables. Line breaks around a value are removed, because a secret read from a file often
+    /// ends with one.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> StoreSettings {
         let is_about_it = |(name, value): &(String, String)| {
             (name.starts_with(VARIABLES) || proxy::is_variable(name)) && !value.is_empty()
@@ -99,7 +100,7 @@ impl StoreSettings {
     }
 }
 
-/// Names alone: some of the values are secret.
+/// Prints only the names, because some values are secret.
 impl fmt::Debug for StoreSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()

@@ -1,4 +1,4 @@
-//! What a store has of a cluster, by the names of its files.
+//! The backups of one cluster, derived from the file names in the store.
 
 use crate::{SavedLog, SavedSnapshot};
 
@@ -8,51 +8,51 @@ pub struct Contents {
     pub cluster_id: u64,
     /// Oldest first.
     pub snapshots: Vec<SavedSnapshot>,
-    /// By the first entry. Files may overlap: then they have the same entries.
+    /// Sorted by first entry. Overlapping files agree on the entries they share.
     pub log: Vec<SavedLog>,
 }
 
-/// Entries that are missing between two files.
+/// A gap in the archived log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Hole {
-    /// The last entry before it.
+    /// Index of the last entry before the gap.
     pub after: u64,
-    /// The first entry behind it.
+    /// Index of the first entry after the gap.
     pub next: u64,
 }
 
 impl Contents {
-    /// Sorts what was listed.
+    /// Sorts the listed files.
     pub fn new(cluster_id: u64, mut snapshots: Vec<SavedSnapshot>, mut log: Vec<SavedLog>) -> Contents {
         snapshots.sort_unstable();
         log.sort_unstable();
         Contents { cluster_id, snapshots, log }
     }
 
-    /// The last entry that can be reached from the state after the entry `index`.
+    /// Returns the last index reachable by replaying the archived log after entry `index`.
     pub fn reach(&self, index: u64) -> u64 {
         let follows =
             |end: u64, file: &SavedLog| if file.first <= end + 1 { end.max(file.last) } else { end };
         self.log.iter().fold(index, follows)
     }
 
-    /// The newest snapshot that a server has read back and found good.
+    /// Returns the newest verified snapshot.
     pub fn newest_checked(&self) -> Option<&SavedSnapshot> {
         self.snapshots.iter().rev().find(|snapshot| snapshot.is_checked)
     }
 
-    /// The last entry in any file.
+    /// Returns the highest index in any file.
     pub fn end(&self) -> u64 {
         let snapshots = self.snapshots.iter().map(|snapshot| snapshot.index);
         snapshots.chain(self.log.iter().map(|file| file.last)).max().unwrap_or(0)
     }
 
-    /// The entries that cannot be brought back, between the oldest snapshot and the end.
+    /// Returns the gaps in the log after the oldest snapshot.
     pub fn holes(&self) -> Vec<Hole> {
         let Some(oldest) = self.snapshots.first() else { return Vec::new() };
         let mut holes = Vec::new();
         let mut end = oldest.index;
-        // A snapshot behind a hole has what it left out, and nobody can see the states between.
+        // A later snapshot includes the effects of the missing entries, but the states in between cannot be restored.
         for file in self.log.iter().filter(|file| file.last > oldest.index) {
             if file.first > end + 1 {
                 holes.push(Hole { after: end, next: file.first });
@@ -62,7 +62,7 @@ impl Contents {
         holes
     }
 
-    /// Whether the newest snapshot and the log bring back everything up to the end.
+    /// Whether the newest snapshot and the log can restore the state up to [`end`](Self::end).
     pub fn is_whole(&self) -> bool {
         self.snapshots.last().is_some_and(|newest| self.reach(newest.index) >= self.end())
     }
@@ -72,7 +72,7 @@ impl Contents {
 pub(crate) mod tests {
     use super::*;
 
-    /// Snapshots by index and second, files of the log by first and last entry.
+    /// Builds contents from snapshots as (index, second) and log files as (first, last).
     pub(crate) fn contents(snapshots: &[(u64, u64)], log: &[(u64, u64)]) -> Contents {
         let snapshot = |&(index, second): &(u64, u64)| SavedSnapshot {
             cluster_id: 1,

@@ -1,4 +1,4 @@
-//! A store in a directory, which may be on another machine's disk.
+//! The storage backend for a directory, which may be on a network file system.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, ErrorKind, Read};
@@ -13,13 +13,13 @@ use ostler_platform::random::random_id;
 use crate::PlaceError;
 use crate::place::{Listed, Place, Result};
 
-/// Files being written end so, behind a number that nobody else has.
+/// Suffix of files being written. Their name is a random number.
 const UNFINISHED: &str = ".tmp";
-/// A file that has not grown for so long is not being written any more.
+/// Time without modification after which a temporary file is considered abandoned.
 const ABANDONED: Duration = Duration::from_secs(3_600);
-/// Bytes copied at once.
+/// Size of the copy buffer.
 const COPY_BYTES: usize = 1 << 20;
-/// Only the owner may read backups: they hold everything, whatever an access control list says.
+/// Only the owner may read backups, because they contain all data regardless of ACLs.
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
 
@@ -32,7 +32,7 @@ impl Directory {
         Directory { root: root.to_owned() }
     }
 
-    /// Copies to a file that gets its name when it is durable.
+    /// Copies to a temporary file, and renames it once it is durable.
     fn copy(&self, name: &str, content: &mut dyn Read) -> io::Result<()> {
         let target = self.root.join(name);
         let folder = target.parent().expect("names have a folder");
@@ -53,9 +53,9 @@ impl Directory {
             let _ = fs::remove_file(&unfinished);
         }
         written?;
-        // Its folders may be new.
+        // The parent directories may be new, so sync them too.
         folder.ancestors().take(3).try_for_each(|folder| match File::open(folder)?.sync_all() {
-            // Not every network's file system can do that.
+            // Some network file systems cannot sync a directory.
             Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
             synced => synced,
         })
@@ -95,7 +95,7 @@ impl Place for Directory {
         for entry in self.entries(folder)? {
             let name = entry.file_name().to_string_lossy().into_owned();
             if *name > *after && !name.ends_with(UNFINISHED) {
-                // A file that is gone by now was not there.
+                // Skip files that were deleted during the listing.
                 files.extend(entry.metadata().ok().map(|metadata| Listed { name, bytes: metadata.len() }));
             }
         }
@@ -130,7 +130,7 @@ impl Place for Directory {
             let is_unfinished = entry.file_name().to_string_lossy().ends_with(UNFINISHED);
             let is_old = |at: SystemTime| at.elapsed().is_ok_and(|age| age > ABANDONED);
             if is_unfinished && entry.metadata().and_then(|metadata| metadata.modified()).is_ok_and(is_old) {
-                // The next time is as good.
+                // The next cleanup retries.
                 let _ = fs::remove_file(entry.path());
             }
         }

@@ -1,4 +1,4 @@
-//! What a store has, for people and scripts.
+//! Lists the backups in a store as text or JSON.
 
 use std::fmt;
 
@@ -7,11 +7,11 @@ use time::OffsetDateTime;
 
 use crate::{Contents, Hole, PlaceError, Store, StoreAddress, StoreError, StoreSettings};
 
-/// The backups in a store. Prints as text for people.
+/// The backups in a store. `Display` prints them as text.
 #[derive(Clone, Debug, Serialize)]
 pub struct Listing {
     pub store: String,
-    /// A restored cluster is another one than before.
+    /// One entry per cluster id. A restored cluster gets a new id.
     pub clusters: Vec<ClusterListing>,
 }
 
@@ -22,25 +22,25 @@ pub struct ClusterListing {
     pub cluster_id: String,
     /// Oldest first.
     pub snapshots: Vec<SnapshotListing>,
-    /// The last log entry that can be brought back.
+    /// Index of the last restorable log entry.
     pub last_index: u64,
-    /// When that was saved: milliseconds since 1970.
+    /// Time of the newest backup, in Unix milliseconds.
     pub last_ms: Option<u64>,
     /// Bytes of all files.
     pub bytes: u64,
-    /// Entries that cannot be brought back.
+    /// Gaps in the archived log.
     pub holes: Vec<Hole>,
 }
 
 /// A snapshot.
 #[derive(Clone, Debug, Serialize)]
 pub struct SnapshotListing {
-    /// Its place in the store.
+    /// Path within the store.
     pub file: String,
     pub index: u64,
     pub created_ms: u64,
     pub bytes: u64,
-    /// Whether a server has read it back and found it good.
+    /// Whether a server has read the snapshot back and verified it.
     pub checked: bool,
 }
 
@@ -48,7 +48,7 @@ impl Listing {
     /// # Errors
     /// The store cannot be read.
     pub fn of(address: &str, settings: &StoreSettings) -> Result<Listing, StoreError> {
-        // For a server that is nothing special: it makes the directory.
+        // `Store` treats a missing directory as empty because a server creates it. Here it is an error.
         if let Ok(StoreAddress::Directory(directory)) = address.parse()
             && !directory.exists()
         {
@@ -59,12 +59,12 @@ impl Listing {
         let clusters: Result<Vec<_>, StoreError> =
             clusters.into_iter().map(|id| Ok(ClusterListing::of(&store.contents(id)?))).collect();
         let mut clusters = clusters?;
-        // The present one last.
+        // The current cluster comes last.
         clusters.sort_by_key(|cluster| cluster.last_ms);
         Ok(Listing { store: address.to_owned(), clusters })
     }
 
-    /// As a line of JSON, for scripts.
+    /// Formats the listing as one line of JSON.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a listing is plain data")
     }
@@ -132,7 +132,7 @@ impl fmt::Display for ClusterListing {
     }
 }
 
-/// A time for people: `2026-12-24 18:00:00Z`.
+/// Displays Unix milliseconds as `2026-12-24 18:00:00Z`.
 struct Moment(u64);
 
 impl fmt::Display for Moment {

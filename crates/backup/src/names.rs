@@ -1,4 +1,4 @@
-//! The names of a store's files, which tell what is in them.
+//! File names in a store. A name encodes the file's indexes and time.
 //!
 //! ```text
 //!  <cluster>/snapshots/<index>-<time>.snap     the state after the log entry `index`
@@ -17,20 +17,20 @@ pub const LOG: &str = "log";
 const SNAPSHOT: &str = ".snap";
 const CHECKED: &str = ".checked";
 const LOG_PART: &str = ".log";
-/// The clocks of healthy servers differ by less.
+/// Maximum expected clock skew between servers.
 const CLOCKS_DIFFER_MS: u64 = 60_000;
 
 /// A snapshot in a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SavedSnapshot {
     pub cluster_id: u64,
-    /// The last log entry in it.
+    /// Index of the last log entry included.
     pub index: u64,
-    /// When it was begun: milliseconds since 1970, of whole seconds.
+    /// Start time of the snapshot in Unix milliseconds, truncated to seconds.
     pub created_ms: u64,
-    /// Bytes of the file.
+    /// File size.
     pub bytes: u64,
-    /// Whether a server has read it back and found it good.
+    /// Whether a server has read the snapshot back and verified it.
     pub is_checked: bool,
 }
 
@@ -40,9 +40,9 @@ pub struct SavedLog {
     pub cluster_id: u64,
     pub first: u64,
     pub last: u64,
-    /// When they were read from a server's log, in which they were committed by then: milliseconds since 1970, of whole seconds.
+    /// Time at which the committed entries were read from the log, in Unix milliseconds, truncated to seconds.
     pub read_ms: u64,
-    /// Bytes of the file.
+    /// File size.
     pub bytes: u64,
 }
 
@@ -56,17 +56,17 @@ pub(crate) fn parse_cluster(name: &str) -> Option<u64> {
 }
 
 impl SavedSnapshot {
-    /// Its place in the store.
+    /// Returns the path within the store.
     pub fn name(&self) -> String {
         self.with_ending(SNAPSHOT)
     }
 
-    /// The place of the note that it is good.
+    /// Returns the path of the marker file that records a successful verification.
     pub fn checked_name(&self) -> String {
         self.with_ending(CHECKED)
     }
 
-    /// Whether its date has come. It has not if a clock was wrong, then or now.
+    /// Whether the timestamp is not in the future. A future timestamp means that a clock was or is wrong.
     pub fn is_dated_by(&self, now_ms: u64) -> bool {
         self.created_ms <= now_ms.saturating_add(CLOCKS_DIFFER_MS)
     }
@@ -76,7 +76,7 @@ impl SavedSnapshot {
         format!("{cluster_id:016x}/{SNAPSHOTS}/{index:016x}-{}{ending}", Stamp(*created_ms))
     }
 
-    /// The snapshot whose file, or whose note, has this name in its folder; and whether it is the note.
+    /// Parses the name of a snapshot or of its marker file. The flag is set for a marker file.
     pub fn parse(cluster_id: u64, name: &str, bytes: u64) -> Option<(SavedSnapshot, bool)> {
         let (stem, is_note) = match name.strip_suffix(SNAPSHOT) {
             Some(stem) => (stem, false),
@@ -89,13 +89,13 @@ impl SavedSnapshot {
 }
 
 impl SavedLog {
-    /// Its place in the store.
+    /// Returns the path within the store.
     pub fn name(&self) -> String {
         let SavedLog { cluster_id, first, last, read_ms, .. } = self;
         format!("{cluster_id:016x}/{LOG}/{first:016x}-{last:016x}-{}{LOG_PART}", Stamp(*read_ms))
     }
 
-    /// The file that has this name in its folder.
+    /// Parses the name of a log file.
     pub fn parse(cluster_id: u64, name: &str, bytes: u64) -> Option<SavedLog> {
         let mut parts = name.strip_suffix(LOG_PART)?.splitn(3, '-');
         let (first, last) = (number(parts.next()?)?, number(parts.next()?)?);
@@ -109,7 +109,7 @@ fn number(digits: &str) -> Option<u64> {
     if is_plain { u64::from_str_radix(digits, 16).ok() } else { None }
 }
 
-/// A time, as names have it.
+/// Displays Unix milliseconds in the format of file names.
 struct Stamp(u64);
 
 impl fmt::Display for Stamp {

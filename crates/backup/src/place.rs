@@ -1,45 +1,45 @@
-//! Where a store's files are: a directory, or a bucket.
+//! The storage backend of a store: a directory or an S3 bucket.
 
 use std::io::Read;
 use std::ops::Range;
 
 use bytes::Bytes;
 
-/// A file in a folder.
+/// A file in a folder listing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listed {
     pub name: String,
     pub bytes: u64,
 }
 
-/// Why a store cannot be used. The text names the place.
+/// An error of the storage backend. The message includes the location.
 #[derive(Debug, thiserror::Error)]
 pub enum PlaceError {
     #[error("{0} not found")]
     Missing(String),
     #[error("{place}: {source}")]
     Failed { place: String, source: Box<dyn std::error::Error + Send + Sync> },
-    /// An answer that did not come.
+    /// A request timed out.
     #[error("{place}: request timed out after {seconds} s")]
     Slow { place: String, seconds: u64 },
 }
 
 pub type Result<T, E = PlaceError> = std::result::Result<T, E>;
 
-/// Names have `/` between their parts. Every method may take long, and fails after a time that is limited for each megabyte. None
-/// may be called on a task of tokio.
+/// File operations of a storage backend. Paths are separated by `/`. Every method may block, with a timeout
+/// proportional to the amount of data, and must not be called from a tokio task.
 pub trait Place: Send + Sync {
     /// The names of the folders in the store.
     fn folders(&self) -> Result<Vec<String>>;
-    /// The files in a folder, in order, whose names come behind `after`; none if there is no such folder.
+    /// Lists the files in a folder whose names sort after `after`, in order. A missing folder is empty.
     fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>>;
-    /// Bytes of a file; fewer if it ends before.
+    /// Reads a byte range, or less at the end of the file.
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes>;
-    /// Makes a file durable. It appears complete or not at all.
+    /// Writes a file atomically and durably.
     fn write(&self, name: &str, content: &mut dyn Read) -> Result<()>;
-    /// Removes a file, if it is there.
+    /// Removes a file if it exists.
     fn remove(&self, name: &str) -> Result<()>;
-    /// Removes from a folder what servers that have died could not complete, if it can be seen.
+    /// Removes incomplete files left in a folder by crashed servers, if the backend can list them.
     fn tidy(&self, _folder: &str) {}
 }
 

@@ -38,7 +38,7 @@ impl Proxies {
             )),
         };
         let no = variable(NO).map_or("", |(list, _)| list);
-        // Go's programs accept `*.domain`, so such lists are common on Kubernetes. The matcher knows only `.domain`.
+        // Go programs accept `*.domain`, so such lists are common on Kubernetes. The matcher supports only `.domain`.
         let direct = format!("{NEVER_PROXIED},{}", no.replace("*.", "."));
         let matcher = Matcher::builder().http(url(HTTP)?).https(url(HTTPS)?).no(direct);
         let exempt = no.split(',').map(|entry| entry.trim().to_owned()).collect();

@@ -1,22 +1,22 @@
-//! Which backups are too old.
+//! The retention policy for backups.
 
 use std::time::Duration;
 
 use crate::{Contents, SavedLog, SavedSnapshot};
 
-/// The newest snapshots, which stay however old they are: one that is good, and others in case the store damages it.
+/// Number of verified snapshots kept regardless of age: one to restore from, and spares in case the store corrupts it.
 const ALWAYS_KEPT: usize = 3;
 
-/// The names of the files that may go, so that every moment of the last `keep` can still be brought back. Only snapshots that
-/// were found good count for that.
+/// Returns the files that are not needed for a point-in-time restore within the last `keep`. Only verified snapshots
+/// count as restore points.
 ///
-/// Clocks may be wrong. So there also stay as many snapshots as are made in that time, one in each `interval`.
+/// As a guard against wrong clocks, it also keeps as many snapshots as `keep` produces at one per `interval`.
 pub fn expired(contents: &Contents, keep: Duration, interval: Duration, now_ms: u64) -> Vec<String> {
     let Contents { snapshots, log, .. } = contents;
     let is_good = |saved: &&SavedSnapshot| saved.is_checked && saved.is_dated_by(now_ms);
     let good: Vec<&SavedSnapshot> = snapshots.iter().filter(is_good).collect();
     let since_ms = now_ms.saturating_sub(keep.as_millis() as u64);
-    // The first moments need the snapshot before them.
+    // Restoring the start of the period needs the preceding snapshot.
     let is_old = |at: usize| good.get(at + 1).is_some_and(|next| next.created_ms <= since_ms);
     let made = keep.as_millis() / interval.as_millis().max(1) + 1;
     let may_go = good.len().saturating_sub(ALWAYS_KEPT.max(usize::try_from(made).unwrap_or(usize::MAX)));
@@ -24,7 +24,7 @@ pub fn expired(contents: &Contents, keep: Duration, interval: Duration, now_ms: 
     let Some(&oldest_kept) = good.get(going) else { return Vec::new() };
     let going = if going == 0 { 0 } else { snapshots.partition_point(|saved| saved < oldest_kept) };
     let (going, left) = snapshots.split_at(going);
-    // What a snapshot leaves behind is removed before it, so that a crash between the two leaves nothing that nobody finds.
+    // Marker files are removed before their snapshots, so that a crash leaves no orphaned markers.
     let notes = going.iter().filter(|snapshot| snapshot.is_checked).map(SavedSnapshot::checked_name);
     let files = going.iter().map(SavedSnapshot::name);
     let log = log.iter().filter(|file| file.last <= left[0].index).map(SavedLog::name);

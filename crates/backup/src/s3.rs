@@ -1,4 +1,4 @@
-//! A store in a bucket of Amazon S3, or of anything that speaks its protocol.
+//! The storage backend for Amazon S3 and compatible services.
 
 use std::future::{Future, poll_fn};
 use std::io::Read;
@@ -17,12 +17,12 @@ use crate::proxy::Proxies;
 use crate::s3_http::Connector;
 use crate::{PlaceError, StoreSettings, s3_variables};
 
-/// Bytes of a file that are sent at once. S3 takes 10,000 such parts for a file, none but the last below 5 MiB.
-/// A part is held in memory, so it is as small as that allows.
+/// Part size of a multipart upload. S3 allows 10,000 parts, each at least 5 MiB except the last. A part is held in
+/// memory, so the minimum is used.
 const PART_BYTES: usize = 5 << 20;
-/// For one part, or one page of names, with all attempts.
+/// Timeout for one part or one page of a listing, including retries.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// Attempts after the first one, with growing pauses between them.
+/// Number of retries, with exponential backoff.
 const RETRIES: usize = 5;
 
 pub struct S3 {
@@ -51,7 +51,7 @@ impl S3 {
         for (_, key, value) in s3_variables::known(settings) {
             builder = builder.with_config(key, value);
         }
-        // Not everything that speaks S3's protocol can remove several files at once.
+        // Some S3-compatible services do not support bulk deletes.
         builder = builder.with_config(AmazonS3ConfigKey::DisableBulkDelete, "true").with_bucket_name(bucket);
         let store = builder.build().map_err(|error| PlaceError::failed(&shown, error))?;
         let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -64,7 +64,7 @@ impl S3 {
         Path::from(format!("{}/{name}", self.prefix))
     }
 
-    /// Waits for an answer, but not for ever.
+    /// Runs a request with a timeout.
     fn wait<T>(&self, name: &str, work: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         let place = || format!("{}/{name}", self.shown);
         let work = async { tokio::time::timeout(PATIENCE, work).await };
@@ -79,7 +79,7 @@ impl S3 {
     }
 }
 
-/// The text of an error, with the code and the message out of a store's answer. The rest of that may repeat tokens of the request.
+/// Reduces an XML error response to its code and message. The rest may echo tokens from the request.
 fn without_xml(text: &str) -> String {
     let element = |name: &str| {
         let (_, rest) = text.split_once(&format!("<{name}>"))?;
@@ -94,7 +94,7 @@ fn without_xml(text: &str) -> String {
     }
 }
 
-/// What to say if nothing but the machine itself could know who this is, and must not be asked.
+/// Returns an error message if no credentials are set and instance metadata is disabled or evidently not intended.
 fn missing_credentials(settings: &StoreSettings) -> Option<&'static str> {
     const EXPECTED: &str = "no credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
      AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN";
@@ -177,7 +177,7 @@ impl Place for S3 {
             };
         };
         if sent.is_err() {
-            // The bucket's own rules remove what cannot be removed now.
+            // If the abort fails, the bucket's lifecycle rules must remove the parts.
             let _ = self.wait(name, upload.abort());
         }
         sent

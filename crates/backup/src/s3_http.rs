@@ -1,4 +1,4 @@
-//! Requests to S3, on the HTTP and TLS libraries that the server has anyway.
+//! The HTTP client for S3, built on the hyper and rustls libraries that the server already uses.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -27,17 +27,17 @@ use crate::proxy::Proxies;
 use crate::s3_range;
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
-/// From a request to the end of its answer: some megabytes go one way or the other.
+/// Timeout for a request and its complete response, which may transfer a few megabytes.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
 
-/// Makes clients, which trust the authorities that this machine trusts.
+/// Creates HTTP clients that trust the system's root certificates.
 #[derive(Debug)]
 pub(crate) struct Connector(Requests);
 
 impl Connector {
     pub fn new(proxies: Proxies) -> Connector {
         let mut roots = RootCertStore::empty();
-        // Without any, which is right for a store without TLS, a connection with TLS says what is missing.
+        // An empty root store is fine for plain HTTP. A TLS connection then fails with a certificate error.
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         let tls = ClientConfig::builder_with_provider(Arc::new(ostler_tls::cryptography()))
             .with_safe_default_protocol_versions()
@@ -128,7 +128,7 @@ impl fmt::Debug for Requests {
 }
 
 impl HttpService for Requests {
-    // An `async fn` as the macro of `async-trait` writes it.
+    // The expansion of an `async fn` by `async-trait`.
     fn call<'s, 'f>(
         &'s self,
         request: HttpRequest,
@@ -141,7 +141,7 @@ impl HttpService for Requests {
             let answer = async {
                 let range = s3_range::requested(request.headers());
                 let response = self.send(request).await?;
-                // An answer that ends in the middle is asked for again, like one that does not come. None is long.
+                // Bodies are small, so they are read here, where a truncated response is retried like a missing one.
                 let response = s3_range::read(response, range).await.map_err(|error| interrupted(&error))?;
                 Ok(response.map(HttpResponseBody::from))
             };
@@ -162,7 +162,7 @@ fn interrupted(error: &(dyn Error + 'static)) -> HttpError {
     HttpError::new(HttpErrorKind::Interrupted, with_causes(error))
 }
 
-/// These libraries leave the causes to whoever prints an error.
+/// Joins an error with its sources, which hyper's `Display` omits.
 fn with_causes(error: &(dyn Error + 'static)) -> io::Error {
     let causes = std::iter::successors(Some(error), |&error| error.source());
     io::Error::other(causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))

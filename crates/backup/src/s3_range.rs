@@ -10,7 +10,7 @@ use hyper::body::Body;
 use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, RANGE};
 use hyper::{Response, StatusCode};
 
-/// The bytes that a request asks for with `Range: bytes=FIRST-LAST`.
+/// Parses the request header `Range: bytes=FIRST-LAST`.
 pub(crate) fn requested(headers: &HeaderMap) -> Option<Range<u64>> {
     let (first, last) = headers.get(RANGE)?.to_str().ok()?.strip_prefix("bytes=")?.split_once('-')?;
     Some(first.parse().ok()?..last.parse::<u64>().ok()?.checked_add(1)?)

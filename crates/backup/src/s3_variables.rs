@@ -5,7 +5,7 @@ use object_store::aws::AmazonS3ConfigKey as Key;
 
 use crate::StoreSettings;
 
-/// The variables that `object_store` knows: name, key and value.
+/// Returns the variables that `object_store` supports: name, key and value.
 pub fn known(settings: &StoreSettings) -> impl Iterator<Item = (&str, Key, &str)> {
     let aws = settings.iter().filter(|(name, _)| name.starts_with("AWS_"));
     aws.filter_map(|(name, value)| Some((name, name.to_ascii_lowercase().parse().ok()?, value)))

@@ -1,4 +1,4 @@
-//! A store of backups, as everybody sees it who saves or restores.
+//! Reads and writes backups, independently of the storage backend.
 
 use std::io::{self, Read, Write as _};
 use std::path::Path;
@@ -11,60 +11,60 @@ use crate::place::Place;
 use crate::s3::S3;
 use crate::{Contents, PlaceError, SavedLog, SavedSnapshot, StoreAddress, StoreSettings, names};
 
-/// Bytes of a file that are read at once.
+/// Chunk size for downloads.
 const READ_BYTES: u64 = 8 << 20;
 
-/// Why a backup cannot be written or read.
+/// An error reading or writing a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The address makes no sense.
+    /// The address is invalid.
     #[error("{address}: expected {expected}")]
     Address { address: String, expected: &'static str },
-    /// The store does not answer as it should.
+    /// The storage backend failed.
     #[error(transparent)]
     Place(#[from] PlaceError),
-    /// A file of the log cannot be used.
+    /// An archived log file is invalid.
     #[error("{name}: {error}")]
     Log { name: String, error: ArchivedLogError },
-    /// Entries are missing between those that were archived.
+    /// The archived log has a gap.
     #[error(
         "the archived log has no entries between {after} and {next}: restore is possible up to {after}, \
          and again from a later snapshot"
     )]
     Hole {
-        /// The last entry before the hole.
+        /// Index of the last entry before the gap.
         after: u64,
-        /// The first one behind it.
+        /// Index of the first entry after the gap.
         next: u64,
     },
-    /// Two histories in one folder could not be told apart.
+    /// The store is ahead of this server. Writing would mix two histories in one folder.
     #[error(
         "the store has log entries that this server lacks. If the server was started from an old copy of \
          its data, set ostler.backup.to to a new location; the existing backups are left unchanged"
     )]
     OtherHistory,
-    /// Clients matter more than backups.
+    /// The store shares a nearly full disk with the server's data, which takes priority.
     #[error(
         "{store} is on the same disk as this server's data, which needs the remaining {free_mib} MiB: \
          free disk space, lower ostler.backup.keep, or move the backups to another disk"
     )]
     Crowded { store: String, free_mib: u64 },
-    /// The copy cannot be written.
+    /// The local copy cannot be written.
     #[error("cannot write the copy of a backup: {0}")]
     Copy(#[from] io::Error),
 }
 
-/// A store of backups. Its methods wait for disks and networks: do not call them on a task of tokio.
+/// A backup store. Its methods block on I/O and must not be called from a tokio task.
 #[derive(Clone)]
 pub struct Store {
     place: Arc<dyn Place>,
 }
 
 impl Store {
-    /// The store at an address: a directory, or `s3://bucket/prefix`. Nothing is looked at yet.
+    /// Opens the store at a directory or `s3://bucket/prefix`, without accessing it.
     ///
     /// # Errors
-    /// The address or the settings cannot be right.
+    /// The address or the settings are invalid.
     pub fn open(address: &str, settings: &StoreSettings) -> Result<Store, StoreError> {
         let parsed = address.parse::<StoreAddress>();
         let parsed =
@@ -72,10 +72,10 @@ impl Store {
         Store::at(&parsed, settings)
     }
 
-    /// As [`open`](Self::open).
+    /// Like [`open`](Self::open), with a parsed address.
     ///
     /// # Errors
-    /// The settings cannot be right.
+    /// The settings are invalid.
     pub fn at(address: &StoreAddress, settings: &StoreSettings) -> Result<Store, StoreError> {
         Ok(Store::new(match address {
             StoreAddress::Directory(path) => Arc::new(Directory::new(path)),
@@ -93,7 +93,7 @@ impl Store {
         &self.place
     }
 
-    /// The clusters that have backups here. One that was restored is a new cluster.
+    /// Returns the ids of the clusters with backups. A restored cluster has a new id.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -101,7 +101,7 @@ impl Store {
         Ok(self.place.folders()?.iter().filter_map(|name| names::parse_cluster(name)).collect())
     }
 
-    /// What there is of a cluster; files are not opened for it.
+    /// Lists a cluster's backups without opening the files.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -127,7 +127,7 @@ impl Store {
         Ok(snapshots)
     }
 
-    /// The files of a cluster's log that come behind this one by name; all, if there is none.
+    /// Lists a cluster's log files that sort after `name`; all of them if `name` is empty.
     pub fn log_after(&self, cluster_id: u64, name: &str) -> Result<Vec<SavedLog>, StoreError> {
         let folder = format!("{}/{}", names::cluster(cluster_id), names::LOG);
         let name = name.rsplit_once('/').map_or(name, |(_, name)| name);
@@ -135,7 +135,7 @@ impl Store {
         Ok(files.iter().filter_map(|file| SavedLog::parse(cluster_id, &file.name, file.bytes)).collect())
     }
 
-    /// Copies a snapshot to a new file, and makes it durable. Its reader checks it.
+    /// Downloads a snapshot to a new file and syncs it. The contents are verified later, when the file is read.
     ///
     /// # Errors
     /// The store cannot be read, or the file not written.
@@ -153,10 +153,10 @@ impl Store {
         Ok(file.sync_all()?)
     }
 
-    /// Reads a file of the log, and checks every byte.
+    /// Reads and verifies a log file.
     ///
     /// # Errors
-    /// It cannot be read, or is not what was written.
+    /// The file cannot be read or is corrupt.
     pub fn read_log(&self, file: &SavedLog) -> Result<Vec<Entry>, StoreError> {
         let name = file.name();
         let bytes = self.place.read(&name, 0..file.bytes)?;
@@ -181,7 +181,7 @@ impl Store {
         Ok(self.place.write(name, content)?)
     }
 
-    /// Removes what servers that have died could not complete.
+    /// Removes incomplete files left by crashed servers.
     pub fn tidy(&self, cluster_id: u64) {
         for folder in [names::SNAPSHOTS, names::LOG] {
             self.place.tidy(&format!("{}/{folder}", names::cluster(cluster_id)));
@@ -193,7 +193,7 @@ impl Store {
     }
 }
 
-/// See [`Store::entries`]. After an error there is nothing more.
+/// The iterator of [`Store::entries`]. It ends after an error.
 pub struct Entries {
     store: Store,
     cluster_id: u64,
@@ -204,7 +204,7 @@ pub struct Entries {
 }
 
 impl Entries {
-    /// Reads the next file that has something new; `None` if there is none.
+    /// Reads the next file with unread entries; `None` if there is none.
     fn read_on(&mut self) -> Option<Result<(), StoreError>> {
         let next = self.next;
         let file = self.files.find(|file| file.last >= next)?;
@@ -274,7 +274,7 @@ mod tests {
         file
     }
 
-    /// The entries from `first` on, and the error at their end, if there is one.
+    /// Returns the indexes of the entries, and the final error if there is one.
     fn read(entries: Entries) -> (Vec<u64>, Option<String>) {
         let (mut indexes, mut failure) = (Vec::new(), None);
         for entry in entries {

@@ -1,7 +1,7 @@
-//! The admin HTTP server: the settings that begin with `admin.`.
+//! Resolves the `admin.*` settings of the admin HTTP server.
 //!
-//! No value of theirs keeps a server from starting: what cannot be used is replaced, or there is no admin server, and a note
-//! says so. The server's clients do not depend on it.
+//! Clients do not depend on the admin server, so an invalid value never prevents startup. The value is replaced by its
+//! default, or the admin server is disabled, and a note reports it.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -12,29 +12,30 @@ use crate::reader::{Reader, default, printable};
 use crate::resolve::{INT, Reported};
 use crate::{EnsembleConfig, ListenAddress, ListenConfig, MetricsConfig, is_everywhere, java};
 
-/// The admin HTTP server.
+/// Settings of the admin HTTP server.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AdminConfig {
     /// `admin.serverAddress` and `admin.serverPort`.
     pub listen: ListenAddress,
-    /// Whether another port will do if that one is taken: without a configuration file nobody could name one.
+    /// Whether to fall back to any free port if the port is in use. Set when there is no configuration file to choose a
+    /// port in.
     pub or_any_port: bool,
-    /// `admin.idleTimeout`: a connection on which nothing moves for so long is closed. At least 1 ms.
+    /// `admin.idleTimeout`: timeout for idle connections. At least 1 ms.
     pub idle_timeout: Duration,
-    /// HTTPS, if there is any.
+    /// HTTPS settings, if enabled.
     pub tls: Option<AdminTls>,
-    /// `admin.commandURL`: begins with `/`, and does not end with it unless it is nothing else.
+    /// `admin.commandURL`: begins with `/` and has no trailing `/`, unless it is the root.
     pub command_url: String,
     /// `admin.snapshot.enabled`.
     pub snapshots_enabled: bool,
-    /// `admin.rateLimiterIntervalInMS`: the time from one snapshot to the next.
+    /// `admin.rateLimiterIntervalInMS`: minimum interval between snapshots.
     pub snapshot_interval: Duration,
-    /// `ostler.http.anonymousZnodes`; `None` leaves it to the cluster's default.
+    /// `ostler.http.anonymousZnodes`; `None` selects the cluster's default.
     pub anonymous_znodes: Option<bool>,
 }
 
 impl AdminConfig {
-    /// Whether only this machine can connect.
+    /// Whether the server listens on a loopback address.
     pub fn is_local(&self) -> bool {
         self.listen.host.as_deref().is_some_and(is_loopback)
     }
@@ -45,11 +46,11 @@ impl AdminConfig {
 pub struct AdminTls {
     /// `ssl.quorum.*`, and `admin.needClientAuth`.
     pub settings: TlsSettings,
-    /// `admin.forceHttps`: plain HTTP is refused. Otherwise the port takes both (`admin.portUnification`).
+    /// `admin.forceHttps`: plain HTTP is refused. Otherwise the port accepts both (`admin.portUnification`).
     pub is_forced: bool,
 }
 
-/// `None` if it is switched off, or its port is one that this server needs for something else.
+/// Returns `None` if the admin server is disabled or its port conflicts with another configured port.
 pub(crate) fn resolve(
     reader: &mut Reader,
     listen: &ListenConfig,
@@ -96,7 +97,7 @@ pub(crate) fn resolve(
     })
 }
 
-/// `Err` if there is to be HTTPS alone, and there is no key for it.
+/// Returns `Err` if HTTPS is forced but no key store is configured.
 fn tls(reader: &mut Reader, stores: Option<&TlsSettings>) -> Result<Option<AdminTls>, Reported> {
     let is_forced = reader.system_switch("admin.forceHttps");
     let is_unified = reader.system_switch("admin.portUnification");
@@ -121,7 +122,7 @@ fn tls(reader: &mut Reader, stores: Option<&TlsSettings>) -> Result<Option<Admin
     }
 }
 
-/// With a slash in front, whether it has one or not.
+/// Reads `admin.commandURL`, adding a leading slash if it is missing.
 fn command_url(reader: &mut Reader) -> String {
     let name = "admin.commandURL";
     let usual = default(name);
@@ -135,7 +136,7 @@ fn command_url(reader: &mut Reader) -> String {
     format!("/{}", text.trim_matches('/'))
 }
 
-/// A number in `range`, or the default, with a note.
+/// Reads a number in `range`. An invalid value yields the default and a note.
 fn number(reader: &mut Reader, name: &'static str, range: RangeInclusive<i64>) -> i64 {
     let usual = java::decode(default(name)).expect("the default of a number is one");
     let Some(text) = reader.text(name) else { return usual };
@@ -147,7 +148,7 @@ fn number(reader: &mut Reader, name: &'static str, range: RangeInclusive<i64>) -
     })
 }
 
-/// Every port that this server, or another one on the same machine, listens on.
+/// Returns the ports of this server and of the other members, which may run on the same machine.
 fn ports(listen: &ListenConfig, metrics: &MetricsConfig, ensemble: Option<&EnsembleConfig>) -> Vec<u16> {
     let scrapers = metrics.prometheus.as_ref().map(|endpoint| &endpoint.listen);
     let own = [&listen.client, &listen.linearizable, &listen.secure].into_iter().flatten().chain(scrapers);
@@ -159,7 +160,8 @@ fn ports(listen: &ListenConfig, metrics: &MetricsConfig, ensemble: Option<&Ensem
     ports
 }
 
-/// Every interface, as in ZooKeeper, unless other machines cannot use the plain client port without a login.
+/// Returns the default host: all interfaces, as in ZooKeeper, unless remote clients cannot use the plaintext client
+/// port without authenticating.
 fn usual_host(listen: &ListenConfig, needs_login: bool) -> Option<String> {
     match &listen.client {
         Some(address) if !needs_login => address.host.clone().filter(|host| is_loopback(host)),
@@ -176,7 +178,7 @@ mod tests {
     use super::super::{Overrides, parse, standalone_default};
     use super::*;
 
-    /// Where the admin server is with these lines, and the notes.
+    /// Returns the admin server's address and the notes for a file with these lines.
     fn read(lines: &str) -> (Option<String>, Vec<String>) {
         let text = format!("dataDir=/d\n{lines}");
         let loaded = parse("zoo.cfg", text.as_bytes(), &Overrides::default()).unwrap();

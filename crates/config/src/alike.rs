@@ -1,20 +1,20 @@
-//! Settings of which the same is to be said: once, however many they are.
+//! Merges identical messages about several settings into one.
 
 use crate::reader::Origin;
 
-/// Groups of settings, each with what is to be said of all in it.
+/// Settings grouped by the message that applies to them.
 #[derive(Debug, Default)]
 pub(crate) struct Alike(Vec<Group>);
 
 #[derive(Debug)]
 struct Group {
     text: String,
-    /// Where each was given, and how it is named.
+    /// Origin and display name of each setting.
     settings: Vec<(Origin, String)>,
 }
 
 impl Alike {
-    /// Adds a setting to those of which `text` is to be said and that stand in the same file.
+    /// Adds a setting to the group with the same `text` and the same file.
     pub fn add(&mut self, origin: Origin, name: String, text: String) {
         let is_same = |group: &&mut Group| group.text == text && group.settings[0].0.is_same_file(origin);
         match self.0.iter_mut().find(is_same) {
@@ -23,7 +23,8 @@ impl Alike {
         }
     }
 
-    /// A sentence for each group, with the place of its first setting. `one` or `many` stands between names and text.
+    /// Returns one sentence per group, with the origin of its first setting. The verb, `one` or `many`, joins the names
+    /// and the text.
     pub(crate) fn sentences(self, one: &str, many: &str) -> Vec<(Origin, String)> {
         let sentence = |Group { text, mut settings }: Group| {
             settings.sort();

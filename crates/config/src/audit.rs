@@ -1,32 +1,32 @@
-//! The audit log: `audit.enable`, and what ZooKeeper leaves to its logging library.
+//! Resolves `audit.enable` and the `ostler.audit.*` settings, which replace ZooKeeper's logback configuration.
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::path::{Path, PathBuf};
 
 use crate::reader::Reader;
 
-/// The smallest file, in bytes, which has room for the longest line.
+/// Minimum size of an audit file in bytes, enough for the longest line.
 pub const AUDIT_FILE_LEAST: u64 = 1 << 20;
-/// Below `dataDir`; the name is that of ZooKeeper's `logback.xml`.
+/// Default file name in `dataDir`, as in ZooKeeper's `logback.xml`.
 const DEFAULT_FILE: &str = "zookeeper_audit.log";
 
-/// The audit log.
+/// Settings of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditConfig {
-    /// `ostler.audit.file`: the newest file. Older ones are beside it.
+    /// `ostler.audit.file`: the current file. Rotated files are in the same directory.
     pub file: PathBuf,
-    /// `ostler.audit.fileBytes`: the most bytes in one file, at least 1 MiB.
+    /// `ostler.audit.fileBytes`: maximum file size, at least 1 MiB.
     pub file_bytes: NonZeroU64,
-    /// `ostler.audit.files`: how many there are, with the newest.
+    /// `ostler.audit.files`: number of files, including the current one.
     pub files: NonZeroU32,
     /// `ostler.audit.format`.
     pub format: AuditFormat,
 }
 
-/// How its lines look.
+/// Line format of the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuditFormat {
-    /// As ZooKeeper's.
+    /// ZooKeeper's format.
     Text,
     /// One JSON object per line.
     Json,
@@ -41,7 +41,7 @@ impl AuditFormat {
     }
 }
 
-/// `None` if there is none.
+/// Returns `None` if the audit log is disabled.
 pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<AuditConfig> {
     let is_enabled = reader.system_switch("audit.enable");
     let names = ["ostler.audit.file", "ostler.audit.fileBytes", "ostler.audit.files", "ostler.audit.format"];

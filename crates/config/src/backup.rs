@@ -1,4 +1,4 @@
-//! Backups: `ostler.backup.*`.
+//! Resolves the `ostler.backup.*` settings.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use ostler_backup::{StoreAddress, StoreSettings};
 
 use crate::reader::Reader;
 
-/// Where backups go, and how often.
+/// Destination and schedule of backups.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BackupConfig {
     /// `ostler.backup.to`.
     pub to: StoreAddress,
-    /// What a bucket needs besides its address, from the environment.
+    /// S3 credentials and options, from the environment.
     pub settings: StoreSettings,
-    /// `ostler.backup.interval`: pause between two snapshots. At least a second.
+    /// `ostler.backup.interval`: interval between snapshots. At least a second.
     pub interval: Duration,
-    /// `ostler.backup.keep`: how far back every moment can be restored.
+    /// `ostler.backup.keep`: retention period for point-in-time restore.
     pub keep: Duration,
-    /// `ostler.backup.logSeconds`: how often the log is archived. At least a second.
+    /// `ostler.backup.logSeconds`: interval at which the log is archived. At least a second.
     pub log_interval: Duration,
 }
 
-/// `None` if there are none.
+/// Returns `None` if backups are disabled.
 pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<BackupConfig> {
     let names =
         ["ostler.backup.to", "ostler.backup.interval", "ostler.backup.keep", "ostler.backup.logSeconds"];
@@ -59,7 +59,7 @@ pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<Ba
         }
         StoreAddress::S3 { .. } => {
             let settings = StoreSettings::from_env();
-            // Not an error: all servers share the variables, and none would start.
+            // Not an error: all servers share these variables, so none of them would start.
             if let Err(problem) = settings.check() {
                 reader.note(to_name, format!("backups will fail: {problem}"));
             }

@@ -1,4 +1,4 @@
-//! `dynamicConfigFile`: a file with nothing but the server lines, which `reconfig` replaces by a newer one.
+//! Reads `dynamicConfigFile`, which contains only the server lines and is replaced by `reconfig`.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use ostler_types::Zxid;
 use crate::reader::{Given, Origin, Reader};
 use crate::{ReadFile, properties};
 
-/// Adds the lines of the file that `dynamicConfigFile` names, if it does, to those of the reader.
+/// Adds the lines of the dynamic file to the reader, if `dynamicConfigFile` is set.
 pub fn read(reader: &mut Reader, read: ReadFile<'_>) {
     let name = "dynamicConfigFile";
     let Some(file) = reader.text(name).filter(|file| !file.is_empty()) else { return };
@@ -28,7 +28,7 @@ pub fn read(reader: &mut Reader, read: ReadFile<'_>) {
     }
 }
 
-/// The version in a dynamic file's name: what follows its last dot, in hexadecimal; 0 if that is no such number.
+/// Parses the version from a dynamic file's name: the hexadecimal number after the last dot, or 0 if there is none.
 pub fn version(file: &Path) -> Zxid {
     let name = file.file_name().map(|name| name.to_string_lossy());
     let suffix = name.as_deref().and_then(|name| name.rsplit_once('.')).map(|(_, suffix)| suffix);

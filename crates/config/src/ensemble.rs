@@ -1,4 +1,4 @@
-//! The ensemble a server belongs to: its `server.N` lines, which of them is this server, and what must agree.
+//! Resolves and validates the `server.N` lines and this server's id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,24 +11,24 @@ use crate::reader::{Reader, printable};
 use crate::resolve::Reported;
 use crate::{ListenAddress, ReadFile, dynamic_file, text};
 
-/// The ensemble a server belongs to, from its `server.N` lines. It may have a single server, which then can grow.
+/// The ensemble as configured by the `server.N` lines. It may consist of a single server and grow later.
 ///
-/// It says how a server finds the others and what a new cluster begins with; once there is a cluster, its
-/// replicated membership decides.
+/// Used for peer discovery and as the initial membership. Once the cluster exists, its replicated membership takes
+/// precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnsembleConfig {
-    /// This server's number: `--id`, or the file `myid` in `dataDir`. A key of `servers`.
+    /// This server's id, from `--id` or the file `myid` in `dataDir`. A key of `servers`.
     pub server_id: ServerId,
-    /// Every server by its number, at most 254. At least one is a participant.
+    /// All servers by id, at most 254. At least one is a participant.
     pub servers: BTreeMap<ServerId, ServerSpec>,
-    /// `quorumListenOnAllIPs`: listen for servers on every interface, not only on the address of the line.
+    /// `quorumListenOnAllIPs`: listen for peers on all interfaces instead of the address in the server line.
     pub listen_on_all: bool,
-    /// The file the configuration comes from, which `reconfig` rewrites; `None` if it comes from elsewhere.
+    /// The configuration file, which `reconfig` rewrites; `None` if the settings do not come from a file.
     pub config_file: Option<PathBuf>,
     /// `dynamicConfigFile`: the file the server lines come from, if it is not `config_file`.
     pub dynamic_file: Option<PathBuf>,
-    /// Version of the server lines: the zxid of the `reconfig` that made them, from the name of `dynamic_file`. 0 for
-    /// lines an operator wrote.
+    /// Version of the server lines: the zxid of the `reconfig` that wrote them, from the name of `dynamic_file`. 0 for
+    /// hand-written lines.
     pub version: Zxid,
 }
 
@@ -38,12 +38,13 @@ impl EnsembleConfig {
         &self.servers[&self.server_id]
     }
 
-    /// Where to listen for other servers; no host is every interface. Not empty, and no two are the same.
+    /// Returns the addresses on which to listen for peers; no host means all interfaces. Not empty, and without
+    /// duplicates.
     pub fn quorum_listen(&self) -> Vec<ListenAddress> {
         self.quorum_listen_of(self.this())
     }
 
-    /// Where to listen for other servers if `line` is this server's.
+    /// Returns the addresses on which to listen for peers, given this server's `line`.
     pub fn quorum_listen_of(&self, line: &ServerSpec) -> Vec<ListenAddress> {
         let mut listen = Vec::new();
         for PeerAddress { host, quorum_port, .. } in &line.addresses {
@@ -56,14 +57,14 @@ impl EnsembleConfig {
         listen
     }
 
-    /// Whether this server's client address is not in its line but in `clientPort`. `/zookeeper/config` and the
-    /// files that `reconfig` writes then leave it out.
+    /// Whether this server's client address comes from `clientPort` instead of its server line. If so,
+    /// `/zookeeper/config` and the files that `reconfig` writes omit it.
     pub fn client_is_static(&self) -> bool {
         self.this().client.is_none()
     }
 }
 
-/// What the command line and the directories add to the settings.
+/// Inputs besides the settings: the command line and access to other files.
 pub(crate) struct Around<'a> {
     pub read: ReadFile<'a>,
     pub config_file: Option<&'a Path>,
@@ -71,11 +72,11 @@ pub(crate) struct Around<'a> {
     pub server_id: Option<ServerId>,
 }
 
-/// An ensemble has at most this many servers: session ids have one byte for them.
+/// Maximum size of an ensemble: a session id has one byte for the server id.
 const MOST_SERVERS: usize = 254;
 
-/// The server lines and what goes with them; `None` if there are none. `alone_if_single` says whether a single line is
-/// that of a standalone server, which needs no `myid`.
+/// Resolves the server lines and related settings; `None` if there are no server lines. If `alone_if_single` is set, a
+/// single line describes a standalone server, which needs no `myid`.
 pub(crate) fn resolve(
     reader: &mut Reader,
     around: &Around<'_>,
@@ -191,8 +192,8 @@ fn servers(
     if servers.len() < lines.len() { Err(Reported) } else { Ok(servers) }
 }
 
-/// A server line without separators that nothing follows, such as a `;` at its end: ZooKeeper reads over them, because Java's
-/// `split` leaves empty parts at the end out.
+/// Strips trailing separators, such as a final `;`, from a server line. ZooKeeper ignores them because Java's `split`
+/// drops trailing empty strings.
 fn without_empty_ends(line: &str) -> String {
     let line = line.trim_end_matches(';');
     let (servers, client) = line.find(';').map_or((line, ""), |at| line.split_at(at));
@@ -200,7 +201,7 @@ fn without_empty_ends(line: &str) -> String {
     servers.collect::<Vec<_>>().join("|") + client
 }
 
-/// What an ensemble must be, and what its operator should know of it.
+/// Validates the membership, and notes an even number of participants.
 fn check_members(
     reader: &mut Reader,
     servers: &BTreeMap<ServerId, ServerSpec>,
@@ -250,7 +251,7 @@ fn check_members(
     Ok(())
 }
 
-/// `0.0.0.0` is where a server listens, and nobody's address.
+/// Checks for `0.0.0.0`, which a server can listen on but peers cannot connect to.
 fn check_hosts(reader: &mut Reader, servers: &BTreeMap<ServerId, ServerSpec>, server_id: ServerId) {
     if servers.len() == 1 {
         return;
@@ -272,14 +273,13 @@ fn check_hosts(reader: &mut Reader, servers: &BTreeMap<ServerId, ServerSpec>, se
     }
 }
 
-/// This server's number. With a single line it is that line's unless `myid` says otherwise: ZooKeeper runs such a file
-/// without a `myid`.
+/// Determines this server's id. With a single server line and no `myid` it is that line's id, as in ZooKeeper.
 fn server_id(
     reader: &mut Reader,
     servers: &BTreeMap<ServerId, ServerSpec>,
     around: &Around<'_>,
 ) -> Result<ServerId, Reported> {
-    // A missing dataDir is reported where the data is looked for.
+    // A missing dataDir is reported with the data settings.
     let Some(data_dir) = reader.text("dataDir").filter(|path| !path.is_empty()) else { return Err(Reported) };
     let path = Path::new(&data_dir).join("myid");
     let mut report = |text: String| {
@@ -328,7 +328,7 @@ fn server_id(
     Ok(id)
 }
 
-/// The first line, as ZooKeeper reads the file; if that is no number, the line.
+/// Parses the first line of `myid`, as ZooKeeper does. The error contains the line.
 fn parse_myid(bytes: &[u8]) -> Result<ServerId, String> {
     let text = text::decode(bytes);
     let line = text.lines().next().unwrap_or_default().trim();

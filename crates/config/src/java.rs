@@ -1,4 +1,4 @@
-//! Values as Java and ZooKeeper read them.
+//! Parses values as Java and ZooKeeper do.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub fn decode(text: &str) -> Option<i64> {
     Some(if negative { -magnitude } else { magnitude })
 }
 
-/// A time in hours, or with a unit: `ms`, `s`, `m`, `h` or `d`. Below 0 it is 0.
+/// Parses a duration in hours, or with a unit: `ms`, `s`, `m`, `h` or `d`. Negative values yield 0.
 pub fn hours(text: &str) -> Option<Duration> {
     let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit_ms = match text[number.len()..].to_ascii_lowercase().as_str() {
@@ -36,8 +36,8 @@ pub fn hours(text: &str) -> Option<Duration> {
     Some(Duration::from_millis(u64::from(number.max(0).unsigned_abs()) * unit_ms))
 }
 
-/// A number of bytes, or with a unit as in options of the JVM and of Kubernetes: `k`, `m`, `g` or `t`, also `Ki` or `KiB` and so on.
-/// All are powers of 1024.
+/// Parses a size in bytes, or with a unit as in JVM options and Kubernetes: `k`, `m`, `g` or `t`, also written `Ki`,
+/// `KiB` and so on. All units are powers of 1024.
 pub fn size(text: &str) -> Option<u64> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let shift = match text[digits.len()..].to_ascii_lowercase().trim_end_matches('b').trim_end_matches('i') {

@@ -1,9 +1,8 @@
-//! Configuration: ZooKeeper's `zoo.cfg` in, a [`ServerConfig`] that cannot be inconsistent out.
+//! Parses and validates ZooKeeper's `zoo.cfg` into a [`ServerConfig`].
 //!
-//! Settings come from a file, from ZooKeeper's arguments `port dataDir [tickTime] [maxClientCnxns]`, or are the
-//! built-in ones of a server started without either; a few command-line options replace single settings. All
-//! of them take the same way: key and value pairs are looked up in the [table](find), and every mistake found
-//! is reported at once.
+//! Settings come from a file, from ZooKeeper's arguments `port dataDir [tickTime] [maxClientCnxns]`, or from built-in
+//! defaults if neither is given. A few command-line options override single settings. In every case the keys are looked
+//! up in the [settings table](find), and all errors are reported together.
 //!
 //! ```
 //! use ostler_config::{self as config, Overrides};
@@ -13,8 +12,8 @@
 //! assert_eq!(loaded.config.sessions.timeouts.max_ms(), 40_000);
 //! assert_eq!(
 //!     loaded.notes[0].to_string(),
-//!     "zoo.cfg:4: localSessionsEnabled has no effect: sessions are always global here, which is the stronger \
-//!      promise; only read-only mode has local ones"
+//!     "zoo.cfg:4: localSessionsEnabled has no effect: sessions are always global, which is the stronger \
+//!      guarantee; only read-only mode has local sessions"
 //! );
 //!
 //! let wrong = config::parse("zoo.cfg", b"dataDir=/d\nclientport=2181\n", &Overrides::default()).unwrap_err();
@@ -74,20 +73,20 @@ use ostler_tls::{Password, exposed};
 use ensemble::Around;
 use reader::{Given, Origin, Reader};
 
-/// Largest configuration file that is read, in bytes; ZooKeeper's have some hundred.
+/// Maximum size of a configuration file in bytes. Typical files have a few hundred.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// A configuration and what the operator should know about it.
+/// A valid configuration and the warnings about it.
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The settings.
     pub config: ServerConfig,
-    /// Settings without effect, replaced or adjusted ones; one log line each at start.
+    /// Warnings about ignored, replaced or adjusted settings. Each is logged at startup.
     pub notes: Vec<Note>,
 }
 
 impl Loaded {
-    /// Logs every note, a line each.
+    /// Logs each note as a warning.
     pub fn log_notes(&self) {
         for note in &self.notes {
             tracing::warn!("{note}");
@@ -95,28 +94,28 @@ impl Loaded {
     }
 }
 
-/// Settings given on the command line, which win over the others.
+/// Command-line options that override settings.
 #[derive(Clone, Debug, Default)]
 pub struct Overrides {
-    /// Instead of `dataDir`. `dataLogDir` is left alone.
+    /// Overrides `dataDir`, but not `dataLogDir`.
     pub data_dir: Option<PathBuf>,
-    /// Instead of `dataLogDir`.
+    /// Overrides `dataLogDir`.
     pub data_log_dir: Option<PathBuf>,
-    /// Instead of `ostler.takeOverLogDir`.
+    /// Overrides `ostler.takeOverLogDir`.
     pub take_over_log_dir: Option<PathBuf>,
-    /// Instead of `clientPortAddress` and `clientPort`.
+    /// Overrides `clientPortAddress` and `clientPort`.
     pub listen: Option<ListenAddress>,
-    /// Instead of the file `myid`, with which it must agree if both are there.
+    /// Replaces the file `myid`. If both are present they must match.
     pub server_id: Option<ServerId>,
     /// `takeOverZooKeeper=true`.
     pub take_over_zookeeper: bool,
 }
 
-/// How the files that a configuration refers to (`myid`, `dynamicConfigFile`) are read.
+/// Callback that reads the files a configuration refers to (`myid`, `dynamicConfigFile`).
 pub type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 
-/// The settings of a server started without a file: clients on this machine only, data in `./ostler-data`, old
-/// data purged hourly, no limit on connections, every four-letter word.
+/// Returns the settings of a server started without a file: local clients only, data in `./ostler-data`, hourly purges,
+/// no connection limit, all four-letter words enabled.
 pub fn standalone_default(overrides: &Overrides) -> Result<Loaded, ConfigError> {
     let built_in = [
         ("dataDir", "./ostler-data"),
@@ -126,7 +125,7 @@ pub fn standalone_default(overrides: &Overrides) -> Result<Loaded, ConfigError> 
         ("autopurge.purgeInterval", "1"),
         ("4lw.commands.whitelist", "*"),
         ("admin.serverAddress", "127.0.0.1"),
-        // A user who can read the data directory of such a server can know all that it knows.
+        // Local users who can read the data directory already have access to all of this information.
         ("ostler.admins", "ip:127.0.0.1,ip:::1"),
     ];
     let given = built_in.map(|(key, value)| Given::new(Origin::BuiltIn, key, value));
@@ -146,7 +145,7 @@ pub fn read_file(path: &Path, overrides: &Overrides) -> Result<Loaded, ConfigErr
     Ok(loaded)
 }
 
-/// Whether there are passwords, or hashes of them, among the settings themselves.
+/// Whether the configuration contains inline passwords or password hashes.
 fn has_passwords(config: &ServerConfig) -> bool {
     let AuthConfig { digest, sasl, .. } = &config.auth;
     let stores = config.tls.iter().flat_map(|tls| [&tls.settings.key_store, &tls.settings.trust_store]);
@@ -155,14 +154,14 @@ fn has_passwords(config: &ServerConfig) -> bool {
         || sasl.as_ref().is_some_and(|sasl| sasl.super_password.is_some())
 }
 
-/// Reads the text of a configuration file; `source` is its name in messages. Where a key is given twice, the
-/// later one wins, as in Java, and a note says so. With server lines the file `myid` in `dataDir` is read, and with
-/// `dynamicConfigFile` that file.
+/// Parses the text of a configuration file; `source` names it in messages. If a key occurs twice, the last value is
+/// used, as in Java, and a note reports it. Also reads `myid` in `dataDir` if there are server lines, and
+/// `dynamicConfigFile` if it is set.
 pub fn parse(source: &str, bytes: &[u8], overrides: &Overrides) -> Result<Loaded, ConfigError> {
     parse_with(source, None, bytes, overrides, &read_bytes)
 }
 
-/// As [`parse`], of the text of `file`, if it is one, with the files it refers to from `read`.
+/// Like [`parse`], but reads referenced files with `read`. `file` is the path of the text, if it has one.
 pub fn parse_with(
     source: &str,
     file: Option<&Path>,
@@ -183,7 +182,7 @@ pub fn parse_with(
     load(source, file, given, problems, overrides, read)
 }
 
-/// The file's contents, unless it is too large to be a configuration.
+/// Reads a file of at most [`MAX_FILE_BYTES`].
 fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
@@ -194,8 +193,8 @@ fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// ZooKeeper's arguments `port dataDir [tickTime] [maxClientCnxns]`, with ZooKeeper's defaults for that form: no
-/// limit on connections per address.
+/// Parses ZooKeeper's arguments `port dataDir [tickTime] [maxClientCnxns]`. As in ZooKeeper, this form has no limit on
+/// connections per address by default.
 pub fn from_arguments<S: AsRef<str>>(arguments: &[S], overrides: &Overrides) -> Result<Loaded, ConfigError> {
     if !(2..=4).contains(&arguments.len()) {
         let text =

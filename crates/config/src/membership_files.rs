@@ -1,9 +1,8 @@
-//! What a reconfiguration writes back into the configuration files, so that a restart begins with what is true.
+//! Writes membership changes back to the configuration files, so that a restart uses the current membership.
 //!
-//! As in ZooKeeper: the server lines go into `<file>.dynamic.<version>`, the file itself loses them and names that
-//! one; before the first time it is kept as `<file>.bak`; a change that is proposed and not yet decided stands in
-//! `<file>.dynamic.next`. Every file is replaced as a whole, so a crash between any two steps leaves a configuration
-//! that can be read.
+//! As in ZooKeeper, the server lines move to `<file>.dynamic.<version>`, which the main file then refers to. Before the
+//! first change the main file is saved as `<file>.bak`. A proposed but uncommitted change is in `<file>.dynamic.next`.
+//! Each file is replaced atomically, so a crash between any two steps leaves a valid configuration.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -15,14 +14,14 @@ use ostler_types::{ServerId, Zxid};
 
 use crate::{ServerConfig, properties, table};
 
-/// The files of one server's configuration.
+/// The configuration files of one server.
 #[derive(Clone, Debug)]
 pub struct MembershipFiles {
     config_file: PathBuf,
     server_id: ServerId,
 }
 
-/// One step of a change. In this order, each leaves files that can be started from.
+/// One step of an update. Run in order, each step leaves a valid configuration.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Write { path: PathBuf, bytes: Vec<u8> },
@@ -30,17 +29,16 @@ enum Step {
 }
 
 impl MembershipFiles {
-    /// The files to keep; `None` if there are none to write: `reconfigEnabled=false`, no server lines, or settings that
-    /// come from no file.
+    /// Returns `None` if there is nothing to write: `reconfigEnabled=false`, no server lines, or no configuration file.
     pub fn of(config: &ServerConfig) -> Option<MembershipFiles> {
         let ensemble = config.ensemble.as_ref().filter(|_| config.reconfig_enabled)?;
         Some(MembershipFiles { config_file: ensemble.config_file.clone()?, server_id: ensemble.server_id })
     }
 
-    /// Writes down that `members` are proposed: `<file>.dynamic.next`.
+    /// Writes the proposed `members` to `<file>.dynamic.next`.
     ///
     /// # Errors
-    /// What the system says, with the file's name.
+    /// Returns the I/O error with the file name.
     pub fn propose<'a>(
         &self,
         members: impl IntoIterator<Item = (ServerId, &'a ServerSpec)>,
@@ -52,10 +50,10 @@ impl MembershipFiles {
         perform(&file, &[Step::Write { path: beside(&file, ".dynamic.next"), bytes: lines.into_bytes() }])
     }
 
-    /// Writes down that `members` are the ensemble as of `version`, and that nothing is proposed any more.
+    /// Writes `members` as the committed membership of `version`, and removes the proposal.
     ///
     /// # Errors
-    /// What the system says, with the file's name. Steps before it are done; doing all of it again does no harm.
+    /// Returns the I/O error with the file name. Earlier steps remain in effect, and the call is safe to retry.
     pub fn commit<'a>(
         &self,
         members: impl IntoIterator<Item = (ServerId, &'a ServerSpec)>,
@@ -67,13 +65,13 @@ impl MembershipFiles {
         perform(&file, &commit_steps(&file, &old, self.server_id, &members, version)?)
     }
 
-    /// Absolute, and the file itself rather than a link to it.
+    /// Returns the absolute path with symbolic links resolved.
     fn real_file(&self) -> io::Result<PathBuf> {
         fs::canonicalize(&self.config_file).map_err(|error| about("find", &self.config_file, error))
     }
 }
 
-/// What to do so that `file`, which holds `old`, and those beside it say `members`.
+/// Returns the steps that commit `members`, given that `file` contains `old`.
 fn commit_steps(
     file: &Path,
     old: &[u8],
@@ -115,7 +113,7 @@ fn beside(file: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// Does the steps. New files get the permissions of `model`, which may hold secrets.
+/// Runs the steps. New files get the permissions of `model`, which may contain secrets.
 fn perform(model: &Path, steps: &[Step]) -> io::Result<()> {
     let permissions = fs::metadata(model).map_err(|error| about("read", model, error))?.permissions();
     for step in steps {
@@ -132,7 +130,7 @@ fn perform(model: &Path, steps: &[Step]) -> io::Result<()> {
                     fs::rename(&temporary, path)
                 };
                 write().map_err(|error| {
-                    // It may not even be there.
+                    // The temporary file may not exist.
                     let _ = fs::remove_file(&temporary);
                     about("write", path, error)
                 })?;
@@ -144,7 +142,7 @@ fn perform(model: &Path, steps: &[Step]) -> io::Result<()> {
                 _ => {}
             },
         }
-        // The next step counts on this one.
+        // The next step requires this one to be durable.
         let directory = model.parent().unwrap_or(Path::new("/"));
         File::open(directory)
             .and_then(|directory| directory.sync_all())
@@ -212,7 +210,7 @@ mod tests {
         assert!(std::str::from_utf8(bytes).unwrap().contains("\nclientPort=2181\n"));
     }
 
-    /// The next start reads the written members. A symbolic link stays one, and the files' permissions stay.
+    /// A restart reads the written members. Symbolic links and file permissions are preserved.
     #[test]
     fn what_is_written_is_read_at_the_next_start() {
         let dir = tempfile::tempdir().unwrap();

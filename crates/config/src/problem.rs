@@ -1,11 +1,11 @@
-//! What is wrong with a configuration, and what is worth knowing about it.
+//! Configuration errors and warnings.
 
 use std::{fmt, io};
 
-/// More than these are counted, not shown: the file is something else then.
+/// Maximum number of problems listed. A file with more is probably not a configuration, so the rest are only counted.
 pub(crate) const MAX_PROBLEMS_SHOWN: usize = 100;
 
-/// Why there is no configuration.
+/// An error loading a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
@@ -13,33 +13,33 @@ pub enum ConfigError {
     Unreadable {
         /// Name of the file.
         from: String,
-        /// What the system says.
+        /// The I/O error.
         error: io::Error,
     },
-    /// The settings are wrong; every problem that was found.
+    /// The settings are invalid. Lists every problem found.
     #[error("{from}: {}", Listed(.problems))]
     Invalid {
-        /// Name of the file, or where else the settings come from.
+        /// Name of the file or other source of the settings.
         from: String,
-        /// In the order of the file; never empty.
+        /// In file order; never empty.
         problems: Vec<Problem>,
     },
 }
 
-/// One thing wrong with a configuration, and what is expected instead.
+/// One configuration error, with the expected value or the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
-    /// Line of the file, from 1; problems of the whole come last.
+    /// Line in the file, from 1. Problems without a line sort last.
     line: Line,
     source: String,
     text: String,
 }
 
-/// Something to know about a configuration that is accepted.
+/// A warning about a configuration that is accepted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Note(Problem);
 
-/// Orders what has no line after what has one.
+/// A line number. `Whole` sorts after all numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Line {
     At(u32),

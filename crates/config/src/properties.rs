@@ -1,6 +1,6 @@
-//! The syntax of a Java properties file, which is what `zoo.cfg` is: `java.util.Properties.load`.
+//! Parses Java properties files, such as `zoo.cfg`, as `java.util.Properties.load` does.
 //!
-//! Bytes in, entries out, in file order and with line numbers; what the keys mean is decided elsewhere.
+//! Entries are returned in file order with line numbers. This module does not interpret keys.
 
 use crate::text::{decode, decode_utf16};
 
@@ -9,13 +9,13 @@ use crate::text::{decode, decode_utf16};
 pub struct Entry {
     /// Line on which the entry begins, from 1.
     pub line: u32,
-    /// The key, unescaped. Never empty unless the file says so (`=value`).
+    /// The key, unescaped. Empty only for a line such as `=value`.
     pub key: String,
     /// The value, unescaped, surrounding white space removed as `QuorumPeerConfig.parseProperties` does.
     pub value: String,
 }
 
-/// A malformed escape; the only thing a properties file can get wrong.
+/// A malformed escape, the only possible syntax error in a properties file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MalformedEscape {
     /// Line on which the entry begins, from 1.
@@ -38,8 +38,8 @@ pub fn parse(bytes: &[u8]) -> Vec<Result<Entry, MalformedEscape>> {
         .collect()
 }
 
-/// The file without the entries whose keys `drop` chooses; everything else, comments too, byte for byte, except that
-/// UTF-16 becomes UTF-8. An entry added to its end is one.
+/// Returns the file without the entries whose keys match `drop`. Everything else, including comments, is preserved byte
+/// for byte, except that UTF-16 is converted to UTF-8. A new entry can safely be appended to the result.
 pub fn without(bytes: &[u8], drop: impl Fn(&str) -> bool) -> Vec<u8> {
     let converted = decode_utf16(bytes).map(String::into_bytes);
     let bytes = converted.as_deref().unwrap_or(bytes);
@@ -64,22 +64,22 @@ pub fn without(bytes: &[u8], drop: impl Fn(&str) -> bool) -> Vec<u8> {
     if kept.last().is_some_and(|b| !matches!(b, b'\n' | b'\r')) {
         kept.push(b'\n');
     }
-    // Only a blank line ends a continuation that nothing has followed.
+    // Only a blank line terminates a trailing continuation.
     let text = kept.trim_ascii_end();
     if text.ends_with(b"\\") {
-        // The first may become one with a carriage return before it.
+        // The first newline may combine with a preceding carriage return.
         kept.extend_from_slice(b"\n\n");
     }
     kept
 }
 
-/// A line `key=value`, with its end. `key` must be plain letters and dots.
+/// Formats a `key=value` line with its newline. `key` must consist of ASCII letters and dots.
 pub fn line(key: &str, value: &str) -> String {
     let mut line = format!("{key}=");
     for unit in value.encode_utf16() {
         match u8::try_from(unit) {
             Ok(b'\\') => line.push_str("\\\\"),
-            // A blank would be trimmed at the beginning of the value.
+            // Spaces are escaped because a leading one would be trimmed.
             Ok(byte @ 0x21..=0x7e) => line.push(char::from(byte)),
             _ => line.push_str(&format!("\\u{unit:04X}")),
         }
@@ -88,19 +88,19 @@ pub fn line(key: &str, value: &str) -> String {
     line
 }
 
-/// What Java takes as one line: continued ones are joined.
+/// A line with its continuation lines joined.
 struct LogicalLine {
     /// Number of its first line in the file, from 1.
     first: u32,
-    /// The number of its last line.
+    /// Number of its last line.
     last: u32,
     text: String,
-    /// Whether another line could follow.
+    /// Set while the line ends in a continuation.
     open: bool,
 }
 
 impl LogicalLine {
-    /// A backslash at the end of the file, after which nothing comes.
+    /// Whether this is a lone backslash at the end of the file.
     fn is_nothing(&self) -> bool {
         self.open && self.text.is_empty()
     }
@@ -154,7 +154,7 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The key ends at the first unescaped `=`, `:` or blank; one separator and blanks around it belong to neither.
+/// Splits a line at the first unescaped `=`, `:` or blank, dropping one separator and the blanks around it.
 fn split_key(line: &str) -> (&str, &str) {
     let mut escaped = false;
     let end = line
@@ -280,7 +280,7 @@ mod tests {
         }
     }
 
-    /// Writes what Java's `Properties.store` would write.
+    /// Formats an entry as Java's `Properties.store` does.
     fn store(key: &str, value: &str) -> String {
         let mut out = String::new();
         let escape = |text: &str, out: &mut String, all_blanks: bool| {

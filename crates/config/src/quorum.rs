@@ -1,4 +1,4 @@
-//! How servers of an ensemble know each other: `quorum.auth.*`, `sslQuorum`, `portUnification` and `ssl.quorum.*`.
+//! Resolves authentication and TLS between servers: `quorum.auth.*`, `sslQuorum`, `portUnification` and `ssl.quorum.*`.
 
 use std::path::PathBuf;
 
@@ -7,55 +7,56 @@ use ostler_tls::TlsSettings;
 use crate::reader::Reader;
 use crate::tls::{client_auth, list, path, protocols, store};
 
-/// How connections between servers are secured.
+/// Security settings for connections between servers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QuorumSecurity {
-    /// `quorum.secretFile`: a file with the secret that servers show each other. Without it they agree on one.
+    /// `quorum.secretFile`: file with the shared secret that authenticates servers. If unset, the servers agree on a
+    /// secret automatically.
     pub secret_file: Option<PathBuf>,
-    /// `quorum.auth.*`: names and passwords that do the same, if there is no `secret_file`.
+    /// `quorum.auth.*`: user names and passwords that authenticate servers if there is no `secret_file`.
     pub logins: Option<QuorumLogins>,
-    /// `sslQuorum`: this server connects to others with TLS, and takes no plain text unless `is_unified`. There is a key store then.
+    /// `sslQuorum`: connect to peers with TLS, and refuse plaintext unless `is_unified`. Implies a key store.
     pub has_tls: bool,
-    /// `portUnification`: this server takes TLS and plain text from others, whichever it speaks itself.
+    /// `portUnification`: accept both TLS and plaintext from peers, regardless of `has_tls`.
     pub is_unified: bool,
-    /// Stores and protocols, if there is a key store: the settings that begin with `ssl.quorum.`.
+    /// The `ssl.quorum.*` stores and protocols, if a key store is configured.
     pub tls: Option<TlsSettings>,
-    /// Whether a certificate must be for the server that shows it.
+    /// Hostname verification of peer certificates.
     pub names: NameChecks,
 }
 
-/// Where the names and passwords of servers are.
+/// Location of the servers' user names and passwords.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumLogins {
     /// `ostler.jaasFile`.
     pub jaas_file: PathBuf,
-    /// The section with the one of this server.
+    /// JAAS section with this server's credentials.
     pub learner: String,
-    /// The section with the names and passwords of all servers that may connect.
+    /// JAAS section with the credentials of all servers that may connect.
     pub server: String,
 }
 
-/// Which certificates must be for the host of the server that shows them.
+/// Hostname verification of peer certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NameChecks {
-    /// Rules for the names of servers that this one connects to.
+    /// Policy for outbound connections.
     pub connecting: NameCheck,
-    /// Rules for the names of servers that connect to this one.
+    /// Policy for inbound connections.
     pub accepting: NameCheck,
-    /// `ssl.quorum.allowReverseDnsLookup`: whether a name and an address may be compared by looking the name up.
+    /// `ssl.quorum.allowReverseDnsLookup`: whether DNS may be used to match a name to an address.
     pub looks_up: bool,
-    /// `fips-mode`, to be printed: the other fields have its effect.
+    /// `fips-mode`, for display only: the other fields already reflect it.
     pub fips_mode: bool,
 }
 
-/// What happens to a server whose certificate is for another host.
+/// Policy for a peer whose certificate does not match its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameCheck {
-    /// It is refused.
+    /// The peer is refused.
     Required,
-    /// It is served, and the log tells.
+    /// The peer is accepted and the mismatch is logged.
     Told,
-    /// Nothing: names are not compared.
+    /// Host names are not verified.
     Off,
 }
 
@@ -92,7 +93,7 @@ pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
     security
 }
 
-/// `None` if servers need no login, by ZooKeeper's rules for what belongs together.
+/// Validates the `quorum.auth.*` settings by ZooKeeper's rules. Returns `None` if servers need no login.
 fn logins(reader: &mut Reader) -> Option<QuorumLogins> {
     let [enabled, learner, server] =
         ["quorum.auth.enableSasl", "quorum.auth.learnerRequireSasl", "quorum.auth.serverRequireSasl"];
@@ -129,7 +130,7 @@ fn logins(reader: &mut Reader) -> Option<QuorumLogins> {
     None
 }
 
-/// The settings, if there is a key store.
+/// Returns the TLS settings if a key store is configured.
 fn tls(reader: &mut Reader) -> Option<TlsSettings> {
     let key_store = store(
         reader,
@@ -150,13 +151,14 @@ fn tls(reader: &mut Reader) -> Option<TlsSettings> {
         protocols: protocols(reader, ["ssl.quorum.enabledProtocols", "ssl.quorum.protocol"]),
         cipher_suites: list(reader, "ssl.quorum.ciphersuites"),
         client_auth: client_auth(reader, "ssl.quorum.clientAuth"),
-        // What matters is where the membership has a server.
+        // Peer certificates are verified against the address in the membership instead.
         verify_server_name: false,
     };
     settings.key_store.is_some().then_some(settings)
 }
 
-/// With `fips-mode`, its default since 3.9, ZooKeeper compares no names between servers. So certificates that work there may have any.
+/// Resolves hostname verification. With `fips-mode`, the default since 3.9, ZooKeeper does not verify peer host names,
+/// so certificates that work there may contain any name.
 fn names(reader: &mut Reader) -> NameChecks {
     let [all, accepting] = ["ssl.quorum.hostnameVerification", "ssl.quorum.clientHostnameVerification"]
         .map(|name| reader.text(name).map(|_| reader.system_switch(name)));

@@ -1,4 +1,4 @@
-//! Settings as given: looked up, classed, and read as numbers and switches as ZooKeeper reads each.
+//! Looks up and classifies the given settings, and parses their values as ZooKeeper does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -12,11 +12,11 @@ use crate::problem::{ConfigError, MAX_PROBLEMS_SHOWN, Note, Problem};
 use crate::table::{self, Class};
 use crate::{Loaded, ServerConfig, java, slips};
 
-/// What is wrong where [`properties`](super::properties) finds a malformed escape.
+/// Message for a malformed escape found by [`properties`](super::properties).
 pub(crate) const BAD_ESCAPE: &str =
     "a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u";
 
-/// Where a setting was given.
+/// The source of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
     /// Line of the file, from 1.
@@ -40,7 +40,7 @@ impl Origin {
     }
 }
 
-/// A key and its value, as given.
+/// An unparsed setting and its source.
 #[derive(Clone, Debug)]
 pub(crate) struct Given {
     origin: Origin,
@@ -54,22 +54,22 @@ impl Given {
     }
 }
 
-/// The settings of one configuration. Reading one that is wrong records a problem and returns something
-/// harmless, so that all problems are found in one go; [`Reader::finish`] makes sure that is never used.
+/// The settings of one configuration. Reading an invalid setting records a problem and returns a placeholder, so that
+/// one pass finds all problems. [`Reader::finish`] ensures that placeholders are never used.
 pub(crate) struct Reader<'a> {
     source: &'a str,
     /// Name of the dynamic file.
     dynamic: String,
-    /// Whether there are server lines that cannot be read.
+    /// Set when some server lines could not be read.
     lacks_members: bool,
-    /// By the name of its row, or by its own key where a row stands for many.
+    /// Keyed by the name of the table row, or by the setting's own key for wildcard rows.
     given: BTreeMap<String, Given>,
     /// Settings without a row in the table.
     unknown: Vec<Given>,
     problems: Vec<Problem>,
     notes: Vec<Note>,
     asked: BTreeSet<&'static str>,
-    /// Rows that are refused in general, and change nothing in this configuration.
+    /// Rows that are normally refused but have no effect in this configuration.
     harmless: BTreeSet<&'static str>,
 }
 
@@ -102,12 +102,12 @@ impl<'a> Reader<'a> {
         self.lacks_members
     }
 
-    /// What [`Reader::add_dynamic`] adds comes from the file `name`.
+    /// Sets the file name reported for entries added by [`Reader::add_dynamic`].
     pub(crate) fn begin_dynamic(&mut self, name: &str) {
         self.dynamic = name.to_owned();
     }
 
-    /// Adds a line of the dynamic file, which has only lines that describe servers.
+    /// Adds a line of the dynamic file, which may contain only membership settings.
     pub(crate) fn add_dynamic(&mut self, given: Given) {
         match table::find(&given.key).map(|setting| setting.name) {
             Some("server.*" | "group.*" | "weight.*") => self.add(given),
@@ -128,14 +128,14 @@ impl<'a> Reader<'a> {
         self.problem_at(origin, BAD_ESCAPE.to_owned());
     }
 
-    /// Looks `given` up and keeps it.
+    /// Looks `given` up in the table and stores it.
     fn add(&mut self, mut given: Given) {
         let Some(setting) = table::find(&given.key) else {
             return self.add_unknown(given);
         };
         let name = if setting.prefix().is_some() { table::bare(&given.key) } else { setting.name };
         let name = name.to_owned();
-        // A server starts whatever is wrong with the settings of its admin server.
+        // Invalid admin server settings never prevent startup.
         let is_vital = !matches!(setting.class, Class::NoEffect(_)) && !name.starts_with("admin.");
         let counts = given.origin.line().is_some() && is_vital;
         while let Some(slip) = slips::find(&given.value).filter(|_| counts) {
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
             let text = format!("{}: {}{behind}", assignment(&name, &given.value), slip.text);
             let meant = slip.meant.to_owned();
             self.problem_at(given.origin, text);
-            // So that nothing else is said about it.
+            // Continue with the intended value to avoid follow-up errors.
             given.value = meant;
         }
         if let Some(earlier) = self.given.get(&name).map(|earlier| earlier.origin)
@@ -155,7 +155,7 @@ impl<'a> Reader<'a> {
         self.given.insert(name, given);
     }
 
-    /// Keeps a setting that nobody knows, unless it is a misspelt server line: the ensemble would lack a server.
+    /// Stores an unknown setting. A misspelled server line is an error, because the ensemble would lack a server.
     fn add_unknown(&mut self, given: Given) {
         let line = table::near(&given.key).filter(|near| near.starts_with("server."));
         match line.filter(|_| ServerSpec::parse(&given.value).is_some()) {
@@ -168,7 +168,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reports what is refused, and notes what has no effect although more is asked for than what is the case anyway.
+    /// Reports refused settings, and notes ignored settings whose value differs from Ostler's behaviour.
     fn judge(&mut self, is_standalone: bool) {
         let (mut refused, mut idle) = (Alike::default(), Alike::default());
         let is_on = |given: &Given| given.value.eq_ignore_ascii_case("true");
@@ -201,7 +201,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Notes the settings that nobody knows, which ZooKeeper ignores too.
+    /// Adds a note for each unknown setting. ZooKeeper ignores them too.
     fn note_unknown(&mut self) {
         let unknown = std::mem::take(&mut self.unknown);
         let more = unknown.len().saturating_sub(MAX_PROBLEMS_SHOWN);
@@ -217,7 +217,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reports that `name` is missing: where a key looks like it, if one does.
+    /// Reports that `name` is missing, at the line of a likely misspelling if there is one.
     pub(crate) fn missing(&mut self, name: &'static str, expected: &str) {
         let is_meant = |given: &Given| table::near(&given.key).as_deref() == Some(name);
         match self.unknown.iter().find(|given| is_meant(given)) {
@@ -232,19 +232,19 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reports the server lines beside `dynamicConfigFile`, which names `file`.
+    /// Reports server lines in the main file that belong in the dynamic file `file`.
     pub(crate) fn misplaced_members(&mut self, file: &str) {
         let mut misplaced = Alike::default();
         for name in self.members() {
             let text = format!("{file}, which dynamicConfigFile names");
             misplaced.add(self.given[&name].origin, name, text);
         }
-        for (origin, text) in misplaced.sentences("belongs into ", "belong into ") {
+        for (origin, text) in misplaced.sentences("belongs in ", "belong in ") {
             self.problem_at(origin, text);
         }
     }
 
-    /// The configuration, unless there was a problem.
+    /// Returns the configuration, or all recorded problems.
     pub fn finish(mut self, config: Option<ServerConfig>) -> Result<Loaded, ConfigError> {
         self.judge(config.as_ref().is_some_and(ServerConfig::is_standalone));
         match config {
@@ -260,7 +260,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The rows that were read, to be compared with the table.
+    /// Returns the rows that were read, for comparison with the table.
     #[cfg(test)]
     pub(crate) fn asked(&self) -> &BTreeSet<&'static str> {
         &self.asked
@@ -275,13 +275,13 @@ impl<'a> Reader<'a> {
         self.given.keys().filter(is_member).cloned().collect()
     }
 
-    /// What is given for a row that stands for many settings, such as `server.*`: names and values.
+    /// Returns the names and values given for a wildcard row such as `server.*`.
     pub fn all(&mut self, row: &'static str) -> Vec<(String, String)> {
         self.asked.insert(row);
         self.given_for(row)
     }
 
-    /// Likewise, for a row that is not honoured.
+    /// Like [`Reader::all`], for a row that is not honoured.
     pub(crate) fn given_for(&self, row: &'static str) -> Vec<(String, String)> {
         let is_meant = |name: &str| table::find(name).is_some_and(|setting| setting.name == row);
         let all = self.given.iter().filter(|(name, _)| is_meant(name));
@@ -299,8 +299,8 @@ impl<'a> Reader<'a> {
         self.given.get(name).map(|given| given.value.clone())
     }
 
-    /// Everything given, known or not, in the order of the file and a line each. Secrets are left out, and comments, which may
-    /// have some.
+    /// Formats all given settings, including unknown ones, one per line in file order. Omits secrets, and comments
+    /// because they may contain secrets.
     pub fn shown(&self) -> String {
         let mut all: Vec<&Given> = self.given.values().chain(&self.unknown).collect();
         all.sort_by_key(|given| given.origin);
@@ -311,12 +311,12 @@ impl<'a> Reader<'a> {
         all.iter().map(line).collect()
     }
 
-    /// Whether a command-line option gave `name`, which then wins over everything in the file.
+    /// Whether `name` was set by a command-line option, which overrides the file.
     pub(crate) fn is_from_command_line(&self, name: &str) -> bool {
         self.given.get(name).is_some_and(|given| given.origin == Origin::CommandLine)
     }
 
-    /// A switch that must be `true` or `false`, in any case.
+    /// Reads a boolean that must be `true` or `false`, ignoring case.
     pub(crate) fn switch(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         match value.to_ascii_lowercase().as_str() {
@@ -329,7 +329,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A switch that ZooKeeper reads as a system property: whatever is not `true`, in any case, is off.
+    /// Reads a boolean as ZooKeeper reads a system property: any value but `true`, ignoring case, is false.
     pub(crate) fn system_switch(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         let is_on = value.eq_ignore_ascii_case("true");
@@ -339,7 +339,7 @@ impl<'a> Reader<'a> {
         is_on
     }
 
-    /// A switch that only `yes` switches on.
+    /// Reads a boolean that only `yes` enables.
     pub(crate) fn yes(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         if !["yes", "no", "false"].contains(&value.as_str()) {
@@ -348,7 +348,7 @@ impl<'a> Reader<'a> {
         value == "yes"
     }
 
-    /// Notes a value that ZooKeeper takes for another one.
+    /// Notes that `value` is interpreted as `counted`, as in ZooKeeper.
     fn counts_as(&mut self, name: &'static str, value: &str, counted: &str, why: &str) {
         self.note(
             name,
@@ -356,7 +356,7 @@ impl<'a> Reader<'a> {
         );
     }
 
-    /// A time in hours, or with a unit.
+    /// Reads a duration in hours, or with a unit.
     pub(crate) fn hours(&mut self, name: &'static str) -> Duration {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         java::hours(&value).unwrap_or_else(|| {
@@ -365,7 +365,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// A whole number as `Integer.parseInt` reads it: decimal.
+    /// Reads a decimal integer, as `Integer.parseInt` does.
     pub fn number(&mut self, name: &'static str, range: RangeInclusive<i64>) -> i64 {
         let default = default(name).parse();
         let number = match self.text(name) {
@@ -375,7 +375,7 @@ impl<'a> Reader<'a> {
         number.or(default.ok()).expect("the default of a number is one")
     }
 
-    /// A whole number that ZooKeeper reads as a system property: what is none counts as the default.
+    /// Reads an integer as ZooKeeper reads a system property: a non-numeric value yields the default.
     pub(crate) fn system_number(&mut self, name: &'static str, range: RangeInclusive<i64>) -> i64 {
         let default = java::decode(default(name)).expect("the default of a number is one");
         self.optional_system_number(name, range).unwrap_or(default)
@@ -402,7 +402,7 @@ impl<'a> Reader<'a> {
         self.in_range(name, &value, value.parse().ok(), range)
     }
 
-    /// Raises `value` to `least`, saying so.
+    /// Raises `value` to `least`, with a note.
     pub(crate) fn at_least(&mut self, name: &'static str, value: i64, least: i64) -> i64 {
         if value < least {
             self.note(name, format!("{name}={value} is treated as {least}, the minimum"));
@@ -410,7 +410,7 @@ impl<'a> Reader<'a> {
         value.max(least)
     }
 
-    /// Raises no objection to a value above `most`, but uses `most` and notes it.
+    /// Lowers `value` to `most`, with a note.
     pub(crate) fn at_most(&mut self, name: &'static str, value: i64, most: i64) -> i64 {
         if value > most {
             self.note(name, format!("{name}={value} is treated as {most}, the maximum"));
@@ -418,24 +418,24 @@ impl<'a> Reader<'a> {
         value.min(most)
     }
 
-    /// Reports that the value of `name` is not what it must be.
+    /// Reports an invalid value of `name`.
     pub fn wrong(&mut self, name: &str, value: &str, expected: impl Display) {
         self.problem(name, format!("{}: expected {expected}", assignment(name, value)));
     }
 
-    /// Reports a problem where `name` was given.
+    /// Reports a problem at the line that sets `name`.
     pub(crate) fn problem(&mut self, name: &str, text: String) {
         let origin = self.given.get(name).map_or(Origin::BuiltIn, |given| given.origin);
         self.problem_at(origin, text);
     }
 
-    /// Adds a note where `name` was given.
+    /// Adds a note at the line that sets `name`.
     pub fn note(&mut self, name: &str, text: String) {
         let origin = self.given.get(name).map_or(Origin::BuiltIn, |given| given.origin);
         self.note_at(origin, text);
     }
 
-    /// `number`, unless it is out of range, which is reported.
+    /// Returns `number` if it is in range, and reports a problem otherwise.
     fn in_range(
         &mut self,
         name: &'static str,
@@ -483,7 +483,7 @@ fn is_secret(name: &str) -> bool {
     ["password", "passwd", "superdigest", "secret", "credential"].iter().any(|word| lower.contains(word))
 }
 
-/// A value without the hashes of passwords, as in `ostler.admins`.
+/// Masks the password hashes in a value such as that of `ostler.admins`.
 fn without_hashes(value: &str) -> String {
     let entry = |entry: &str| match entry.trim().strip_prefix("digest:").and_then(|id| id.split_once(':')) {
         Some((user, _)) => format!("digest:{user}:x"),
@@ -492,7 +492,7 @@ fn without_hashes(value: &str) -> String {
     value.split(',').map(entry).collect::<Vec<_>>().join(",")
 }
 
-/// `key=value` for a message; what may be a secret is left out.
+/// Formats `key=value` for a message, omitting values that may be secret.
 fn assignment(name: &str, value: &str) -> String {
     if is_secret(name) {
         return printable(name);
@@ -500,7 +500,7 @@ fn assignment(name: &str, value: &str) -> String {
     format!("{}={}", printable(name), printable(&without_hashes(value)))
 }
 
-/// At most 80 characters, none of which moves the cursor.
+/// Truncates `text` to 80 characters and escapes control characters.
 pub(crate) fn printable(text: &str) -> String {
     let mut shown = String::new();
     for c in text.chars().take(80) {

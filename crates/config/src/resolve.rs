@@ -1,4 +1,4 @@
-//! From settings to a [`ServerConfig`]: ranges, defaults, and what must agree with what.
+//! Builds a [`ServerConfig`] from the settings: applies defaults, and checks ranges and consistency.
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::ops::RangeInclusive;
@@ -21,17 +21,18 @@ const POSITIVE: RangeInclusive<i64> = 1..=i32::MAX as i64;
 const NOT_NEGATIVE: RangeInclusive<i64> = 0..=i32::MAX as i64;
 const PERCENT: RangeInclusive<i64> = 0..=100;
 
-/// The largest request: what fits into one entry of the log, with what the log adds to it.
+/// Maximum request size: a request and its overhead must fit into one log entry.
 const MAX_FRAME_BYTES: i64 = (ostler_storage::MAX_ENTRY_BYTES - (2 << 20)) as i64;
-/// A segment's greatest size, which the log's format sets.
+/// Maximum segment size that the log format allows, in KiB.
 const MAX_SEGMENT_KIB: i64 = 1 << 20;
 /// The smallest log segment, in KiB.
 const MIN_SEGMENT_KIB: i64 = 64;
 
-/// Where an empty host is, as for Java.
+/// The address that an empty host resolves to, as in Java.
 const THIS_MACHINE: &str = "127.0.0.1";
 
-/// Reads every honoured setting. `None`, or problems in the reader, if they make no configuration.
+/// Reads every honoured setting. If the configuration is invalid, the reader has recorded problems and the result may
+/// be `None`.
 pub(crate) fn resolve(reader: &mut Reader, around: &Around<'_>) -> Option<ServerConfig> {
     let reconfig_enabled = reader.switch("reconfigEnabled");
     let standalone_enabled = reader.switch("standaloneEnabled");
@@ -101,11 +102,12 @@ pub(crate) fn resolve(reader: &mut Reader, around: &Around<'_>) -> Option<Server
     })
 }
 
-/// A problem has been recorded; nothing that follows from it is worth another.
+/// Marks an error that is already recorded, so that follow-up errors are suppressed.
 #[derive(Debug)]
 pub(crate) struct Reported;
 
-/// `clientPort` and `clientPortAddress`, or what this server's `server.N` line says. A server with a secure port needs neither.
+/// Resolves the client address from `clientPort` and `clientPortAddress`, or from this server's `server.N` line. It is
+/// optional if there is a secure port.
 fn client_address(
     reader: &mut Reader,
     ensemble: Result<Option<&EnsembleConfig>, &Reported>,
@@ -125,7 +127,7 @@ fn client_address(
     match (port, member) {
         (Some(port), None) => Ok(Some(ListenAddress { host, port })),
         (Some(port), Some(line)) => {
-            // Every interface agrees with any of them.
+            // The wildcard address matches any host.
             let same_host = host.is_none() || line.host.is_none() || host == line.host;
             if port != line.port || !same_host {
                 let text = format!("clientPort and the server line disagree: the server line has {line}");
@@ -166,7 +168,7 @@ fn secure_address(reader: &mut Reader) -> Result<Option<ListenAddress>, Reported
     }
 }
 
-/// A host without the brackets of an IPv6 address; `None` if the setting is missing, or means every interface.
+/// Reads a host, stripping the brackets of an IPv6 address. Returns `None` if it is unset or means all interfaces.
 fn host(reader: &mut Reader, name: &'static str) -> Result<Option<String>, Reported> {
     let Some(text) = reader.text(name) else { return Ok(None) };
     if text.is_empty() {
@@ -259,7 +261,7 @@ fn data(reader: &mut Reader) -> Option<DataConfig> {
             "expected dataDir=/path/to/data, the directory for the server's persistent data",
         );
     }
-    // One directory under two names must not be locked twice.
+    // Two paths to the same directory must not be locked twice.
     let data_log_dir = directory(reader, "dataLogDir")
         .filter(|log| !data_dir.as_deref().is_some_and(|data| is_same(data, log)));
     let data_log_dir = data_log_dir.or_else(|| data_dir.clone());
@@ -391,7 +393,7 @@ fn session_timeout(reader: &mut Reader, name: &'static str, ticks: i64, tick_ms:
     u32::try_from(ms).ok()
 }
 
-/// The ticks of elections and heartbeats, which have nothing to do with `tickTime`.
+/// Reads the election and heartbeat timing, which is independent of `tickTime`.
 fn elections(reader: &mut Reader) -> ElectionTiming {
     let tick = reader.number("ostler.tickMs", 1..=10_000);
     let election = reader.number("ostler.electionTicks", 2..=1_000);
@@ -412,7 +414,8 @@ fn elections(reader: &mut Reader) -> ElectionTiming {
     }
 }
 
-/// A session is served for a third of its timeout without contact to a leader; that should outlast an election.
+/// Warns if sessions may not outlast an election. Without a leader, a session is served for only a third of its
+/// timeout.
 fn warn_of_short_sessions(reader: &mut Reader, timeouts: SessionTimeouts, elections: ElectionTiming) {
     let election_ms = elections.longest_election().as_millis() as u64;
     let third_ms = u64::from(timeouts.min_ms()) / 3;
@@ -430,7 +433,7 @@ fn warn_of_short_sessions(reader: &mut Reader, timeouts: SessionTimeouts, electi
 }
 
 fn memory_limit(reader: &mut Reader) -> MemoryLimit {
-    /// With less a server could not even start.
+    /// Minimum memory that a server needs to start.
     const LEAST: u64 = 32 << 20;
     let name = "ostler.memoryLimit";
     let Some(text) = reader.text(name) else { return MemoryLimit::Found };
@@ -546,8 +549,8 @@ fn metrics(reader: &mut Reader) -> Option<MetricsConfig> {
     Some(MetricsConfig { prometheus: None })
 }
 
-/// The words given, and the ones that `FourLetterCommands.isEnabled` always adds because ZooKeeper's own scripts
-/// and servers ask them: `srvr`, and `isro` in read-only mode.
+/// Returns the configured words plus those that `FourLetterCommands.isEnabled` always adds for ZooKeeper's own scripts
+/// and servers: `srvr`, and `isro` in read-only mode.
 fn whitelist(reader: &mut Reader, read_only_mode: bool) -> Whitelist {
     let name = "4lw.commands.whitelist";
     let mut words = vec![Word::Srvr];
@@ -570,12 +573,12 @@ fn whitelist(reader: &mut Reader, read_only_mode: bool) -> Whitelist {
     words.into_iter().collect()
 }
 
-/// A limit, or none for 0 and less.
+/// Converts a limit; 0 or less means no limit.
 pub fn limit(number: i64) -> Option<NonZeroU32> {
     u32::try_from(number).ok().and_then(NonZeroU32::new)
 }
 
-/// For a number whose range the reader has checked; anything else has been reported and counts as 1.
+/// Converts a number whose range the reader has checked. An invalid one is already reported and yields 1.
 fn positive(number: i64) -> NonZeroU32 {
     limit(number).unwrap_or(NonZeroU32::MIN)
 }

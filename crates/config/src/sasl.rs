@@ -1,31 +1,31 @@
-//! Logins by SASL, `ostler.jaasFile` and what belongs to it; and whether clients must log in.
+//! Resolves the SASL settings (`ostler.jaasFile` and related ones) and the required authentication schemes.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use crate::reader::Reader;
 
-/// The class that `authProvider.*` names where clients log in by SASL.
+/// The `authProvider.*` class that enables SASL in ZooKeeper.
 const PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 
-/// Logins by SASL.
+/// Settings for SASL authentication of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SaslConfig {
-    /// `ostler.jaasFile`: who may log in.
+    /// `ostler.jaasFile`: the file that lists the users.
     pub jaas_file: PathBuf,
     /// `sasl.serverconfig`: the section of that file.
     pub section: String,
-    /// `SASLAuthenticationProvider.superPassword`: the password of the user `super`, instead of the one in the file.
+    /// `SASLAuthenticationProvider.superPassword`: overrides the file's password for the user `super`.
     pub super_password: Option<HiddenPassword>,
-    /// `superUser` and `superUser.*`: the SASL users who are the super user.
+    /// `superUser` and `superUser.*`: SASL users with super user rights.
     pub super_users: Vec<String>,
-    /// `security.auth_to_local`: rules that make users of Kerberos principals.
+    /// `security.auth_to_local`: rules that map Kerberos principals to user names.
     pub auth_to_local: Option<String>,
-    /// `kerberos.removeHostFromPrincipal`: whether a principal's host is no part of the user.
+    /// `kerberos.removeHostFromPrincipal`: whether the host is stripped from a principal.
     pub removes_host: bool,
-    /// `kerberos.removeRealmFromPrincipal`: whether its realm is none.
+    /// `kerberos.removeRealmFromPrincipal`: whether the realm is stripped from a principal.
     pub removes_realm: bool,
-    /// `allowSaslFailedClients`: whether a connection whose login fails is served without a user.
+    /// `allowSaslFailedClients`: whether a connection stays open, unauthenticated, after a failed login.
     pub keeps_failed: bool,
 }
 
@@ -34,7 +34,7 @@ pub struct SaslConfig {
 pub struct HiddenPassword(String);
 
 impl HiddenPassword {
-    /// The password itself.
+    /// Returns the password in clear text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -46,7 +46,7 @@ impl fmt::Debug for HiddenPassword {
     }
 }
 
-/// `None` if nobody logs in by SASL.
+/// Returns `None` if SASL is not configured.
 pub(crate) fn resolve(reader: &mut Reader) -> Option<SaslConfig> {
     let jaas_file = reader.text("ostler.jaasFile").filter(|path| !path.is_empty());
     let section = reader.text("sasl.serverconfig").filter(|section| !section.is_empty());
@@ -93,7 +93,7 @@ pub(crate) fn resolve(reader: &mut Reader) -> Option<SaslConfig> {
     None
 }
 
-/// A switch that only `true` in small letters switches on, as in ZooKeeper.
+/// Reads a boolean that only lower-case `true` enables, as in ZooKeeper.
 fn exact_switch(reader: &mut Reader, name: &'static str) -> bool {
     let is_on = reader.system_switch(name);
     let is_exact = reader.text(name).as_deref() == Some("true");
@@ -103,7 +103,7 @@ fn exact_switch(reader: &mut Reader, name: &'static str) -> bool {
     is_exact
 }
 
-/// The schemes of which a client must have an identity. Without any it need not.
+/// Returns the schemes with one of which a client must authenticate; empty if authentication is optional.
 pub fn required(reader: &mut Reader, [has_digest, has_sasl, has_x509]: [bool; 3]) -> Vec<String> {
     let (switch, list) = ("enforce.auth.enabled", "enforce.auth.schemes");
     let is_enforced = reader.system_switch(switch);

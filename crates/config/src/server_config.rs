@@ -1,4 +1,4 @@
-//! The value a configuration is parsed into. What cannot be combined has no value here.
+//! The types of a validated configuration. They cannot represent contradictory settings.
 
 use std::fmt;
 use std::num::{NonZeroU32, NonZeroU64};
@@ -13,65 +13,64 @@ use crate::{
     AdminConfig, AuditConfig, BackupConfig, ClientTls, EnsembleConfig, QuorumSecurity, SaslConfig, Whitelist,
 };
 
-/// Everything the server is told when it starts. Built only by the readers of [`crate`]; nothing below
-/// reads a file or the environment for settings.
+/// All settings of a server. Built only by the functions of [`crate`]; no other code reads settings from a file or the
+/// environment.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServerConfig {
-    /// The client port and who may connect.
+    /// Client ports and connection limits.
     pub listen: ListenConfig,
     /// Directories, log and snapshots.
     pub data: DataConfig,
     /// Session timeouts.
     pub sessions: SessionConfig,
-    /// How much a client may ask for at once.
+    /// Limits on request size and concurrency.
     pub requests: RequestLimits,
-    /// Rules of the tree. They change outcomes, so they take effect through the log and not directly.
+    /// Rules of the tree. They affect the results of writes, so they take effect through the log.
     pub tree: TreeRules,
     /// Authentication of clients.
     pub auth: AuthConfig,
-    /// TLS for clients; there is some if `listen` has a secure port, and perhaps without.
+    /// TLS for clients. Always set if `listen` has a secure port, and possibly for port unification.
     pub tls: Option<ClientTls>,
-    /// The audit log, if there is one.
+    /// The audit log, if enabled.
     pub audit: Option<AuditConfig>,
-    /// Backups on a schedule, if there are any.
+    /// Scheduled backups, if enabled.
     pub backup: Option<BackupConfig>,
-    /// Where metrics are published, besides the word `mntr`.
+    /// Metrics endpoints besides `mntr`.
     pub metrics: MetricsConfig,
-    /// What was given: a line for each setting, without secrets.
+    /// The settings as given, one per line, without secrets.
     pub given: String,
-    /// The admin HTTP server, if there is one.
+    /// The admin HTTP server, if enabled.
     pub admin: Option<AdminConfig>,
-    /// Four-letter words that are answered (`4lw.commands.whitelist`).
+    /// Enabled four-letter words (`4lw.commands.whitelist`).
     pub words: Whitelist,
-    /// `readonlymode.enabled`: without a quorum, serve read-only sessions to clients that allow it. One server alone
-    /// never turns read-only.
+    /// `readonlymode.enabled`: without a quorum, serve read-only sessions to clients that allow it. A standalone server
+    /// never becomes read-only.
     pub read_only_mode: bool,
-    /// `ostler.availabilityZone`: where this server is, for clients of ClickHouse Keeper.
+    /// `ostler.availabilityZone`: this server's zone, reported to ClickHouse Keeper clients.
     pub availability_zone: Option<String>,
-    /// `reconfigEnabled`: whether `reconfig` may change the membership, which then is also written to the files it
-    /// came from; otherwise it is answered RECONFIGDISABLED.
+    /// `reconfigEnabled`: whether `reconfig` may change the membership and write it back to the configuration files.
+    /// Otherwise it fails with RECONFIGDISABLED.
     pub reconfig_enabled: bool,
-    /// `standaloneEnabled`: a `reconfig` must leave two voters; without it one is enough.
+    /// `standaloneEnabled`: if set, a `reconfig` must leave at least two voters; otherwise one.
     pub standalone_enabled: bool,
     /// The `server.N` lines; `None` if there are none. They may be those of a [standalone](Self::is_standalone) server.
     pub ensemble: Option<EnsembleConfig>,
     /// `ostler.tickMs`, `ostler.electionTicks`, `ostler.heartbeatTicks`.
     pub elections: ElectionTiming,
-    /// `ostler.snapshotBytesPerSecond`: the most this server sends of snapshots, to all others together; `None` is
-    /// no limit.
+    /// `ostler.snapshotBytesPerSecond`: total bandwidth for sending snapshots to peers; `None` is no limit.
     pub snapshot_bytes_per_second: Option<NonZeroU64>,
     /// `ostler.memoryLimit`.
     pub memory_limit: MemoryLimit,
-    /// How servers of the ensemble know each other.
+    /// Authentication and TLS between servers.
     pub quorum: QuorumSecurity,
-    /// `ostler.test.peerVersions`: act as a server that speaks only these versions of the protocol between servers.
-    /// For tests of upgrades; `None` is what this server speaks.
+    /// `ostler.test.peerVersions`: restricts the supported versions of the peer protocol, for upgrade tests. `None` is
+    /// all versions.
     pub peer_versions: Option<RangeInclusive<u16>>,
 }
 
 impl ServerConfig {
-    /// Whether there is no ensemble, by ZooKeeper's rule: no server line, or a single one that `reconfig` could not add
-    /// others to. Then nothing listens for other servers, and there is no membership to show.
+    /// Whether the server is standalone by ZooKeeper's rule: no server line, or a single one that `reconfig` cannot
+    /// extend. A standalone server has no quorum port and shows no membership.
     pub fn is_standalone(&self) -> bool {
         self.ensemble.as_ref().is_none_or(|ensemble| {
             ensemble.servers.len() == 1 && self.standalone_enabled && !self.reconfig_enabled
@@ -82,44 +81,46 @@ impl ServerConfig {
 /// The client ports.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListenConfig {
-    /// `clientPortAddress` and `clientPort`, or what this server's `server.N` line says. `None` only if there is a secure port.
+    /// From `clientPortAddress` and `clientPort`, or from this server's `server.N` line. `None` only if there is a
+    /// secure port.
     pub client: Option<ListenAddress>,
     /// `linearizableClientPort`, on the same host: a client port whose reads are linearizable. Not the port of
     /// `client`, except that both may be 0.
     pub linearizable: Option<ListenAddress>,
     /// `secureClientPortAddress` and `secureClientPort`.
     pub secure: Option<ListenAddress>,
-    /// `clientPortListenBacklog`; `None` leaves it to the server.
+    /// `clientPortListenBacklog`; `None` selects the default.
     pub backlog: Option<NonZeroU32>,
     /// `clientTcpKeepAlive`.
     pub tcp_keep_alive: bool,
     /// `maxClientCnxns`: connections per client address; `None` is no limit.
     pub max_connections_per_address: Option<NonZeroU32>,
-    /// `maxCnxns`: connections in all; `None` is no limit.
+    /// `maxCnxns`: total connections; `None` is no limit.
     pub max_connections: Option<NonZeroU32>,
-    /// `nio.sessionlessCnxnTimeout`: a connection that has no session by then is closed. At least 1 ms.
+    /// `nio.sessionlessCnxnTimeout`: timeout for a connection to establish a session. At least 1 ms.
     pub sessionless_timeout: Duration,
     /// `connection_throttle_*`; `None` is no throttle.
     pub throttle: Option<ConnectionThrottle>,
-    /// `electionPortBindRetry`: how often it is tried, a second apart, to listen at a name or an address that is not
-    /// there; `None` is without end. For every port.
+    /// `electionPortBindRetry`: number of attempts, a second apart, to bind a name or address that is not available
+    /// yet; `None` is unlimited. Applies to every port.
     pub bind_attempts: Option<NonZeroU32>,
 }
 
-/// A bucket of tokens from which each handshake takes its cost; without enough tokens the connection is closed.
+/// A token bucket for handshakes. A connection is closed if too few tokens are left.
 ///
-/// Size and filling are meant for new sessions, as in ZooKeeper: with weights both are multiplied by the weight of one.
+/// As in ZooKeeper, size and refill count are in new sessions: with weights, both are multiplied by the weight of a new
+/// session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionThrottle {
     /// Size of the bucket, which starts full (`connection_throttle_tokens`).
     pub tokens: NonZeroU32,
-    /// How often it is filled (`connection_throttle_fill_time`). At least 1 ms.
+    /// Refill interval (`connection_throttle_fill_time`). At least 1 ms.
     pub fill_interval: Duration,
-    /// Tokens added each time (`connection_throttle_fill_count`).
+    /// Tokens added per refill (`connection_throttle_fill_count`).
     pub fill_count: NonZeroU32,
-    /// Tokens for a handshake that asks for a new session; 1 unless weights are enabled.
+    /// Cost of creating a session; 1 unless weights are enabled.
     pub new_session_cost: NonZeroU32,
-    /// Tokens for a handshake that comes back with a session; 1 unless weights are enabled.
+    /// Cost of reconnecting to a session; 1 unless weights are enabled.
     pub renew_session_cost: NonZeroU32,
 }
 
@@ -129,7 +130,7 @@ impl ConnectionThrottle {
         u64::from(self.tokens.get()) * u64::from(self.new_session_cost.get())
     }
 
-    /// Tokens added each time.
+    /// Tokens added per refill.
     pub fn filled_each_time(&self) -> u64 {
         u64::from(self.fill_count.get()) * u64::from(self.new_session_cost.get())
     }
@@ -144,58 +145,61 @@ pub struct DataConfig {
     pub data_log_dir: PathBuf,
     /// `datadir.autocreate`: whether missing directories are created; otherwise they are an error at start.
     pub create_missing: bool,
-    /// `takeOverZooKeeper`: whether data of ZooKeeper there becomes this server's, if it has none.
+    /// `takeOverZooKeeper`: whether a server without data imports ZooKeeper's data from these directories.
     pub take_over_zookeeper: bool,
     /// `ostler.takeOverLogDir`: ZooKeeper's dataLogDir, if it is not `data_log_dir`.
     pub take_over_log_dir: Option<PathBuf>,
-    /// `ostler.rootOwners`: SASL users that own the built-in znodes of a new tree. Without any these are open.
+    /// `ostler.rootOwners`: SASL users that own the built-in znodes of a new tree. If empty, these znodes are open to
+    /// all clients.
     pub root_owners: Vec<String>,
     /// `preAllocSize`: bytes of one log segment. At least 64 KiB.
     pub segment_bytes: NonZeroU64,
-    /// `snapCount`: transactions between snapshots, at least 2; one is taken after half to all of it.
+    /// `snapCount`: a snapshot is taken after 50 to 100 % of this many transactions. At least 2.
     pub snapshot_after_transactions: NonZeroU32,
-    /// `snapSizeLimitInKb`, in bytes: log between snapshots; one is taken after half to all of it.
+    /// `snapSizeLimitInKb`, in bytes: a snapshot is taken after 50 to 100 % of this much log.
     pub snapshot_after_log_bytes: Option<NonZeroU64>,
     /// `autopurge.snapRetainCount`: snapshots kept when purging. At least 3.
     pub purge_retain: NonZeroU32,
-    /// `autopurge.purgeInterval`: pause between purges, the first one being at start; `None` is never.
+    /// `autopurge.purgeInterval`: interval between purges, the first of which runs at startup; `None` disables them.
     pub purge_interval: Option<Duration>,
     /// `fsync.warningthresholdms`: an fsync slower than this is logged as a warning.
     pub fsync_warning: Duration,
 }
 
-/// Session timeouts, in milliseconds as clients negotiate them, and what happens at their end.
+/// Session timeouts, expiry and records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionConfig {
     /// `tickTime`.
     pub tick_ms: NonZeroU32,
-    /// What clients are granted.
+    /// Range of timeouts that clients can negotiate.
     pub timeouts: SessionTimeouts,
-    /// How sessions expire while this server leads.
+    /// Expiry settings. Only the leader's values apply.
     pub expiry: ExpiryConfig,
-    /// What is remembered of them.
+    /// Retention of session records.
     pub records: RecordsConfig,
 }
 
-/// What each server remembers of sessions, and who may know.
+/// Retention of session records, and access to them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordsConfig {
-    /// `ostler.admins`: who may read the records beside the super user. Each has ADMIN and nothing else.
+    /// `ostler.admins`: identities that may read the records, besides the super user. Each entry has only the ADMIN
+    /// permission.
     pub admins: Vec<Acl>,
-    /// `ostler.endedSessionsKept`: most sessions remembered that have ended.
+    /// `ostler.endedSessionsKept`: maximum number of records of ended sessions.
     pub ended: usize,
-    /// `ostler.endedSessionsKeptHours`: for how long.
+    /// `ostler.endedSessionsKeptHours`: retention period of these records.
     pub ended_for: Duration,
 }
 
-/// How sessions expire while this server leads.
+/// Session expiry settings. Only the leader's values apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpiryConfig {
-    /// `ostler.sessionExpiriesPerSecond`: the most that expire in a second; `None` is no limit.
+    /// `ostler.sessionExpiriesPerSecond`: maximum expiry rate; `None` is no limit.
     pub per_second: Option<NonZeroU32>,
-    /// `ostler.sessionTimeoutJitterPercent`: by how much of its timeout a session may expire later, 0 to 100.
+    /// `ostler.sessionTimeoutJitterPercent`: maximum delay of an expiry as a percentage of the timeout, 0 to 100.
     pub jitter_percent: u32,
-    /// `ostler.sessionExpiryAlarmPercent`: share of sessions about to expire that is alarming, 0 to 100; 0 is no alarm.
+    /// `ostler.sessionExpiryAlarmPercent`: percentage of sessions about to expire that raises an alarm, 0 to 100; 0
+    /// disables it.
     pub alarm_percent: u32,
 }
 
@@ -206,22 +210,22 @@ pub struct SessionTimeouts {
     max_ms: u32,
 }
 
-/// The time of elections and heartbeats. An election may take twice `election_ticks`.
+/// Timing of elections and heartbeats. An election may take twice `election_ticks`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ElectionTiming {
-    /// The unit. 1 ms to 10 s.
+    /// Length of a tick, 1 ms to 10 s.
     pub tick: Duration,
-    /// A follower that hears nothing for this long, and up to as much again at random, begins an election. 2 to
-    /// 1,000.
+    /// Election timeout, 2 to 1,000. A follower starts an election after a random one to two times this long without a
+    /// message from the leader.
     pub election_ticks: NonZeroU32,
-    /// The leader's pace. At most half of `election_ticks`.
+    /// Heartbeat interval. At most half of `election_ticks`.
     pub heartbeat_ticks: NonZeroU32,
 }
 
-/// How much a client may ask for at once.
+/// Limits on request size and concurrency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestLimits {
-    /// `jute.maxbuffer`: bytes of the largest request. 1 to 2^31-1.
+    /// `jute.maxbuffer`: maximum request size in bytes. 1 to 2^31-1.
     pub max_frame_bytes: NonZeroU32,
     /// `jute.maxbuffer.extrasize`: bytes by which one string or buffer in a message may exceed it. At least 1024.
     pub extra_bytes: NonZeroU32,
@@ -236,7 +240,7 @@ pub struct TreeRules {
     pub skip_acl: bool,
     /// `enforceQuota`: hard quotas refuse writes.
     pub enforce_quota: bool,
-    /// `extendedTypesEnabled`: TTL nodes exist; otherwise creating one is answered UNIMPLEMENTED.
+    /// `extendedTypesEnabled`: enables TTL nodes. Otherwise creating one fails with UNIMPLEMENTED.
     pub ttl_nodes: bool,
     /// `digest.enabled`: keep ZooKeeper's digest of the tree.
     pub digest: bool,
@@ -249,35 +253,36 @@ pub struct TreeRules {
 pub struct CleanerConfig {
     /// `znode.container.checkIntervalMs`. At least 1 ms.
     pub check_interval: Duration,
-    /// `znode.container.maxPerMinute`: most nodes deleted in a minute.
+    /// `znode.container.maxPerMinute`: maximum number of deletions per minute.
     pub max_per_minute: NonZeroU32,
-    /// `znode.container.maxNeverUsedIntervalMs`: when a container that never had a child is deleted; `None` is
+    /// `znode.container.maxNeverUsedIntervalMs`: age at which a container that never had a child is deleted; `None` is
     /// never.
     pub max_never_used: Option<Duration>,
 }
 
-/// How much memory the server may use.
+/// The server's memory limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryLimit {
-    /// What its container or the machine has.
+    /// Detected from the container or the machine.
     Found,
-    /// So many bytes, or what the container has if that is less.
+    /// This many bytes, or the container's limit if that is lower.
     AtMost(NonZeroU64),
-    /// Nothing is refused for want of memory.
+    /// No limit: requests are never refused for lack of memory.
     None,
 }
 
 /// Authentication of clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthConfig {
-    /// The digest scheme; `None` if it is switched off (`DigestAuthenticationProvider.enabled`).
+    /// The digest scheme; `None` if it is disabled (`DigestAuthenticationProvider.enabled`).
     pub digest: Option<DigestAuth>,
-    /// Logins by SASL, if there are any.
+    /// SASL authentication, if configured.
     pub sasl: Option<SaslConfig>,
-    /// `enforce.auth.schemes`, or `sasl` for `sessionRequireClientSASLAuth`: a client must have an identity of one of these
-    /// schemes. Empty if it need not.
+    /// `enforce.auth.schemes`, or `sasl` for `sessionRequireClientSASLAuth`: a client must authenticate with one of
+    /// these schemes. Empty if authentication is optional.
     pub required: Vec<String>,
-    /// `IPAuthenticationProvider.usexforwardedfor`: a client of the admin HTTP server is where its proxy says.
+    /// `IPAuthenticationProvider.usexforwardedfor`: the admin HTTP server takes client addresses from
+    /// `X-Forwarded-For`.
     pub is_behind_proxy: bool,
     /// Whether the owner of the data directory becomes the super user, as without a configuration file.
     pub owner_is_super: bool,
@@ -292,10 +297,10 @@ pub struct DigestAuth {
     pub super_digest: Option<SuperDigest>,
 }
 
-/// Where metrics are published.
+/// Metrics endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsConfig {
-    /// An HTTP port for Prometheus, if `metricsProvider.className` asks for one.
+    /// The Prometheus endpoint, if `metricsProvider.className` enables it.
     pub prometheus: Option<PrometheusEndpoint>,
 }
 
@@ -304,7 +309,7 @@ pub struct MetricsConfig {
 pub struct PrometheusEndpoint {
     /// `metricsProvider.httpHost` and `metricsProvider.httpPort`.
     pub listen: ListenAddress,
-    /// `metricsProvider.exportJvmInfo`: figures of the process too.
+    /// `metricsProvider.exportJvmInfo`: whether process metrics are included.
     pub process: bool,
 }
 
@@ -323,29 +328,29 @@ pub enum DigestAlgorithm {
     Sha512,
 }
 
-/// `user:base64` of the super user. Kept out of `Debug` output: it is as good as a password to guess against.
+/// `user:base64` of the super user. Kept out of `Debug` output, because the hash allows offline password guessing.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SuperDigest(String);
 
 impl ElectionTiming {
-    /// The longest time from the last word of a leader to the first vote for its successor.
+    /// Returns the maximum time from a leader's last message to the first vote for its successor.
     pub fn longest_election(self) -> Duration {
         self.tick * self.election_ticks.get() * 2
     }
 }
 
 impl MetricsConfig {
-    /// ZooKeeper's class for metrics that nothing but `mntr` shows, the default of `metricsProvider.className`.
+    /// ZooKeeper's provider that publishes only through `mntr`; the default of `metricsProvider.className`.
     pub(crate) const NO_PROVIDER: &str = "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider";
-    /// ZooKeeper's class for metrics that nothing shows.
+    /// ZooKeeper's provider that discards metrics.
     pub(crate) const NULL_PROVIDER: &str = "org.apache.zookeeper.metrics.impl.NullMetricsProvider";
-    /// ZooKeeper's class for the HTTP port.
+    /// ZooKeeper's provider for the Prometheus endpoint.
     pub(crate) const PROMETHEUS_PROVIDER: &str =
         "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 }
 
 impl SessionTimeouts {
-    /// A range, unless it is empty, begins at 0 or does not fit the protocol's 31 bits.
+    /// Returns `None` if the range is empty, begins at 0 or exceeds the protocol's 31 bits.
     pub fn new(min_ms: u32, max_ms: u32) -> Option<SessionTimeouts> {
         let fits = min_ms >= 1 && min_ms <= max_ms && max_ms <= i32::MAX as u32;
         fits.then_some(SessionTimeouts { min_ms, max_ms })
@@ -361,14 +366,14 @@ impl SessionTimeouts {
         self.max_ms
     }
 
-    /// What a client that asks for `requested_ms` gets.
+    /// Returns the timeout granted to a client that requests `requested_ms`.
     pub fn negotiate(self, requested_ms: i32) -> u32 {
         u32::try_from(requested_ms).unwrap_or(0).clamp(self.min_ms, self.max_ms)
     }
 }
 
 impl DigestAlgorithm {
-    /// Every algorithm, under the name Java has for it.
+    /// All supported algorithms.
     pub const ALL: [DigestAlgorithm; 5] = [
         DigestAlgorithm::Sha1,
         DigestAlgorithm::Sha224,
@@ -377,7 +382,7 @@ impl DigestAlgorithm {
         DigestAlgorithm::Sha512,
     ];
 
-    /// Java's name, as `digestAlg` takes it.
+    /// Returns the Java name, as used in `digestAlg`.
     pub fn name(self) -> &'static str {
         match self {
             DigestAlgorithm::Sha1 => "SHA1",

@@ -1,20 +1,20 @@
-//! Habits from shells and other formats. A properties file has no quotes, no comment behind a value and no variables: all
-//! of them become part of the value, and data lands in directories of odd names.
+//! Detects syntax carried over from shells and other formats. A properties file has no quotes, trailing comments or
+//! variables. They become part of the value, so data would be written to an unintended directory.
 
 use std::path::Path;
 
-/// What is not part of the value that is meant.
+/// Quotes or a comment that became part of a value by mistake.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Slip<'a> {
-    /// What to say about it.
+    /// The error message.
     pub text: &'static str,
-    /// The value without it.
+    /// The intended value.
     pub(crate) meant: &'a str,
 }
 
 const QUOTES: [char; 8] = ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}'];
 
-/// The first slip in a value, if there is one.
+/// Returns the first mistake in a value.
 pub fn find(value: &str) -> Option<Slip<'_>> {
     if let Some(start) = comment(value) {
         let text = "a comment must be on its own line, starting with #";
@@ -27,7 +27,7 @@ pub fn find(value: &str) -> Option<Slip<'_>> {
     None
 }
 
-/// Where a comment seems to begin. `disk #1` has none.
+/// Returns the offset of an apparent trailing comment. `disk #1` has none.
 fn comment(value: &str) -> Option<usize> {
     let is_comment = |&(at, _): &(usize, &str)| {
         let next = value[at + 1..].chars().next();
@@ -39,7 +39,7 @@ fn comment(value: &str) -> Option<usize> {
     value.match_indices('#').find(is_comment).map(|(at, _)| at)
 }
 
-/// Why a path does not lead where it seems to.
+/// Returns an error message if a path uses `~`, a variable or a drive letter.
 pub fn path(path: &str) -> Option<&'static str> {
     let mut start = path.chars();
     let is_drive = start.next().is_some_and(|c| c.is_ascii_alphabetic()) && start.next() == Some(':');
@@ -54,7 +54,8 @@ pub fn path(path: &str) -> Option<&'static str> {
     }
 }
 
-/// What else to say of a slip in the setting `name`: data that was written in spite of it must not seem lost.
+/// Returns a message suffix if earlier runs wrote data to the mistaken path of the setting `name`, so that the data
+/// does not appear lost.
 pub(crate) fn left_behind(name: &str, value: &str) -> String {
     let path = Path::new(value);
     if !["dataDir", "dataLogDir"].contains(&name) || !path.join(ostler_storage::SUBDIRECTORY).is_dir() {

@@ -1,4 +1,4 @@
-//! A configuration printed back, under ZooKeeper's names.
+//! Prints a configuration with ZooKeeper's setting names.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use serde_json::{Map, Value, json};
 use crate::*;
 
 impl Loaded {
-    /// The settings in use under ZooKeeper's names, and the notes: what `ostler serve --print-config` prints.
-    /// Secrets are left out.
+    /// Returns the effective settings under ZooKeeper's names and the notes, without secrets. This is the output of
+    /// `ostler serve --print-config`.
     pub fn to_json(&self) -> Value {
         let mut settings: Map<_, _> =
             settings(&self.config).into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
@@ -24,7 +24,7 @@ impl Loaded {
     }
 }
 
-/// Every structure is taken apart, so that a new field cannot be forgotten here.
+/// Returns the effective settings by name. Every struct is destructured, so that a new field cannot be forgotten.
 pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     let ServerConfig {
         listen,
@@ -102,7 +102,7 @@ pub fn settings(config: &ServerConfig) -> Vec<(&'static str, Value)> {
     all
 }
 
-/// The lines themselves are added apart: their names are made up.
+/// Excludes the server lines, whose names are not static.
 fn ensemble_settings(ensemble: Option<&EnsembleConfig>) -> Vec<(&'static str, Value)> {
     let Some(ensemble) = ensemble else {
         return vec![
@@ -310,7 +310,7 @@ fn quorum_settings(quorum: &QuorumSecurity) -> Vec<(&'static str, Value)> {
     all
 }
 
-/// What the settings of [`store_settings`] are called.
+/// Setting names for [`store_settings`].
 type StoreNames = [&'static str; 11];
 
 /// Stores, protocols and whether clients need a certificate.
@@ -352,7 +352,7 @@ fn store_settings(settings: &TlsSettings, names: StoreNames) -> Vec<(&'static st
     names.into_iter().zip(values).collect()
 }
 
-/// The super users under one name.
+/// Lists all super users under `superUser`.
 fn sasl_settings(sasl: Option<&SaslConfig>) -> Vec<(&'static str, Value)> {
     let Some(SaslConfig {
         jaas_file,
@@ -462,7 +462,7 @@ fn or_zero(limit: Option<std::num::NonZeroU32>) -> Value {
     json!(limit.map_or(0, |limit| limit.get()))
 }
 
-/// A whole number of hours, or milliseconds with their unit.
+/// Formats a duration as whole hours, or else as milliseconds with a unit.
 fn hours(duration: Duration) -> Value {
     let ms = duration.as_millis();
     if ms.is_multiple_of(3_600_000) { json!(ms as u64 / 3_600_000) } else { json!(format!("{ms}ms")) }

@@ -1,7 +1,7 @@
-//! Files as people save them: bytes in, text out.
+//! Detects and decodes the text encoding of configuration files.
 
-/// The text of `bytes`: UTF-16 if a byte order mark or the zeros of its ASCII characters say so, else UTF-8, and lines that
-/// are not valid UTF-8 as ISO-8859-1, which is what Java assumes; so every byte sequence is some text.
+/// Decodes `bytes` as UTF-16 if there is a byte order mark or a zero byte in the first character, and otherwise as
+/// UTF-8. Lines that are not valid UTF-8 are read as ISO-8859-1, as in Java, so decoding never fails.
 pub fn decode(bytes: &[u8]) -> String {
     if let Some(text) = decode_utf16(bytes) {
         return text;

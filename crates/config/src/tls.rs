@@ -1,4 +1,4 @@
-//! TLS for clients: `secureClientPort`, `client.portUnification` and the settings that begin with `ssl.`.
+//! Resolves TLS for clients: `secureClientPort`, `client.portUnification` and `ssl.*`.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -10,13 +10,13 @@ use crate::resolve::{INT, limit};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientTls {
-    /// `client.portUnification`: the plain port takes TLS too.
+    /// `client.portUnification`: the plaintext port also accepts TLS.
     pub is_unified: bool,
     /// Stores, protocols and whether clients need a certificate: the settings that begin with `ssl.`.
     pub settings: TlsSettings,
     /// `ssl.clientHostnameVerification`, if `ssl.hostnameVerification` is on as well.
     pub checks_client_names: bool,
-    /// `ssl.allowReverseDnsLookup`, if names are checked: whether a client's address is looked up for that.
+    /// `ssl.allowReverseDnsLookup`: whether hostname verification may use reverse DNS. False if names are not verified.
     pub looks_names_up: bool,
     /// `X509AuthenticationProvider.superUser`.
     pub super_user: Option<String>,
@@ -26,7 +26,7 @@ pub struct ClientTls {
     pub drops_early: bool,
 }
 
-/// The settings of a server that has a secure port, if `has_port`, or takes TLS at the plain one; else `None`.
+/// Returns `None` unless there is a secure port (`has_port`) or port unification is enabled.
 pub(crate) fn resolve(reader: &mut Reader, has_port: bool) -> Option<ClientTls> {
     let is_unified = reader.system_switch("client.portUnification");
     let key_store =
@@ -98,7 +98,7 @@ pub fn list(reader: &mut Reader, name: &'static str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// `TLS` is what Java calls a choice of protocols.
+/// Reads the enabled TLS versions. As in Java, `TLS` means any version.
 pub(crate) fn protocols(reader: &mut Reader, [enabled, only]: [&'static str; 2]) -> Vec<String> {
     let (enabled, only) = (list(reader, enabled), list(reader, only));
     if enabled.is_empty() && only != ["TLS"] { only } else { enabled }

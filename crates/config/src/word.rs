@@ -1,11 +1,11 @@
-//! The four-letter words, and the list of allowed ones.
+//! The four-letter words and their whitelist.
 
 use std::fmt;
 
 macro_rules! words {
     ($($(#[$doc:meta])* $variant:ident = $text:literal,)*) => {
-        /// ZooKeeper's four-letter words, and two of our own: four bytes sent first on a client connection, answered with
-        /// text, after which the server closes.
+        /// ZooKeeper's four-letter words and two Ostler extensions. A word is sent as the first four bytes of a client
+        /// connection; the server replies with text and closes the connection.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Word {
             $($(#[$doc])* $variant,)*
@@ -22,8 +22,8 @@ macro_rules! words {
                 }
             }
 
-            /// The word with these bytes, if it is one. As a length prefix every word would be far beyond any
-            /// legal frame, so the first four bytes of a connection tell words and handshakes apart.
+            /// Parses a word. Read as a length prefix, every word far exceeds the maximum frame size, so the first four
+            /// bytes distinguish words from handshakes.
             pub fn from_bytes(bytes: [u8; 4]) -> Option<Word> {
                 Word::ALL.iter().copied().find(|word| word.as_str().as_bytes() == bytes)
             }
@@ -77,11 +77,11 @@ words! {
 /// Side effects of a word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Nothing: it only reports.
+    /// The word only reports.
     None,
-    /// The statistics of every connection start anew.
+    /// Resets the statistics of every connection.
     ResetConnections,
-    /// The server's statistics start anew: latency, packet counters, and the metrics of `mntr` that count.
+    /// Resets the server's statistics: latency, packet counters and the counters of `mntr`.
     ResetServer,
     /// Eight bytes follow, big-endian: the new trace mask.
     SetTraceMask,
@@ -114,14 +114,14 @@ impl Word {
         }
     }
 
-    /// Whether it is answered [`super::NOT_SERVING`] while the server is not serving. The others speak of the
-    /// program, not of the tree (`isro` then says `null`).
+    /// Whether the reply is ZooKeeper's "not currently serving" message while the server is not serving. The other
+    /// words do not depend on the tree (`isro` then replies `null`).
     pub fn needs_serving(self) -> bool {
         !matches!(self, Word::Ruok | Word::Isro | Word::Envi | Word::Gtmk | Word::Stmk)
     }
 }
 
-/// What telnet sends when it is told to close (`0xfff4fffd`); ZooKeeper recognises it and just closes.
+/// The bytes that telnet sends on an interrupt (`0xfff4fffd`). ZooKeeper closes the connection on them.
 pub const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
 impl fmt::Display for Word {
@@ -130,12 +130,12 @@ impl fmt::Display for Word {
     }
 }
 
-/// The set of words that are answered: `4lw.commands.whitelist`.
+/// The set of enabled words: `4lw.commands.whitelist`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Whitelist(u32);
 
 impl Whitelist {
-    /// No word at all.
+    /// The empty set.
     pub const NONE: Whitelist = Whitelist(0);
 
     /// Every word.
@@ -143,12 +143,12 @@ impl Whitelist {
         Word::ALL.iter().copied().collect()
     }
 
-    /// Whether `word` is answered.
+    /// Whether `word` is enabled.
     pub fn allows(self, word: Word) -> bool {
         self.0 & bit(word) != 0
     }
 
-    /// The words answered, in alphabetical order.
+    /// Returns the enabled words in alphabetical order.
     pub fn words(self) -> impl Iterator<Item = Word> {
         Word::ALL.iter().copied().filter(move |&word| self.allows(word))
     }
@@ -165,7 +165,7 @@ impl FromIterator<Word> for Whitelist {
 }
 
 impl fmt::Display for Whitelist {
-    /// As `4lw.commands.whitelist` takes it.
+    /// Formats the set as a value of `4lw.commands.whitelist`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if *self == Whitelist::all() {
             return f.write_str("*");

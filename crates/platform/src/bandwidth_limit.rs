@@ -1,12 +1,12 @@
-//! Limits the speed at which snapshots are sent.
+//! Limits the bandwidth of snapshot transfers.
 
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
-/// Bytes that the sender may catch up on at once after a pause.
+/// Maximum idle time that a sender may make up for with a burst.
 const BURST: Duration = Duration::from_millis(50);
 
-/// Spreads all transfers that share it evenly over time.
+/// A bandwidth limit, shared by any number of transfers.
 pub struct Pace {
     /// `None` is no limit.
     bytes_per_second: Option<NonZeroU64>,
@@ -18,12 +18,12 @@ impl Pace {
         Pace { bytes_per_second, next: Instant::now() }
     }
 
-    /// The limit.
+    /// Returns the limit; `None` is no limit.
     pub fn bytes_per_second(&self) -> Option<NonZeroU64> {
         self.bytes_per_second
     }
 
-    /// When so many bytes may be sent; the next ones come after them.
+    /// Reserves bandwidth for `bytes`, and returns the time at which they may be sent.
     pub fn reserve(&mut self, bytes: u64, now: Instant) -> Instant {
         let Some(rate) = self.bytes_per_second else { return now };
         let at = self.next.max(now.checked_sub(BURST).unwrap_or(now));

@@ -13,8 +13,8 @@ const CLOCK: ClockId = ClockId::Monotonic;
 /// Milliseconds on the clock of [`now`].
 type Millis = u64;
 
-/// Milliseconds since boot, suspends included: sessions must not outlive a suspend by its length
-/// unnoticed. The ordinary monotonic clock stands still while the machine sleeps.
+/// Milliseconds since boot, including suspends, so that a suspend does not extend sessions. Linux's monotonic clock
+/// stops during a suspend.
 pub fn now() -> Millis {
     let time = rustix::time::clock_gettime(CLOCK);
     time.tv_sec as Millis * 1_000 + time.tv_nsec as Millis / 1_000_000
@@ -25,7 +25,7 @@ pub fn wall_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-/// How long to wait for `deadline`, from `now`.
+/// Returns the time from `now` until `deadline`, or zero if it has passed.
 pub fn until(deadline: Millis, now: Millis) -> Duration {
     Duration::from_millis(deadline.saturating_sub(now))
 }

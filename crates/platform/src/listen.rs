@@ -1,4 +1,4 @@
-//! Opening ports, and why one cannot be opened.
+//! Opens listening sockets, and explains bind errors.
 
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind};
@@ -11,7 +11,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::address::ListenAddress;
 
-/// Why a port cannot be opened.
+/// A failure to listen on a port. The message includes a remedy.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot listen on {address}{}: {source}; {}{}",
@@ -21,12 +21,12 @@ pub struct ListenError {
     port_use: PortUse,
     address: String,
     source: Error,
-    /// The number of this server among several.
+    /// This server's id, if it is in an ensemble.
     member: Option<ServerId>,
 }
 
 impl ListenError {
-    /// The error for server `id` of an ensemble, whose addresses depend on that number.
+    /// Adds the server id to the error, since a wrong id selects another server's addresses.
     pub fn of_member(self, id: ServerId) -> ListenError {
         ListenError { member: Some(id), ..self }
     }
@@ -60,7 +60,7 @@ impl PortUse {
         }
     }
 
-    /// The settings that choose the port, and the address.
+    /// Returns the names of the settings for the port and for the address.
     fn settings(self) -> (&'static str, &'static str) {
         match self {
             PortUse::Clients => ("clientPort or --listen", "clientPortAddress or --listen"),
@@ -95,7 +95,7 @@ fn remedy(port_use: PortUse, error: &Error) -> String {
     }
 }
 
-/// A copied `myid` makes a server take the addresses of another one, which runs there, or is another machine.
+/// Returns a hint about `myid`: a copied one makes a server bind the addresses of another server.
 fn other_number(member: Option<ServerId>, error: &Error) -> String {
     match (member, error.kind()) {
         (Some(id), ErrorKind::AddrInUse | ErrorKind::AddrNotAvailable) => format!(
@@ -108,13 +108,13 @@ fn other_number(member: Option<ServerId>, error: &Error) -> String {
 
 /// Time between two attempts to listen.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Attempts between two lines about what is being waited for.
+/// Number of attempts between two warnings.
 const REMIND: u32 = 10;
-/// A port that the system chose for one address may be taken at the next one: then it chooses again.
+/// Retries for port 0: the port that the system chose for one address may be in use at the next.
 const CHOICES: u32 = 16;
 
-/// Opens a port at every address of its host, not blocking; the kernel queues at most `backlog` connections at each.
-/// A name that is not known yet, or an address that this machine has not yet, is tried as often as `attempts` says.
+/// Opens a non-blocking listener with the given `backlog` at every address of the host. If the name does not resolve or
+/// the address is not available yet, makes up to `attempts` attempts.
 pub fn bind(
     port_use: PortUse,
     address: &ListenAddress,
@@ -145,10 +145,10 @@ pub fn bind(
     }
 }
 
-/// Why nothing listens.
+/// A failed attempt to bind.
 #[derive(Debug)]
 enum Failure {
-    /// The name is not known, or no address of it is one of this machine.
+    /// The name does not resolve, or none of its addresses is local.
     NotHere(Error),
     Other(Error),
 }
@@ -172,7 +172,7 @@ fn bind_all(address: &ListenAddress, backlog: i32) -> Result<Vec<TcpListener>, F
     }
 }
 
-/// Listens at all of `addresses` where that is possible, on the same port, which must be free at each.
+/// Listens on the same port at each usable address. The port must be free at all of them.
 fn bind_each(addresses: &BTreeSet<SocketAddr>, backlog: i32) -> Result<Vec<TcpListener>, Failure> {
     let mut listeners: Vec<TcpListener> = Vec::new();
     let mut failed = Failure::NotHere(Error::new(ErrorKind::NotFound, "the host has no address"));
@@ -191,7 +191,7 @@ fn bind_each(addresses: &BTreeSet<SocketAddr>, backlog: i32) -> Result<Vec<TcpLi
     if listeners.is_empty() { Err(failed) } else { Ok(listeners) }
 }
 
-/// One socket for both families where the system has IPv6 and lets this process use it.
+/// Opens a dual-stack socket if IPv6 is available, and otherwise an IPv4 socket.
 fn everywhere(port: u16, backlog: i32) -> Result<TcpListener, Error> {
     match open(SocketAddr::from(([0u16; 8], port)), false, backlog) {
         Err(error) if error.kind() != ErrorKind::AddrInUse => {
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn an_address_that_cannot_be_used_does_not_keep_the_others_closed() {
-        // A link-local address says nothing without its interface.
+        // A link-local address cannot be bound without a scope id.
         let addresses = ["127.0.0.1:0", "[fe80::1]:0"].map(|address| address.parse().unwrap());
         assert_eq!(bind_each(&addresses.into(), 1).unwrap().len(), 1);
     }

@@ -1,29 +1,29 @@
-//! Log lines that strangers can cause without limit: the first of a kind are written, the others counted, and a
-//! line tells their number.
+//! Rate-limits log lines that remote clients can trigger. The first lines of each kind are written; the rest are
+//! counted and reported in a summary line.
 
 use std::collections::BTreeMap;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Lines are counted for this long, from the first of their kind on.
+/// Length of the rate-limit window, which starts with the first line of a kind.
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// A kind of line.
+/// A kind of log line and its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Line {
     text: &'static str,
-    /// How many are written in a [`PERIOD`].
+    /// Maximum number written per [`PERIOD`].
     most: u32,
     is_warning: bool,
 }
 
 impl Line {
-    /// A line about a refused peer. A few lines show who it is.
+    /// A warning, such as about a refused peer. A few lines are enough to identify the source.
     pub const fn warning(text: &'static str) -> Line {
         Line { text, most: 5, is_warning: true }
     }
 
-    /// A line about something ordinary. While it is rare, people may look up each one.
+    /// An ordinary event. The limit is high, so that every line is kept at normal rates.
     pub const fn event(text: &'static str) -> Line {
         Line { text, most: 100, is_warning: false }
     }
@@ -31,11 +31,11 @@ impl Line {
 
 /// Returns the text if the line is to be written now, and counts it otherwise.
 pub fn due(line: Line) -> Option<&'static str> {
-    // Tests look for lines of many servers, which share a process.
+    // Tests run many servers in one process and expect the lines of each.
     (cfg!(test) || REPEATS.is_due(line, Instant::now())).then_some(line.text)
 }
 
-/// Writes the counts at once, because the log ends.
+/// Writes the pending summaries. Called when logging shuts down.
 pub fn finish() {
     let counts = REPEATS.take(|_| true);
     counts.iter().for_each(|count| count.tell(Instant::now()));
@@ -43,7 +43,7 @@ pub fn finish() {
 
 static REPEATS: Repeats = Repeats { state: Mutex::new(State::new()), changed: Condvar::new() };
 
-/// The counts of one log.
+/// Counts of written and suppressed lines, by kind.
 struct Repeats {
     state: Mutex<State>,
     changed: Condvar,
@@ -51,7 +51,7 @@ struct Repeats {
 
 struct State {
     kinds: BTreeMap<Line, Count>,
-    /// There is a thread that says how many were left out.
+    /// Set once the thread that writes summaries is running.
     has_teller: bool,
 }
 
@@ -62,7 +62,7 @@ struct Count {
     left_out: u64,
 }
 
-/// Lines of a kind that were left out.
+/// A summary of the suppressed lines of one kind.
 #[derive(Debug, PartialEq, Eq)]
 struct LeftOut {
     line: Line,
@@ -83,18 +83,18 @@ impl Repeats {
         }
         let mut state = self.state();
         if !state.has_teller {
-            // Without a thread the end of the log tells.
+            // If the thread cannot start, `finish` writes the summaries.
             state.has_teller = crate::side_task::spawn("repeats", || self.tell_for_ever()).is_ok();
         }
         self.changed.notify_all();
         false
     }
 
-    /// Counts a line, and returns whether it is one of the first.
+    /// Counts a line, and returns whether it is within the limit.
     fn count(&self, line: Line, now: Instant) -> bool {
         let mut state = self.state();
         let count = state.kinds.entry(line).or_insert(Count { since: now, written: 0, left_out: 0 });
-        // The count is written before another period begins.
+        // A new window starts only after the pending summary is written.
         if count.left_out == 0 && now.saturating_duration_since(count.since) >= PERIOD {
             *count = Count { since: now, written: 0, left_out: 0 };
         }
@@ -107,7 +107,7 @@ impl Repeats {
         is_due
     }
 
-    /// Takes the counts of lines that were left out and began at such a time. The next lines of their kind are written again.
+    /// Removes and returns the summaries whose window start satisfies `began`. This resets their limits.
     fn take(&self, began: impl Fn(Instant) -> bool) -> Vec<LeftOut> {
         let is_over = |_: &Line, count: &mut Count| count.left_out > 0 && began(count.since);
         let over = self.state().kinds.extract_if(.., is_over).collect::<Vec<_>>();
@@ -125,13 +125,13 @@ impl Repeats {
             let state = self.state();
             let waiting = state.kinds.values().filter(|count| count.left_out > 0);
             let pause = waiting.map(|count| PERIOD.saturating_sub(count.since.elapsed())).min();
-            // Without any, until there is one.
+            // With nothing suppressed, sleep until notified.
             let pause = pause.unwrap_or(Duration::MAX);
             drop(self.changed.wait_timeout(state, pause).unwrap_or_else(PoisonError::into_inner));
         }
     }
 
-    /// Counts are consistent between any two statements, so a panic elsewhere does not spoil them.
+    /// Ignores poisoning, because the counts are consistent after every statement.
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -161,7 +161,7 @@ mod tests {
         let written = |line, at| (0..3_000).filter(|_| repeats.count(line, at)).count();
         assert_eq!(written(line, start), 5);
         assert_eq!(written(Line::warning("other"), start), 5, "each kind has its own count");
-        // The count is told first, however late that is.
+        // The summary is written first, however late.
         assert_eq!(written(line, start + PERIOD), 0);
         assert_eq!(repeats.take(|since| since < start), []);
         let left_out = |line, lines| LeftOut { line, lines, since: start };

@@ -1,7 +1,7 @@
-//! The log: one line per event on standard error, as text for people or JSON for machines.
+//! Logging to standard error, one line per event, as text or JSON.
 //!
-//! A thread of its own writes it, so that a slow reader does not hold up the server.
-//! Lines beyond its queue are dropped, and a line tells how many.
+//! A dedicated thread writes the log, so that a slow reader does not block the server. When its queue is full, lines
+//! are dropped and their number is logged.
 
 mod targets;
 
@@ -20,7 +20,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::{SubscriberInitExt, TryInitError};
 use tracing_subscriber::{Layer, Registry, fmt as lines};
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
     /// Time, level, module, message and `key=value` fields; in colour on a terminal.
@@ -30,14 +30,14 @@ pub enum LogFormat {
     Json,
 }
 
-/// Which events are logged: a level, or levels by module as in `info,ostler_server=debug`.
+/// The log filter: a level, or levels by module as in `info,ostler_server=debug`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogLevels {
     targets: Targets,
     text: String,
 }
 
-/// The fault in a text of [`LogLevels`].
+/// An error parsing [`LogLevels`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{item}` is not a level: expected off, error, warn, info, debug or trace, or module=level, separated by commas"
@@ -46,7 +46,7 @@ pub struct BadLevel {
     item: String,
 }
 
-/// The process already has a log.
+/// Logging is already initialized.
 #[derive(Debug, thiserror::Error)]
 #[error("the log cannot be started: {0}")]
 pub struct AlreadyLogging(#[from] TryInitError);
@@ -87,18 +87,18 @@ impl fmt::Display for LogLevels {
     }
 }
 
-/// Lines that wait to be written; further ones are dropped. A few megabytes.
+/// Capacity of the queue in lines, a few megabytes. Further lines are dropped.
 const WAITING_LINES: usize = 16_384;
 
 /// Counts the lines dropped by this process.
 static DROPPED: OnceLock<ErrorCounter> = OnceLock::new();
-/// When dropped at the end, it waits until the queue is written.
+/// Flushes the queue when dropped.
 static WRITER: Mutex<Option<WorkerGuard>> = Mutex::new(None);
 
-/// Starts the log of this process, once. Call [`finish`] before the process ends.
+/// Initializes logging for this process. Call [`finish`] before the process exits.
 ///
 /// # Errors
-/// The process has a log already.
+/// Logging is already initialized.
 pub fn start(format: LogFormat, levels: &LogLevels) -> Result<(), AlreadyLogging> {
     let (writer, guard) = NonBlockingBuilder::default()
         .lossy(true)
@@ -121,7 +121,7 @@ pub fn start(format: LogFormat, levels: &LogLevels) -> Result<(), AlreadyLogging
     Ok(())
 }
 
-/// Writes the queue, for a second at most, and ends the log.
+/// Flushes the queue, waiting at most a second, and stops logging.
 pub fn finish() {
     crate::log_rate_limit::finish();
     drop(WRITER.lock().expect("nothing panics with it").take());
@@ -137,7 +137,7 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// Standard error, and a line about dropped lines.
+/// Writes to standard error and reports dropped lines.
 struct Output<W> {
     to: W,
     format: LogFormat,
@@ -149,7 +149,7 @@ impl<W: Write> Write for Output<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let dropped = DROPPED.get().map_or(0, ErrorCounter::dropped_lines);
         if dropped > self.told {
-            // Waits its turn like any other, or is dropped like any other and counted next time.
+            // This warning goes through the queue too. If it is dropped, the next one counts it.
             tracing::warn!(
                 lines = dropped - self.told,
                 "log lines were dropped: standard error is not being read fast enough"

@@ -1,9 +1,9 @@
-//! The limit of this process on open files.
+//! The process's limit on open files.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the soft limit of this process to the hard one, as a JVM does. The soft one is 1,024 under systemd and in many
-/// containers, for programs that cannot handle more; the hard one is the operator's limit.
+/// Raises the soft limit to the hard limit, as the JVM does. systemd and many containers set a soft limit of 1,024 for
+/// programs that cannot handle more; the hard limit is the one the operator chose.
 pub fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {

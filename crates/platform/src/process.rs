@@ -1,14 +1,14 @@
-//! Exit codes, and ending or restarting the process.
+//! Exit codes, and exiting or restarting the process.
 
 use std::os::unix::process::CommandExt as _;
 
 use crate::logging;
 
-/// Exit code: the server was told to stop.
+/// Exit code: the server was stopped on request.
 pub const EXIT_SUCCESS: i32 = 0;
-/// Exit code: the server could not start or go on, and the log says why.
+/// Exit code: the server failed to start or to continue. The log has the cause.
 pub const EXIT_FAILURE: i32 = 1;
-/// Exit code: the command line or the configuration is wrong.
+/// Exit code: the command line or the configuration is invalid.
 pub const EXIT_USAGE: i32 = 2;
 /// Exit code: the data directory cannot be used, or the disk failed.
 pub const EXIT_DATA: i32 = 3;
@@ -23,13 +23,13 @@ pub fn user_name() -> String {
     })
 }
 
-/// Ends the process: going on would break a promise.
+/// Logs an error and exits. Used when continuing would violate a guarantee.
 pub fn die(code: i32, why: std::fmt::Arguments<'_>) -> ! {
     tracing::error!("{why}");
     exit(code)
 }
 
-/// Puts a new start of this program in the place of the running one. All that is durable stays, as after a crash.
+/// Restarts the program in place with `exec`. Only durable state survives, as after a crash.
 pub fn start_again(why: std::fmt::Arguments<'_>) -> ! {
     tracing::warn!("{why}");
     logging::finish();
@@ -37,11 +37,11 @@ pub fn start_again(why: std::fmt::Arguments<'_>) -> ! {
     if let (Ok(program), Some(name)) = (std::env::current_exe(), words.next()) {
         let _ = std::process::Command::new(program).arg0(name).args(words).exec();
     }
-    // Whoever supervises the process starts it again.
+    // `exec` failed: leave the restart to the supervisor.
     std::process::exit(EXIT_FAILURE)
 }
 
-/// Ends the process when its log is written.
+/// Flushes the log and exits.
 pub fn exit(code: i32) -> ! {
     #[cfg(any(test, feature = "testing"))]
     if IS_EXIT_CAUGHT.get() {
@@ -53,11 +53,12 @@ pub fn exit(code: i32) -> ! {
 
 #[cfg(any(test, feature = "testing"))]
 thread_local! {
-    /// Any other exit ends the tests: a panic on a thread that nobody joins would pass unnoticed.
+    /// Set inside `exit_code`. Any other exit terminates the test process, because a panic on a detached thread would
+    /// go unnoticed.
     static IS_EXIT_CAUGHT: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
-/// The code with which this would have ended the process.
+/// Runs `work`, and returns the code if it tried to exit the process.
 #[cfg(any(test, feature = "testing"))]
 pub fn exit_code<T>(work: impl FnOnce() -> T) -> Option<i32> {
     IS_EXIT_CAUGHT.set(true);

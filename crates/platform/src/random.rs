@@ -1,6 +1,6 @@
 //! Random identifiers.
 
-/// A random number that is not 0, which stands for "none" in raft.
+/// Returns a random number other than 0, which means "none" in Raft.
 pub fn random_id() -> u64 {
     loop {
         let id = getrandom::u64().expect("the operating system has random numbers");

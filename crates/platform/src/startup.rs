@@ -4,5 +4,5 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// What this server waits for, as a sentence without a full stop; empty if there is nothing to say.
+/// The condition that a starting server is waiting for, as a sentence without a full stop; empty if there is none.
 pub type WaitsFor = Arc<Mutex<String>>;

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use tracing_subscriber::layer::SubscriberExt;
 
-/// So long that only a test that has failed waits for it.
+/// Timeout for events that must happen. Only a failing test reaches it.
 pub const FAILED: Duration = Duration::from_secs(60);
 
-/// What is logged on this thread while it exists, and by the peers started there.
+/// Captures the log output of this thread, and of peers started on it, until dropped.
 pub struct Log {
     lines: Arc<Mutex<Vec<u8>>>,
     _guard: tracing::dispatcher::DefaultGuard,
@@ -33,7 +33,8 @@ impl Write for LogLines {
 
 impl Log {
     pub fn start() -> Log {
-        // With a single dispatcher, the thread that meets a line first decides for all whether it is logged.
+        // With a single dispatcher, the first thread to reach a call site decides for all threads whether it is
+        // enabled.
         static SECOND: OnceLock<tracing::Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| tracing::Dispatch::new(tracing_subscriber::registry()));
         let lines = Arc::new(Mutex::new(Vec::new()));
@@ -48,7 +49,7 @@ impl Log {
         String::from_utf8(self.lines.lock().unwrap().clone()).unwrap()
     }
 
-    /// Waits until this is in the log.
+    /// Waits until the log contains `expected`.
     pub fn wait(&self, expected: &str) {
         self.wait_times(expected, 1);
     }

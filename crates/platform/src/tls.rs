@@ -1,4 +1,4 @@
-//! When the certificates end that this server shows.
+//! Tracks the expiry of this server's certificates, and logs TLS configurations.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -7,10 +7,11 @@ use ostler_tls::{CertificateInfo, Loaded};
 use parking_lot::Mutex;
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// The longest time between the first warning and the end. Authorities that renew by themselves leave a third of a short life.
+/// Maximum notice before an expiry. The notice is also capped at a quarter of the lifetime, because automatic renewal
+/// happens with a third left.
 const LONGEST_NOTICE: Duration = Duration::from_secs(30 * 86_400);
 
-/// The newest certificate of each use.
+/// The expiry of the current certificate for each kind of peer.
 #[derive(Debug, Default)]
 pub struct CertificateEnds(Mutex<BTreeMap<&'static str, Shown>>);
 
@@ -18,14 +19,14 @@ pub struct CertificateEnds(Mutex<BTreeMap<&'static str, Shown>>);
 struct Shown {
     subject: String,
     ends: SystemTime,
-    /// When warnings begin.
+    /// Time of the first warning.
     warn_from: SystemTime,
-    /// When the next one is due.
+    /// Time of the next warning.
     next: SystemTime,
 }
 
 impl CertificateEnds {
-    /// The certificate of this configuration is shown to `peers` from now on.
+    /// Records the certificate that is now presented to `peers`.
     pub fn shows<C>(&self, peers: &'static str, loaded: &Loaded<C>) {
         if let (Some(certificate), Some(ends)) = (&loaded.certificate, loaded.ends) {
             self.add(peers, certificate, ends);
@@ -39,19 +40,19 @@ impl CertificateEnds {
         self.0.lock().insert(peers, shown);
     }
 
-    /// Seconds until the first of them ends, less than 0 when that has happened. `None` if there are none.
+    /// Returns the seconds until the earliest expiry, negative if it has passed. `None` if there are no certificates.
     pub fn seconds_left(&self, now: SystemTime) -> Option<i64> {
         self.0.lock().values().map(|shown| seconds_between(now, shown.ends)).min()
     }
 
-    /// The time left, once it is time to warn.
+    /// Like [`seconds_left`](Self::seconds_left), but only for certificates within their warning period.
     pub fn seconds_left_if_few(&self, now: SystemTime) -> Option<i64> {
         let shown = self.0.lock();
         let due = shown.values().filter(|shown| shown.warn_from <= now);
         due.map(|shown| seconds_between(now, shown.ends)).min()
     }
 
-    /// Warns of certificates that end soon, once a day. To be called every few seconds.
+    /// Warns once a day about certificates that expire soon. Call it every few seconds.
     pub fn warn(&self, now: SystemTime) {
         for (peers, subject, seconds_left) in self.take_due(now) {
             let (hours, days) = (seconds_left / 3_600, seconds_left / 86_400);
@@ -93,7 +94,7 @@ fn seconds_between(from: SystemTime, to: SystemTime) -> i64 {
     }
 }
 
-/// Logs what a configuration was made of.
+/// Logs the certificate and the warnings of a loaded TLS configuration.
 pub fn tell<C>(loaded: &Loaded<C>, what: &str) {
     if let Some(certificate) = &loaded.certificate {
         tracing::info!(certificate = certificate.subject, "{what}");
@@ -103,8 +104,8 @@ pub fn tell<C>(loaded: &Loaded<C>, what: &str) {
     }
 }
 
-/// How every TLS connection begins, and no other: the first byte of a plain one belongs to a small length or to a four-letter
-/// word.
+/// The first byte of every TLS connection. A plaintext connection starts with a small length or a four-letter word
+/// instead.
 pub const FIRST_BYTE: u8 = 0x16;
 
 #[cfg(test)]
@@ -123,7 +124,7 @@ mod tests {
             ends: day(ends),
         };
         ends.add("clients", &certificate(0, 365), day(365));
-        // A short one is renewed late, and has not been yet.
+        // A short-lived certificate is renewed late, so it causes no warning yet.
         ends.add("other servers", &certificate(360, 368), day(368));
         let due =
             |day: SystemTime| ends.take_due(day).into_iter().map(|(peers, ..)| peers).collect::<Vec<_>>();
@@ -137,7 +138,7 @@ mod tests {
         assert_eq!(due(day(336)), ["clients"]);
         assert_eq!(due(day(366)), ["clients", "other servers"]);
         assert_eq!(ends.seconds_left_if_few(day(366)), Some(-86_400));
-        // It has been renewed.
+        // The certificate is renewed.
         ends.add("clients", &certificate(366, 700), day(700));
         assert_eq!(due(day(367)), ["other servers"]);
         assert_eq!(ends.seconds_left(day(367)), Some(86_400));

@@ -1,25 +1,25 @@
-//! File descriptors: each client takes one, and the log must never be without.
+//! The file descriptor budget. Each client uses one descriptor, and the log must never run out.
 
 use ostler_admin::http;
 use ostler_config::ServerConfig;
 use ostler_runtime::disk::snapshot_download;
 
-/// Standard streams, listeners, pollers and wake-ups of the threads that are always there, locks of the directories.
+/// Standard streams, listeners, pollers and wakers of the permanent threads, and directory locks.
 const OWN: usize = 32;
-/// Poller and wake-up.
+/// Poller and waker.
 const PER_WORKER: usize = 2;
-/// The current segment, the next one, the one that is being made, an old one, and their directory.
+/// The current, next and preallocating segments, an old segment, and their directory.
 const LOG: usize = 5;
-/// One written and read back, one received, one restored, the list of them, and the records of sessions.
+/// One snapshot written and verified, one received, one restored, the directory listing, and the session records.
 const SNAPSHOTS: usize = 5;
-/// A link each way, its successor, and a snapshot on its way.
+/// A link in each direction, a replacement link, and a snapshot transfer.
 const PER_SERVER: usize = 4;
-/// As many servers as an ensemble may grow to without a restart of this one.
+/// Ensemble size to reserve for, so that the ensemble can grow without a restart of this server.
 const SERVERS: usize = 9;
-/// With room for fewer clients than this, the start logs a warning.
+/// A capacity below this many clients causes a warning at startup.
 const FEW: usize = 1_000;
 
-/// How many clients may be connected while descriptors are left for everything else; `None` if there is no limit.
+/// Returns the number of descriptors available to clients; `None` if there is no limit.
 pub(crate) fn for_clients(config: &ServerConfig, workers: usize) -> Option<usize> {
     let limit = usize::try_from(ostler_platform::open_files::limit()?).unwrap_or(usize::MAX);
     let places = places(limit, reserve(config, workers));
@@ -46,7 +46,7 @@ fn reserve(config: &ServerConfig, workers: usize) -> usize {
     OWN + PER_WORKER * workers + LOG + SNAPSHOTS + snapshot_download::OPEN_FILES + http + servers
 }
 
-/// Of a very low limit a part is for clients all the same: the reserve is rarely needed as a whole.
+/// Clients get at least a quarter of a very low limit, since the whole reserve is rarely needed.
 fn places(limit: usize, reserve: usize) -> usize {
     limit.saturating_sub(reserve).max(limit / 4)
 }

@@ -1,4 +1,4 @@
-//! The server as a process: start message, signals, exit.
+//! Runs the server as a process: startup message, signals and exit.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,8 +14,8 @@ use signal_hook::iterator::Signals;
 
 use crate::server::{Server, StartError};
 
-/// Runs a server until SIGTERM or SIGINT, then stops it gracefully; a second signal, or one before it serves, ends
-/// the process at once.
+/// Runs a server until SIGTERM or SIGINT, then stops it gracefully. A second signal, or a signal during startup, exits
+/// immediately.
 ///
 /// # Errors
 /// The server did not start.
@@ -24,7 +24,7 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
     let handle = signals.handle();
     let phase = Arc::new(AtomicU8::new(STARTING));
     let (first_sender, first) = std::sync::mpsc::channel();
-    // Signals are handled from the beginning: a start may read gigabytes.
+    // Handle signals from the beginning, because recovery may read gigabytes.
     let watcher = std::thread::spawn({
         let phase = phase.clone();
         move || signals.forever().for_each(|signal| on_signal(signal, &phase, &first_sender))
@@ -48,7 +48,7 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
     if server.wait_until_serving(|| phase.load(Ordering::Relaxed) != SERVING) {
         message.print(&server);
     }
-    // The watcher sends it before it can end.
+    // The signal thread sends the signal before it exits.
     let signal = first.recv().ok();
     tracing::info!(signal, "stopping: finishing requests in flight; a second signal stops at once");
     server.stop();
@@ -62,8 +62,8 @@ pub fn run(loaded: Loaded) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Keys and passwords stay out of files that a crash would leave. Whoever needs one all the same can raise the limit of the
-/// running process (`prlimit --core`).
+/// Keeps keys and passwords out of core dumps. An operator who needs a dump can raise the limit of the running process
+/// (`prlimit --core`).
 fn forbid_core_dumps() {
     let maximum = getrlimit(Resource::Core).maximum;
     if let Err(error) = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum }) {
@@ -72,11 +72,11 @@ fn forbid_core_dumps() {
     }
 }
 
-/// Sends this process SIGTERM when its standard input ends. With a pipe there, that is when the process at the other end is
-/// gone, for any reason.
+/// Sends SIGTERM to this process when standard input reaches EOF. With a pipe, that happens when the writing process
+/// exits for any reason.
 pub fn stop_when_input_ends() {
     std::thread::spawn(|| {
-        // An input that cannot be read has ended as well.
+        // A read error is treated as EOF.
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         tracing::info!("standard input has ended");
         if let Err(error) =
@@ -90,7 +90,8 @@ pub fn stop_when_input_ends() {
     });
 }
 
-/// The effect of a signal: it ends the start, or begins the stop, or cuts the stop short.
+/// Phases of the process. Depending on the phase, a signal aborts startup, begins a graceful stop, or exits
+/// immediately.
 const STARTING: u8 = 0;
 const SERVING: u8 = 1;
 const STOPPING: u8 = 2;
@@ -104,7 +105,7 @@ fn on_signal(signal: i32, phase: &AtomicU8, first: &Sender<i32>) {
         }
         SERVING => {
             phase.store(STOPPING, Ordering::Relaxed);
-            // Received, or nobody waits for it any more.
+            // The receiver may already be gone.
             let _ = first.send(signal);
         }
         STOPPING => {
@@ -115,11 +116,11 @@ fn on_signal(signal: i32, phase: &AtomicU8, first: &Sender<i32>) {
     }
 }
 
-/// Addresses and first steps for a newcomer, on standard output, apart from the log.
+/// The startup banner with addresses and first steps. Printed to standard output, separately from the log.
 struct StartMessage {
     data_dir: std::path::PathBuf,
     data_log_dir: std::path::PathBuf,
-    /// Which server this is, of an ensemble.
+    /// This server's place in the ensemble, if there is one.
     member: Option<String>,
 }
 
@@ -167,17 +168,17 @@ impl StartMessage {
             text += &format!("  http:    http://{}/\n", reachable(address));
         }
         text += &format!(
-            "  connect: any ZooKeeper client, connection string {here}\n  look:    echo srvr | nc {host} {port}\n  \
+            "  connect: any ZooKeeper client, connection string {here}\n  check:   echo srvr | nc {host} {port}\n  \
              stop:    Ctrl-C (sessions and data stay)\n",
             port = here.port(),
             host = here.ip()
         );
-        // The server goes on without a reader.
+        // A closed standard output must not stop the server.
         let _ = std::io::stdout().write_all(text.as_bytes());
     }
 }
 
-/// An address from which this machine reaches one that it listens on.
+/// Replaces a wildcard address with loopback, so that a local client can connect to it.
 fn reachable(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
@@ -185,7 +186,7 @@ fn reachable(mut address: SocketAddr) -> SocketAddr {
     address
 }
 
-/// The server's place in its ensemble, and a note about its other port.
+/// Describes the server's id, role and quorum port.
 fn member(ensemble: &EnsembleConfig, security: &QuorumSecurity) -> String {
     let this = ensemble.this();
     let port = this.addresses.first().map_or(0, |address| address.quorum_port);

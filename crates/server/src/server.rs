@@ -1,4 +1,4 @@
-//! The server put together: threads, channels, start and stop.
+//! Assembles the server's threads and channels, and starts and stops them.
 //!
 //! ```text
 //!  acceptor --sockets--> worker (one per core): mio loop + session frontend --requests--> core: consensus,
@@ -69,34 +69,34 @@ use self::web::Web;
 use self::workers::Workers;
 use crate::super_user;
 
-/// How often it is looked whether waiting for a majority is to be given up.
+/// Interval at which the wait for a quorum checks for cancellation.
 const SERVING_POLL: Duration = Duration::from_millis(50);
 
-/// Why the server did not start.
+/// An error starting the server.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A port.
+    /// A port cannot be opened.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// The data directory.
+    /// The data directory cannot be recovered.
     #[error(transparent)]
     Recovery(#[from] RecoveryError),
-    /// `quorum.secretFile`.
+    /// `quorum.secretFile` is unusable.
     #[error("quorum.secretFile: {0}")]
     Secret(#[from] SecretError),
-    /// The passwords of `quorum.auth.*`.
+    /// The credentials of `quorum.auth.*` are unusable.
     #[error(transparent)]
     QuorumLogins(#[from] QuorumLoginsError),
-    /// The file with the users who log in by SASL.
+    /// The JAAS file is unusable.
     #[error(transparent)]
     Logins(#[from] LoginsError),
-    /// The file of the audit log.
+    /// The audit log cannot be opened.
     #[error(transparent)]
     Audit(#[from] AuditError),
-    /// The key and trust stores.
+    /// The key or trust store for clients cannot be loaded.
     #[error("cannot serve clients with TLS: {0}")]
     Tls(#[from] ostler_tls::TlsError),
-    /// The key and trust stores for other servers.
+    /// The key or trust store for peers cannot be loaded.
     #[error("cannot connect to other servers with TLS: {0}")]
     PeerTls(ostler_tls::TlsError),
     /// The operating system refused a thread or a descriptor.
@@ -118,7 +118,7 @@ impl From<BootstrapError> for StartError {
 }
 
 impl StartError {
-    /// What helps if a file could not be read or written, where the system's words tell.
+    /// Returns a remedy for a file access error, if the I/O error suggests one.
     pub fn remedy(&self) -> Option<&'static str> {
         let StartError::Recovery(error) = self else { return None };
         let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
@@ -136,31 +136,31 @@ pub struct Server {
     web: Option<Web>,
     workers: Vec<WorkerHandle>,
     worker_threads: Vec<JoinHandle<()>>,
-    /// Where TLS connections begin, and what ends the look-out for new keys when it is dropped.
+    /// The queue of TLS handshakes, if TLS is configured.
     handshakes: Option<Arc<Handshakes>>,
     handshake_threads: Vec<SideThread>,
     key_watch: Option<Sender<()>>,
-    /// Dropped, it ends the look-out for memory.
+    /// Stops the memory monitor when dropped.
     memory_watch: Option<Sender<()>>,
     core: CoreSender,
-    /// The other servers, unless there can be none.
+    /// Links to the other servers; `None` for a standalone server.
     peers: Option<Arc<Peers>>,
-    /// The core's thread, and threads that end after it.
+    /// The core thread, and the threads that exit after it.
     rest: Vec<JoinHandle<()>>,
-    /// Side tasks that a stop waits for.
+    /// Side tasks that are joined on stop.
     side: Vec<SideThread>,
-    /// Saves what is known of sessions, for the last time when the sender is dropped.
+    /// The thread that saves session records. It saves a last time when the sender is dropped.
     records: Option<(Sender<()>, SideThread)>,
-    /// Hears once from the core, when sessions can be served, if that was not waited for at the start.
+    /// Signalled by the core once sessions can be served. `None` if startup already waited for that.
     serving: Mutex<Option<(Receiver<()>, Arc<Metrics>)>>,
     audit: Option<AuditThread>,
-    /// Ends the threads of backups when it is dropped.
+    /// Stops the backup threads when dropped.
     backups: Vec<Sender<()>>,
-    /// Held as long as the server runs.
+    /// Holds the lock on the data directory while the server runs.
     data: ostler_storage::DataDir,
 }
 
-/// Everything that gets a thread, assembled and not yet running.
+/// The components that run on threads, assembled but not started.
 struct Parts {
     disk: Disk,
     memory: Option<MemoryWatch>,
@@ -174,14 +174,14 @@ struct Parts {
 }
 
 impl Server {
-    /// Opens the ports, recovers the data and starts everything. A server that can be alone serves when this returns;
-    /// another one as soon as it is in touch with a majority, see [`wait_until_serving`](Self::wait_until_serving). One
-    /// with an empty data directory returns from here only when it belongs to a cluster.
+    /// Opens the ports, recovers the data and starts all threads. A standalone server is serving when this returns. An
+    /// ensemble member serves once it has a quorum; see [`wait_until_serving`](Self::wait_until_serving). With an empty
+    /// data directory, this blocks until the server has joined a cluster.
     ///
     /// # Errors
-    /// See [`StartError`]; nothing runs then.
+    /// See [`StartError`]. No threads are left running.
     pub fn start(config: ServerConfig) -> Result<Server, StartError> {
-        // The ports first: of two servers started by mistake the second must not touch anything.
+        // Open the ports first, so that a second server started by mistake fails before it touches any files.
         let ports = Ports::open(&config)?;
         let audit = config
             .audit
@@ -206,7 +206,7 @@ impl Server {
         let access = Access { logins, audit, certificates };
         let secure = Secure::new(&config, workers::count(&config), &access)?;
         let started = clock::now();
-        // A start has whole segments in memory.
+        // Recovery holds whole segments in memory.
         config.data.segment_bytes = Sizes::new(&config).segment(config.data.segment_bytes);
         config.data.segment_bytes = ostler_runtime::disk::disk_budget::segment_bytes(&config.data);
         let (core, events) = CoreSender::new();
@@ -234,13 +234,13 @@ impl Server {
         }
     }
 
-    /// The facts behind the HTTP port, for tests that call its routes without a socket.
+    /// Returns the state behind the HTTP port, for tests that call its routes without a socket.
     #[cfg(test)]
     pub(crate) fn http_context(&self) -> ostler_admin::http::ContextSlot {
         self.web.as_ref().expect("the server has an HTTP port").context()
     }
 
-    /// Puts everything together around what was recovered.
+    /// Builds the components from the recovered state.
     fn assemble(
         config: ServerConfig,
         (ports, secure, access): (Ports, Option<Secure>, Access),
@@ -327,13 +327,13 @@ impl Server {
         ))
     }
 
-    /// Gives each part its thread. After an error [`stop`](Self::stop) ends the threads that have started.
+    /// Starts the threads. After an error, [`stop`](Self::stop) joins those already started.
     fn launch(&mut self, parts: Parts) -> Result<(), StartError> {
         let Parts { disk, memory, consensus, workers, archive, reporting, secure, acceptor, identity } =
             parts;
         let (mut archive, archive_events) = archive;
         let Reporting { metrics, reporter, context } = reporting;
-        // Before the data is served, so that a start that takes long can be watched.
+        // Do this before serving, so that a slow startup can be monitored.
         if let Some(web) = &mut self.web {
             web.inform(&context)?;
         }
@@ -350,14 +350,14 @@ impl Server {
         let desk = self.core.clone();
         self.rest.push(spawn("core", move || desk.run(core))?);
         if self.peers.is_none() {
-            // The core ends the process if it cannot get there.
+            // The core exits the process if it cannot start serving.
             if !wait_until_applied(&serving, &metrics, || false) {
                 let ended = "the log ended before it could be served".to_owned();
                 return Err(RecoveryError::from(DataError::Inconsistent(ended)).into());
             }
             metrics.serving();
         } else {
-            // Four-letter words are answered, and clients turned away, until there is a majority.
+            // Until there is a quorum, four-letter words are answered and clients are refused.
             *self.serving.get_mut() = Some((serving, metrics));
         }
         self.backups =
@@ -371,11 +371,11 @@ impl Server {
         if let Some(logins) = workers.logins {
             for index in 0..SlowLogins::THREADS {
                 let logins = logins.clone();
-                // A server that stops does not wait for the network.
+                // Detached, so that a stop does not wait for the network.
                 drop(side_task::spawn(&format!("login-{index}"), move || logins.run())?);
             }
         }
-        // It only reads, slowly if it is told to: a server that stops does not wait for it.
+        // Detached: this thread only reads, and may be rate-limited.
         drop(side_task::spawn("archive", move || archive.run(&archive_events))?);
         if let Some(secure) = secure {
             self.launch_secure(secure)?;
@@ -385,7 +385,7 @@ impl Server {
         Ok(())
     }
 
-    /// One thread more than there are workers.
+    /// Starts one thread per worker, plus a standby thread.
     fn launch_workers(&mut self, workers: Vec<Worker>) -> std::io::Result<()> {
         let stand_in = Arc::new(StandIn::new(workers.len()));
         let names = (0..workers.len()).map(|index| format!("io-{index}")).chain(["stand-in".to_owned()]);
@@ -408,7 +408,7 @@ impl Server {
             for index in 0..NameLookup::THREADS {
                 let (lookup, workers) = (lookup.clone(), self.workers.clone());
                 let run = move || lookup.run(Dealer::new(workers.clone()));
-                // A server that stops does not wait for the name server.
+                // Detached, so that a stop does not wait for DNS.
                 drop(side_task::spawn(&format!("names-{index}"), run)?);
             }
         }
@@ -437,44 +437,44 @@ impl Server {
         Ok(())
     }
 
-    /// Where clients connect: in plain text, if they can.
+    /// Returns the plaintext client address, or the TLS address if there is none.
     pub fn address(&self) -> SocketAddr {
         let Addresses { clients, secure, .. } = self.addresses;
         clients.or(secure).expect("a configuration has one or the other")
     }
 
-    /// Where clients connect with TLS, if there is such a port.
+    /// Returns the address of the TLS port, if configured.
     pub fn secure_address(&self) -> Option<SocketAddr> {
         self.addresses.secure
     }
 
-    /// Where clients connect whose reads are all linearizable, if there is such a port.
+    /// Returns the address of the port for linearizable reads, if configured.
     pub fn linearizable_address(&self) -> Option<SocketAddr> {
         self.addresses.linearizable
     }
 
-    /// The password of the super user, if the data directory has it.
+    /// Returns the file with the super user's password, if the data directory has one.
     pub(crate) fn super_file(&self) -> Option<&Path> {
         self.super_file.as_deref()
     }
 
-    /// Where Prometheus finds `/metrics`, if it does.
+    /// Returns the address of the Prometheus endpoint, if configured.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.addresses.metrics
     }
 
-    /// Where the admin HTTP server is, if there is one and its port was free.
+    /// Returns the address of the admin HTTP server, if it is running.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.addresses.admin
     }
 
-    /// Waits until sessions can be served, or until `give_up` says not to wait any longer. Returns whether they can.
+    /// Waits until sessions can be served or `give_up` returns true. Returns whether they can be served.
     pub fn wait_until_serving(&self, give_up: impl Fn() -> bool) -> bool {
         let Some((serving, metrics)) = self.serving.lock().take() else { return true };
         let is_serving = wait_until_applied(&serving, &metrics, give_up);
         if is_serving {
             metrics.serving();
-            // The data was lost for a while, and the ensemble still has this server with it.
+            // The data was temporarily unavailable, but the ensemble still accepts it, so clear the record of its loss.
             let data_dir = self.data.snapshot_dir().parent();
             if let Some(Err(error)) = data_dir.map(lost_data::forget) {
                 tracing::warn!(%error, "failed to record that the data is usable again; the next start will still treat it as lost");
@@ -483,9 +483,8 @@ impl Server {
         is_serving
     }
 
-    /// Stops gracefully: leadership goes to another server, there are no new connections, requests in flight are
-    /// answered, the log is synced. Sessions stay: they go on when the server is started again, or at once on another
-    /// server.
+    /// Stops gracefully: transfers leadership, stops accepting connections, answers requests in flight and syncs the
+    /// log. Sessions stay open, and clients can resume them on another server or after a restart.
     pub fn stop(self) {
         if let Some(audit) = &self.audit {
             audit.stopping();
@@ -493,12 +492,13 @@ impl Server {
         drop(self.backups);
         let (handed_over, done) = sync_channel(1);
         if self.peers.is_some() && self.core.send(CoreEvent::HandOver(handed_over)).is_ok() {
-            // The core ends the process if it cannot go on.
+            // The core exits the process if it fails.
             let _ = done.recv();
         }
         self.acceptor.stop();
         self.acceptor_thread.into_iter().for_each(join);
-        // It must live until the threads have ended: a waker that is dropped takes back the wake-up that they have not seen yet.
+        // Keep `handshakes` alive until the threads exit: dropping a waker cancels a wake-up that they have not seen
+        // yet.
         if let Some(handshakes) = &self.handshakes {
             handshakes.stop();
         }
@@ -509,7 +509,7 @@ impl Server {
             worker.send(WorkerMessage::Stop);
         }
         self.worker_threads.into_iter().for_each(join);
-        // The core ends when it finds the log idle, and with it everybody who waits for it.
+        // The core exits once the log is idle, and the threads that wait on it follow.
         let _ = self.core.send(CoreEvent::Stop);
         drop(self.core);
         self.rest.into_iter().for_each(join);
@@ -519,7 +519,7 @@ impl Server {
             thread.join();
         }
         drop(self.web);
-        // Last: the others have told it everything.
+        // Stop the audit log last, after all other threads have sent their events.
         drop(self.audit);
     }
 }
@@ -537,7 +537,8 @@ fn backup_sources(server: &ostler_admin::handle::ServerHandle) -> backups::Backu
     }
 }
 
-/// Waits until the core says that sessions can be served, and tells how far the log is applied. Returns whether they can.
+/// Waits until the core can serve sessions, logging the replay progress. Returns false if it gives up or the core
+/// exits.
 fn wait_until_applied(serving: &Receiver<()>, metrics: &Metrics, give_up: impl Fn() -> bool) -> bool {
     let mut progress = ReplayProgress::default();
     loop {

@@ -1,5 +1,5 @@
-//! The super user of a server without a configuration file. No file names one there. A user who may read the data directory
-//! can read and change everything anyway, so a password in that directory, readable by its owner only, makes the super user.
+//! The super user of a server without a configuration file. Any user who can read the data directory already has full
+//! access, so the password is stored there in a file that only its owner can read.
 
 use std::fs::OpenOptions;
 use std::io::{self, Read as _, Write as _};
@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use ostler_config::{ServerConfig, SuperDigest};
 use ostler_tree::acl::digest_auth_id;
 
-/// In `dataDir`; its first line is what `--auth-file` takes.
+/// Name of the password file in `dataDir`, in the format of `--auth-file`.
 const FILE: &str = "super.txt";
-/// More is no USER:PASSWORD.
+/// Maximum number of bytes read from the file.
 const MAX_BYTES: u64 = 4096;
 
-/// Gives the server the super user of its data directory, if it is to have one and only this machine reaches it. Returns the
-/// file with the password.
+/// Configures the super user from the data directory, if enabled and the server is only reachable locally. Returns the
+/// password file.
 pub(crate) fn appoint(config: &mut ServerConfig, is_local: bool) -> Option<PathBuf> {
     if !config.auth.owner_is_super || !is_local {
         return None;
@@ -34,7 +34,7 @@ pub(crate) fn appoint(config: &mut ServerConfig, is_local: bool) -> Option<PathB
     }
 }
 
-/// USER:PASSWORD in `file`, which is made if it is not there.
+/// Reads USER:PASSWORD from `file`, creating the file if it does not exist.
 fn identity(file: &Path) -> io::Result<String> {
     let opened = match OpenOptions::new().read(true).open(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return make(file),
@@ -52,7 +52,7 @@ fn identity(file: &Path) -> io::Result<String> {
     }
 }
 
-/// Written completely or not at all: a truncated password would be weak.
+/// Creates the file atomically, because a truncated password would be weak.
 fn make(file: &Path) -> io::Result<String> {
     let mut secret = [0; 16];
     getrandom::fill(&mut secret).expect("the operating system has random numbers");

@@ -1,8 +1,8 @@
-//! All settings of ZooKeeper's and Ostler's own, and what Ostler does with each: one table, from
-//! which the reader of `zoo.cfg`, the start messages and the page `docs/reference/settings.md` are made.
+//! The table of all ZooKeeper and Ostler settings and how each is handled. It drives the `zoo.cfg` reader, the startup
+//! warnings and `docs/reference/settings.md`.
 //!
-//! Names are ZooKeeper's, without the `zookeeper.` that its system properties begin with; a key is found with
-//! or without that prefix. A name that ends in `*` stands for every key beginning with what is before it.
+//! Names are ZooKeeper's, without the `zookeeper.` prefix of its system properties; a key matches with or without that
+//! prefix. A name that ends in `*` is a wildcard row and matches every key with that prefix.
 
 use std::sync::LazyLock;
 
@@ -14,19 +14,19 @@ mod security;
 mod storage;
 mod tls;
 
-/// What Ostler does when a setting is given.
+/// The handling of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// It works as in ZooKeeper, or as its effect says.
+    /// The setting works as in ZooKeeper, or as described in its row.
     Honoured,
-    /// It is accepted and changes nothing; start logs one line with this reason.
+    /// The setting is accepted and ignored. This reason is logged at startup.
     NoEffect(&'static str),
-    /// The server does not start, because ignoring the setting would be worse.
+    /// The server refuses to start, because ignoring the setting would be unsafe.
     Refused {
-        /// What the operator would wrongly rely on.
+        /// The risk of ignoring the setting.
         why: &'static str,
         instead: &'static str,
-        /// Values, compared without case, that ask for nothing and are therefore accepted.
+        /// Values that change nothing and are therefore accepted. Compared ignoring case.
         harmless: &'static [&'static str],
     },
 }
@@ -34,20 +34,20 @@ pub enum Class {
 /// One row of the table.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// ZooKeeper's name for it, without `zookeeper.`.
+    /// ZooKeeper's name for the setting, without `zookeeper.`.
     pub name: &'static str,
-    /// Other names it is accepted under.
+    /// Alternative names.
     pub aliases: &'static [&'static str],
-    /// What Ostler does with it.
+    /// Whether the setting is honoured, ignored or refused.
     pub class: Class,
-    /// Value when it is not set: a literal value, or words in parentheses where it depends on others.
+    /// The default: a literal value, or a description in parentheses if it depends on other settings.
     pub default: &'static str,
     /// Unit of the value, or its kind (`yes/no`, `path`, ...).
     pub unit: &'static str,
-    /// What it does, in a line. For a setting with no effect, what it does in ZooKeeper.
+    /// Description for the reference. For an ignored or refused setting, its meaning in ZooKeeper.
     pub effect: &'static str,
-    /// Of a setting with no effect: the values, compared without case, that ask for what is the case anyway. `None` is
-    /// the default alone.
+    /// For an ignored setting, the values that match Ostler's behaviour and need no warning. Compared ignoring case.
+    /// `None` means only the default.
     met: Option<&'static [&'static str]>,
 }
 
@@ -60,7 +60,7 @@ impl Setting {
         Setting { met: Some(values), ..self }
     }
 
-    /// Whether `value` asks for no more than what is the case anyway.
+    /// Whether `value` matches Ostler's behaviour, so that no warning or error is needed.
     pub(crate) fn asks_for_nothing(&self, value: &str) -> bool {
         let is = |other: &&str| other.eq_ignore_ascii_case(value);
         let met = match (self.class, self.met) {
@@ -69,14 +69,14 @@ impl Setting {
             (Class::NoEffect(_), Some(met)) => met,
             (Class::NoEffect(_), None) => &[self.default],
         };
-        // ZooKeeper takes everything but `no` for `yes` where that is the default, and everything but `true` for `false`.
+        // ZooKeeper reads any value but `no` as `yes` where that is the default, and any value but `true` as `false`.
         let is_no = ["no", "off", "0", ""].iter().any(is);
         met.iter().any(is)
             || self.unit == "yes/no" && met.contains(&"yes") && value != "no"
             || self.unit == "true/false" && met.contains(&"false") && is_no
     }
 
-    /// The part before the `*`, if this row stands for many keys.
+    /// Returns the part before the `*` of a wildcard row.
     pub fn prefix(&self) -> Option<&'static str> {
         self.name.strip_suffix('*')
     }
@@ -101,7 +101,7 @@ const fn no_effect(
     Setting { name, aliases: &[], class: Class::NoEffect(reason), default, unit, effect, met: None }
 }
 
-/// A row's remaining facts once it is refused: why, and what to do instead.
+/// The reason for refusing a setting, and the remedy.
 #[derive(Clone, Copy)]
 struct Refusal {
     why: &'static str,
@@ -154,21 +154,21 @@ pub fn find(key: &str) -> Option<&'static Setting> {
     })
 }
 
-/// Whether a setting is about what servers are to each other.
+/// Whether a setting applies only to ensembles.
 pub(crate) fn is_for_ensembles(setting: &Setting) -> bool {
     ensemble::SETTINGS.iter().any(|row| row.name == setting.name)
 }
 
-/// Every name, in lower case too.
+/// Every name and alias, paired with its lower-case form.
 static NAMES: LazyLock<Vec<(String, &'static str)>> = LazyLock::new(|| {
     let names = settings().flat_map(|s| std::iter::once(s.name).chain(s.aliases.iter().copied()));
     names.map(|name| (name.to_lowercase(), name)).collect()
 });
 
-/// The known name that `key` is a misspelling of, by the looks of it: at most one character in four is wrong.
+/// Returns the known name that `key` probably misspells: at most one character in four differs.
 pub fn near(key: &str) -> Option<String> {
     let key = bare(key);
-    // A name that stands for many, as of servers, is compared without what is only this one's.
+    // A numbered key such as `server.1` is compared in its wildcard form.
     let number =
         key.rsplit_once('.').map(|(_, end)| end).filter(|end| end.bytes().all(|b| b.is_ascii_digit()));
     let (name, distance) = match number {
@@ -178,14 +178,14 @@ pub fn near(key: &str) -> Option<String> {
     (distance * 4 <= key.chars().count()).then(|| name.replace('*', number.unwrap_or("*")))
 }
 
-/// The known name most like `key`, of which only the beginning is looked at: no name is longer. And how many
-/// characters differ.
+/// Returns the known name closest to `key`, and the edit distance. Only the first 80 characters are compared, since no
+/// name is longer.
 fn nearest(key: &str) -> (&'static str, usize) {
     let key: String = key.chars().take(80).flat_map(char::to_lowercase).collect();
     let length = key.chars().count();
     let (mut nearest, mut least) = ("", usize::MAX);
     for (lower, name) in NAMES.iter() {
-        // Each character too many or too few counts: names are ASCII.
+        // Names are ASCII, so the length difference is a lower bound on the distance.
         if lower.len().abs_diff(length) < least {
             let distance = strsim::damerau_levenshtein(&key, lower);
             if distance < least {

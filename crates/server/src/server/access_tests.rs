@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::Server;
 
-/// The routes that need no identity. A route that is added here is open to everybody who reaches the port.
+/// The routes that need no identity. Adding a route here exposes it to every client that can reach the port.
 const PUBLIC: &str = "/ /api/v1/history /api/v1/login /api/v1/logout /api/v1/members /api/v1/overview /api/v1/whoami /commands \
     /commands/ /commands/get_trace_mask /commands/gtmk /commands/is_read_only /commands/isro /commands/last_snapshot /commands/lead \
     /commands/leader /commands/lsnp /commands/mntr /commands/monitor /commands/observers /commands/obsr /commands/ruok \

@@ -1,4 +1,4 @@
-//! Consensus and the replica, put together from what was recovered.
+//! Builds the consensus core and the replica from the recovered state.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, sync_channel};
@@ -26,27 +26,27 @@ use super::settings::{core_settings, replica_settings, server_id};
 use super::shared::Shared;
 use super::workers::Workers;
 
-/// Not yet running.
+/// The core thread and its companions, not yet started.
 pub(super) struct Consensus {
     pub(super) core: CoreThread,
     pub(super) membership_writer: Option<MembershipWriter>,
-    /// Hears once from the core, when sessions can be served.
+    /// Signalled by the core once sessions can be served.
     pub(super) serving: Receiver<()>,
     pub(super) status: Arc<Mutex<CoreStatus>>,
     pub(super) stats: Arc<CoreStats>,
 }
 
-/// What the log and the snapshots say of this server's past.
+/// State recovered from the log and snapshots.
 pub(super) struct Past {
     pub(super) identity: Identity,
     pub(super) log_tail: LogTail,
-    /// The snapshot the state was restored from, which others can be offered.
+    /// The snapshot that the state was restored from. It can be sent to other servers.
     pub(super) snapshot: Option<SnapshotInfo>,
     pub(super) membership: Nodes,
     pub(super) store: SnapshotStore,
 }
 
-/// How the core hears of the other threads and reaches them. They end when it drops its senders.
+/// Channels between the core and the other threads. Those threads exit when the core drops its senders.
 pub(super) struct Channels {
     pub(super) events: Receiver<CoreEvent>,
     pub(super) log: LogWriterHandle,

@@ -1,4 +1,4 @@
-//! Everybody who writes to the disk: the log, its segments, snapshots and the records of sessions.
+//! Builds the components that write to disk: log, segment preallocation, snapshots and session records.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -15,7 +15,7 @@ use ostler_storage::{Identity, Log, SnapshotInfo, SnapshotStore, SpareMaker};
 
 use super::shared::Shared;
 
-/// Not yet running.
+/// The disk writers, not yet started.
 pub(super) struct Disk {
     pub(super) log_writer: LogWriter,
     pub(super) log_stats: Arc<LogStats>,
@@ -29,7 +29,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// With how the core reaches the log and the snapshots.
+    /// Also returns the core's handles to the log writer and the snapshot writer.
     pub(super) fn new(
         config: &ServerConfig,
         shared: &Shared,

@@ -9,10 +9,10 @@ use ostler_runtime::client_io::acceptor::Listener;
 
 use super::StartError;
 
-/// Connections for HTTP that the kernel keeps waiting.
+/// Listen backlog of the HTTP ports.
 const HTTP_BACKLOG: i32 = 128;
 
-/// Open, and not yet served.
+/// Listening sockets, before any connection is accepted.
 pub(super) struct Ports {
     pub(super) clients: Listener,
     /// One for each address; none if metrics are not published.
@@ -22,7 +22,7 @@ pub(super) struct Ports {
     pub(super) addresses: Addresses,
 }
 
-/// Where they are.
+/// The bound addresses.
 #[derive(Clone, Copy)]
 pub(super) struct Addresses {
     pub(super) clients: Option<SocketAddr>,
@@ -55,8 +55,8 @@ impl Ports {
     }
 }
 
-/// The admin port, if it is free. Clients do not need it, and 8080 is many programs' port. It is tried once: a program that is
-/// being restarted finds its port free.
+/// Opens the admin port if it is free. A failure is not fatal: clients do not need the port, and many programs use
+/// 8080. There is one attempt, so that a restarting program finds its port free.
 fn admin(config: &AdminConfig) -> Vec<TcpListener> {
     let bind =
         |address: &ListenAddress| listen::bind(PortUse::Admin, address, HTTP_BACKLOG, Some(NonZeroU32::MIN));

@@ -1,4 +1,4 @@
-//! What tells people how the server fares: its figures, and four-letter words.
+//! Builds the metrics and the reporter for four-letter words.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -25,7 +25,7 @@ use super::settings::auth_settings;
 use super::shared::Shared;
 use super::workers::Workers;
 
-/// Not yet running.
+/// The metrics and the reporter, not yet started.
 pub(super) struct Reporting {
     pub(super) metrics: Arc<Metrics>,
     pub(super) reporter: Reporter,
@@ -33,7 +33,7 @@ pub(super) struct Reporting {
 }
 
 impl Reporting {
-    /// For a server that was `started` then.
+    /// `started` is the server's start time.
     pub(super) fn new(
         config: ServerConfig,
         shared: &Shared,

@@ -1,4 +1,4 @@
-//! TLS for clients: keys, and the threads that do handshakes.
+//! TLS for clients: keys and handshake threads.
 
 use std::sync::Arc;
 
@@ -8,22 +8,22 @@ use ostler_runtime::client_io::tls::{HandshakeThread, Handshakes, KeyWatch, Keys
 use super::StartError;
 use super::shared::Access;
 
-/// Not yet running.
+/// The TLS components, not yet started.
 pub(super) struct Secure {
     pub(super) handshakes: Arc<Handshakes>,
     pub(super) threads: Vec<HandshakeThread>,
-    /// What looks up the names of clients, if that is allowed.
+    /// Reverse DNS lookup of clients, if enabled.
     pub(super) lookup: Option<NameLookup>,
     pub(super) keys: Arc<Keys>,
     pub(super) watch: KeyWatch,
-    /// Whether the plain port takes TLS too.
+    /// Whether the plaintext port also accepts TLS.
     pub(super) is_unified: bool,
-    /// Whether nobody gets in who speaks TLS while this server does not serve.
+    /// Whether TLS connections are closed before the handshake while the server is not serving.
     pub(super) drops_early: bool,
 }
 
 impl Secure {
-    /// What connections get while this server does not serve, if they get in.
+    /// Returns the keys for handshakes while the server is not serving; `None` if such connections are dropped.
     pub(super) fn early_keys(&self) -> Option<Arc<Keys>> {
         (!self.drops_early).then(|| self.keys.clone())
     }

@@ -1,4 +1,4 @@
-//! What the configuration means for the parts of `engine`.
+//! Converts the configuration into the settings of the `engine` components.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use ostler_wire::Limits;
 
 use super::shared::Shared;
 
-/// A standalone server's number, as in ZooKeeper: the top byte of its session ids.
+/// A standalone server's id, as in ZooKeeper: the top byte of its session ids.
 const STANDALONE_ID: u8 = 1;
-/// Unsent output a worker keeps for all its clients, bytes, where there is much memory.
+/// Upper limit on a worker's unsent output for all its clients, in bytes. A low memory limit reduces it.
 const UNSENT_BYTES: usize = 256 << 20;
-/// Requests under way that it holds, likewise.
+/// Upper limit on a worker's in-flight requests, in bytes. A low memory limit reduces it.
 const HELD_BYTES: usize = 32 << 20;
 
 pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers: usize) -> FrontendSettings {
@@ -51,7 +51,7 @@ pub(super) fn frontend_settings(config: &ServerConfig, shared: &Shared, workers:
         read_memory: shared.read_memory.clone(),
         draw_secret: Box::new(|| {
             let mut secret = [0; 16];
-            // Without randomness there are no secrets, and without secrets no sessions.
+            // Sessions need secrets, so the server cannot run without randomness.
             getrandom::fill(&mut secret).expect("the operating system has random numbers");
             secret
         }),
@@ -128,7 +128,8 @@ pub(super) fn core_settings(config: &ServerConfig, node_id: NodeId) -> CoreSetti
     }
 }
 
-/// The members that this server records if it is the only node. Without `reconfig`, its lines are the only way to add others.
+/// Returns the members that this server records if it is the only node. Without `reconfig`, the server lines are the
+/// only way to add others.
 fn own_members(config: &ServerConfig, node_id: NodeId) -> BTreeMap<ServerId, Member> {
     let Some(ensemble) = &config.ensemble else { return BTreeMap::new() };
     let adds_others = !config.reconfig_enabled && ensemble.this().votes();
@@ -140,7 +141,7 @@ fn own_members(config: &ServerConfig, node_id: NodeId) -> BTreeMap<ServerId, Mem
         .collect()
 }
 
-/// This server's number: what others and clients know it by.
+/// Returns the server id that peers and clients see.
 pub(super) fn server_id(config: &ServerConfig) -> ServerId {
     config.ensemble.as_ref().map_or(STANDALONE_ID.into(), |ensemble| ensemble.server_id)
 }

@@ -1,4 +1,4 @@
-//! What several threads use.
+//! State shared by several threads.
 
 use std::sync::Arc;
 
@@ -16,12 +16,12 @@ use parking_lot::RwLock;
 use super::settings;
 use crate::descriptors;
 
-/// What is about who may do what.
+/// Authentication and audit state.
 pub(super) struct Access {
     /// The users who may log in by SASL.
     pub(super) logins: Option<SaslSettings>,
     pub(super) audit: Option<Arc<AuditLog>>,
-    /// That this server shows.
+    /// Expiry of this server's certificates.
     pub(super) certificates: Arc<CertificateEnds>,
 }
 
@@ -56,7 +56,7 @@ impl Shared {
         }
     }
 
-    /// The audit log as the parts of `engine` know it.
+    /// Returns the audit log as the trait object that `engine` uses.
     pub(super) fn audit(&self) -> Option<Arc<dyn Audit>> {
         self.access.audit.clone().map(|log| log as Arc<dyn Audit>)
     }

@@ -1,4 +1,4 @@
-//! HTTP, from the first moment on: a server that reads its data for long is alive, and says so.
+//! The HTTP ports. The admin port is served before recovery, so that a slowly starting server passes liveness probes.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ use super::ports::Ports;
 pub(super) struct Web {
     server: HttpServer,
     context: ContextSlot,
-    /// The port for metrics, until it is served.
+    /// Listeners of the metrics port, until it is served.
     scrapers: Vec<TcpListener>,
-    /// Dropped, it ends the thread that remembers the last minutes.
+    /// Stops the thread that samples the metrics history when dropped.
     pulse: Option<Sender<()>>,
 }
 
 impl Web {
-    /// Serves the admin port. `None` if no port is for HTTP.
+    /// Starts serving the admin port. Returns `None` if there is no HTTP port.
     pub(super) fn start(
         config: &ServerConfig,
         ports: &mut Ports,
@@ -46,9 +46,9 @@ impl Web {
         self.context.clone()
     }
 
-    /// Serves what is about the server's data too, which have been read.
+    /// Enables the routes that need the recovered data, and the metrics port.
     pub(super) fn inform(&mut self, context: &Arc<Context>) -> std::io::Result<()> {
-        // It is told once.
+        // This is only called once.
         let _ = self.context.set(context.clone());
         if context.server.config.admin.is_some() {
             let (sender, stop) = channel();
@@ -64,7 +64,7 @@ impl Web {
     }
 }
 
-/// HTTPS for the admin port, if it takes that. The port is closed if it should take nothing else and has no key.
+/// Loads HTTPS for the admin port, if configured. Closes the port if HTTPS is forced and the key cannot be loaded.
 fn https(
     config: &ServerConfig,
     ports: &mut Ports,

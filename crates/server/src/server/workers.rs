@@ -15,23 +15,23 @@ use ostler_runtime::limits::memory::Sizes;
 use super::settings::frontend_settings;
 use super::shared::Shared;
 
-/// Most I/O workers: past this the core, not the sockets, is what is busy.
+/// Maximum number of I/O workers. Beyond this, the core is the bottleneck.
 const MAX_WORKERS: usize = 8;
 
-/// Not yet running.
+/// The I/O workers, not yet started.
 pub(super) struct Workers {
     pub(super) workers: Vec<Worker>,
     pub(super) handles: Vec<WorkerHandle>,
-    /// Of each worker's frontend.
+    /// The inbox of each worker's frontend.
     pub(super) inboxes: Vec<Arc<Inbox>>,
     pub(super) stats: Vec<Arc<FrontendStats>>,
     /// Four-letter words, for the reporter.
     pub(super) questions: Receiver<Question>,
-    /// Logins that may wait for files or the network, if there are such.
+    /// Handles logins that may block on files or the network, if the mechanism has any.
     pub(super) logins: Option<SlowLogins>,
 }
 
-/// How many there are on this machine, and within the memory limit.
+/// Returns the number of workers, based on the CPU count and the memory limit.
 pub(super) fn count(config: &ServerConfig) -> usize {
     std::thread::available_parallelism()
         .map_or(1, usize::from)

@@ -1,5 +1,11 @@
 //! The storage backend for Amazon S3 and compatible services.
 
+mod http;
+mod proxy;
+mod range;
+mod settings;
+mod variables;
+
 use std::future::{Future, poll_fn};
 use std::io::Read;
 use std::ops::Range;
@@ -12,10 +18,10 @@ use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
 use ostler_platform::side_task;
 use tokio::runtime::Runtime;
 
-use crate::place::{Listed, Place, Result};
-use crate::proxy::Proxies;
-use crate::s3_http::Connector;
-use crate::{PlaceError, StoreSettings, s3_variables};
+use self::http::Connector;
+use self::proxy::Proxies;
+pub use self::settings::StoreSettings;
+use crate::place::{Listed, Place, PlaceError, Result};
 
 /// Part size of a multipart upload. S3 allows 10,000 parts, each at least 5 MiB except the last. A part is held in
 /// memory, so the minimum is used.
@@ -48,7 +54,7 @@ impl S3 {
             RetryConfig { max_retries: RETRIES, retry_timeout: PATIENCE / 2, ..RetryConfig::default() };
         let mut builder =
             AmazonS3Builder::new().with_retry(retry).with_http_connector(Connector::new(proxies));
-        for (_, key, value) in s3_variables::known(settings) {
+        for (_, key, value) in variables::known(settings) {
             builder = builder.with_config(key, value);
         }
         // Some S3-compatible services do not support bulk deletes.

@@ -20,48 +20,33 @@
 //! assert!(wrong.to_string().contains("zoo.cfg:2: clientport: unknown setting; did you mean clientPort, which is missing?"));
 //! ```
 
-mod admin;
-mod alike;
-mod audit;
-mod backup;
-mod dynamic_file;
-mod ensemble;
 mod java;
 mod membership_files;
+mod model;
 mod problem;
 mod properties;
-mod quorum;
 mod reader;
 mod resolve;
-mod sasl;
-mod server_config;
-mod slips;
 mod summary;
 mod table;
 mod text;
-mod tls;
 mod word;
 
-pub use admin::{AdminConfig, AdminTls};
-pub use audit::AUDIT_FILE_LEAST;
-pub use audit::{AuditConfig, AuditFormat};
-pub use backup::BackupConfig;
-pub use ensemble::EnsembleConfig;
-pub use ensemble::is_everywhere;
 pub use membership_files::MembershipFiles;
+pub use model::{
+    AUDIT_FILE_LEAST, AdminConfig, AdminTls, AuditConfig, AuditFormat, AuthConfig, BackupConfig,
+    CleanerConfig, ClientTls, ConnectionThrottle, DataConfig, DigestAlgorithm, DigestAuth, ElectionTiming,
+    EnsembleConfig, ExpiryConfig, HiddenPassword, ListenConfig, Loaded, MemoryLimit, MetricsConfig,
+    NameCheck, NameChecks, PrometheusEndpoint, QuorumLogins, QuorumSecurity, RecordsConfig, RequestLimits,
+    SaslConfig, ServerConfig, SessionConfig, SessionTimeouts, SuperDigest, TreeRules,
+};
 pub use ostler_platform::address::ListenAddress;
 pub use ostler_types::ServerId;
+pub use ostler_types::member::is_everywhere;
 pub use problem::{ConfigError, Note, Problem};
-pub use quorum::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
-pub use sasl::{HiddenPassword, SaslConfig};
-pub use server_config::{
-    AuthConfig, CleanerConfig, ConnectionThrottle, DataConfig, DigestAlgorithm, DigestAuth, ElectionTiming,
-    ExpiryConfig, ListenConfig, MemoryLimit, MetricsConfig, PrometheusEndpoint, RecordsConfig, RequestLimits,
-    ServerConfig, SessionConfig, SessionTimeouts, SuperDigest, TreeRules,
-};
+pub use reader::ReadFile;
 pub use summary::settings as shown;
 pub use table::{Class, Setting, find, sections};
-pub use tls::ClientTls;
 pub use word::{Effect, TELNET_CLOSE, Whitelist, Word};
 
 use std::fs::File;
@@ -70,20 +55,11 @@ use std::path::{Path, PathBuf};
 
 use ostler_tls::{Password, exposed};
 
-use ensemble::Around;
-use reader::{Given, Origin, Reader};
+use reader::{Given, Origin, Reader, dynamic_file};
+use resolve::Around;
 
 /// Maximum size of a configuration file in bytes. Typical files have a few hundred.
 const MAX_FILE_BYTES: u64 = 1 << 20;
-
-/// A valid configuration and the warnings about it.
-#[derive(Clone, Debug)]
-pub struct Loaded {
-    /// The settings.
-    pub config: ServerConfig,
-    /// Warnings about ignored, replaced or adjusted settings. Each is logged at startup.
-    pub notes: Vec<Note>,
-}
 
 impl Loaded {
     /// Logs each note as a warning.
@@ -110,9 +86,6 @@ pub struct Overrides {
     /// `takeOverZooKeeper=true`.
     pub take_over_zookeeper: bool,
 }
-
-/// Callback that reads the files a configuration refers to (`myid`, `dynamicConfigFile`).
-pub type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 
 /// Returns the settings of a server started without a file: local clients only, data in `./ostler-data`, hourly purges,
 /// no connection limit, all four-letter words enabled.

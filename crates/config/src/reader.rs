@@ -1,16 +1,26 @@
 //! Looks up and classifies the given settings, and parses their values as ZooKeeper does.
 
+pub(crate) mod common_mistakes;
+pub(crate) mod dynamic_file;
+mod message_groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::io;
 use std::ops::RangeInclusive;
+use std::path::Path;
 use std::time::Duration;
 
 use ostler_types::member::ServerSpec;
 
-use crate::alike::Alike;
+use self::message_groups::Alike;
+use crate::java;
+use crate::model::{Loaded, ServerConfig};
 use crate::problem::{ConfigError, MAX_PROBLEMS_SHOWN, Note, Problem};
 use crate::table::{self, Class};
-use crate::{Loaded, ServerConfig, java, slips};
+
+/// Callback that reads the files a configuration refers to (`myid`, `dynamicConfigFile`).
+pub type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<u8>>;
 
 /// Message for a malformed escape found by [`properties`](super::properties).
 pub(crate) const BAD_ESCAPE: &str =
@@ -138,8 +148,8 @@ impl<'a> Reader<'a> {
         // Invalid admin server settings never prevent startup.
         let is_vital = !matches!(setting.class, Class::NoEffect(_)) && !name.starts_with("admin.");
         let counts = given.origin.line().is_some() && is_vital;
-        while let Some(slip) = slips::find(&given.value).filter(|_| counts) {
-            let behind = slips::left_behind(&name, &given.value);
+        while let Some(slip) = common_mistakes::find(&given.value).filter(|_| counts) {
+            let behind = common_mistakes::left_behind(&name, &given.value);
             let text = format!("{}: {}{behind}", assignment(&name, &given.value), slip.text);
             let meant = slip.meant.to_owned();
             self.problem_at(given.origin, text);

@@ -1,5 +1,13 @@
 //! Builds a [`ServerConfig`] from the settings: applies defaults, and checks ranges and consistency.
 
+mod admin;
+mod audit;
+mod backup;
+mod ensemble;
+mod quorum;
+mod sasl;
+mod tls;
+
 use std::num::{NonZeroU32, NonZeroU64};
 use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
@@ -9,12 +17,12 @@ use std::time::Duration;
 use ostler_tls::ClientAuth;
 use ostler_tree::acl;
 use ostler_types::Perms;
-use ostler_types::member::ClientAddress;
+use ostler_types::member::{ClientAddress, is_everywhere};
 
-use crate::ensemble::{self, Around};
-use crate::reader::{Reader, printable};
-use crate::*;
-use crate::{Whitelist, Word, sasl};
+pub(crate) use self::ensemble::Around;
+use crate::model::*;
+use crate::reader::{Reader, common_mistakes, printable};
+use crate::{ListenAddress, Whitelist, Word, java};
 
 pub(crate) const INT: RangeInclusive<i64> = i32::MIN as i64..=i32::MAX as i64;
 const POSITIVE: RangeInclusive<i64> = 1..=i32::MAX as i64;
@@ -120,7 +128,7 @@ fn client_address(
     let line = ensemble.map_err(|_| Reported)?.and_then(|ensemble| ensemble.this().client.clone());
     let line = line.filter(|_| !reader.is_from_command_line("clientPort"));
     let member = line.map(|ClientAddress { host, port }| ListenAddress {
-        host: host.filter(|host| !ensemble::is_everywhere(host)),
+        host: host.filter(|host| !is_everywhere(host)),
         port,
     });
     let host = host?;
@@ -184,7 +192,7 @@ fn host(reader: &mut Reader, name: &'static str) -> Result<Option<String>, Repor
         reader.wrong(name, &text, "a host name or an address");
         return Err(Reported);
     }
-    Ok((!ensemble::is_everywhere(bare)).then(|| bare.to_owned()))
+    Ok((!is_everywhere(bare)).then(|| bare.to_owned()))
 }
 
 fn listen(
@@ -304,8 +312,8 @@ fn directory(reader: &mut Reader, name: &'static str) -> Option<PathBuf> {
     let path = reader.text(name).filter(|path| !path.is_empty())?;
     if path.contains('\0') {
         reader.wrong(name, &path, "a path without a NUL character");
-    } else if let Some(slip) = slips::path(&path) {
-        let behind = slips::left_behind(name, &path);
+    } else if let Some(slip) = common_mistakes::path(&path) {
+        let behind = common_mistakes::left_behind(name, &path);
         reader.problem(name, format!("{name}={}: {slip}{behind}", printable(&path)));
     }
     Some(PathBuf::from(path))

@@ -1,30 +1,12 @@
 //! Resolves TLS for clients: `secureClientPort`, `client.portUnification` and `ssl.*`.
 
-use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use ostler_tls::{ClientAuth, Password, Secret, StoreFile, TlsSettings};
 
+use super::{INT, limit};
+use crate::model::ClientTls;
 use crate::reader::Reader;
-use crate::resolve::{INT, limit};
-
-#[derive(Clone, Debug, PartialEq)]
-pub struct ClientTls {
-    /// `client.portUnification`: the plaintext port also accepts TLS.
-    pub is_unified: bool,
-    /// Stores, protocols and whether clients need a certificate: the settings that begin with `ssl.`.
-    pub settings: TlsSettings,
-    /// `ssl.clientHostnameVerification`, if `ssl.hostnameVerification` is on as well.
-    pub checks_client_names: bool,
-    /// `ssl.allowReverseDnsLookup`: whether hostname verification may use reverse DNS. False if names are not verified.
-    pub looks_names_up: bool,
-    /// `X509AuthenticationProvider.superUser`.
-    pub super_user: Option<String>,
-    /// `netty.server.outstandingHandshake.limit`; `None` is no limit.
-    pub max_handshakes: Option<NonZeroU32>,
-    /// `netty.server.earlyDropSecureConnectionHandshakes`.
-    pub drops_early: bool,
-}
 
 /// Returns `None` unless there is a secure port (`has_port`) or port unification is enabled.
 pub(crate) fn resolve(reader: &mut Reader, has_port: bool) -> Option<ClientTls> {
@@ -114,8 +96,8 @@ pub fn client_auth(reader: &mut Reader, name: &'static str) -> ClientAuth {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ConfigError, Loaded, Overrides, parse};
     use super::*;
+    use crate::{ConfigError, Loaded, Overrides, parse};
 
     fn read(lines: &str) -> Result<Loaded, ConfigError> {
         parse("zoo.cfg", format!("dataDir=/d\n{lines}").as_bytes(), &Overrides::default())

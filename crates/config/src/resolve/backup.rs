@@ -5,22 +5,8 @@ use std::time::Duration;
 
 use ostler_backup::{StoreAddress, StoreSettings};
 
+use crate::model::BackupConfig;
 use crate::reader::Reader;
-
-/// Destination and schedule of backups.
-#[derive(Clone, Debug, PartialEq)]
-pub struct BackupConfig {
-    /// `ostler.backup.to`.
-    pub to: StoreAddress,
-    /// S3 credentials and options, from the environment.
-    pub settings: StoreSettings,
-    /// `ostler.backup.interval`: interval between snapshots. At least a second.
-    pub interval: Duration,
-    /// `ostler.backup.keep`: retention period for point-in-time restore.
-    pub keep: Duration,
-    /// `ostler.backup.logSeconds`: interval at which the log is archived. At least a second.
-    pub log_interval: Duration,
-}
 
 /// Returns `None` if backups are disabled.
 pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<BackupConfig> {
@@ -71,8 +57,8 @@ pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<Ba
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ConfigError, Loaded, Overrides, parse};
     use super::*;
+    use crate::{ConfigError, Loaded, Overrides, parse};
 
     fn read(lines: &str) -> Result<Loaded, ConfigError> {
         parse("zoo.cfg", format!("dataDir=/d\nclientPort=1\n{lines}").as_bytes(), &Overrides::default())

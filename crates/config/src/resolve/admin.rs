@@ -8,47 +8,10 @@ use std::time::Duration;
 
 use ostler_tls::{ClientAuth, TlsSettings};
 
+use super::{INT, Reported};
+use crate::model::{AdminConfig, AdminTls, EnsembleConfig, ListenConfig, MetricsConfig, is_loopback};
 use crate::reader::{Reader, default, printable};
-use crate::resolve::{INT, Reported};
-use crate::{EnsembleConfig, ListenAddress, ListenConfig, MetricsConfig, is_everywhere, java};
-
-/// Settings of the admin HTTP server.
-#[derive(Clone, Debug, PartialEq)]
-pub struct AdminConfig {
-    /// `admin.serverAddress` and `admin.serverPort`.
-    pub listen: ListenAddress,
-    /// Whether to fall back to any free port if the port is in use. Set when there is no configuration file to choose a
-    /// port in.
-    pub or_any_port: bool,
-    /// `admin.idleTimeout`: timeout for idle connections. At least 1 ms.
-    pub idle_timeout: Duration,
-    /// HTTPS settings, if enabled.
-    pub tls: Option<AdminTls>,
-    /// `admin.commandURL`: begins with `/` and has no trailing `/`, unless it is the root.
-    pub command_url: String,
-    /// `admin.snapshot.enabled`.
-    pub snapshots_enabled: bool,
-    /// `admin.rateLimiterIntervalInMS`: minimum interval between snapshots.
-    pub snapshot_interval: Duration,
-    /// `ostler.http.anonymousZnodes`; `None` selects the cluster's default.
-    pub anonymous_znodes: Option<bool>,
-}
-
-impl AdminConfig {
-    /// Whether the server listens on a loopback address.
-    pub fn is_local(&self) -> bool {
-        self.listen.host.as_deref().is_some_and(is_loopback)
-    }
-}
-
-/// HTTPS on the port of the admin server.
-#[derive(Clone, Debug, PartialEq)]
-pub struct AdminTls {
-    /// `ssl.quorum.*`, and `admin.needClientAuth`.
-    pub settings: TlsSettings,
-    /// `admin.forceHttps`: plain HTTP is refused. Otherwise the port accepts both (`admin.portUnification`).
-    pub is_forced: bool,
-}
+use crate::{ListenAddress, is_everywhere, java};
 
 /// Returns `None` if the admin server is disabled or its port conflicts with another configured port.
 pub(crate) fn resolve(
@@ -169,14 +132,10 @@ fn usual_host(listen: &ListenConfig, needs_login: bool) -> Option<String> {
     }
 }
 
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::{Overrides, parse, standalone_default};
     use super::*;
+    use crate::{Overrides, parse, standalone_default};
 
     /// Returns the admin server's address and the notes for a file with these lines.
     fn read(lines: &str) -> (Option<String>, Vec<String>) {

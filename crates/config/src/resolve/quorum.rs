@@ -4,61 +4,9 @@ use std::path::PathBuf;
 
 use ostler_tls::TlsSettings;
 
+use super::tls::{client_auth, list, path, protocols, store};
+use crate::model::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
 use crate::reader::Reader;
-use crate::tls::{client_auth, list, path, protocols, store};
-
-/// Security settings for connections between servers.
-#[derive(Clone, Debug, PartialEq)]
-pub struct QuorumSecurity {
-    /// `quorum.secretFile`: file with the shared secret that authenticates servers. If unset, the servers agree on a
-    /// secret automatically.
-    pub secret_file: Option<PathBuf>,
-    /// `quorum.auth.*`: user names and passwords that authenticate servers if there is no `secret_file`.
-    pub logins: Option<QuorumLogins>,
-    /// `sslQuorum`: connect to peers with TLS, and refuse plaintext unless `is_unified`. Implies a key store.
-    pub has_tls: bool,
-    /// `portUnification`: accept both TLS and plaintext from peers, regardless of `has_tls`.
-    pub is_unified: bool,
-    /// The `ssl.quorum.*` stores and protocols, if a key store is configured.
-    pub tls: Option<TlsSettings>,
-    /// Hostname verification of peer certificates.
-    pub names: NameChecks,
-}
-
-/// Location of the servers' user names and passwords.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QuorumLogins {
-    /// `ostler.jaasFile`.
-    pub jaas_file: PathBuf,
-    /// JAAS section with this server's credentials.
-    pub learner: String,
-    /// JAAS section with the credentials of all servers that may connect.
-    pub server: String,
-}
-
-/// Hostname verification of peer certificates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NameChecks {
-    /// Policy for outbound connections.
-    pub connecting: NameCheck,
-    /// Policy for inbound connections.
-    pub accepting: NameCheck,
-    /// `ssl.quorum.allowReverseDnsLookup`: whether DNS may be used to match a name to an address.
-    pub looks_up: bool,
-    /// `fips-mode`, for display only: the other fields already reflect it.
-    pub fips_mode: bool,
-}
-
-/// Policy for a peer whose certificate does not match its host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NameCheck {
-    /// The peer is refused.
-    Required,
-    /// The peer is accepted and the mismatch is logged.
-    Told,
-    /// Host names are not verified.
-    Off,
-}
 
 pub(crate) fn resolve(reader: &mut Reader) -> QuorumSecurity {
     let security = QuorumSecurity {
@@ -184,8 +132,8 @@ fn names(reader: &mut Reader) -> NameChecks {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ConfigError, Loaded, Overrides, parse};
     use super::*;
+    use crate::{ConfigError, Loaded, Overrides, parse};
 
     const STORES: &str = "ssl.quorum.keyStore.location=/k.jks\nssl.quorum.trustStore.location=/t.jks\n";
 

@@ -23,8 +23,8 @@ use object_store::client::{
 use ostler_tls::rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 
-use crate::proxy::Proxies;
-use crate::s3_range;
+use super::proxy::Proxies;
+use super::range;
 
 const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
 /// Timeout for a request and its complete response, which may transfer a few megabytes.
@@ -139,10 +139,10 @@ impl HttpService for Requests {
     {
         Box::pin(async move {
             let answer = async {
-                let range = s3_range::requested(request.headers());
+                let range = range::requested(request.headers());
                 let response = self.send(request).await?;
                 // Bodies are small, so they are read here, where a truncated response is retried like a missing one.
-                let response = s3_range::read(response, range).await.map_err(|error| interrupted(&error))?;
+                let response = range::read(response, range).await.map_err(|error| interrupted(&error))?;
                 Ok(response.map(HttpResponseBody::from))
             };
             let answer = tokio::time::timeout(ANSWER_PATIENCE, answer).await;

@@ -3,8 +3,8 @@
 use hyper::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 
-use crate::StoreSettings;
-use crate::s3_variables::has_address;
+use super::StoreSettings;
+use super::variables::has_address;
 
 const HTTP: &str = "HTTP_PROXY";
 const HTTPS: &str = "HTTPS_PROXY";

@@ -3,7 +3,7 @@
 use hyper::Uri;
 use object_store::aws::AmazonS3ConfigKey as Key;
 
-use crate::StoreSettings;
+use super::StoreSettings;
 
 /// Returns the variables that `object_store` supports: name, key and value.
 pub fn known(settings: &StoreSettings) -> impl Iterator<Item = (&str, Key, &str)> {

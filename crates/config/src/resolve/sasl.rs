@@ -1,50 +1,10 @@
 //! Resolves the SASL settings (`ostler.jaasFile` and related ones) and the required authentication schemes.
 
-use std::fmt;
-use std::path::PathBuf;
-
+use crate::model::{HiddenPassword, SaslConfig};
 use crate::reader::Reader;
 
 /// The `authProvider.*` class that enables SASL in ZooKeeper.
 const PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
-
-/// Settings for SASL authentication of clients.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SaslConfig {
-    /// `ostler.jaasFile`: the file that lists the users.
-    pub jaas_file: PathBuf,
-    /// `sasl.serverconfig`: the section of that file.
-    pub section: String,
-    /// `SASLAuthenticationProvider.superPassword`: overrides the file's password for the user `super`.
-    pub super_password: Option<HiddenPassword>,
-    /// `superUser` and `superUser.*`: SASL users with super user rights.
-    pub super_users: Vec<String>,
-    /// `security.auth_to_local`: rules that map Kerberos principals to user names.
-    pub auth_to_local: Option<String>,
-    /// `kerberos.removeHostFromPrincipal`: whether the host is stripped from a principal.
-    pub removes_host: bool,
-    /// `kerberos.removeRealmFromPrincipal`: whether the realm is stripped from a principal.
-    pub removes_realm: bool,
-    /// `allowSaslFailedClients`: whether a connection stays open, unauthenticated, after a failed login.
-    pub keeps_failed: bool,
-}
-
-/// A password, kept out of `Debug` output.
-#[derive(Clone, PartialEq, Eq)]
-pub struct HiddenPassword(String);
-
-impl HiddenPassword {
-    /// Returns the password in clear text.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for HiddenPassword {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("HiddenPassword(hidden)")
-    }
-}
 
 /// Returns `None` if SASL is not configured.
 pub(crate) fn resolve(reader: &mut Reader) -> Option<SaslConfig> {
@@ -152,8 +112,8 @@ pub fn required(reader: &mut Reader, [has_digest, has_sasl, has_x509]: [bool; 3]
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ConfigError, Loaded, Overrides, parse};
     use super::*;
+    use crate::{ConfigError, Loaded, Overrides, parse};
 
     fn read(lines: &str) -> Result<Loaded, ConfigError> {
         parse("zoo.cfg", format!("dataDir=/d\nclientPort=1\n{lines}").as_bytes(), &Overrides::default())

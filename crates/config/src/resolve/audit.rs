@@ -3,43 +3,11 @@
 use std::num::{NonZeroU32, NonZeroU64};
 use std::path::{Path, PathBuf};
 
+use crate::model::{AUDIT_FILE_LEAST, AuditConfig, AuditFormat};
 use crate::reader::Reader;
 
-/// Minimum size of an audit file in bytes, enough for the longest line.
-pub const AUDIT_FILE_LEAST: u64 = 1 << 20;
 /// Default file name in `dataDir`, as in ZooKeeper's `logback.xml`.
 const DEFAULT_FILE: &str = "zookeeper_audit.log";
-
-/// Settings of the audit log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuditConfig {
-    /// `ostler.audit.file`: the current file. Rotated files are in the same directory.
-    pub file: PathBuf,
-    /// `ostler.audit.fileBytes`: maximum file size, at least 1 MiB.
-    pub file_bytes: NonZeroU64,
-    /// `ostler.audit.files`: number of files, including the current one.
-    pub files: NonZeroU32,
-    /// `ostler.audit.format`.
-    pub format: AuditFormat,
-}
-
-/// Line format of the audit log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AuditFormat {
-    /// ZooKeeper's format.
-    Text,
-    /// One JSON object per line.
-    Json,
-}
-
-impl AuditFormat {
-    pub fn name(self) -> &'static str {
-        match self {
-            AuditFormat::Text => "text",
-            AuditFormat::Json => "json",
-        }
-    }
-}
 
 /// Returns `None` if the audit log is disabled.
 pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<AuditConfig> {
@@ -72,8 +40,8 @@ pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<Au
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ConfigError, Loaded, Overrides, parse};
     use super::*;
+    use crate::{ConfigError, Loaded, Overrides, parse};
 
     fn read(lines: &str) -> Result<Loaded, ConfigError> {
         parse("zoo.cfg", format!("dataDir=/d\nclientPort=1\n{lines}").as_bytes(), &Overrides::default())

@@ -1,17 +1,41 @@
 //! The types of a validated configuration. They cannot represent contradictory settings.
 
+mod admin;
+mod audit;
+mod backup;
+mod ensemble;
+mod quorum;
+mod sasl;
+mod tls;
+
 use std::fmt;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub(crate) use admin::is_loopback;
+pub use admin::{AdminConfig, AdminTls};
+pub use audit::{AUDIT_FILE_LEAST, AuditConfig, AuditFormat};
+pub use backup::BackupConfig;
+pub use ensemble::EnsembleConfig;
 use ostler_platform::address::ListenAddress;
 use ostler_types::Acl;
+pub use quorum::{NameCheck, NameChecks, QuorumLogins, QuorumSecurity};
+pub use sasl::{HiddenPassword, SaslConfig};
+pub use tls::ClientTls;
 
-use crate::{
-    AdminConfig, AuditConfig, BackupConfig, ClientTls, EnsembleConfig, QuorumSecurity, SaslConfig, Whitelist,
-};
+use crate::problem::Note;
+use crate::word::Whitelist;
+
+/// A valid configuration and the warnings about it.
+#[derive(Clone, Debug)]
+pub struct Loaded {
+    /// The settings.
+    pub config: ServerConfig,
+    /// Warnings about ignored, replaced or adjusted settings. Each is logged at startup.
+    pub notes: Vec<Note>,
+}
 
 /// All settings of a server. Built only by the functions of [`crate`]; no other code reads settings from a file or the
 /// environment.

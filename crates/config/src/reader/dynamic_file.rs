@@ -4,8 +4,8 @@ use std::path::Path;
 
 use ostler_types::Zxid;
 
-use crate::reader::{Given, Origin, Reader};
-use crate::{ReadFile, properties};
+use super::{Given, Origin, ReadFile, Reader};
+use crate::properties;
 
 /// Adds the lines of the dynamic file to the reader, if `dynamicConfigFile` is set.
 pub fn read(reader: &mut Reader, read: ReadFile<'_>) {

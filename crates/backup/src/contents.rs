@@ -102,7 +102,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_log_without_a_snapshot_brings_nothing_back() {
+    fn a_log_without_a_snapshot_is_not_restorable() {
         assert!(!contents(&[], &[(1, 9)]).is_whole() && !contents(&[], &[]).is_whole());
         assert!(contents(&[(9, 1)], &[]).is_whole());
         assert!(!contents(&[(9, 1)], &[(11, 12)]).is_whole());

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use ostler_platform::random::random_id;
 
 use crate::PlaceError;
-use crate::place::{Listed, Place, Result};
+use crate::place::{FileInfo, Place, Result};
 
 /// Suffix of files being written. Their name is a random number.
-const UNFINISHED: &str = ".tmp";
+const TEMP_SUFFIX: &str = ".tmp";
 /// Time without modification after which a temporary file is considered abandoned.
-const ABANDONED: Duration = Duration::from_secs(3_600);
+const ABANDONED_AFTER: Duration = Duration::from_secs(3_600);
 /// Size of the copy buffer.
 const COPY_BYTES: usize = 1 << 20;
 /// Only the owner may read backups, because they contain all data regardless of ACLs.
@@ -37,7 +37,7 @@ impl Directory {
         let target = self.root.join(name);
         let folder = target.parent().expect("names have a folder");
         DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(folder)?;
-        let unfinished = folder.join(format!("{:016x}{UNFINISHED}", random_id()));
+        let unfinished = folder.join(format!("{:016x}{TEMP_SUFFIX}", random_id()));
         let written = OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -90,13 +90,13 @@ impl Place for Directory {
         Ok(names)
     }
 
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>> {
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<FileInfo>> {
         let mut files = Vec::new();
         for entry in self.entries(folder)? {
             let name = entry.file_name().to_string_lossy().into_owned();
-            if *name > *after && !name.ends_with(UNFINISHED) {
+            if *name > *after && !name.ends_with(TEMP_SUFFIX) {
                 // Skip files that were deleted during the listing.
-                files.extend(entry.metadata().ok().map(|metadata| Listed { name, bytes: metadata.len() }));
+                files.extend(entry.metadata().ok().map(|metadata| FileInfo { name, bytes: metadata.len() }));
             }
         }
         files.sort_unstable();
@@ -127,8 +127,8 @@ impl Place for Directory {
 
     fn tidy(&self, folder: &str) {
         for entry in self.entries(folder).into_iter().flatten() {
-            let is_unfinished = entry.file_name().to_string_lossy().ends_with(UNFINISHED);
-            let is_old = |at: SystemTime| at.elapsed().is_ok_and(|age| age > ABANDONED);
+            let is_unfinished = entry.file_name().to_string_lossy().ends_with(TEMP_SUFFIX);
+            let is_old = |at: SystemTime| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER);
             if is_unfinished && entry.metadata().and_then(|metadata| metadata.modified()).is_ok_and(is_old) {
                 // The next cleanup retries.
                 let _ = fs::remove_file(entry.path());
@@ -174,10 +174,10 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nobody_writes_any_more_is_tidied_up() {
+    fn only_abandoned_temporary_files_are_removed() {
         let root = tempfile::tempdir().unwrap();
         let directory = Directory::new(root.path());
-        let old = SystemTime::now() - 2 * ABANDONED;
+        let old = SystemTime::now() - 2 * ABANDONED_AFTER;
         for (name, is_old) in [("old.tmp", true), ("new.tmp", false), ("old.snap", true)] {
             let file = File::create(root.path().join(name)).unwrap();
             if is_old {

@@ -112,8 +112,8 @@ impl fmt::Display for ClusterListing {
             (Some(first), Some(last_ms)) => write!(
                 f,
                 ": from {} to {}, up to log entry {last_index}",
-                Moment(first.created_ms),
-                Moment(*last_ms)
+                DisplayTime(first.created_ms),
+                DisplayTime(*last_ms)
             )?,
             _ => write!(f, ": no snapshot, so nothing can be restored")?,
         }
@@ -122,7 +122,7 @@ impl fmt::Display for ClusterListing {
             write!(
                 f,
                 "\n  snapshot of {}, log entry {index}, {bytes} bytes, {checked}",
-                Moment(*created_ms)
+                DisplayTime(*created_ms)
             )?;
         }
         for Hole { after, next } in holes {
@@ -133,9 +133,9 @@ impl fmt::Display for ClusterListing {
 }
 
 /// Displays Unix milliseconds as `2026-12-24 18:00:00Z`.
-struct Moment(u64);
+struct DisplayTime(u64);
 
-impl fmt::Display for Moment {
+impl fmt::Display for DisplayTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = i64::try_from(self.0 / 1_000).unwrap_or(i64::MAX);
         let at = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_see_from_when_to_when_they_can_go_back() {
+    fn the_listing_shows_the_restorable_period() {
         let contents = contents(&[(10, 1_798_113_600), (90, 1_798_135_200)], &[(11, 50), (60, 95)]);
         let told = ClusterListing::of(&contents).to_string();
         assert_eq!(

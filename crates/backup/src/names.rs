@@ -18,7 +18,7 @@ const SNAPSHOT: &str = ".snap";
 const CHECKED: &str = ".checked";
 const LOG_PART: &str = ".log";
 /// Maximum expected clock skew between servers.
-const CLOCKS_DIFFER_MS: u64 = 60_000;
+const MAX_CLOCK_SKEW_MS: u64 = 60_000;
 
 /// A snapshot in a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,23 +68,23 @@ impl SavedSnapshot {
 
     /// Whether the timestamp is not in the future. A future timestamp means that a clock was or is wrong.
     pub fn is_dated_by(&self, now_ms: u64) -> bool {
-        self.created_ms <= now_ms.saturating_add(CLOCKS_DIFFER_MS)
+        self.created_ms <= now_ms.saturating_add(MAX_CLOCK_SKEW_MS)
     }
 
     fn with_ending(&self, ending: &str) -> String {
         let SavedSnapshot { cluster_id, index, created_ms, .. } = self;
-        format!("{cluster_id:016x}/{SNAPSHOTS}/{index:016x}-{}{ending}", Stamp(*created_ms))
+        format!("{cluster_id:016x}/{SNAPSHOTS}/{index:016x}-{}{ending}", FileTimestamp(*created_ms))
     }
 
     /// Parses the name of a snapshot or of its marker file. The flag is set for a marker file.
     pub fn parse(cluster_id: u64, name: &str, bytes: u64) -> Option<(SavedSnapshot, bool)> {
-        let (stem, is_note) = match name.strip_suffix(SNAPSHOT) {
+        let (stem, is_marker) = match name.strip_suffix(SNAPSHOT) {
             Some(stem) => (stem, false),
             None => (name.strip_suffix(CHECKED)?, true),
         };
         let (index, time) = stem.split_once('-')?;
         let (index, created_ms) = (number(index)?, parse_time(time)?);
-        Some((SavedSnapshot { cluster_id, index, created_ms, bytes, is_checked: false }, is_note))
+        Some((SavedSnapshot { cluster_id, index, created_ms, bytes, is_checked: false }, is_marker))
     }
 }
 
@@ -92,7 +92,7 @@ impl SavedLog {
     /// Returns the path within the store.
     pub fn name(&self) -> String {
         let SavedLog { cluster_id, first, last, read_ms, .. } = self;
-        format!("{cluster_id:016x}/{LOG}/{first:016x}-{last:016x}-{}{LOG_PART}", Stamp(*read_ms))
+        format!("{cluster_id:016x}/{LOG}/{first:016x}-{last:016x}-{}{LOG_PART}", FileTimestamp(*read_ms))
     }
 
     /// Parses the name of a log file.
@@ -110,9 +110,9 @@ fn number(digits: &str) -> Option<u64> {
 }
 
 /// Displays Unix milliseconds in the format of file names.
-struct Stamp(u64);
+struct FileTimestamp(u64);
 
-impl fmt::Display for Stamp {
+impl fmt::Display for FileTimestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = i64::try_from(self.0 / 1_000).unwrap_or(i64::MAX);
         let at = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
@@ -145,13 +145,13 @@ mod tests {
     const NOON_MS: u64 = 1_798_113_600_000;
 
     #[test]
-    fn names_tell_everything_and_are_read_back() {
+    fn names_round_trip() {
         let snapshot =
             SavedSnapshot { cluster_id: 0xc1, index: 0x2a, created_ms: NOON_MS, bytes: 5, is_checked: false };
         assert_eq!(snapshot.name(), "00000000000000c1/snapshots/000000000000002a-20261224T120000Z.snap");
-        for (name, is_note) in [(snapshot.name(), false), (snapshot.checked_name(), true)] {
+        for (name, is_marker) in [(snapshot.name(), false), (snapshot.checked_name(), true)] {
             let name = name.rsplit_once('/').unwrap().1;
-            assert_eq!(SavedSnapshot::parse(0xc1, name, 5), Some((snapshot, is_note)));
+            assert_eq!(SavedSnapshot::parse(0xc1, name, 5), Some((snapshot, is_marker)));
         }
         let log = SavedLog { cluster_id: 0xc1, first: 1, last: 0x10, read_ms: NOON_MS + 59_000, bytes: 7 };
         let name = log.name();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 /// A file in a folder listing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Listed {
+pub struct FileInfo {
     pub name: String,
     pub bytes: u64,
 }
@@ -32,7 +32,7 @@ pub trait Place: Send + Sync {
     /// The names of the folders in the store.
     fn folders(&self) -> Result<Vec<String>>;
     /// Lists the files in a folder whose names sort after `after`, in order. A missing folder is empty.
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>>;
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<FileInfo>>;
     /// Reads a byte range, or less at the end of the file.
     fn read(&self, name: &str, range: Range<u64>) -> Result<Bytes>;
     /// Writes a file atomically and durably.

@@ -19,14 +19,14 @@ pub fn expired(contents: &Contents, keep: Duration, interval: Duration, now_ms: 
     // Restoring the start of the period needs the preceding snapshot.
     let is_old = |at: usize| good.get(at + 1).is_some_and(|next| next.created_ms <= since_ms);
     let made = keep.as_millis() / interval.as_millis().max(1) + 1;
-    let may_go = good.len().saturating_sub(ALWAYS_KEPT.max(usize::try_from(made).unwrap_or(usize::MAX)));
-    let going = (0..may_go).take_while(|&at| is_old(at)).count();
-    let Some(&oldest_kept) = good.get(going) else { return Vec::new() };
-    let going = if going == 0 { 0 } else { snapshots.partition_point(|saved| saved < oldest_kept) };
-    let (going, left) = snapshots.split_at(going);
+    let removable = good.len().saturating_sub(ALWAYS_KEPT.max(usize::try_from(made).unwrap_or(usize::MAX)));
+    let expiring = (0..removable).take_while(|&at| is_old(at)).count();
+    let Some(&oldest_kept) = good.get(expiring) else { return Vec::new() };
+    let expiring = if expiring == 0 { 0 } else { snapshots.partition_point(|saved| saved < oldest_kept) };
+    let (expiring, left) = snapshots.split_at(expiring);
     // Marker files are removed before their snapshots, so that a crash leaves no orphaned markers.
-    let notes = going.iter().filter(|snapshot| snapshot.is_checked).map(SavedSnapshot::checked_name);
-    let files = going.iter().map(SavedSnapshot::name);
+    let notes = expiring.iter().filter(|snapshot| snapshot.is_checked).map(SavedSnapshot::checked_name);
+    let files = expiring.iter().map(SavedSnapshot::name);
     let log = log.iter().filter(|file| file.last <= left[0].index).map(SavedLog::name);
     notes.chain(files).chain(log).collect()
 }
@@ -46,15 +46,15 @@ mod tests {
     ) -> (Vec<u64>, Vec<u64>) {
         let contents = contents(snapshots, log);
         let [keep, interval] = [keep_hours, 1].map(|hours| Duration::from_secs(hours * HOUR));
-        let going = expired(&contents, keep, interval, now_hours * HOUR * 1_000);
-        let is_left = |name: &String| !going.contains(name);
+        let expiring = expired(&contents, keep, interval, now_hours * HOUR * 1_000);
+        let is_left = |name: &String| !expiring.contains(name);
         let snapshots = contents.snapshots.iter().filter(|file| is_left(&file.name())).map(|file| file.index);
         let log = contents.log.iter().filter(|file| is_left(&file.name())).map(|file| file.first);
         (snapshots.collect(), log.collect())
     }
 
     #[test]
-    fn every_moment_of_the_time_that_is_kept_can_be_brought_back() {
+    fn the_whole_retention_period_stays_restorable() {
         let snapshots: Vec<(u64, u64)> = (0..10).map(|at| (at * 100, at * HOUR)).collect();
         let log: Vec<(u64, u64)> = (0..100).map(|at| (at * 10 + 1, at * 10 + 10)).collect();
         let (kept, log) = left(&snapshots, &log, 5, 9);
@@ -79,17 +79,17 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_was_not_found_good_takes_no_others_place() {
+    fn an_unverified_snapshot_displaces_no_other() {
         let mut contents = contents(&[(1, 1), (2, 2), (3, 3), (4, 4), (5, 5)], &[]);
         let day = Duration::from_secs(24 * HOUR);
-        let going = |contents: &Contents| expired(contents, day, day, 1_000 * HOUR * 1_000);
-        assert_eq!(going(&contents).len(), 4, "two, and their notes");
+        let expiring = |contents: &Contents| expired(contents, day, day, 1_000 * HOUR * 1_000);
+        assert_eq!(expiring(&contents).len(), 4, "two, and their notes");
         (1..4).for_each(|at| contents.snapshots[at].is_checked = false);
-        assert_eq!(going(&contents), Vec::<String>::new());
+        assert_eq!(expiring(&contents), Vec::<String>::new());
     }
 
     #[test]
-    fn a_snapshot_with_a_date_to_come_does_not_keep_the_others_for_ever() {
+    fn a_future_timestamp_does_not_block_expiry() {
         let far = 1_000_000 * HOUR;
         let snapshots = [(1, HOUR), (2, 2 * HOUR), (3, far), (4, 4 * HOUR), (5, 5 * HOUR), (6, 6 * HOUR)];
         assert_eq!(left(&snapshots, &[], 1, 1_000).0, [4, 5, 6]);

@@ -21,13 +21,13 @@ use tokio::runtime::Runtime;
 use self::http::Connector;
 use self::proxy::Proxies;
 pub use self::settings::StoreSettings;
-use crate::place::{Listed, Place, PlaceError, Result};
+use crate::place::{FileInfo, Place, PlaceError, Result};
 
 /// Part size of a multipart upload. S3 allows 10,000 parts, each at least 5 MiB except the last. A part is held in
 /// memory, so the minimum is used.
 const PART_BYTES: usize = 5 << 20;
 /// Timeout for one part or one page of a listing, including retries.
-const PATIENCE: Duration = Duration::from_secs(180);
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(180);
 /// Number of retries, with exponential backoff.
 const RETRIES: usize = 5;
 
@@ -50,8 +50,11 @@ impl S3 {
 
     fn build(shown: String, bucket: &str, prefix: &str, settings: &StoreSettings) -> Result<S3> {
         let proxies = Proxies::new(settings).map_err(|problem| PlaceError::failed(&shown, problem))?;
-        let retry =
-            RetryConfig { max_retries: RETRIES, retry_timeout: PATIENCE / 2, ..RetryConfig::default() };
+        let retry = RetryConfig {
+            max_retries: RETRIES,
+            retry_timeout: OPERATION_TIMEOUT / 2,
+            ..RetryConfig::default()
+        };
         let mut builder =
             AmazonS3Builder::new().with_retry(retry).with_http_connector(Connector::new(proxies));
         for (_, key, value) in variables::known(settings) {
@@ -73,14 +76,14 @@ impl S3 {
     /// Runs a request with a timeout.
     fn wait<T>(&self, name: &str, work: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         let place = || format!("{}/{name}", self.shown);
-        let work = async { tokio::time::timeout(PATIENCE, work).await };
+        let work = async { tokio::time::timeout(OPERATION_TIMEOUT, work).await };
         // `object_store` also panics on input that cannot be validated beforehand, such as fetched credentials.
         let done = side_task::catch(|| self.runtime.block_on(work));
         match done.map_err(|panicked| PlaceError::failed(&place(), panicked))? {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(Error::NotFound { .. })) => Err(PlaceError::Missing(place())),
             Ok(Err(error)) => Err(PlaceError::failed(&place(), without_xml(&error.to_string()))),
-            Err(_) => Err(PlaceError::Slow { place: place(), seconds: PATIENCE.as_secs() }),
+            Err(_) => Err(PlaceError::Slow { place: place(), seconds: OPERATION_TIMEOUT.as_secs() }),
         }
     }
 }
@@ -130,7 +133,7 @@ impl Place for S3 {
         Ok(listed.common_prefixes.iter().filter_map(|path| Some(path.filename()?.to_owned())).collect())
     }
 
-    fn list(&self, folder: &str, after: &str) -> Result<Vec<Listed>> {
+    fn list(&self, folder: &str, after: &str) -> Result<Vec<FileInfo>> {
         let folder_path = self.path(folder);
         let mut pages = match after {
             "" => self.store.list(Some(&folder_path)),
@@ -143,7 +146,7 @@ impl Place for S3 {
             self.wait(folder, async { poll_fn(|cx| pages.as_mut().poll_next(cx)).await.transpose() })?
         {
             let name = file.location.filename().unwrap_or_default().to_owned();
-            files.push(Listed { name, bytes: file.size });
+            files.push(FileInfo { name, bytes: file.size });
         }
         // `rclone serve s3` ignores the offset.
         files.retain(|file| *file.name > *after);
@@ -207,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn of_an_answer_its_code_and_message_are_told_and_no_token() {
+    fn errors_keep_code_and_message_but_no_token() {
         let answer = "403 Forbidden: <?xml version=\"1.0\"?>\n<Error><Code>ExpiredToken</Code><Message>It has expired.</Message>\
                       <Token-0>hush</Token-0></Error>";
         assert_eq!(without_xml(answer), "403 Forbidden: ExpiredToken: It has expired.");
@@ -217,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_is_asked_who_it_is_only_if_nothing_else_tells() {
+    fn instance_metadata_is_the_last_credential_source() {
         let disabled = ("AWS_EC2_METADATA_DISABLED", "true");
         assert!(missing(&[disabled]).unwrap().contains("AWS_ACCESS_KEY_ID"));
         assert!(missing(&[("AWS_PROFILE", "work")]).unwrap().contains("profiles are not read"));

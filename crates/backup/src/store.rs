@@ -205,7 +205,7 @@ pub struct Entries {
 
 impl Entries {
     /// Reads the next file with unread entries; `None` if there is none.
-    fn read_on(&mut self) -> Option<Result<(), StoreError>> {
+    fn read_next_file(&mut self) -> Option<Result<(), StoreError>> {
         let next = self.next;
         let file = self.files.find(|file| file.last >= next)?;
         if file.first > next {
@@ -224,7 +224,7 @@ impl Entries {
                     Ok(contents) => self.files = contents.log.into_iter(),
                     Err(error) => return Some(Err(error)),
                 }
-                self.read_on()
+                self.read_next_file()
             }
             Err(error) => Some(Err(error)),
         }
@@ -241,7 +241,7 @@ impl Iterator for Entries {
                 self.next = entry.index + 1;
                 return Some(Ok(entry));
             }
-            if let Err(error) = self.read_on()? {
+            if let Err(error) = self.read_next_file()? {
                 self.files = Vec::new().into_iter();
                 return Some(Err(error));
             }

@@ -281,7 +281,7 @@ fn groups_and_weights_are_accepted_only_if_they_are_a_plain_majority() {
 }
 
 #[test]
-fn notes_tell_what_may_surprise() {
+fn surprising_settings_are_noted() {
     let lines = |count: u8| {
         let servers = (1..=count).map(|id| format!("server.{id}=h{id}:1:2\n")).collect::<String>();
         format!("dataDir=/d\nclientPort=1\n{servers}")

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_the_units_that_people_know() {
+    fn sizes_accept_common_units() {
         for (text, bytes) in [
             ("67108864", Some(64 << 20)),
             ("0", Some(0)),

@@ -55,8 +55,8 @@ use std::path::{Path, PathBuf};
 
 use ostler_tls::{Password, exposed};
 
-use reader::{Given, Origin, Reader, dynamic_file};
-use resolve::Around;
+use reader::{Origin, RawSetting, Reader, dynamic_file};
+use resolve::ResolveContext;
 
 /// Maximum size of a configuration file in bytes. Typical files have a few hundred.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -101,7 +101,7 @@ pub fn standalone_default(overrides: &Overrides) -> Result<Loaded, ConfigError> 
         // Local users who can read the data directory already have access to all of this information.
         ("ostler.admins", "ip:127.0.0.1,ip:::1"),
     ];
-    let given = built_in.map(|(key, value)| Given::new(Origin::BuiltIn, key, value));
+    let given = built_in.map(|(key, value)| RawSetting::new(Origin::BuiltIn, key, value));
     let mut loaded = load("built-in settings", None, given.into(), Vec::new(), overrides, &read_bytes)?;
     loaded.config.auth.owner_is_super = true;
     loaded.config.admin.iter_mut().for_each(|admin| admin.or_any_port = true);
@@ -146,7 +146,7 @@ pub fn parse_with(
     let mut problems = Vec::new();
     for entry in properties::parse(bytes) {
         match entry {
-            Ok(entry) => given.push(Given::new(Origin::Line(entry.line), entry.key, entry.value)),
+            Ok(entry) => given.push(RawSetting::new(Origin::Line(entry.line), entry.key, entry.value)),
             Err(bad) => {
                 problems.push(Problem::new(source, Some(bad.line), reader::BAD_ESCAPE.to_owned()));
             }
@@ -175,11 +175,11 @@ pub fn from_arguments<S: AsRef<str>>(arguments: &[S], overrides: &Overrides) -> 
         return Err(one_problem("command line", text));
     }
     let keys = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
-    let unlimited = [Given::new(Origin::BuiltIn, "maxClientCnxns", "0")];
+    let unlimited = [RawSetting::new(Origin::BuiltIn, "maxClientCnxns", "0")];
     let typed = keys.into_iter().zip(arguments);
     let given = unlimited
         .into_iter()
-        .chain(typed.map(|(key, value)| Given::new(Origin::CommandLine, key, value.as_ref())))
+        .chain(typed.map(|(key, value)| RawSetting::new(Origin::CommandLine, key, value.as_ref())))
         .collect();
     load("command line", None, given, Vec::new(), overrides, &read_bytes)
 }
@@ -187,7 +187,7 @@ pub fn from_arguments<S: AsRef<str>>(arguments: &[S], overrides: &Overrides) -> 
 fn load(
     source: &str,
     config_file: Option<&Path>,
-    mut given: Vec<Given>,
+    mut given: Vec<RawSetting>,
     problems: Vec<Problem>,
     overrides: &Overrides,
     read: ReadFile<'_>,
@@ -199,7 +199,7 @@ fn load(
     ] {
         let Some(dir) = dir else { continue };
         match dir.to_str() {
-            Some(dir) => given.push(Given::new(Origin::CommandLine, name, dir)),
+            Some(dir) => given.push(RawSetting::new(Origin::CommandLine, name, dir)),
             None => {
                 return Err(one_problem("command line", "the data directory's name is not UTF-8".to_owned()));
             }
@@ -207,16 +207,16 @@ fn load(
     }
     if let Some(listen) = &overrides.listen {
         let host = listen.host.as_deref().unwrap_or("0.0.0.0");
-        given.push(Given::new(Origin::CommandLine, "clientPortAddress", host));
-        given.push(Given::new(Origin::CommandLine, "clientPort", listen.port.to_string()));
+        given.push(RawSetting::new(Origin::CommandLine, "clientPortAddress", host));
+        given.push(RawSetting::new(Origin::CommandLine, "clientPort", listen.port.to_string()));
     }
     if overrides.take_over_zookeeper {
-        given.push(Given::new(Origin::CommandLine, "takeOverZooKeeper", "true"));
+        given.push(RawSetting::new(Origin::CommandLine, "takeOverZooKeeper", "true"));
     }
     let mut reader = Reader::new(source, given, problems);
     dynamic_file::read(&mut reader, read);
-    let around = Around { read, config_file, server_id: overrides.server_id };
-    let config = resolve::resolve(&mut reader, &around);
+    let context = ResolveContext { read, config_file, server_id: overrides.server_id };
+    let config = resolve::resolve(&mut reader, &context);
     reader.finish(config)
 }
 

@@ -47,7 +47,10 @@ impl MembershipFiles {
         let file = self.real_file()?;
         let mut lines = lines(members.into_iter());
         lines.push_str(&format!("version={:x}\n", version.0));
-        perform(&file, &[Step::Write { path: beside(&file, ".dynamic.next"), bytes: lines.into_bytes() }])
+        perform(
+            &file,
+            &[Step::Write { path: with_suffix(&file, ".dynamic.next"), bytes: lines.into_bytes() }],
+        )
     }
 
     /// Writes `members` as the committed membership of `version`, and removes the proposal.
@@ -60,14 +63,14 @@ impl MembershipFiles {
         version: Zxid,
     ) -> io::Result<()> {
         let file = self.real_file()?;
-        let old = fs::read(&file).map_err(|error| about("read", &file, error))?;
+        let old = fs::read(&file).map_err(|error| file_error("read", &file, error))?;
         let members: Vec<_> = members.into_iter().collect();
         perform(&file, &commit_steps(&file, &old, self.server_id, &members, version)?)
     }
 
     /// Returns the absolute path with symbolic links resolved.
     fn real_file(&self) -> io::Result<PathBuf> {
-        fs::canonicalize(&self.config_file).map_err(|error| about("find", &self.config_file, error))
+        fs::canonicalize(&self.config_file).map_err(|error| file_error("find", &self.config_file, error))
     }
 }
 
@@ -79,9 +82,9 @@ fn commit_steps(
     members: &[(ServerId, &ServerSpec)],
     version: Zxid,
 ) -> io::Result<Vec<Step>> {
-    let dynamic = beside(file, &format!(".dynamic.{:x}", version.0));
+    let dynamic = with_suffix(file, &format!(".dynamic.{:x}", version.0));
     let Some(dynamic_name) = dynamic.to_str() else {
-        return Err(about("name", &dynamic, io::Error::other("the name is not UTF-8")));
+        return Err(file_error("name", &dynamic, io::Error::other("the name is not UTF-8")));
     };
     let client_is_in_line = members.iter().any(|(id, spec)| *id == server_id && spec.client.is_some());
     let name_of = |key: &str| table::find(key).map_or("", |setting| setting.name);
@@ -95,11 +98,11 @@ fn commit_steps(
     new.extend_from_slice(properties::line("dynamicConfigFile", dynamic_name).as_bytes());
     let mut steps = Vec::new();
     if !is_split {
-        steps.push(Step::Write { path: beside(file, ".bak"), bytes: old.to_vec() });
+        steps.push(Step::Write { path: with_suffix(file, ".bak"), bytes: old.to_vec() });
     }
     steps.push(Step::Write { bytes: lines(members.iter().copied()).into_bytes(), path: dynamic });
     steps.push(Step::Write { path: file.to_owned(), bytes: new });
-    steps.push(Step::Remove(beside(file, ".dynamic.next")));
+    steps.push(Step::Remove(with_suffix(file, ".dynamic.next")));
     Ok(steps)
 }
 
@@ -107,7 +110,7 @@ fn lines<'a>(members: impl Iterator<Item = (ServerId, &'a ServerSpec)>) -> Strin
     members.map(|(id, spec)| format!("server.{id}={spec}\n")).collect()
 }
 
-fn beside(file: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(suffix);
     name.into()
@@ -115,11 +118,11 @@ fn beside(file: &Path, suffix: &str) -> PathBuf {
 
 /// Runs the steps. New files get the permissions of `model`, which may contain secrets.
 fn perform(model: &Path, steps: &[Step]) -> io::Result<()> {
-    let permissions = fs::metadata(model).map_err(|error| about("read", model, error))?.permissions();
+    let permissions = fs::metadata(model).map_err(|error| file_error("read", model, error))?.permissions();
     for step in steps {
         match step {
             Step::Write { path, bytes } => {
-                let temporary = beside(path, ".tmp");
+                let temporary = with_suffix(path, ".tmp");
                 let write = || {
                     let mut options = OpenOptions::new();
                     let mut file =
@@ -132,12 +135,12 @@ fn perform(model: &Path, steps: &[Step]) -> io::Result<()> {
                 write().map_err(|error| {
                     // The temporary file may not exist.
                     let _ = fs::remove_file(&temporary);
-                    about("write", path, error)
+                    file_error("write", path, error)
                 })?;
             }
             Step::Remove(path) => match fs::remove_file(path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(about("remove", path, error));
+                    return Err(file_error("remove", path, error));
                 }
                 _ => {}
             },
@@ -146,12 +149,12 @@ fn perform(model: &Path, steps: &[Step]) -> io::Result<()> {
         let directory = model.parent().unwrap_or(Path::new("/"));
         File::open(directory)
             .and_then(|directory| directory.sync_all())
-            .map_err(|error| about("sync", directory, error))?;
+            .map_err(|error| file_error("sync", directory, error))?;
     }
     Ok(())
 }
 
-fn about(what: &str, path: &Path, error: io::Error) -> io::Error {
+fn file_error(what: &str, path: &Path, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("cannot {what} {}: {error}", path.display()))
 }
 
@@ -212,7 +215,7 @@ mod tests {
 
     /// A restart reads the written members. Symbolic links and file permissions are preserved.
     #[test]
-    fn what_is_written_is_read_at_the_next_start() {
+    fn written_members_are_read_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         let real = dir.path().join("real.cfg");

@@ -17,7 +17,7 @@ pub enum ConfigError {
         error: io::Error,
     },
     /// The settings are invalid. Lists every problem found.
-    #[error("{from}: {}", Listed(.problems))]
+    #[error("{from}: {}", ProblemList(.problems))]
     Invalid {
         /// Name of the file or other source of the settings.
         from: String,
@@ -46,7 +46,7 @@ enum Line {
     Whole,
 }
 
-struct Listed<'a>(&'a [Problem]);
+struct ProblemList<'a>(&'a [Problem]);
 
 impl Problem {
     pub fn new(source: &str, line: Option<u32>, text: String) -> Problem {
@@ -75,7 +75,7 @@ impl fmt::Display for Note {
     }
 }
 
-impl fmt::Display for Listed<'_> {
+impl fmt::Display for ProblemList<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.len() {
             1 => write!(f, "1 problem")?,

@@ -27,7 +27,7 @@ pub fn parse(bytes: &[u8]) -> Vec<Result<Entry, MalformedEscape>> {
     let text = decode(bytes);
     logical_lines(&text)
         .into_iter()
-        .filter(|line| !line.is_nothing())
+        .filter(|line| !line.is_lone_backslash())
         .map(|LogicalLine { first, text, .. }| {
             let (key, value) = split_key(&text);
             match (unescape(key), unescape(value)) {
@@ -45,7 +45,7 @@ pub fn without(bytes: &[u8], drop: impl Fn(&str) -> bool) -> Vec<u8> {
     let bytes = converted.as_deref().unwrap_or(bytes);
     let lines = logical_lines(&decode(bytes));
     let chosen = |line: &&LogicalLine| {
-        line.is_nothing() || unescape(split_key(&line.text).0).is_some_and(|key| drop(&key))
+        line.is_lone_backslash() || unescape(split_key(&line.text).0).is_some_and(|key| drop(&key))
     };
     let dropped: Vec<_> = lines.iter().filter(chosen).map(|line| line.first..=line.last).collect();
     let mut kept = Vec::with_capacity(bytes.len());
@@ -101,7 +101,7 @@ struct LogicalLine {
 
 impl LogicalLine {
     /// Whether this is a lone backslash at the end of the file.
-    fn is_nothing(&self) -> bool {
+    fn is_lone_backslash(&self) -> bool {
         self.open && self.text.is_empty()
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use ostler_types::member::ServerSpec;
 
-use self::message_groups::Alike;
+use self::message_groups::MessageGroups;
 use crate::java;
 use crate::model::{Loaded, ServerConfig};
 use crate::problem::{ConfigError, MAX_PROBLEMS_SHOWN, Note, Problem};
@@ -52,15 +52,15 @@ impl Origin {
 
 /// An unparsed setting and its source.
 #[derive(Clone, Debug)]
-pub(crate) struct Given {
+pub(crate) struct RawSetting {
     origin: Origin,
     key: String,
     value: String,
 }
 
-impl Given {
-    pub fn new(origin: Origin, key: impl Into<String>, value: impl Into<String>) -> Given {
-        Given { origin, key: key.into(), value: value.into() }
+impl RawSetting {
+    pub fn new(origin: Origin, key: impl Into<String>, value: impl Into<String>) -> RawSetting {
+        RawSetting { origin, key: key.into(), value: value.into() }
     }
 }
 
@@ -73,18 +73,18 @@ pub(crate) struct Reader<'a> {
     /// Set when some server lines could not be read.
     lacks_members: bool,
     /// Keyed by the name of the table row, or by the setting's own key for wildcard rows.
-    given: BTreeMap<String, Given>,
+    given: BTreeMap<String, RawSetting>,
     /// Settings without a row in the table.
-    unknown: Vec<Given>,
+    unknown: Vec<RawSetting>,
     problems: Vec<Problem>,
     notes: Vec<Note>,
-    asked: BTreeSet<&'static str>,
+    rows_read: BTreeSet<&'static str>,
     /// Rows that are normally refused but have no effect in this configuration.
     harmless: BTreeSet<&'static str>,
 }
 
 impl<'a> Reader<'a> {
-    pub fn new(source: &'a str, all: Vec<Given>, problems: Vec<Problem>) -> Reader<'a> {
+    pub fn new(source: &'a str, all: Vec<RawSetting>, problems: Vec<Problem>) -> Reader<'a> {
         let mut reader = Reader {
             source,
             dynamic: String::new(),
@@ -93,7 +93,7 @@ impl<'a> Reader<'a> {
             unknown: Vec::new(),
             problems,
             notes: Vec::new(),
-            asked: BTreeSet::new(),
+            rows_read: BTreeSet::new(),
             harmless: BTreeSet::new(),
         };
         for given in all {
@@ -118,7 +118,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Adds a line of the dynamic file, which may contain only membership settings.
-    pub(crate) fn add_dynamic(&mut self, given: Given) {
+    pub(crate) fn add_dynamic(&mut self, given: RawSetting) {
         match table::find(&given.key).map(|setting| setting.name) {
             Some("server.*" | "group.*" | "weight.*") => self.add(given),
             Some("version") => {
@@ -139,22 +139,22 @@ impl<'a> Reader<'a> {
     }
 
     /// Looks `given` up in the table and stores it.
-    fn add(&mut self, mut given: Given) {
+    fn add(&mut self, mut given: RawSetting) {
         let Some(setting) = table::find(&given.key) else {
             return self.add_unknown(given);
         };
         let name = if setting.prefix().is_some() { table::bare(&given.key) } else { setting.name };
         let name = name.to_owned();
         // Invalid admin server settings never prevent startup.
-        let is_vital = !matches!(setting.class, Class::NoEffect(_)) && !name.starts_with("admin.");
-        let counts = given.origin.line().is_some() && is_vital;
-        while let Some(slip) = common_mistakes::find(&given.value).filter(|_| counts) {
-            let behind = common_mistakes::left_behind(&name, &given.value);
-            let text = format!("{}: {}{behind}", assignment(&name, &given.value), slip.text);
-            let meant = slip.meant.to_owned();
+        let is_critical = !matches!(setting.class, Class::NoEffect(_)) && !name.starts_with("admin.");
+        let counts = given.origin.line().is_some() && is_critical;
+        while let Some(mistake) = common_mistakes::find(&given.value).filter(|_| counts) {
+            let behind = common_mistakes::stray_data_hint(&name, &given.value);
+            let text = format!("{}: {}{behind}", assignment(&name, &given.value), mistake.text);
+            let intended = mistake.intended.to_owned();
             self.problem_at(given.origin, text);
             // Continue with the intended value to avoid follow-up errors.
-            given.value = meant;
+            given.value = intended;
         }
         if let Some(earlier) = self.given.get(&name).map(|earlier| earlier.origin)
             && let Some(line) = earlier.line()
@@ -166,8 +166,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Stores an unknown setting. A misspelled server line is an error, because the ensemble would lack a server.
-    fn add_unknown(&mut self, given: Given) {
-        let line = table::near(&given.key).filter(|near| near.starts_with("server."));
+    fn add_unknown(&mut self, given: RawSetting) {
+        let line = table::suggest(&given.key).filter(|near| near.starts_with("server."));
         match line.filter(|_| ServerSpec::parse(&given.value).is_some()) {
             Some(line) => {
                 let text = format!("{}: unknown setting; did you mean {line}?", printable(&given.key));
@@ -179,13 +179,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Reports refused settings, and notes ignored settings whose value differs from Ostler's behaviour.
-    fn judge(&mut self, is_standalone: bool) {
-        let (mut refused, mut idle) = (Alike::default(), Alike::default());
-        let is_on = |given: &Given| given.value.eq_ignore_ascii_case("true");
+    fn check_classes(&mut self, is_standalone: bool) {
+        let (mut refused, mut idle) = (MessageGroups::default(), MessageGroups::default());
+        let is_on = |given: &RawSetting| given.value.eq_ignore_ascii_case("true");
         let has_admin = self.given.get("admin.enableServer").is_none_or(is_on);
         for (name, given) in &self.given {
-            let Some(setting) = table::find(name).filter(|setting| !setting.asks_for_nothing(&given.value))
-            else {
+            let Some(setting) = table::find(name).filter(|setting| !setting.is_no_op(&given.value)) else {
                 continue;
             };
             match setting.class {
@@ -194,9 +193,9 @@ impl<'a> Reader<'a> {
                     refused.add(given.origin, assignment(name, &given.value), format!("{why}; {instead}"));
                 }
                 Class::NoEffect(reason) => {
-                    let is_moot = is_standalone && table::is_for_ensembles(setting)
+                    let is_irrelevant = is_standalone && table::is_for_ensembles(setting)
                         || !has_admin && name.starts_with("admin.");
-                    if !is_moot {
+                    if !is_irrelevant {
                         idle.add(given.origin, name.clone(), reason.to_owned());
                     }
                 }
@@ -217,7 +216,7 @@ impl<'a> Reader<'a> {
         let more = unknown.len().saturating_sub(MAX_PROBLEMS_SHOWN);
         for given in unknown.iter().take(MAX_PROBLEMS_SHOWN) {
             let mut text = format!("{}: unknown setting, ignored", printable(&given.key));
-            if let Some(near) = table::near(&given.key) {
+            if let Some(near) = table::suggest(&given.key) {
                 text.push_str(&format!("; did you mean {near}?"));
             }
             self.note_at(given.origin, text);
@@ -229,7 +228,7 @@ impl<'a> Reader<'a> {
 
     /// Reports that `name` is missing, at the line of a likely misspelling if there is one.
     pub(crate) fn missing(&mut self, name: &'static str, expected: &str) {
-        let is_meant = |given: &Given| table::near(&given.key).as_deref() == Some(name);
+        let is_meant = |given: &RawSetting| table::suggest(&given.key).as_deref() == Some(name);
         match self.unknown.iter().find(|given| is_meant(given)) {
             Some(given) => {
                 let text = format!(
@@ -244,7 +243,7 @@ impl<'a> Reader<'a> {
 
     /// Reports server lines in the main file that belong in the dynamic file `file`.
     pub(crate) fn misplaced_members(&mut self, file: &str) {
-        let mut misplaced = Alike::default();
+        let mut misplaced = MessageGroups::default();
         for name in self.members() {
             let text = format!("{file}, which dynamicConfigFile names");
             misplaced.add(self.given[&name].origin, name, text);
@@ -256,7 +255,7 @@ impl<'a> Reader<'a> {
 
     /// Returns the configuration, or all recorded problems.
     pub fn finish(mut self, config: Option<ServerConfig>) -> Result<Loaded, ConfigError> {
-        self.judge(config.as_ref().is_some_and(ServerConfig::is_standalone));
+        self.check_classes(config.as_ref().is_some_and(ServerConfig::is_standalone));
         match config {
             Some(config) if self.problems.is_empty() => {
                 self.note_unknown();
@@ -272,8 +271,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the rows that were read, for comparison with the table.
     #[cfg(test)]
-    pub(crate) fn asked(&self) -> &BTreeSet<&'static str> {
-        &self.asked
+    pub(crate) fn rows_read(&self) -> &BTreeSet<&'static str> {
+        &self.rows_read
     }
 
     /// The names of all `server.N`, `group.N` and `weight.N` lines.
@@ -287,7 +286,7 @@ impl<'a> Reader<'a> {
 
     /// Returns the names and values given for a wildcard row such as `server.*`.
     pub fn all(&mut self, row: &'static str) -> Vec<(String, String)> {
-        self.asked.insert(row);
+        self.rows_read.insert(row);
         self.given_for(row)
     }
 
@@ -305,16 +304,16 @@ impl<'a> Reader<'a> {
 
     /// The value given for `name`, if any.
     pub fn text(&mut self, name: &'static str) -> Option<String> {
-        self.asked.insert(name);
+        self.rows_read.insert(name);
         self.given.get(name).map(|given| given.value.clone())
     }
 
     /// Formats all given settings, including unknown ones, one per line in file order. Omits secrets, and comments
     /// because they may contain secrets.
     pub fn shown(&self) -> String {
-        let mut all: Vec<&Given> = self.given.values().chain(&self.unknown).collect();
+        let mut all: Vec<&RawSetting> = self.given.values().chain(&self.unknown).collect();
         all.sort_by_key(|given| given.origin);
-        let line = |given: &&Given| match is_secret(&given.key) {
+        let line = |given: &&RawSetting| match is_secret(&given.key) {
             true => format!("{}=(hidden)\n", given.key),
             false => format!("{}={}\n", given.key, without_hashes(&given.value)),
         };
@@ -333,7 +332,7 @@ impl<'a> Reader<'a> {
             "true" => true,
             "false" => false,
             _ => {
-                self.wrong(name, &value, "true or false");
+                self.invalid(name, &value, "true or false");
                 false
             }
         }
@@ -344,7 +343,7 @@ impl<'a> Reader<'a> {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         let is_on = value.eq_ignore_ascii_case("true");
         if !is_on && !value.eq_ignore_ascii_case("false") {
-            self.counts_as(name, &value, "false", "only true enables it");
+            self.note_treated_as(name, &value, "false", "only true enables it");
         }
         is_on
     }
@@ -353,13 +352,13 @@ impl<'a> Reader<'a> {
     pub(crate) fn yes(&mut self, name: &'static str) -> bool {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         if !["yes", "no", "false"].contains(&value.as_str()) {
-            self.counts_as(name, &value, "no", "only yes enables it");
+            self.note_treated_as(name, &value, "no", "only yes enables it");
         }
         value == "yes"
     }
 
     /// Notes that `value` is interpreted as `counted`, as in ZooKeeper.
-    fn counts_as(&mut self, name: &'static str, value: &str, counted: &str, why: &str) {
+    fn note_treated_as(&mut self, name: &'static str, value: &str, counted: &str, why: &str) {
         self.note(
             name,
             format!("{} is treated as {counted}, as in ZooKeeper: {why}", assignment(name, value)),
@@ -370,7 +369,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn hours(&mut self, name: &'static str) -> Duration {
         let value = self.text(name).unwrap_or_else(|| default(name).to_owned());
         java::hours(&value).unwrap_or_else(|| {
-            self.wrong(name, &value, "a whole number of hours, or one with a unit, as in 30m or 1d");
+            self.invalid(name, &value, "a whole number of hours, or one with a unit, as in 30m or 1d");
             Duration::ZERO
         })
     }
@@ -400,7 +399,7 @@ impl<'a> Reader<'a> {
         let value = self.text(name)?;
         let number = java::decode(&value);
         if number.is_none() {
-            self.counts_as(name, &value, default(name), "not a number");
+            self.note_treated_as(name, &value, default(name), "not a number");
             return None;
         }
         self.in_range(name, &value, number, range)
@@ -429,7 +428,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reports an invalid value of `name`.
-    pub fn wrong(&mut self, name: &str, value: &str, expected: impl Display) {
+    pub fn invalid(&mut self, name: &str, value: &str, expected: impl Display) {
         self.problem(name, format!("{}: expected {expected}", assignment(name, value)));
     }
 
@@ -457,7 +456,7 @@ impl<'a> Reader<'a> {
         if number.is_none() {
             let unit = table::find(name).map_or("", |setting| setting.unit);
             let expected = format!("a whole number from {} to {} ({unit})", range.start(), range.end());
-            self.wrong(name, value, expected);
+            self.invalid(name, value, expected);
         }
         number
     }
@@ -530,8 +529,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_given_is_shown_without_secrets() {
-        let given = |line, key: &str, value: &str| Given::new(Origin::Line(line), key, value);
+    fn given_settings_are_shown_without_secrets() {
+        let given = |line, key: &str, value: &str| RawSetting::new(Origin::Line(line), key, value);
         let all = vec![
             given(3, "ssl.keyStore.password", "hunter2"),
             given(2, "ostler.admins", "ip:::1, digest:ann:D/InIHSb7yEE=,sasl:bob"),

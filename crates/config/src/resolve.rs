@@ -19,7 +19,7 @@ use ostler_tree::acl;
 use ostler_types::Perms;
 use ostler_types::member::{ClientAddress, is_everywhere};
 
-pub(crate) use self::ensemble::Around;
+pub(crate) use self::ensemble::ResolveContext;
 use crate::model::*;
 use crate::reader::{Reader, common_mistakes, printable};
 use crate::{ListenAddress, Whitelist, Word, java};
@@ -37,14 +37,14 @@ const MAX_SEGMENT_KIB: i64 = 1 << 20;
 const MIN_SEGMENT_KIB: i64 = 64;
 
 /// The address that an empty host resolves to, as in Java.
-const THIS_MACHINE: &str = "127.0.0.1";
+const LOOPBACK: &str = "127.0.0.1";
 
 /// Reads every honoured setting. If the configuration is invalid, the reader has recorded problems and the result may
 /// be `None`.
-pub(crate) fn resolve(reader: &mut Reader, around: &Around<'_>) -> Option<ServerConfig> {
+pub(crate) fn resolve(reader: &mut Reader, context: &ResolveContext<'_>) -> Option<ServerConfig> {
     let reconfig_enabled = reader.switch("reconfigEnabled");
     let standalone_enabled = reader.switch("standaloneEnabled");
-    let ensemble = ensemble::resolve(reader, around, standalone_enabled && !reconfig_enabled);
+    let ensemble = ensemble::resolve(reader, context, standalone_enabled && !reconfig_enabled);
     let client = client_address(reader, ensemble.as_ref().map(Option::as_ref)).ok();
     let read_only_mode = reader.system_switch("readonlymode.enabled");
     let secure = secure_address(reader);
@@ -181,15 +181,15 @@ fn host(reader: &mut Reader, name: &'static str) -> Result<Option<String>, Repor
     let Some(text) = reader.text(name) else { return Ok(None) };
     if text.is_empty() {
         let text = format!(
-            "{name} is empty, which means {THIS_MACHINE}, as in ZooKeeper: remote clients cannot connect; \
+            "{name} is empty, which means {LOOPBACK}, as in ZooKeeper: remote clients cannot connect; \
              remove the line to listen on every interface"
         );
         reader.note(name, text);
-        return Ok(Some(THIS_MACHINE.to_owned()));
+        return Ok(Some(LOOPBACK.to_owned()));
     }
     let bare = text.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(&text);
     if bare.is_empty() || bare.contains(|c: char| c.is_whitespace() || "/[]".contains(c)) {
-        reader.wrong(name, &text, "a host name or an address");
+        reader.invalid(name, &text, "a host name or an address");
         return Err(Reported);
     }
     Ok((!is_everywhere(bare)).then(|| bare.to_owned()))
@@ -311,10 +311,10 @@ fn is_same(one: &Path, other: &Path) -> bool {
 fn directory(reader: &mut Reader, name: &'static str) -> Option<PathBuf> {
     let path = reader.text(name).filter(|path| !path.is_empty())?;
     if path.contains('\0') {
-        reader.wrong(name, &path, "a path without a NUL character");
-    } else if let Some(slip) = common_mistakes::path(&path) {
-        let behind = common_mistakes::left_behind(name, &path);
-        reader.problem(name, format!("{name}={}: {slip}{behind}", printable(&path)));
+        reader.invalid(name, &path, "a path without a NUL character");
+    } else if let Some(mistake) = common_mistakes::path(&path) {
+        let behind = common_mistakes::stray_data_hint(name, &path);
+        reader.problem(name, format!("{name}={}: {mistake}{behind}", printable(&path)));
     }
     Some(PathBuf::from(path))
 }
@@ -371,7 +371,7 @@ fn records(reader: &mut Reader) -> RecordsConfig {
     {
         match acl::parse_entry(entry, Perms::ADMIN) {
             Some(admin) => admins.push(admin),
-            None => reader.wrong(
+            None => reader.invalid(
                 name,
                 entry,
                 "digest:USER:HASH, sasl:USER, x509:NAME, ip:ADDRESS, ip:ADDRESS/BITS or world:anyone",
@@ -451,7 +451,7 @@ fn memory_limit(reader: &mut Reader) -> MemoryLimit {
             NonZeroU64::new(bytes).map_or(MemoryLimit::None, MemoryLimit::AtMost)
         }
         _ => {
-            reader.wrong(
+            reader.invalid(
                 name,
                 &text,
                 "a number of bytes, or with a unit, as in 512M or 2G; at least 32M, or 0 for no limit",
@@ -468,7 +468,7 @@ fn peer_versions(reader: &mut Reader) -> Option<RangeInclusive<u16>> {
         text.split_once("..").and_then(|(oldest, newest)| Some(oldest.parse().ok()?..=newest.parse().ok()?));
     let range = range.filter(|range| !range.is_empty());
     if range.is_none() {
-        reader.wrong(name, &text, "OLDEST..NEWEST, two version numbers from 0 to 65535");
+        reader.invalid(name, &text, "OLDEST..NEWEST, two version numbers from 0 to 65535");
     }
     range
 }
@@ -506,7 +506,7 @@ fn digest_auth(reader: &mut Reader) -> Option<DigestAuth> {
         None => DigestAlgorithm::Sha1,
         Some(name) => DigestAlgorithm::from_name(&name).unwrap_or_else(|| {
             let known = DigestAlgorithm::ALL.map(DigestAlgorithm::name).join(", ");
-            reader.wrong("DigestAuthenticationProvider.digestAlg", &name, format!("one of {known}"));
+            reader.invalid("DigestAuthenticationProvider.digestAlg", &name, format!("one of {known}"));
             DigestAlgorithm::Sha1
         }),
     };
@@ -514,7 +514,7 @@ fn digest_auth(reader: &mut Reader) -> Option<DigestAuth> {
     let super_digest = reader.text(name).and_then(|text| {
         let digest = SuperDigest::new(&text);
         if digest.is_none() {
-            reader.wrong(name, &text, "user:base64 of the hash of user:password");
+            reader.invalid(name, &text, "user:base64 of the hash of user:password");
         }
         digest
     });
@@ -542,7 +542,7 @@ fn metrics(reader: &mut Reader) -> Option<MetricsConfig> {
                 MetricsConfig::NULL_PROVIDER,
                 MetricsConfig::PROMETHEUS_PROVIDER,
             ];
-            reader.wrong(name, &class, format!("one of {}", known.join(", ")));
+            reader.invalid(name, &class, format!("one of {}", known.join(", ")));
         }
     }
     for name in ["metricsProvider.httpHost", "metricsProvider.httpPort", "metricsProvider.exportJvmInfo"] {

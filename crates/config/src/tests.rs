@@ -7,7 +7,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use serde_json::json;
 
-use crate::reader::{Given, Origin, Reader};
+use crate::reader::{Origin, RawSetting, Reader};
 use crate::*;
 use crate::{Whitelist, Word};
 
@@ -342,7 +342,7 @@ fn metrics_are_published_if_asked_for() {
 }
 
 #[test]
-fn files_that_are_none_are_refused() {
+fn non_configuration_files_are_refused() {
     let missing = read_file(Path::new("/nonexistent/zoo.cfg"), &Overrides::default()).unwrap_err();
     assert!(matches!(missing, ConfigError::Unreadable { .. }), "{missing}");
     assert!(missing.to_string().starts_with("cannot read the configuration file /nonexistent/zoo.cfg: "));
@@ -362,7 +362,7 @@ fn settings(loaded: Loaded) -> ServerConfig {
 }
 
 #[test]
-fn settings_that_nobody_knows_are_passed_over_with_a_warning_each() {
+fn unknown_settings_are_ignored_with_a_warning_each() {
     let loaded = with("adminPort=9990\njaasLoginRenew=3600000\nmaxClientConns=7");
     assert_eq!(settings(loaded.clone()), settings(with("")));
     assert_eq!(
@@ -435,7 +435,7 @@ fn the_memory_limit_has_units_and_a_least_value() {
 }
 
 #[test]
-fn what_is_no_part_of_a_value_is_named_and_nothing_else() {
+fn quotes_and_comments_in_values_cause_one_error() {
     for (lines, expected) in [
         (
             "dataDir=\"/var/lib/zookeeper\"\nclientPort=1",
@@ -488,16 +488,16 @@ fn client_addresses_are_those_of_zookeeper() {
 #[test]
 fn every_honoured_setting_is_read_and_no_other() {
     let given = [("dataDir", "/d"), ("clientPort", "1")];
-    let given = given.map(|(key, value)| Given::new(Origin::BuiltIn, key, value)).into();
+    let given = given.map(|(key, value)| RawSetting::new(Origin::BuiltIn, key, value)).into();
     let mut reader = Reader::new("zoo.cfg", given, Vec::new());
     let read: ReadFile<'_> = &|_| unreachable!("there are no server lines");
-    resolve::resolve(&mut reader, &Around { read, config_file: None, server_id: None }).unwrap();
+    resolve::resolve(&mut reader, &ResolveContext { read, config_file: None, server_id: None }).unwrap();
     let honoured: BTreeSet<_> = sections()
         .flat_map(|(_, rows)| rows)
         .filter(|row| row.class == Class::Honoured)
         .map(|row| row.name)
         .collect();
-    assert_eq!(*reader.asked(), honoured);
+    assert_eq!(*reader.rows_read(), honoured);
 }
 
 /// The defaults in the table are the real ones, and all settings in use can be printed.

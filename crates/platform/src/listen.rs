@@ -15,7 +15,7 @@ use crate::address::ListenAddress;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot listen on {address}{}: {source}; {}{}",
-    port_use.purpose(), remedy(*port_use, source), other_number(*member, source)
+    port_use.purpose(), remedy(*port_use, source), myid_hint(*member, source)
 )]
 pub struct ListenError {
     port_use: PortUse,
@@ -96,7 +96,7 @@ fn remedy(port_use: PortUse, error: &Error) -> String {
 }
 
 /// Returns a hint about `myid`: a copied one makes a server bind the addresses of another server.
-fn other_number(member: Option<ServerId>, error: &Error) -> String {
+fn myid_hint(member: Option<ServerId>, error: &Error) -> String {
     match (member, error.kind()) {
         (Some(id), ErrorKind::AddrInUse | ErrorKind::AddrNotAvailable) => format!(
             ". Also check that this is server {id}, as set by myid in dataDir or --id: if myid was copied \
@@ -107,11 +107,11 @@ fn other_number(member: Option<ServerId>, error: &Error) -> String {
 }
 
 /// Time between two attempts to listen.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of attempts between two warnings.
-const REMIND: u32 = 10;
+const WARN_EVERY: u32 = 10;
 /// Retries for port 0: the port that the system chose for one address may be in use at the next.
-const CHOICES: u32 = 16;
+const ANY_PORT_RETRIES: u32 = 16;
 
 /// Opens a non-blocking listener with the given `backlog` at every address of the host. If the name does not resolve or
 /// the address is not available yet, makes up to `attempts` attempts.
@@ -123,16 +123,16 @@ pub fn bind(
 ) -> Result<Vec<TcpListener>, ListenError> {
     let mut tried = 0;
     loop {
-        let (source, may_come) = match bind_all(address, backlog) {
+        let (source, is_retryable) = match bind_all(address, backlog) {
             Ok(listeners) => return Ok(listeners),
-            Err(Failure::NotHere(source)) => (source, true),
+            Err(Failure::Unavailable(source)) => (source, true),
             Err(Failure::Other(source)) => (source, false),
         };
         tried += 1;
-        if !may_come || attempts.is_some_and(|most| tried >= most.get()) {
+        if !is_retryable || attempts.is_some_and(|most| tried >= most.get()) {
             return Err(ListenError { port_use, address: address.to_string(), source, member: None });
         }
-        if tried % REMIND == 1 {
+        if tried % WARN_EVERY == 1 {
             tracing::warn!(
                 %address,
                 error = %source,
@@ -141,7 +141,7 @@ pub fn bind(
                  unlimited)"
             );
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_INTERVAL);
     }
 }
 
@@ -149,17 +149,17 @@ pub fn bind(
 #[derive(Debug)]
 enum Failure {
     /// The name does not resolve, or none of its addresses is local.
-    NotHere(Error),
+    Unavailable(Error),
     Other(Error),
 }
 
 fn bind_all(address: &ListenAddress, backlog: i32) -> Result<Vec<TcpListener>, Failure> {
     let Some(host) = &address.host else {
-        return everywhere(address.port, backlog).map(|listener| vec![listener]).map_err(Failure::Other);
+        return bind_wildcard(address.port, backlog).map(|listener| vec![listener]).map_err(Failure::Other);
     };
     let found: BTreeSet<SocketAddr> =
-        (host.as_str(), address.port).to_socket_addrs().map_err(Failure::NotHere)?.collect();
-    let mut choices = CHOICES;
+        (host.as_str(), address.port).to_socket_addrs().map_err(Failure::Unavailable)?.collect();
+    let mut choices = ANY_PORT_RETRIES;
     loop {
         match bind_each(&found, backlog) {
             Err(Failure::Other(error))
@@ -175,7 +175,7 @@ fn bind_all(address: &ListenAddress, backlog: i32) -> Result<Vec<TcpListener>, F
 /// Listens on the same port at each usable address. The port must be free at all of them.
 fn bind_each(addresses: &BTreeSet<SocketAddr>, backlog: i32) -> Result<Vec<TcpListener>, Failure> {
     let mut listeners: Vec<TcpListener> = Vec::new();
-    let mut failed = Failure::NotHere(Error::new(ErrorKind::NotFound, "the host has no address"));
+    let mut failed = Failure::Unavailable(Error::new(ErrorKind::NotFound, "the host has no address"));
     for &address in addresses {
         let mut address = address;
         if let Some(first) = listeners.first() {
@@ -184,7 +184,7 @@ fn bind_each(addresses: &BTreeSet<SocketAddr>, backlog: i32) -> Result<Vec<TcpLi
         match open(address, true, backlog) {
             Ok(listener) => listeners.push(listener),
             Err(error) if error.kind() == ErrorKind::AddrInUse => return Err(Failure::Other(error)),
-            Err(error) if is_not_here(&error) => failed = Failure::NotHere(error),
+            Err(error) if is_unavailable(&error) => failed = Failure::Unavailable(error),
             Err(error) => failed = Failure::Other(error),
         }
     }
@@ -192,7 +192,7 @@ fn bind_each(addresses: &BTreeSet<SocketAddr>, backlog: i32) -> Result<Vec<TcpLi
 }
 
 /// Opens a dual-stack socket if IPv6 is available, and otherwise an IPv4 socket.
-fn everywhere(port: u16, backlog: i32) -> Result<TcpListener, Error> {
+fn bind_wildcard(port: u16, backlog: i32) -> Result<TcpListener, Error> {
     match open(SocketAddr::from(([0u16; 8], port)), false, backlog) {
         Err(error) if error.kind() != ErrorKind::AddrInUse => {
             open(SocketAddr::from(([0u8; 4], port)), false, backlog)
@@ -202,7 +202,7 @@ fn everywhere(port: u16, backlog: i32) -> Result<TcpListener, Error> {
 }
 
 /// Whether this machine lacks the address, or its whole family.
-fn is_not_here(error: &Error) -> bool {
+fn is_unavailable(error: &Error) -> bool {
     let no_family = rustix::io::Errno::AFNOSUPPORT.raw_os_error();
     error.kind() == ErrorKind::AddrNotAvailable || error.raw_os_error() == Some(no_family)
 }
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_there_is_said_with_the_settings_to_correct() {
+    fn an_unavailable_address_is_reported_with_its_settings() {
         let refused = listen(Some("192.0.2.1"), 1).unwrap_err().to_string();
         assert!(refused.starts_with("cannot listen on 192.0.2.1:1: "), "{refused}");
         assert!(

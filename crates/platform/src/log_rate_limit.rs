@@ -13,38 +13,38 @@ const PERIOD: Duration = Duration::from_secs(60);
 pub struct Line {
     text: &'static str,
     /// Maximum number written per [`PERIOD`].
-    most: u32,
+    limit: u32,
     is_warning: bool,
 }
 
 impl Line {
     /// A warning, such as about a refused peer. A few lines are enough to identify the source.
     pub const fn warning(text: &'static str) -> Line {
-        Line { text, most: 5, is_warning: true }
+        Line { text, limit: 5, is_warning: true }
     }
 
     /// An ordinary event. The limit is high, so that every line is kept at normal rates.
     pub const fn event(text: &'static str) -> Line {
-        Line { text, most: 100, is_warning: false }
+        Line { text, limit: 100, is_warning: false }
     }
 }
 
 /// Returns the text if the line is to be written now, and counts it otherwise.
 pub fn due(line: Line) -> Option<&'static str> {
     // Tests run many servers in one process and expect the lines of each.
-    (cfg!(test) || REPEATS.is_due(line, Instant::now())).then_some(line.text)
+    (cfg!(test) || LIMITER.is_due(line, Instant::now())).then_some(line.text)
 }
 
 /// Writes the pending summaries. Called when logging shuts down.
 pub fn finish() {
-    let counts = REPEATS.take(|_| true);
-    counts.iter().for_each(|count| count.tell(Instant::now()));
+    let counts = LIMITER.take(|_| true);
+    counts.iter().for_each(|count| count.report(Instant::now()));
 }
 
-static REPEATS: Repeats = Repeats { state: Mutex::new(State::new()), changed: Condvar::new() };
+static LIMITER: RateLimiter = RateLimiter { state: Mutex::new(State::new()), changed: Condvar::new() };
 
 /// Counts of written and suppressed lines, by kind.
-struct Repeats {
+struct RateLimiter {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -52,19 +52,19 @@ struct Repeats {
 struct State {
     kinds: BTreeMap<Line, Count>,
     /// Set once the thread that writes summaries is running.
-    has_teller: bool,
+    has_reporter: bool,
 }
 
 #[derive(Clone, Copy)]
 struct Count {
     since: Instant,
     written: u32,
-    left_out: u64,
+    suppressed: u64,
 }
 
 /// A summary of the suppressed lines of one kind.
 #[derive(Debug, PartialEq, Eq)]
-struct LeftOut {
+struct Suppressed {
     line: Line,
     lines: u64,
     since: Instant,
@@ -72,19 +72,19 @@ struct LeftOut {
 
 impl State {
     const fn new() -> State {
-        State { kinds: BTreeMap::new(), has_teller: false }
+        State { kinds: BTreeMap::new(), has_reporter: false }
     }
 }
 
-impl Repeats {
+impl RateLimiter {
     fn is_due(&'static self, line: Line, now: Instant) -> bool {
         if self.count(line, now) {
             return true;
         }
         let mut state = self.state();
-        if !state.has_teller {
+        if !state.has_reporter {
             // If the thread cannot start, `finish` writes the summaries.
-            state.has_teller = crate::side_task::spawn("repeats", || self.tell_for_ever()).is_ok();
+            state.has_reporter = crate::side_task::spawn("repeats", || self.report_loop()).is_ok();
         }
         self.changed.notify_all();
         false
@@ -93,37 +93,37 @@ impl Repeats {
     /// Counts a line, and returns whether it is within the limit.
     fn count(&self, line: Line, now: Instant) -> bool {
         let mut state = self.state();
-        let count = state.kinds.entry(line).or_insert(Count { since: now, written: 0, left_out: 0 });
+        let count = state.kinds.entry(line).or_insert(Count { since: now, written: 0, suppressed: 0 });
         // A new window starts only after the pending summary is written.
-        if count.left_out == 0 && now.saturating_duration_since(count.since) >= PERIOD {
-            *count = Count { since: now, written: 0, left_out: 0 };
+        if count.suppressed == 0 && now.saturating_duration_since(count.since) >= PERIOD {
+            *count = Count { since: now, written: 0, suppressed: 0 };
         }
-        let is_due = count.written < line.most;
+        let is_due = count.written < line.limit;
         if is_due {
             count.written += 1;
         } else {
-            count.left_out += 1;
+            count.suppressed += 1;
         }
         is_due
     }
 
     /// Removes and returns the summaries whose window start satisfies `began`. This resets their limits.
-    fn take(&self, began: impl Fn(Instant) -> bool) -> Vec<LeftOut> {
-        let is_over = |_: &Line, count: &mut Count| count.left_out > 0 && began(count.since);
+    fn take(&self, began: impl Fn(Instant) -> bool) -> Vec<Suppressed> {
+        let is_over = |_: &Line, count: &mut Count| count.suppressed > 0 && began(count.since);
         let over = self.state().kinds.extract_if(.., is_over).collect::<Vec<_>>();
         over.into_iter()
-            .map(|(line, Count { since, left_out, .. })| LeftOut { line, lines: left_out, since })
+            .map(|(line, Count { since, suppressed, .. })| Suppressed { line, lines: suppressed, since })
             .collect()
     }
 
-    fn tell_for_ever(&self) {
+    fn report_loop(&self) {
         loop {
             let now = Instant::now();
-            for left_out in self.take(|since| now.saturating_duration_since(since) >= PERIOD) {
-                left_out.tell(now);
+            for suppressed in self.take(|since| now.saturating_duration_since(since) >= PERIOD) {
+                suppressed.report(now);
             }
             let state = self.state();
-            let waiting = state.kinds.values().filter(|count| count.left_out > 0);
+            let waiting = state.kinds.values().filter(|count| count.suppressed > 0);
             let pause = waiting.map(|count| PERIOD.saturating_sub(count.since.elapsed())).min();
             // With nothing suppressed, sleep until notified.
             let pause = pause.unwrap_or(Duration::MAX);
@@ -137,9 +137,9 @@ impl Repeats {
     }
 }
 
-impl LeftOut {
-    fn tell(&self, now: Instant) {
-        let LeftOut { line: Line { text, is_warning, .. }, lines, since } = self;
+impl Suppressed {
+    fn report(&self, now: Instant) {
+        let Suppressed { line: Line { text, is_warning, .. }, lines, since } = self;
         let seconds = now.saturating_duration_since(*since).as_secs().max(1);
         if *is_warning {
             tracing::warn!("{lines} more like this in the last {seconds} s: {text}");
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_first_lines_are_written_and_the_others_counted() {
-        let repeats = Repeats { state: Mutex::new(State::new()), changed: Condvar::new() };
+        let repeats = RateLimiter { state: Mutex::new(State::new()), changed: Condvar::new() };
         let start = Instant::now();
         let line = Line::warning("refused");
         let written = |line, at| (0..3_000).filter(|_| repeats.count(line, at)).count();
@@ -164,15 +164,15 @@ mod tests {
         // The summary is written first, however late.
         assert_eq!(written(line, start + PERIOD), 0);
         assert_eq!(repeats.take(|since| since < start), []);
-        let left_out = |line, lines| LeftOut { line, lines, since: start };
+        let suppressed = |line, lines| Suppressed { line, lines, since: start };
         let told = repeats.take(|since| since <= start);
-        assert_eq!(told, [left_out(Line::warning("other"), 2_995), left_out(line, 5_995)]);
+        assert_eq!(told, [suppressed(Line::warning("other"), 2_995), suppressed(line, 5_995)]);
         assert_eq!(written(line, start + PERIOD), 5);
     }
 
     #[test]
-    fn what_is_rare_is_always_written() {
-        let repeats = Repeats { state: Mutex::new(State::new()), changed: Condvar::new() };
+    fn rare_lines_are_always_written() {
+        let repeats = RateLimiter { state: Mutex::new(State::new()), changed: Condvar::new() };
         let start = Instant::now();
         assert!((0..100).all(|at| repeats.count(Line::warning("rare"), start + at * PERIOD / 4)));
         assert_eq!(repeats.take(|_| true), []);

@@ -88,7 +88,7 @@ impl fmt::Display for LogLevels {
 }
 
 /// Capacity of the queue in lines, a few megabytes. Further lines are dropped.
-const WAITING_LINES: usize = 16_384;
+const QUEUE_LINES: usize = 16_384;
 
 /// Counts the lines dropped by this process.
 static DROPPED: OnceLock<ErrorCounter> = OnceLock::new();
@@ -102,9 +102,9 @@ static WRITER: Mutex<Option<WorkerGuard>> = Mutex::new(None);
 pub fn start(format: LogFormat, levels: &LogLevels) -> Result<(), AlreadyLogging> {
     let (writer, guard) = NonBlockingBuilder::default()
         .lossy(true)
-        .buffered_lines_limit(WAITING_LINES)
+        .buffered_lines_limit(QUEUE_LINES)
         .thread_name("ostler-logging")
-        .finish(Output { to: io::stderr(), format, told: 0 });
+        .finish(Output { to: io::stderr(), format, reported: 0 });
     let counter = writer.error_counter();
     let layer: Box<dyn Layer<Registry> + Send + Sync> = match format {
         LogFormat::Text => Box::new(
@@ -142,19 +142,19 @@ struct Output<W> {
     to: W,
     format: LogFormat,
     /// Dropped lines already reported.
-    told: usize,
+    reported: usize,
 }
 
 impl<W: Write> Write for Output<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let dropped = DROPPED.get().map_or(0, ErrorCounter::dropped_lines);
-        if dropped > self.told {
+        if dropped > self.reported {
             // This warning goes through the queue too. If it is dropped, the next one counts it.
             tracing::warn!(
-                lines = dropped - self.told,
+                lines = dropped - self.reported,
                 "log lines were dropped: standard error is not being read fast enough"
             );
-            self.told = dropped;
+            self.reported = dropped;
         }
         match self.format {
             LogFormat::Text => self.to.write(bytes),
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!(line.matches(r"a\r\nforged").count(), 2, "{line:?}");
         assert!(!line.trim_end().contains(char::is_control), "{line:?}");
 
-        let mut json = Output { to: Vec::new(), format: LogFormat::Json, told: 0 };
+        let mut json = Output { to: Vec::new(), format: LogFormat::Json, reported: 0 };
         json.write_all("{\"a\":\"\u{9b}\"}\n".as_bytes()).unwrap();
         assert_eq!(json.to, b"{\"a\":\"\\u009b\"}\n");
     }

@@ -13,10 +13,10 @@ const LONGEST_NOTICE: Duration = Duration::from_secs(30 * 86_400);
 
 /// The expiry of the current certificate for each kind of peer.
 #[derive(Debug, Default)]
-pub struct CertificateEnds(Mutex<BTreeMap<&'static str, Shown>>);
+pub struct CertificateEnds(Mutex<BTreeMap<&'static str, Expiry>>);
 
 #[derive(Debug)]
-struct Shown {
+struct Expiry {
     subject: String,
     ends: SystemTime,
     /// Time of the first warning.
@@ -36,20 +36,20 @@ impl CertificateEnds {
     fn add(&self, peers: &'static str, certificate: &CertificateInfo, ends: SystemTime) {
         let life = ends.duration_since(certificate.begins).unwrap_or_default();
         let warn_from = ends.checked_sub(LONGEST_NOTICE.min(life / 4)).unwrap_or(ends);
-        let shown = Shown { subject: certificate.subject.clone(), ends, warn_from, next: warn_from };
-        self.0.lock().insert(peers, shown);
+        let expiry = Expiry { subject: certificate.subject.clone(), ends, warn_from, next: warn_from };
+        self.0.lock().insert(peers, expiry);
     }
 
     /// Returns the seconds until the earliest expiry, negative if it has passed. `None` if there are no certificates.
     pub fn seconds_left(&self, now: SystemTime) -> Option<i64> {
-        self.0.lock().values().map(|shown| seconds_between(now, shown.ends)).min()
+        self.0.lock().values().map(|expiry| seconds_between(now, expiry.ends)).min()
     }
 
     /// Like [`seconds_left`](Self::seconds_left), but only for certificates within their warning period.
     pub fn seconds_left_if_few(&self, now: SystemTime) -> Option<i64> {
-        let shown = self.0.lock();
-        let due = shown.values().filter(|shown| shown.warn_from <= now);
-        due.map(|shown| seconds_between(now, shown.ends)).min()
+        let expiry = self.0.lock();
+        let due = expiry.values().filter(|expiry| expiry.warn_from <= now);
+        due.map(|expiry| seconds_between(now, expiry.ends)).min()
     }
 
     /// Warns once a day about certificates that expire soon. Call it every few seconds.
@@ -77,10 +77,10 @@ impl CertificateEnds {
 
     fn take_due(&self, now: SystemTime) -> Vec<(&'static str, String, i64)> {
         let mut all = self.0.lock();
-        let due = all.iter_mut().filter(|(_, shown)| shown.next <= now);
-        due.map(|(peers, shown)| {
-            shown.next = now + DAY;
-            (*peers, shown.subject.clone(), seconds_between(now, shown.ends))
+        let due = all.iter_mut().filter(|(_, expiry)| expiry.next <= now);
+        due.map(|(peers, expiry)| {
+            expiry.next = now + DAY;
+            (*peers, expiry.subject.clone(), seconds_between(now, expiry.ends))
         })
         .collect()
     }
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_is_told_in_good_time_and_again_each_day() {
+    fn expiry_warnings_start_early_and_repeat_daily() {
         let day = |day: u32| SystemTime::UNIX_EPOCH + day * DAY;
         let ends = CertificateEnds::default();
         assert_eq!(ends.seconds_left(day(1)), None);

@@ -5,7 +5,7 @@ use ostler_config::ServerConfig;
 use ostler_runtime::disk::snapshot_download;
 
 /// Standard streams, listeners, pollers and wakers of the permanent threads, and directory locks.
-const OWN: usize = 32;
+const FIXED: usize = 32;
 /// Poller and waker.
 const PER_WORKER: usize = 2;
 /// The current, next and preallocating segments, an old segment, and their directory.
@@ -17,21 +17,23 @@ const PER_SERVER: usize = 4;
 /// Ensemble size to reserve for, so that the ensemble can grow without a restart of this server.
 const SERVERS: usize = 9;
 /// A capacity below this many clients causes a warning at startup.
-const FEW: usize = 1_000;
+const LOW_CAPACITY: usize = 1_000;
 
 /// Returns the number of descriptors available to clients; `None` if there is no limit.
 pub(crate) fn for_clients(config: &ServerConfig, workers: usize) -> Option<usize> {
     let limit = usize::try_from(ostler_platform::open_files::limit()?).unwrap_or(usize::MAX);
-    let places = places(limit, reserve(config, workers));
-    if places < FEW || config.listen.max_connections.is_some_and(|max| places < max.get() as usize) {
+    let capacity = capacity(limit, reserve(config, workers));
+    if capacity < LOW_CAPACITY
+        || config.listen.max_connections.is_some_and(|max| capacity < max.get() as usize)
+    {
         tracing::warn!(
             limit,
-            clients = places,
+            clients = capacity,
             "the open file limit allows only a few client connections; raise the hard limit (ulimit -Hn, \
              LimitNOFILE= of a systemd unit, --ulimit nofile= of a container)"
         );
     }
-    Some(places)
+    Some(capacity)
 }
 
 /// Descriptors reserved for everything but clients.
@@ -43,11 +45,11 @@ fn reserve(config: &ServerConfig, workers: usize) -> usize {
             + 2 * (ostler_peers::TRANSFERS + ostler_peers::QUESTIONS)
             + PER_SERVER * ensemble.servers.len().max(SERVERS)
     });
-    OWN + PER_WORKER * workers + LOG + SNAPSHOTS + snapshot_download::OPEN_FILES + http + servers
+    FIXED + PER_WORKER * workers + LOG + SNAPSHOTS + snapshot_download::OPEN_FILES + http + servers
 }
 
 /// Clients get at least a quarter of a very low limit, since the whole reserve is rarely needed.
-fn places(limit: usize, reserve: usize) -> usize {
+fn capacity(limit: usize, reserve: usize) -> usize {
     limit.saturating_sub(reserve).max(limit / 4)
 }
 
@@ -58,11 +60,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_leave_what_the_log_and_other_servers_need() {
+    fn descriptors_are_reserved_for_the_log_and_peers() {
         let config = standalone_default(&Overrides::default()).unwrap().config;
         let reserve = reserve(&config, 8);
-        assert!((OWN + LOG..128).contains(&reserve), "{reserve}");
-        assert_eq!(places(1_024, reserve), 1_024 - reserve);
-        assert_eq!(places(64, reserve), 16);
+        assert!((FIXED + LOG..128).contains(&reserve), "{reserve}");
+        assert_eq!(capacity(1_024, reserve), 1_024 - reserve);
+        assert_eq!(capacity(64, reserve), 16);
     }
 }

@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_start_message_says_how_servers_talk_to_each_other() {
+    fn the_start_message_shows_peer_encryption() {
         let message = |lines: &str| {
             let servers = "server.1=a:1:2;3\nserver.2=b:1:2;3";
             let stores = "ssl.quorum.keyStore.location=/k.pem\nssl.quorum.trustStore.location=/t.pem";

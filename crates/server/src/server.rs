@@ -59,13 +59,13 @@ use ostler_runtime::session_log::ReplayProgress;
 use ostler_storage::{Identity, Obstacle};
 use parking_lot::Mutex;
 
-use self::core::{Channels, Consensus, Past};
-use self::disk::Disk;
+use self::core::{Channels, Consensus, RecoveredState};
+use self::disk::DiskWriters;
 use self::ports::{Addresses, Ports};
 use self::reporting::Reporting;
-use self::secure::Secure;
+use self::secure::TlsParts;
 use self::shared::{Access, Shared};
-use self::web::Web;
+use self::web::HttpPorts;
 use self::workers::Workers;
 use crate::super_user;
 
@@ -133,7 +133,7 @@ pub struct Server {
     super_file: Option<PathBuf>,
     acceptor: AcceptorHandle,
     acceptor_thread: Option<JoinHandle<()>>,
-    web: Option<Web>,
+    web: Option<HttpPorts>,
     workers: Vec<WorkerHandle>,
     worker_threads: Vec<JoinHandle<()>>,
     /// The queue of TLS handshakes, if TLS is configured.
@@ -162,13 +162,13 @@ pub struct Server {
 
 /// The components that run on threads, assembled but not started.
 struct Parts {
-    disk: Disk,
+    disk: DiskWriters,
     memory: Option<MemoryWatch>,
     consensus: Consensus,
     workers: Workers,
     archive: (Archive, Receiver<ArchiveEvent>),
     reporting: Reporting,
-    secure: Option<Secure>,
+    secure: Option<TlsParts>,
     acceptor: Acceptor,
     identity: Identity,
 }
@@ -201,23 +201,23 @@ impl Server {
         audit: Option<Arc<AuditLog>>,
     ) -> Result<Server, StartError> {
         let certificates = Arc::default();
-        let web = Web::start(&config, &mut ports, &certificates)?;
+        let web = HttpPorts::start(&config, &mut ports, &certificates)?;
         let logins = config.auth.sasl.as_ref().map(logins::open).transpose()?;
         let access = Access { logins, audit, certificates };
-        let secure = Secure::new(&config, workers::count(&config), &access)?;
+        let secure = TlsParts::new(&config, workers::count(&config), &access)?;
         let started = clock::now();
         // Recovery holds whole segments in memory.
         config.data.segment_bytes = Sizes::new(&config).segment(config.data.segment_bytes);
         config.data.segment_bytes = ostler_runtime::disk::disk_budget::segment_bytes(&config.data);
         let (core, events) = CoreSender::new();
         let in_ensemble = config.ensemble.as_ref().is_some_and(|ensemble| ensemble.servers.len() > 1);
-        let early_keys = secure.as_ref().and_then(Secure::early_keys);
+        let early_keys = secure.as_ref().and_then(TlsParts::early_keys);
         let turned_away = in_ensemble
             .then(|| TurnAway::begin(ports.clients.ports()?, config.words, early_keys))
             .transpose()?;
         let waits_for = turned_away.as_ref().map(TurnAway::waits_for).unwrap_or_default();
         let opened = ensemble::open(&config, &core, &events, &waits_for, &access.certificates)?;
-        let super_file = super_user::appoint(&mut config, ports.clients.is_local()?);
+        let super_file = super_user::configure(&mut config, ports.clients.is_local()?);
         if opened.peers.is_none() {
             config.ensemble = None;
         }
@@ -243,7 +243,7 @@ impl Server {
     /// Builds the components from the recovered state.
     fn assemble(
         config: ServerConfig,
-        (ports, secure, access): (Ports, Option<Secure>, Access),
+        (ports, secure, access): (Ports, Option<TlsParts>, Access),
         Opened { recovered, peers, membership }: Opened,
         (core, events): (CoreSender, Receiver<CoreEvent>),
         started: Millis,
@@ -264,15 +264,15 @@ impl Server {
         let handshakes = secure.as_ref().map(|secure| secure.handshakes.clone());
         let unified = secure.as_ref().filter(|secure| secure.is_unified).and(handshakes.clone());
         let (disk, log, snapshots) =
-            Disk::new(&config, &shared, log, (&store, snapshot.as_ref()), identity, links.clone());
+            DiskWriters::new(&config, &shared, log, (&store, snapshot.as_ref()), identity, links.clone());
         let reached = (&archive_sender, &log.sharer());
         let workers = Workers::new(&config, &shared, worker_count, reached, unified)?;
         let pace = Pace::new(config.snapshot_bytes_per_second);
         let archive = Archive::new(store.clone(), workers.handles.clone(), core.clone(), pace);
         let backups = (archive_sender.clone(), store.clone());
-        let past = Past { identity, log_tail, snapshot, membership, store };
+        let recovered = RecoveredState { identity, log_tail, snapshot, membership, store };
         let channels = Channels { events, log, snapshots, archive: archive_sender, peers };
-        let consensus = Consensus::new(&config, &shared, past, &workers, channels)?;
+        let consensus = Consensus::new(&config, &shared, recovered, &workers, channels)?;
         let tls = handshakes.as_ref().map(|handshakes| handshakes.stats()).unwrap_or_default();
         let snapshots_sent = links.as_ref().map(|peers| peers.snapshots_sent()).unwrap_or_default();
         let policy = api::Policy::new(&config, &ports.clients.ports()?, identity)?;
@@ -335,7 +335,7 @@ impl Server {
         let Reporting { metrics, reporter, context } = reporting;
         // Do this before serving, so that a slow startup can be monitored.
         if let Some(web) = &mut self.web {
-            web.inform(&context)?;
+            web.attach(&context)?;
         }
         self.launch_disk(disk)?;
         if let Some(mut memory) = memory {
@@ -398,7 +398,7 @@ impl Server {
         Ok(())
     }
 
-    fn launch_secure(&mut self, mut secure: Secure) -> std::io::Result<()> {
+    fn launch_secure(&mut self, mut secure: TlsParts) -> std::io::Result<()> {
         for (index, mut thread) in secure.threads.into_iter().enumerate() {
             let workers = self.workers.clone();
             let run = move || thread.run(Dealer::new(workers.clone()));
@@ -418,8 +418,9 @@ impl Server {
         Ok(())
     }
 
-    fn launch_disk(&mut self, disk: Disk) -> std::io::Result<()> {
-        let Disk { log_writer, spares, room, snapshot_writer, snapshot_jobs, records, space, .. } = disk;
+    fn launch_disk(&mut self, disk: DiskWriters) -> std::io::Result<()> {
+        let DiskWriters { log_writer, spares, room, snapshot_writer, snapshot_jobs, records, space, .. } =
+            disk;
         let (saving, stop_saving) = channel();
         let save = move || records.run(&stop_saving, || space.look());
         self.records = Some((saving, side_task::spawn("records", save)?));

@@ -16,7 +16,7 @@ const MAX_BYTES: u64 = 4096;
 
 /// Configures the super user from the data directory, if enabled and the server is only reachable locally. Returns the
 /// password file.
-pub(crate) fn appoint(config: &mut ServerConfig, is_local: bool) -> Option<PathBuf> {
+pub(crate) fn configure(config: &mut ServerConfig, is_local: bool) -> Option<PathBuf> {
     if !config.auth.owner_is_super || !is_local {
         return None;
     }
@@ -37,7 +37,7 @@ pub(crate) fn appoint(config: &mut ServerConfig, is_local: bool) -> Option<PathB
 /// Reads USER:PASSWORD from `file`, creating the file if it does not exist.
 fn identity(file: &Path) -> io::Result<String> {
     let opened = match OpenOptions::new().read(true).open(file) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return make(file),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return create_file(file),
         opened => opened?,
     };
     if opened.metadata()?.mode() & 0o077 != 0 {
@@ -53,7 +53,7 @@ fn identity(file: &Path) -> io::Result<String> {
 }
 
 /// Creates the file atomically, because a truncated password would be weak.
-fn make(file: &Path) -> io::Result<String> {
+fn create_file(file: &Path) -> io::Result<String> {
     let mut secret = [0; 16];
     getrandom::fill(&mut secret).expect("the operating system has random numbers");
     let identity = format!("super:{:032x}", u128::from_be_bytes(secret));
@@ -90,27 +90,27 @@ mod tests {
     fn the_owner_of_the_data_is_the_super_user_and_stays_it() {
         let dir = tempfile::tempdir().unwrap();
         let mut first = config(dir.path());
-        let file = appoint(&mut first, true).unwrap();
+        let file = configure(&mut first, true).unwrap();
         assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         let identity = std::fs::read_to_string(&file).unwrap();
         assert_eq!(super_digest(&first).unwrap(), digest_auth_id(identity.trim_end()).id);
         let mut second = config(dir.path());
-        appoint(&mut second, true).unwrap();
+        configure(&mut second, true).unwrap();
         assert_eq!(super_digest(&second), super_digest(&first));
 
         // Another user who can read it would be the super user too.
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o640)).unwrap();
         let mut third = config(dir.path());
-        assert_eq!((appoint(&mut third, true), super_digest(&third)), (None, None));
+        assert_eq!((configure(&mut third, true), super_digest(&third)), (None, None));
     }
 
     #[test]
-    fn nobody_is_where_others_reach_the_server_or_a_file_configures_it() {
+    fn no_super_user_with_remote_access_or_a_configuration_file() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(appoint(&mut config(dir.path()), false), None);
+        assert_eq!(configure(&mut config(dir.path()), false), None);
         let text = format!("dataDir={}\nclientPort=2181", dir.path().display());
         let mut configured = parse("f", text.as_bytes(), &Overrides::default()).unwrap().config;
-        assert_eq!(appoint(&mut configured, true), None);
+        assert_eq!(configure(&mut configured, true), None);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

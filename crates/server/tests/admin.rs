@@ -78,7 +78,7 @@ async fn client(server: &Server) -> Client {
 }
 
 #[tokio::test]
-async fn commands_tell_what_four_letter_words_tell() {
+async fn commands_match_the_four_letter_words() {
     let (server, _dir) = start("maxClientCnxns=7\n4lw.commands.whitelist=srvr\n");
     let client = client(&server).await;
     let session = client.session().id;
@@ -226,7 +226,7 @@ fn snapshots_can_be_left_to_the_disk_and_switched_off() {
 }
 
 #[test]
-fn probes_and_prometheus_find_what_they_ask_for() {
+fn probes_and_prometheus_are_served() {
     let (server, _dir) = start("");
     for path in ["/livez", "/readyz", "/ready", "/health", "/health?exclude=log&exclude=snapshots"] {
         let reply = get(&server, path);

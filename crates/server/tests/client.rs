@@ -284,7 +284,7 @@ async fn identities() {
 }
 
 #[tokio::test]
-async fn hundreds_of_requests_under_way() {
+async fn hundreds_of_requests_in_flight() {
     let root = "/ostler-test-pipeline";
     let options = ConnectOptions { first_xid: i32::MAX - 500, ..ConnectOptions::default() };
     let (setup, _events) = set_up(root).await;

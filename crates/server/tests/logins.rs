@@ -176,7 +176,7 @@ fn a_file_without_users_stops_the_start_and_shows_no_password() {
 }
 
 #[tokio::test]
-async fn the_audit_log_says_who_did_what_and_who_could_not_log_in() {
+async fn the_audit_log_records_changes_and_failed_logins() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(&dir, JAAS, "audit.enable=true").unwrap();
     let ann = user(&server, "ann", "annsecret").await;

@@ -122,7 +122,7 @@ impl Exposition {
 }
 
 #[tokio::test]
-async fn what_happens_is_counted() {
+async fn activity_is_counted() {
     let (server, metrics, _dir) = serve("maxClientCnxns=2\n");
     let before = scrape(metrics);
     // Only this test sends packets.
@@ -240,7 +240,7 @@ async fn quotas_are_summed_by_their_top_level_znode() {
 }
 
 #[test]
-fn what_mntr_shows_is_there() {
+fn mntr_metrics_are_exported() {
     let (server, metrics, _dir) = serve("");
     let text = word(&server, "mntr");
     let exposition = scrape(metrics);
@@ -289,7 +289,7 @@ fn what_mntr_shows_is_there() {
 }
 
 #[test]
-fn figures_of_the_process_can_be_left_out() {
+fn process_metrics_can_be_disabled() {
     let (server, metrics, _dir) = serve("metricsProvider.exportJvmInfo=false\n");
     let exposition = scrape(metrics);
     assert!(exposition.types.contains_key("znode_count"));
@@ -329,7 +329,7 @@ fn nothing_else_is_served() {
 }
 
 #[tokio::test]
-async fn slow_scrapers_hold_nobody_up() {
+async fn slow_scrapers_block_nothing() {
     let (server, metrics, _dir) = serve("");
     // More than are served at once; some ask for nothing, some for half, some never read what they get.
     let mut slow: Vec<TcpStream> = (0..64).map(|_| connect(metrics)).collect();
@@ -350,7 +350,7 @@ async fn slow_scrapers_hold_nobody_up() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_said_before_anything_is_touched() {
+fn a_port_in_use_is_reported_before_any_file_is_touched() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     let error =

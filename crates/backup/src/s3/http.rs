@@ -26,13 +26,13 @@ use tokio::net::TcpStream;
 use super::proxy::Proxies;
 use super::range;
 
-const CONNECT_PATIENCE: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a request and its complete response, which may transfer a few megabytes.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates HTTP clients that trust the system's root certificates.
 #[derive(Debug)]
-pub(crate) struct Connector(Requests);
+pub(crate) struct Connector(Transport);
 
 impl Connector {
     pub fn new(proxies: Proxies) -> Connector {
@@ -46,8 +46,8 @@ impl Connector {
             .with_no_client_auth();
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(CONNECT_PATIENCE));
-        Connector(Requests { tcp, tls, proxies: Arc::new(proxies) })
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        Connector(Transport { tcp, tls, proxies: Arc::new(proxies) })
     }
 }
 
@@ -58,13 +58,13 @@ impl Connect for Connector {
 }
 
 #[derive(Clone)]
-struct Requests {
+struct Transport {
     tcp: HttpConnector,
     tls: ClientConfig,
     proxies: Arc<Proxies>,
 }
 
-impl Requests {
+impl Transport {
     async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, HttpError> {
         let Some(proxy) = self.proxies.for_request(request.uri()) else {
             return send(self.with_tls(self.tcp.clone()), request).await.map_err(|error| failed(&error));
@@ -115,19 +115,19 @@ async fn forward(
     }
     let address =
         format!("{}:{}", proxy.uri().host().unwrap_or_default(), proxy.uri().port_u16().unwrap_or(80));
-    let stream = tokio::time::timeout(CONNECT_PATIENCE, TcpStream::connect(address)).await??;
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     Ok(sender.send_request(request).await?)
 }
 
-impl fmt::Debug for Requests {
+impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Requests")
+        f.write_str("Transport")
     }
 }
 
-impl HttpService for Requests {
+impl HttpService for Transport {
     // The expansion of an `async fn` by `async-trait`.
     fn call<'s, 'f>(
         &'s self,
@@ -145,7 +145,7 @@ impl HttpService for Requests {
                 let response = range::read(response, range).await.map_err(|error| interrupted(&error))?;
                 Ok(response.map(HttpResponseBody::from))
             };
-            let answer = tokio::time::timeout(ANSWER_PATIENCE, answer).await;
+            let answer = tokio::time::timeout(RESPONSE_TIMEOUT, answer).await;
             answer.map_err(|error| HttpError::new(HttpErrorKind::Timeout, error))?
         })
     }

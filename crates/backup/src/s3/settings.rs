@@ -7,7 +7,7 @@ use super::proxy::{self, Proxies};
 use super::variables;
 
 /// Prefix of the variables that configure Amazon S3 and compatible stores.
-const VARIABLES: &str = "AWS_";
+const AWS_PREFIX: &str = "AWS_";
 
 /// S3 credentials, region, endpoint and proxies, keyed by environment variable name. Not used for a directory.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -24,11 +24,11 @@ impl StoreSettings {
     /// Uses only the given variables. Line breaks around a value are removed, because a secret read from a file often
     /// ends with one.
     pub fn new(variables: impl IntoIterator<Item = (String, String)>) -> StoreSettings {
-        let is_about_it = |(name, value): &(String, String)| {
-            (name.starts_with(VARIABLES) || proxy::is_variable(name)) && !value.is_empty()
+        let is_relevant = |(name, value): &(String, String)| {
+            (name.starts_with(AWS_PREFIX) || proxy::is_variable(name)) && !value.is_empty()
         };
         let trim = |(name, value): (String, String)| (name, value.trim_matches(['\r', '\n']).to_owned());
-        StoreSettings(variables.into_iter().map(trim).filter(is_about_it).collect())
+        StoreSettings(variables.into_iter().map(trim).filter(is_relevant).collect())
     }
 
     /// Validates the variables. The error names the variable and the remedy, and never the value.

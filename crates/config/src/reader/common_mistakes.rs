@@ -5,24 +5,24 @@ use std::path::Path;
 
 /// Quotes or a comment that became part of a value by mistake.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Slip<'a> {
+pub(crate) struct Mistake<'a> {
     /// The error message.
     pub text: &'static str,
     /// The intended value.
-    pub(crate) meant: &'a str,
+    pub(crate) intended: &'a str,
 }
 
 const QUOTES: [char; 8] = ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}'];
 
 /// Returns the first mistake in a value.
-pub fn find(value: &str) -> Option<Slip<'_>> {
+pub fn find(value: &str) -> Option<Mistake<'_>> {
     if let Some(start) = comment(value) {
         let text = "a comment must be on its own line, starting with #";
-        return Some(Slip { text, meant: value[..start].trim_end() });
+        return Some(Mistake { text, intended: value[..start].trim_end() });
     }
     if value.starts_with(QUOTES) || value.ends_with(QUOTES) {
         let text = "quotes are part of a value in this file; remove them";
-        return Some(Slip { text, meant: value.trim_matches(QUOTES) });
+        return Some(Mistake { text, intended: value.trim_matches(QUOTES) });
     }
     None
 }
@@ -56,7 +56,7 @@ pub fn path(path: &str) -> Option<&'static str> {
 
 /// Returns a message suffix if earlier runs wrote data to the mistaken path of the setting `name`, so that the data
 /// does not appear lost.
-pub(crate) fn left_behind(name: &str, value: &str) -> String {
+pub(crate) fn stray_data_hint(name: &str, value: &str) -> String {
     let path = Path::new(value);
     if !["dataDir", "dataLogDir"].contains(&name) || !path.join(ostler_storage::SUBDIRECTORY).is_dir() {
         return String::new();
@@ -73,15 +73,15 @@ mod tests {
     fn data_in_a_directory_of_an_odd_name_is_found() {
         let root = tempfile::tempdir().unwrap();
         let value = format!("{}/data # comment", root.path().display());
-        assert_eq!(left_behind("dataDir", &value), "");
+        assert_eq!(stray_data_hint("dataDir", &value), "");
         std::fs::create_dir_all(Path::new(&value).join("ostler")).unwrap();
-        assert!(left_behind("dataDir", &value).contains(&format!("data in {value}: ")));
-        assert_eq!(left_behind("clientPortAddress", &value), "");
+        assert!(stray_data_hint("dataDir", &value).contains(&format!("data in {value}: ")));
+        assert_eq!(stray_data_hint("clientPortAddress", &value), "");
     }
 
     #[test]
     fn quotes_and_comments_are_found_and_ordinary_values_left_alone() {
-        for (value, meant) in [
+        for (value, intended) in [
             ("\"/var/lib/zookeeper\"", "/var/lib/zookeeper"),
             ("'x'", "x"),
             ("\u{201c}/data\u{201d}", "/data"),
@@ -91,7 +91,7 @@ mod tests {
             ("# none", ""),
             ("#", ""),
         ] {
-            assert_eq!(find(value).map(|slip| slip.meant), Some(meant), "{value}");
+            assert_eq!(find(value).map(|mistake| mistake.intended), Some(intended), "{value}");
         }
         for value in ["", "2000", "#10", "/mnt/disk #1", "/a#b", "super:a'b=", "C#", "a \"b\" c"] {
             assert_eq!(find(value), None, "{value}");

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ostler_types::Zxid;
 
-use super::{Given, Origin, ReadFile, Reader};
+use super::{Origin, RawSetting, ReadFile, Reader};
 use crate::properties;
 
 /// Adds the lines of the dynamic file to the reader, if `dynamicConfigFile` is set.
@@ -22,7 +22,9 @@ pub fn read(reader: &mut Reader, read: ReadFile<'_>) {
     reader.begin_dynamic(&file);
     for entry in properties::parse(&bytes) {
         match entry {
-            Ok(entry) => reader.add_dynamic(Given::new(Origin::Dynamic(entry.line), entry.key, entry.value)),
+            Ok(entry) => {
+                reader.add_dynamic(RawSetting::new(Origin::Dynamic(entry.line), entry.key, entry.value))
+            }
             Err(bad) => reader.bad_escape(Origin::Dynamic(bad.line)),
         }
     }

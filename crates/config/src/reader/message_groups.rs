@@ -4,7 +4,7 @@ use crate::reader::Origin;
 
 /// Settings grouped by the message that applies to them.
 #[derive(Debug, Default)]
-pub(crate) struct Alike(Vec<Group>);
+pub(crate) struct MessageGroups(Vec<Group>);
 
 #[derive(Debug)]
 struct Group {
@@ -13,7 +13,7 @@ struct Group {
     settings: Vec<(Origin, String)>,
 }
 
-impl Alike {
+impl MessageGroups {
     /// Adds a setting to the group with the same `text` and the same file.
     pub fn add(&mut self, origin: Origin, name: String, text: String) {
         let is_same = |group: &&mut Group| group.text == text && group.settings[0].0.is_same_file(origin);
@@ -52,8 +52,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_alike_is_said_once() {
-        let mut alike = Alike::default();
+    fn identical_messages_are_merged() {
+        let mut alike = MessageGroups::default();
         for (line, name, text) in [(7, "c", "x"), (2, "a", "x"), (3, "b", "x"), (4, "d", "y")] {
             alike.add(Origin::Line(line), name.to_owned(), text.to_owned());
         }

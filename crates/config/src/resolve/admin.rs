@@ -46,7 +46,7 @@ pub(crate) fn resolve(
     }
     let host = match host {
         Some(host) => (!host.is_empty() && !is_everywhere(&host)).then_some(host),
-        None => usual_host(listen, needs_login),
+        None => default_host(listen, needs_login),
     };
     Some(AdminConfig {
         listen: ListenAddress { host, port },
@@ -125,7 +125,7 @@ fn ports(listen: &ListenConfig, metrics: &MetricsConfig, ensemble: Option<&Ensem
 
 /// Returns the default host: all interfaces, as in ZooKeeper, unless remote clients cannot use the plaintext client
 /// port without authenticating.
-fn usual_host(listen: &ListenConfig, needs_login: bool) -> Option<String> {
+fn default_host(listen: &ListenConfig, needs_login: bool) -> Option<String> {
     match &listen.client {
         Some(address) if !needs_login => address.host.clone().filter(|host| is_loopback(host)),
         Some(_) | None => Some("127.0.0.1".to_owned()),

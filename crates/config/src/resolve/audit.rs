@@ -20,7 +20,7 @@ pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<Au
     let format = reader.text(format_name).unwrap_or_else(|| AuditFormat::Text.name().to_owned());
     let known = [AuditFormat::Text, AuditFormat::Json].into_iter().find(|known| known.name() == format);
     if known.is_none() {
-        reader.wrong(format_name, &format, "text or json");
+        reader.invalid(format_name, &format, "text or json");
     }
     if !is_enabled {
         for name in names {
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_do_is_refused_or_said() {
+    fn invalid_settings_are_refused_or_noted() {
         for (line, expected) in [
             ("ostler.audit.format=xml", "expected text or json"),
             ("ostler.audit.files=0", "from 1 to 10000"),

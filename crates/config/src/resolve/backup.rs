@@ -25,12 +25,12 @@ pub(crate) fn resolve(reader: &mut Reader, data_dir: Option<&Path>) -> Option<Ba
     };
     if interval < Duration::from_secs(1) {
         let value = reader.text(interval_name).unwrap_or_default();
-        reader.wrong(interval_name, &value, "a time of at least a second");
+        reader.invalid(interval_name, &value, "a time of at least a second");
     }
     let to = match address.parse::<StoreAddress>() {
         Ok(to) => to,
         Err(expected) => {
-            reader.wrong(to_name, &address, expected);
+            reader.invalid(to_name, &address, expected);
             return None;
         }
     };
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_or_said() {
+    fn invalid_settings_are_refused_or_noted() {
         for (line, expected) in [
             ("ostler.backup.to=gs://bucket", "expected a directory, or s3://BUCKET/PREFIX"),
             ("ostler.backup.to=/b\nostler.backup.interval=0", "at least a second"),

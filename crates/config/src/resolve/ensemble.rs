@@ -12,7 +12,7 @@ use crate::reader::{ReadFile, Reader, dynamic_file, printable};
 use crate::text;
 
 /// Inputs besides the settings: the command line and access to other files.
-pub(crate) struct Around<'a> {
+pub(crate) struct ResolveContext<'a> {
     pub read: ReadFile<'a>,
     pub config_file: Option<&'a Path>,
     /// `--id`.
@@ -20,13 +20,13 @@ pub(crate) struct Around<'a> {
 }
 
 /// Maximum size of an ensemble: a session id has one byte for the server id.
-const MOST_SERVERS: usize = 254;
+const MAX_SERVERS: usize = 254;
 
 /// Resolves the server lines and related settings; `None` if there are no server lines. If `alone_if_single` is set, a
 /// single line describes a standalone server, which needs no `myid`.
 pub(crate) fn resolve(
     reader: &mut Reader,
-    around: &Around<'_>,
+    context: &ResolveContext<'_>,
     alone_if_single: bool,
 ) -> Result<Option<EnsembleConfig>, Reported> {
     let dynamic_file = reader.text("dynamicConfigFile").filter(|name| !name.is_empty()).map(PathBuf::from);
@@ -38,7 +38,7 @@ pub(crate) fn resolve(
         return Err(Reported);
     }
     if lines.is_empty() {
-        if around.server_id.is_some() {
+        if context.server_id.is_some() {
             reader
                 .problem("server.*", "--id selects one of the server.N lines, but there are none".to_owned());
         }
@@ -57,8 +57,8 @@ pub(crate) fn resolve(
     check_members(reader, &servers, several_addresses)?;
     let only = servers.keys().next().filter(|_| alone_if_single && servers.len() == 1);
     let server_id = match only {
-        Some(&only) if around.server_id.is_none_or(|asked| asked == only) => only,
-        _ => server_id(reader, &servers, around)?,
+        Some(&only) if context.server_id.is_none_or(|asked| asked == only) => only,
+        _ => server_id(reader, &servers, context)?,
     };
     check_hosts(reader, &servers, server_id);
     let role = servers[&server_id].role;
@@ -74,7 +74,7 @@ pub(crate) fn resolve(
         server_id,
         servers,
         listen_on_all,
-        config_file: around.config_file.map(Path::to_owned),
+        config_file: context.config_file.map(Path::to_owned),
         dynamic_file,
         version,
     }))
@@ -107,7 +107,7 @@ fn peer_type(reader: &mut Reader) -> Option<Role> {
         "participant" => Some(Role::Participant),
         "observer" => Some(Role::Observer),
         _ => {
-            reader.wrong("peerType", &text, "participant or observer");
+            reader.invalid("peerType", &text, "participant or observer");
             None
         }
     }
@@ -128,7 +128,7 @@ fn servers(
             }
         };
         match ServerSpec::parse(&without_empty_ends(value)) {
-            None => reader.wrong(name, value, ServerSpec::EXPECTED),
+            None => reader.invalid(name, value, ServerSpec::EXPECTED),
             Some(spec) => {
                 if servers.insert(id, spec).is_some() {
                     reader.problem(name, format!("{}: duplicate line for server {id}", printable(name)));
@@ -162,9 +162,9 @@ fn check_members(
         return Err(Reported);
     }
     let mut owners: BTreeMap<(&str, u16), ServerId> = BTreeMap::new();
-    let mut wrong = servers.len() > MOST_SERVERS;
+    let mut wrong = servers.len() > MAX_SERVERS;
     if wrong {
-        let text = format!("{} servers: an ensemble has at most {MOST_SERVERS}", servers.len());
+        let text = format!("{} servers: an ensemble has at most {MAX_SERVERS}", servers.len());
         reader.problem(&last, text);
     }
     for (&id, spec) in servers {
@@ -224,7 +224,7 @@ fn check_hosts(reader: &mut Reader, servers: &BTreeMap<ServerId, ServerSpec>, se
 fn server_id(
     reader: &mut Reader,
     servers: &BTreeMap<ServerId, ServerSpec>,
-    around: &Around<'_>,
+    context: &ResolveContext<'_>,
 ) -> Result<ServerId, Reported> {
     // A missing dataDir is reported with the data settings.
     let Some(data_dir) = reader.text("dataDir").filter(|path| !path.is_empty()) else { return Err(Reported) };
@@ -233,7 +233,7 @@ fn server_id(
         reader.problem("dataDir", text);
         Reported
     };
-    let written = match (around.read)(&path) {
+    let written = match (context.read)(&path) {
         Ok(bytes) => Some(parse_myid(&bytes).map_err(|text| {
             let expected = ServerId::EXPECTED;
             report(format!("{}: `{}`: expected {expected}", path.display(), printable(&text)))
@@ -241,7 +241,7 @@ fn server_id(
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
         Err(error) => return Err(report(format!("cannot read {}: {error}", path.display()))),
     };
-    let (id, source) = match (around.server_id, written) {
+    let (id, source) = match (context.server_id, written) {
         (Some(asked), Some(written)) if asked != written => {
             let text = format!(
                 "--id {asked}, but {} says {written}: the data belongs to server {written}",

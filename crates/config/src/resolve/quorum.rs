@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_steps_of_an_introduction_are_as_in_zookeeper() {
+    fn tls_rollout_steps_match_zookeeper() {
         for (lines, expected) in [
             ("portUnification=true", (false, true)),
             ("sslQuorum=true\nportUnification=true", (true, true)),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_settings_are_reported() {
         let error = |lines| read(lines).unwrap_err().to_string();
         assert!(error("sslQuorum=true").contains("sslQuorum needs ssl.quorum.keyStore.location"));
         let half = "sslQuorum=true\nssl.quorum.keyStore.location=/k";
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_compared_as_in_zookeeper_if_somebody_asks_for_it() {
+    fn hostname_verification_matches_zookeeper() {
         use NameCheck::{Off, Required, Told};
         let client = "ssl.quorum.clientHostnameVerification";
         for (lines, expected) in [

@@ -104,7 +104,7 @@ pub fn required(reader: &mut Reader, [has_digest, has_sasl, has_x509]: [bool; 3]
                 reader.problem(name, text);
             }
             "sasl" | "digest" | "x509" | "ip" => {}
-            _ => reader.wrong(name, scheme, "sasl, x509, digest or ip, or a comma-separated list of them"),
+            _ => reader.invalid(name, scheme, "sasl, x509, digest or ip, or a comma-separated list of them"),
         }
     }
     schemes
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_must_log_in_only_by_what_there_is() {
+    fn required_schemes_must_be_configured() {
         let required =
             |lines: &str| read(&format!("ostler.jaasFile=/j\n{lines}")).map(|l| l.config.auth.required);
         assert_eq!(required("").unwrap(), [""; 0]);

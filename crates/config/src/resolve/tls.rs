@@ -89,7 +89,7 @@ pub(crate) fn protocols(reader: &mut Reader, [enabled, only]: [&'static str; 2])
 pub fn client_auth(reader: &mut Reader, name: &'static str) -> ClientAuth {
     let Some(text) = reader.text(name) else { return ClientAuth::default() };
     text.parse().unwrap_or_else(|_| {
-        reader.wrong(name, &text, "none, want or need");
+        reader.invalid(name, &text, "none, want or need");
         ClientAuth::default()
     })
 }
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_settings_are_reported() {
         for (lines, expected) in [
             (
                 "secureClientPort=1",

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 
 mod connections;
 mod ensemble;
-mod own;
+mod extensions;
 mod quorum_tls;
 mod security;
 mod storage;
@@ -48,7 +48,7 @@ pub struct Setting {
     pub effect: &'static str,
     /// For an ignored setting, the values that match Ostler's behaviour and need no warning. Compared ignoring case.
     /// `None` means only the default.
-    met: Option<&'static [&'static str]>,
+    no_op_values: Option<&'static [&'static str]>,
 }
 
 impl Setting {
@@ -56,24 +56,24 @@ impl Setting {
         Setting { aliases, ..self }
     }
 
-    const fn met(self, values: &'static [&'static str]) -> Setting {
-        Setting { met: Some(values), ..self }
+    const fn no_op_values(self, values: &'static [&'static str]) -> Setting {
+        Setting { no_op_values: Some(values), ..self }
     }
 
     /// Whether `value` matches Ostler's behaviour, so that no warning or error is needed.
-    pub(crate) fn asks_for_nothing(&self, value: &str) -> bool {
+    pub(crate) fn is_no_op(&self, value: &str) -> bool {
         let is = |other: &&str| other.eq_ignore_ascii_case(value);
-        let met = match (self.class, self.met) {
+        let no_op_values = match (self.class, self.no_op_values) {
             (Class::Honoured, _) => return true,
             (Class::Refused { harmless, .. }, _) => harmless,
-            (Class::NoEffect(_), Some(met)) => met,
+            (Class::NoEffect(_), Some(no_op_values)) => no_op_values,
             (Class::NoEffect(_), None) => &[self.default],
         };
         // ZooKeeper reads any value but `no` as `yes` where that is the default, and any value but `true` as `false`.
         let is_no = ["no", "off", "0", ""].iter().any(is);
-        met.iter().any(is)
-            || self.unit == "yes/no" && met.contains(&"yes") && value != "no"
-            || self.unit == "true/false" && met.contains(&"false") && is_no
+        no_op_values.iter().any(is)
+            || self.unit == "yes/no" && no_op_values.contains(&"yes") && value != "no"
+            || self.unit == "true/false" && no_op_values.contains(&"false") && is_no
     }
 
     /// Returns the part before the `*` of a wildcard row.
@@ -88,7 +88,7 @@ const fn honoured(
     unit: &'static str,
     effect: &'static str,
 ) -> Setting {
-    Setting { name, aliases: &[], class: Class::Honoured, default, unit, effect, met: None }
+    Setting { name, aliases: &[], class: Class::Honoured, default, unit, effect, no_op_values: None }
 }
 
 const fn no_effect(
@@ -98,7 +98,7 @@ const fn no_effect(
     effect: &'static str,
     reason: &'static str,
 ) -> Setting {
-    Setting { name, aliases: &[], class: Class::NoEffect(reason), default, unit, effect, met: None }
+    Setting { name, aliases: &[], class: Class::NoEffect(reason), default, unit, effect, no_op_values: None }
 }
 
 /// The reason for refusing a setting, and the remedy.
@@ -117,7 +117,7 @@ const fn refused(
     refusal: Refusal,
 ) -> Setting {
     let class = Class::Refused { why: refusal.why, instead: refusal.instead, harmless };
-    Setting { name, aliases: &[], class, default, unit, effect, met: None }
+    Setting { name, aliases: &[], class, default, unit, effect, no_op_values: None }
 }
 
 const SECTIONS: [(&str, &[Setting]); 7] = [
@@ -127,7 +127,7 @@ const SECTIONS: [(&str, &[Setting]); 7] = [
     ("TLS between servers", quorum_tls::SETTINGS),
     ("Access, admin and audit", security::SETTINGS),
     ("Ensemble", ensemble::SETTINGS),
-    ("Ostler-specific settings", own::SETTINGS),
+    ("Ostler-specific settings", extensions::SETTINGS),
 ];
 
 /// The table in the order of the documentation: heading and rows.
@@ -166,7 +166,7 @@ static NAMES: LazyLock<Vec<(String, &'static str)>> = LazyLock::new(|| {
 });
 
 /// Returns the known name that `key` probably misspells: at most one character in four differs.
-pub fn near(key: &str) -> Option<String> {
+pub fn suggest(key: &str) -> Option<String> {
     let key = bare(key);
     // A numbered key such as `server.1` is compared in its wildcard form.
     let number =
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_another_length_are_passed_over_rightly() {
+    fn length_pruning_does_not_change_the_suggestion() {
         assert!(NAMES.iter().all(|(lower, _)| lower.is_ascii() && lower.len() <= 80));
         let typos =
             NAMES.iter().flat_map(|(_, name)| [name[1..].to_owned(), format!("{name}xy"), name.repeat(2)]);
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_misspelt_name_finds_its_neighbour() {
-        for (typo, meant) in [
+        for (typo, intended) in [
             ("ticktime", "tickTime"),
             ("maxClientConns", "maxClientCnxns"),
             ("dataDri", "dataDir"),
@@ -259,16 +259,16 @@ mod tests {
             ("autopurge.purgeIntervall", "autopurge.purgeInterval"),
             ("sever.12", "server.12"),
         ] {
-            assert_eq!(near(typo).as_deref(), Some(meant), "{typo}");
+            assert_eq!(suggest(typo).as_deref(), Some(intended), "{typo}");
         }
         for other in ["adminPort", "jaasLoginRenew", "x", "", "quorum", "é.1"] {
-            assert_eq!(near(other), None, "{other}");
+            assert_eq!(suggest(other), None, "{other}");
         }
     }
 
     #[test]
-    fn values_that_ask_for_what_is_the_case_are_known() {
-        for (name, value, asks_for_nothing) in [
+    fn no_op_values_are_recognised() {
+        for (name, value, is_no_op) in [
             ("forceSync", "yes", true),
             ("forceSync", "false", true),
             ("forceSync", "no", false),
@@ -282,7 +282,7 @@ mod tests {
             ("db.autocreate", "no", false),
             ("weight.1", "1", true),
         ] {
-            assert_eq!(find(name).unwrap().asks_for_nothing(value), asks_for_nothing, "{name}={value}");
+            assert_eq!(find(name).unwrap().is_no_op(value), is_no_op, "{name}={value}");
         }
     }
 }

@@ -32,7 +32,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Reloads changed key and trust stores without a restart.",
         "changed files are always reloaded, within about ten seconds",
     )
-    .met(&["true"]),
+    .no_op_values(&["true"]),
     honoured(
         "ssl.quorum.keyStore.location",
         "(none)",
@@ -178,10 +178,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Selects the provider that authenticates certificates.",
         NOT_READ,
     ),
-    no_effect("ssl.quorum.sslProvider", "JDK", "text", "Selects the TLS implementation.", NOT_READ).met(&[
-        "JDK",
-        "OPENSSL",
-        "OPENSSL_REFCNT",
-    ]),
+    no_effect("ssl.quorum.sslProvider", "JDK", "text", "Selects the TLS implementation.", NOT_READ)
+        .no_op_values(&["JDK", "OPENSSL", "OPENSSL_REFCNT"]),
     refused("ssl.quorum.*", "(none)", "text", "Matches any other setting with this prefix.", &[], UNKNOWN),
 ];

@@ -259,7 +259,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Selects the admin server's HTTP version.",
         "the admin HTTP server always uses HTTP/1.1",
     )
-    .met(&["11"]),
+    .no_op_values(&["11"]),
     honoured(
         "admin.portUnification",
         "false",
@@ -293,7 +293,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "a running server cannot restore a snapshot; use `ostler snapshot restore` to create a data \
          directory from one",
     )
-    .met(&["true", "false"]),
+    .no_op_values(&["true", "false"]),
     no_effect(
         "admin.*",
         "(none)",
@@ -301,7 +301,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Matches any other setting with this prefix.",
         "ZooKeeper has no such setting",
     )
-    .met(&[]),
+    .no_op_values(&[]),
     honoured(
         "metricsProvider.className",
         "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider",

@@ -99,7 +99,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Syncs a write before it is acknowledged. Any value other than `no` is treated as `yes`.",
         "every write is synced before it is acknowledged; where durability does not matter, a dataDir on a memory file system is faster",
     )
-    .met(&["yes"]),
+    .no_op_values(&["yes"]),
     honoured("fsync.warningthresholdms", "1000", "ms", "Logs a warning when an fsync takes longer than this."),
     no_effect("flushDelay", "0", "ms", "Delays an fsync to batch more writes.", GROUP_COMMIT),
     no_effect(

@@ -49,7 +49,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Reloads changed key and trust stores without a restart.",
         "changed files are always reloaded, within about ten seconds",
     )
-    .met(&["true"]),
+    .no_op_values(&["true"]),
     honoured(
         "netty.server.outstandingHandshake.limit",
         "-1",
@@ -210,10 +210,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Sets the timeout for detecting TLS or plaintext.",
         "nio.sessionlessCnxnTimeout limits how long a new connection may be idle, on every client port",
     ),
-    no_effect("ssl.sslProvider", "JDK", "text", "Selects the TLS implementation.", ANY_PROVIDER).met(&[
-        "JDK",
-        "OPENSSL",
-        "OPENSSL_REFCNT",
-    ]),
+    no_effect("ssl.sslProvider", "JDK", "text", "Selects the TLS implementation.", ANY_PROVIDER)
+        .no_op_values(&["JDK", "OPENSSL", "OPENSSL_REFCNT"]),
     refused("ssl.*", "(none)", "text", "Matches any other setting with this prefix.", &[], UNKNOWN),
 ];

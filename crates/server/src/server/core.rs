@@ -37,7 +37,7 @@ pub(super) struct Consensus {
 }
 
 /// State recovered from the log and snapshots.
-pub(super) struct Past {
+pub(super) struct RecoveredState {
     pub(super) identity: Identity,
     pub(super) log_tail: LogTail,
     /// The snapshot that the state was restored from. It can be sent to other servers.
@@ -59,11 +59,11 @@ impl Consensus {
     pub(super) fn new(
         config: &ServerConfig,
         shared: &Shared,
-        past: Past,
+        recovered: RecoveredState,
         workers: &Workers,
         channels: Channels,
     ) -> Result<Consensus, RecoveryError> {
-        let Past { identity, log_tail, snapshot, membership, store } = past;
+        let RecoveredState { identity, log_tail, snapshot, membership, store } = recovered;
         let replicator = replicator(config, identity, log_tail, snapshot, membership)?;
         let (serving_sender, serving) = sync_channel(1);
         let replica =

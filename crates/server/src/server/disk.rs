@@ -16,7 +16,7 @@ use ostler_storage::{Identity, Log, SnapshotInfo, SnapshotStore, SpareMaker};
 use super::shared::Shared;
 
 /// The disk writers, not yet started.
-pub(super) struct Disk {
+pub(super) struct DiskWriters {
     pub(super) log_writer: LogWriter,
     pub(super) log_stats: Arc<LogStats>,
     pub(super) spares: SpareMaker,
@@ -28,7 +28,7 @@ pub(super) struct Disk {
     pub(super) space: Arc<DiskSpace>,
 }
 
-impl Disk {
+impl DiskWriters {
     /// Also returns the core's handles to the log writer and the snapshot writer.
     pub(super) fn new(
         config: &ServerConfig,
@@ -37,7 +37,7 @@ impl Disk {
         (store, newest): (&SnapshotStore, Option<&SnapshotInfo>),
         identity: Identity,
         peers: Option<Arc<Peers>>,
-    ) -> (Disk, LogWriterHandle, Sender<SnapshotJob>) {
+    ) -> (DiskWriters, LogWriterHandle, Sender<SnapshotJob>) {
         let records = Arc::new(SessionRecords::open(shared.recorder.clone(), &config.data));
         let log_stats = Arc::new(LogStats::default());
         let spares = log.spare_maker();
@@ -64,7 +64,7 @@ impl Disk {
             records.clone(),
             &config.data,
         );
-        let disk = Disk {
+        let disk = DiskWriters {
             log_writer,
             log_stats,
             spares,

@@ -19,7 +19,7 @@ use ostler_runtime::disk::snapshot_download::ArchiveEvent;
 use ostler_storage::SnapshotStore;
 
 use super::core::Consensus;
-use super::disk::Disk;
+use super::disk::DiskWriters;
 use super::ports::Addresses;
 use super::settings::auth_settings;
 use super::shared::Shared;
@@ -37,7 +37,7 @@ impl Reporting {
     pub(super) fn new(
         config: ServerConfig,
         shared: &Shared,
-        (workers, disk, core): (&Workers, &Disk, &Consensus),
+        (workers, disk, core): (&Workers, &DiskWriters, &Consensus),
         (tls, snapshots_sent): (Arc<TlsStats>, Arc<AtomicU64>),
         (addresses, policy): (Addresses, Policy),
         (archive, snapshots): (Sender<ArchiveEvent>, SnapshotStore),

@@ -9,7 +9,7 @@ use super::StartError;
 use super::shared::Access;
 
 /// The TLS components, not yet started.
-pub(super) struct Secure {
+pub(super) struct TlsParts {
     pub(super) handshakes: Arc<Handshakes>,
     pub(super) threads: Vec<HandshakeThread>,
     /// Reverse DNS lookup of clients, if enabled.
@@ -22,7 +22,7 @@ pub(super) struct Secure {
     pub(super) drops_early: bool,
 }
 
-impl Secure {
+impl TlsParts {
     /// Returns the keys for handshakes while the server is not serving; `None` if such connections are dropped.
     pub(super) fn early_keys(&self) -> Option<Arc<Keys>> {
         (!self.drops_early).then(|| self.keys.clone())
@@ -33,13 +33,13 @@ impl Secure {
         config: &ServerConfig,
         threads: usize,
         access: &Access,
-    ) -> Result<Option<Secure>, StartError> {
+    ) -> Result<Option<TlsParts>, StartError> {
         let Some(tls) = &config.tls else { return Ok(None) };
         let (keys, watch) = Keys::load(&tls.settings, access.certificates.clone())?;
         let timeout = config.listen.sessionless_timeout;
         let (handshakes, threads, lookup) =
             Handshakes::new(tls, &keys, timeout, threads, access.audit.as_ref())?;
-        Ok(Some(Secure {
+        Ok(Some(TlsParts {
             handshakes,
             threads,
             lookup,

@@ -11,7 +11,7 @@ use ostler_runtime::limits::memory::Sizes;
 
 use super::ports::Ports;
 
-pub(super) struct Web {
+pub(super) struct HttpPorts {
     server: HttpServer,
     context: ContextSlot,
     /// Listeners of the metrics port, until it is served.
@@ -20,13 +20,13 @@ pub(super) struct Web {
     pulse: Option<Sender<()>>,
 }
 
-impl Web {
+impl HttpPorts {
     /// Starts serving the admin port. Returns `None` if there is no HTTP port.
     pub(super) fn start(
         config: &ServerConfig,
         ports: &mut Ports,
         certificates: &Arc<CertificateEnds>,
-    ) -> std::io::Result<Option<Web>> {
+    ) -> std::io::Result<Option<HttpPorts>> {
         let https = https(config, ports, certificates);
         let (admin, scrapers) = (std::mem::take(&mut ports.admin), std::mem::take(&mut ports.metrics));
         if admin.is_empty() && scrapers.is_empty() {
@@ -38,7 +38,7 @@ impl Web {
             let routes = http::admin_routes(config, context.clone());
             server.serve(admin, routes, http::admin_limits(config), https)?;
         }
-        Ok(Some(Web { server, context, scrapers, pulse: None }))
+        Ok(Some(HttpPorts { server, context, scrapers, pulse: None }))
     }
 
     #[cfg(test)]
@@ -47,7 +47,7 @@ impl Web {
     }
 
     /// Enables the routes that need the recovered data, and the metrics port.
-    pub(super) fn inform(&mut self, context: &Arc<Context>) -> std::io::Result<()> {
+    pub(super) fn attach(&mut self, context: &Arc<Context>) -> std::io::Result<()> {
         // This is only called once.
         let _ = self.context.set(context.clone());
         if context.server.config.admin.is_some() {

@@ -57,7 +57,7 @@ fn half_open_connections_are_no_burden() {
 }
 
 #[test]
-fn a_client_that_never_reads_keeps_nobody_waiting_and_is_dropped_in_the_end() {
+fn a_client_that_never_reads_blocks_no_other_and_is_dropped() {
     let server = TestServer::with("tickTime=500\nglobalOutstandingLimit=100");
     let mut owner = Wire::with_session(server.address);
     assert_eq!(owner.call(&create_with("/big", &vec![b'x'; 800_000], 0)).0.err, 0);
@@ -108,7 +108,7 @@ fn a_client_that_reads_late_gets_everything_in_order() {
 }
 
 #[test]
-fn who_goes_on_sending_after_the_end_holds_nobody_up() {
+fn sending_after_close_blocks_no_other_client() {
     let server = TestServer::start();
     let mut flooder = Wire::with_session(server.address);
     let mut socket = flooder.stream.try_clone().unwrap();
@@ -159,7 +159,7 @@ fn one_busy_client_does_not_keep_the_others_waiting() {
 }
 
 #[test]
-fn connections_above_the_limit_are_refused_and_make_room_when_they_go() {
+fn the_connection_limit_is_enforced_and_closing_frees_capacity() {
     let server = TestServer::with("maxClientCnxns=3");
     let first = [(); 3].map(|()| Wire::with_session(server.address));
     let mut fourth = Wire::open(server.address);

@@ -130,7 +130,7 @@ fn everything_may_arrive_one_byte_at_a_time() {
 }
 
 #[test]
-fn who_never_asks_for_a_session_is_closed_however_busy_it_looks() {
+fn a_busy_connection_without_a_session_is_closed() {
     let server = TestServer::with("nio.sessionlessCnxnTimeout=300");
     let mut mute = Wire::open(server.address);
     let mut dripping = Wire::open(server.address);

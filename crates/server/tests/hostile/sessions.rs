@@ -23,7 +23,7 @@ fn an_attach_closes_the_connection_that_had_the_session() {
 }
 
 #[test]
-fn a_wrong_password_and_an_unknown_session_are_told_expired() {
+fn a_wrong_password_and_an_unknown_session_are_reported_as_expired() {
     let server = TestServer::start();
     let mut live = Wire::with_session(server.address);
     for session in [live.session, SessionId(1), SessionId(-1), SessionId(i64::MIN), SessionId(i64::MAX)] {

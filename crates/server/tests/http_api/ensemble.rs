@@ -27,7 +27,7 @@ fn form(ports: &Ports) -> Vec<World> {
 }
 
 #[test]
-fn every_server_tells_of_the_whole_ensemble() {
+fn every_server_reports_the_whole_ensemble() {
     let ports = Ports::reserve(9).unwrap();
     let mut worlds = form(&ports);
     for world in &worlds {

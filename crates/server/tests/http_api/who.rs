@@ -31,7 +31,7 @@ fn a_page_logs_in_and_out() {
 }
 
 #[test]
-fn a_wrong_password_is_told_and_costs_time() {
+fn a_wrong_password_is_reported_and_rate_limited() {
     let world = World::new("");
     let login = |user: &str, password: &str| {
         world.ask("POST", "login", &[], &json!({ "user": user, "password": password }))
@@ -101,7 +101,7 @@ fn where_clients_must_log_in_so_must_pages() {
 }
 
 #[test]
-fn users_of_the_jaas_file_log_in_and_the_audit_log_has_who_fails() {
+fn jaas_users_log_in_and_failures_are_audited() {
     let dir = tempfile::tempdir().unwrap();
     let [jaas, audit] = ["jaas.conf", "audit.log"].map(|name| dir.path().join(name));
     let users =

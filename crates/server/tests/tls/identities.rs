@@ -31,7 +31,7 @@ fn a_certificate_opens_what_its_name_may_use() {
     let secured = Secured::start("ssl.clientAuth=want\nX509AuthenticationProvider.superUser=CN=operator\n");
     let client = |name| Client::open(encrypted(secured.address(), &secured.client(name)));
     let (mut app, mut other, mut operator) = (client("app"), client("other"), client("operator"));
-    let mut nobody = Client::open(encrypted(secured.address(), &secured.nobody()));
+    let mut anonymous = Client::open(encrypted(secured.address(), &secured.anonymous()));
     let mut plain = Client::open(tcp(secured.server.address()));
 
     let (error, body) = app.ask(&Request::WhoAmI);
@@ -47,7 +47,7 @@ fn a_certificate_opens_what_its_name_may_use() {
         assert_eq!([read(&mut app, path), read(&mut operator, path)], [0, 0]);
         let refused = ErrorCode::NoAuth as i32;
         assert_eq!(read(&mut other, path), refused);
-        assert_eq!([read(&mut nobody, path), read(&mut plain, path)], [refused; 2]);
+        assert_eq!([read(&mut anonymous, path), read(&mut plain, path)], [refused; 2]);
     }
     assert_eq!(plain.ask(&create("/x", b"", "x509", "no name")).0, ErrorCode::InvalidAcl as i32);
 }
@@ -84,7 +84,7 @@ fn clients_may_have_to_show_a_certificate_on_every_port() {
     let exists = Request::Exists { path: "/".into(), watch: false };
     let refused = ErrorCode::SessionClosedRequireSaslAuth as i32;
     assert_eq!(Client::open(encrypted(secured.address(), &secured.client("app"))).ask(&exists).0, 0);
-    assert_eq!(Client::open(encrypted(secured.address(), &secured.nobody())).ask(&exists).0, refused);
+    assert_eq!(Client::open(encrypted(secured.address(), &secured.anonymous())).ask(&exists).0, refused);
     assert_eq!(Client::open(tcp(secured.server.address())).ask(&exists).0, refused);
     // One of an authority that nobody knows.
     let stranger = Authority::new("Another authority", Duration::from_secs(3_600)).unwrap();

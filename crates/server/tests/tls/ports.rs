@@ -8,13 +8,13 @@ use crate::support::{Client, Secured, encrypted, tcp};
 fn a_unified_port_takes_both() {
     let secured = Secured::start("client.portUnification=true\nssl.clientAuth=none\n");
     let address = secured.server.address();
-    let mut encrypted_word = encrypted(address, &secured.nobody());
+    let mut encrypted_word = encrypted(address, &secured.anonymous());
     encrypted_word.write_all(b"ruok").unwrap();
     let mut answer = String::new();
     encrypted_word.read_to_string(&mut answer).unwrap();
     assert_eq!((answer.as_str(), secured.word("ruok").as_str()), ("imok", "imok"));
     let plain = Client::open(tcp(address));
-    let moved = plain.moves_to(encrypted(address, &secured.nobody()));
+    let moved = plain.moves_to(encrypted(address, &secured.anonymous()));
     assert_eq!(moved.session, plain.session);
     // One byte says which it is, and the rest may take its time.
     let mut slow = tcp(address);
@@ -35,7 +35,7 @@ fn the_number_of_handshakes_has_a_limit_and_that_of_connections_is_each_ports_ow
     assert_eq!(secured.figure("tls_handshake_exceeded"), 1);
     drop(silent);
     secured.await_figure("outstanding_tls_handshake", 0);
-    let open = || Client::open(encrypted(secured.address(), &secured.nobody()));
+    let open = || Client::open(encrypted(secured.address(), &secured.anonymous()));
     let _two = [open(), open()];
     assert!(!matches!(tcp(secured.address()).read(&mut [0; 1]), Ok(1..)), "a third one");
     assert_eq!(secured.word("ruok"), "imok", "the plain port has two places of its own");

@@ -8,12 +8,12 @@ use ostler_wire::Request;
 use crate::support::{Client, Secured, client, encrypted, tcp};
 
 #[test]
-fn whoever_does_not_belong_here_is_sent_away() {
+fn invalid_clients_are_refused() {
     let secured = Secured::start("");
     let mut innocent = Client::open(encrypted(secured.address(), &secured.client("app")));
     let trust = secured.files.path().join("trust.pem");
     let stranger = Authority::new("Another authority", std::time::Duration::from_secs(3_600)).unwrap();
-    for config in [client(&stranger, Some("app"), &trust), secured.nobody()] {
+    for config in [client(&stranger, Some("app"), &trust), secured.anonymous()] {
         let mut stream = encrypted(secured.address(), &config);
         // Whether the client has finished its part before it hears that it is refused depends on the protocol.
         let _ = stream.write_all(b"ruok");
@@ -42,7 +42,7 @@ fn whoever_does_not_belong_here_is_sent_away() {
 }
 
 #[test]
-fn who_falls_silent_is_given_up() {
+fn a_stalled_handshake_times_out() {
     let secured = Secured::start("nio.sessionlessCnxnTimeout=200\n");
     let mut stream = tcp(secured.address());
     assert!(!matches!(stream.read(&mut [0; 1]), Ok(1..)));

@@ -54,7 +54,7 @@ impl Secured {
     }
 
     /// The configuration of a client without a certificate.
-    pub fn nobody(&self) -> Arc<ClientConfig> {
+    pub fn anonymous(&self) -> Arc<ClientConfig> {
         client(&self.authority, None, &self.files.path().join("trust.pem"))
     }
 

@@ -38,7 +38,7 @@ fn large_values_and_many_requests_go_through_whole() {
 }
 
 #[test]
-fn both_sides_say_when_they_end() {
+fn both_sides_send_close_notify() {
     let secured = Secured::start("");
     let mut client = Client::open(encrypted(secured.address(), &secured.client("app")));
     assert_eq!(client.ask(&Request::CloseSession).0, 0);
@@ -56,7 +56,7 @@ fn both_sides_say_when_they_end() {
 }
 
 #[test]
-fn a_session_goes_on_at_another_port() {
+fn a_session_resumes_on_another_port() {
     let secured = Secured::start("");
     let mut plain = Client::open(crate::support::tcp(secured.server.address()));
     assert_eq!(plain.ask(&create("/e", b"", "world", "anyone")).0, 0);

@@ -159,11 +159,11 @@ mod tests {
             "cluster 0000000000000001, 1 MiB: from 2026-12-24 12:00:00Z to 2026-12-24 18:00:00Z, up to log entry 95\n  \
              snapshot of 2026-12-24 12:00:00Z, log entry 10, 10 bytes, checked\n  \
              snapshot of 2026-12-24 18:00:00Z, log entry 90, 10 bytes, checked\n  \
-             missing: what came after log entry 50 and before 60"
+             missing: log entries after 50 and before 60"
         );
         let none = Listing { store: "/b".to_owned(), clusters: vec![] };
-        assert_eq!(none.to_string(), "/b: there are no backups");
+        assert_eq!(none.to_string(), "/b: no backups found");
         let misspelt = Listing::of("/no/such/directory", &StoreSettings::default()).unwrap_err();
-        assert_eq!(misspelt.to_string(), "/no/such/directory is not there");
+        assert_eq!(misspelt.to_string(), "/no/such/directory not found");
     }
 }

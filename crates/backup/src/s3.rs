@@ -223,7 +223,7 @@ mod tests {
     fn instance_metadata_is_the_last_credential_source() {
         let disabled = ("AWS_EC2_METADATA_DISABLED", "true");
         assert!(missing(&[disabled]).unwrap().contains("AWS_ACCESS_KEY_ID"));
-        assert!(missing(&[("AWS_PROFILE", "work")]).unwrap().contains("profiles are not read"));
+        assert!(missing(&[("AWS_PROFILE", "work")]).unwrap().contains("profile files are not supported"));
         assert!(missing(&[disabled, ("AWS_ROLE_ARN", "r")]).is_some());
         assert_eq!(missing(&[disabled, ("AWS_ROLE_ARN", "r"), ("AWS_WEB_IDENTITY_TOKEN_FILE", "f")]), None);
         assert_eq!(missing(&[disabled, ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "s")]), None);

@@ -117,7 +117,8 @@ fn a_line_may_say_where_clients_connect() {
     assert_eq!(observer.notes, []);
     assert_eq!(
         case(text).myid("4").complaint(),
-        "zoo.cfg: clientPort is missing: nobody could connect; expected clientPort=2181 or the like"
+        "zoo.cfg: clientPort is missing: clients cannot connect without it; add a line such as \
+         clientPort=2181"
     );
 }
 
@@ -159,10 +160,10 @@ fn the_number_comes_from_myid_or_the_command_line() {
     for (case, expected) in [
         (
             case(THREE),
-            "zoo.cfg:1: /d/myid is missing: expected a file that says which of the server.N lines this server is, or \
-             --id N",
+            "zoo.cfg:1: /d/myid is missing: create it with this server's id (the N of its server.N line), \
+             or use --id N",
         ),
-        (case(THREE).id(3).myid("1"), "zoo.cfg:1: --id 3, but /d/myid says 1: the data is server 1's"),
+        (case(THREE).id(3).myid("1"), "zoo.cfg:1: --id 3, but /d/myid says 1: the data belongs to server 1"),
         (
             case(THREE).myid("9"),
             "zoo.cfg:1: /d/myid says this is server 9, which has no line among server.1, server.2, server.3; one that \
@@ -176,7 +177,7 @@ fn the_number_comes_from_myid_or_the_command_line() {
         (case(THREE).myid("unreadable"), "zoo.cfg:1: cannot read /d/myid: permission denied"),
         (
             case("dataDir=/d\nclientPort=1").id(1),
-            "zoo.cfg: --id is this server's number among server.N lines, and there are none",
+            "zoo.cfg: --id selects one of the server.N lines, but there are none",
         ),
     ] {
         assert_eq!(case.complaint(), expected);
@@ -231,17 +232,18 @@ fn lines_that_make_no_ensemble_are_errors() {
         ("server.1=a:2888", format!("zoo.cfg:3: server.1=a:2888: expected {}", ServerSpec::EXPECTED)),
         (
             "server.1=a:1:2:observer\nserver.2=b:1:2:observer",
-            "zoo.cfg:4: every server is an observer: nobody could decide; make at least one a participant"
+            "zoo.cfg:4: every server is an observer, so there can be no quorum; make at least one a \
+             participant"
                 .to_owned(),
         ),
         (
             "server.1=a:1:2\nserver.2=a:1:3",
             "zoo.cfg:4: server.2 and server.1 have the same address a:1".to_owned(),
         ),
-        ("server.1=a:1:2\nserver.01=b:1:2", "zoo.cfg:3: server.1: server 1 has another line".to_owned()),
+        ("server.1=a:1:2\nserver.01=b:1:2", "zoo.cfg:3: server.1: duplicate line for server 1".to_owned()),
         (
             "server.1=a:1:2|b:1:2",
-            "zoo.cfg:3: server.1 has several addresses: that needs multiAddress.enabled=true".to_owned(),
+            "zoo.cfg:3: server.1 has several addresses, which requires multiAddress.enabled=true".to_owned(),
         ),
         ("Server.1=a:1:2", "zoo.cfg:3: Server.1: unknown setting; did you mean server.1?".to_owned()),
         ("peerType=voter", "zoo.cfg:3: peerType=voter: expected participant or observer".to_owned()),
@@ -287,40 +289,35 @@ fn surprising_settings_are_noted() {
         format!("dataDir=/d\nclientPort=1\n{servers}")
     };
     let notes = |text: &str| case(text).myid("1").notes();
-    assert_eq!(notes(&lines(2)), ["zoo.cfg:4: 2 participants survive no failure; 3 survive one"]);
-    assert_eq!(notes(&lines(4)), ["zoo.cfg:6: 4 participants survive no more failures than 3"]);
+    assert_eq!(notes(&lines(2)), ["zoo.cfg:4: 2 participants tolerate no failure; 3 tolerate one"]);
+    assert_eq!(notes(&lines(4)), ["zoo.cfg:6: 4 participants tolerate no more failures than 3"]);
     for odd in [1, 3, 5] {
         assert_eq!(notes(&lines(odd)), [""; 0]);
     }
     assert_eq!(
         notes(&format!("{}peerType=observer", lines(3))),
-        ["zoo.cfg:6: peerType=observer, but the line of server.1 says participant; the line decides"]
+        ["zoo.cfg:6: peerType=observer, but the line of server.1 says participant; the server line takes \
+         precedence"]
     );
     assert_eq!(
         notes("dataDir=/d\nclientPort=1\npeerType=observer"),
-        [
-            "zoo.cfg:3: peerType=observer: there are no server lines, so there is nobody to observe; the server runs alone"
-        ]
+        ["zoo.cfg:3: peerType=observer is ignored because there are no server lines; the server runs \
+             standalone"]
     );
     assert_eq!(
         notes(&format!("{}tickTime=200", lines(3))),
-        [
-            "zoo.cfg:6: a session timeout of 400 ms, the shortest granted, is too short to outlast every election: a \
-          third of it, 133 ms, is less than the 800 ms an election may take, and such a client may lose its connection \
-          to it; minSessionTimeout=2400 fits"
-        ]
+        ["zoo.cfg:6: the minimum session timeout of 400 ms is too short to outlast every election: a \
+          third of it, 133 ms, is less than the 800 ms an election may take, so such a client may be disconnected; set minSessionTimeout=2400"]
     );
     let everywhere = "dataDir=/d\nclientPort=1\nserver.1=0.0.0.0:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
     assert_eq!(
         notes(everywhere),
-        [
-            "zoo.cfg:3: server.1 is this server and should have the name that the others use for it: they cannot be told \
-          0.0.0.0; quorumListenOnAllIPs=true is how to listen on every interface"
-        ]
+        ["zoo.cfg:3: server.1 is this server and should use a host name that the other servers can \
+             connect to, not 0.0.0.0; set quorumListenOnAllIPs=true to listen on every interface"]
     );
     assert_eq!(
         case(everywhere).myid("2").complaint(),
-        "zoo.cfg:3: server.1 is another server: 0.0.0.0 is no address to find it at"
+        "zoo.cfg:3: server.1 is another server and cannot be reached at 0.0.0.0"
     );
     assert_eq!(notes(&format!("{}minSessionTimeout=2400", lines(3))), [""; 0]);
     assert_eq!(notes(&format!("{}tickTime=200", lines(1))), [""; 0], "there is nobody to elect");
@@ -342,19 +339,18 @@ fn a_dynamic_file_has_the_server_lines() {
         complaint("server.1=a:1:2\nversion=5\nclientPort=3\nfoo=\\u1\nserver.2=b\ngroup.1=1\n"),
         format!(
             "zoo.cfg: 5 problems\n  \
-             {name}:2: version: it belongs into the name of this file, after the last dot; remove the line\n  \
-             {name}:3: clientPort: only server.N lines belong into this file\n  \
+             {name}:2: version: the version belongs in the name of this file, after the last dot; remove the line\n  \
+             {name}:3: clientPort: only server.N lines are allowed in this file\n  \
              {name}:4: a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u\n  \
              {name}:5: server.2=b: expected {}\n  \
-             {name}:6: group.1=1 is refused: hierarchical and oracle quorums change how many failures are survived, and \
-             are not implemented; remove it; only one group of all participants with equal weights is accepted, which is a \
+             {name}:6: group.1=1 is refused: hierarchical and oracle quorums change the fault tolerance and are not implemented; remove it; only one group of all participants with equal weights is accepted, which is a \
              plain majority",
             ServerSpec::EXPECTED
         )
     );
     assert_eq!(
         read("server.1=a:1:2\nserver.1=b:1:2\n").unwrap().notes[0].to_string(),
-        format!("{name}:2: server.1 replaces line 1, which sets it too")
+        format!("{name}:2: server.1 overrides the value on line 1")
     );
     assert_eq!(
         case(text).complaint(),
@@ -365,7 +361,7 @@ fn a_dynamic_file_has_the_server_lines() {
     let both = format!("{text}server.1=a:1:2\n");
     assert_eq!(
         case(&both).myid("1").file(name, dynamic).complaint(),
-        format!("zoo.cfg:4: server.1 belongs into {name}, which dynamicConfigFile names")
+        format!("zoo.cfg:4: server.1 belongs in {name}, which dynamicConfigFile names")
     );
 }
 
@@ -399,16 +395,16 @@ fn timing_and_ports_of_our_own() {
     for (line, expected) in [
         (
             "linearizableClientPort=2181",
-            "zoo.cfg:7: linearizableClientPort=2181 is the client port; it must be another one",
+            "zoo.cfg:7: linearizableClientPort=2181 is the client port; choose a different port",
         ),
         (
             "ostler.heartbeatTicks=5",
-            "zoo.cfg:7: ostler.heartbeatTicks=5 leaves no heartbeat to lose: expected at most half of \
+            "zoo.cfg:7: ostler.heartbeatTicks=5 lets one lost heartbeat trigger an election: expected at most half of \
              ostler.electionTicks, which is 8",
         ),
         (
             "ostler.electionTicks=3",
-            "zoo.cfg:7: ostler.heartbeatTicks=2 leaves no heartbeat to lose: expected at most half of \
+            "zoo.cfg:7: ostler.heartbeatTicks=2 lets one lost heartbeat trigger an election: expected at most half of \
              ostler.electionTicks, which is 3",
         ),
         ("ostler.tickMs=0", "zoo.cfg:7: ostler.tickMs=0: expected a whole number from 1 to 10000 (ms)"),

@@ -195,7 +195,7 @@ fn all_mistakes_of_a_file_are_reported_together() {
          zoo.cfg:7: standaloneEnabled=on: expected true or false\n  \
          zoo.cfg:8: sslQuorum needs ssl.quorum.keyStore.location, the file with the server's key and certificates\n  \
          zoo.cfg:10: a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u\n  \
-         zoo.cfg:12: minSessionTimeout 5000 ms is above maxSessionTimeout 1000 ms (unset, they are 2 and 20 times \
+         zoo.cfg:12: minSessionTimeout 5000 ms is above maxSessionTimeout 1000 ms (the defaults are 2 and 20 times \
          tickTime)\n  \
          zoo.cfg:13: dataLogDir=\"/l\": quotes are part of a value in this file; remove them"
     );
@@ -205,18 +205,22 @@ fn all_mistakes_of_a_file_are_reported_together() {
 fn contradictions_are_errors() {
     for (lines, expected) in [
         ("clientPortAddress=a", "zoo.cfg:1: clientPortAddress is set but clientPort is not"),
-        ("", "zoo.cfg: clientPort is missing: nobody could connect; expected clientPort=2181 or the like"),
+        (
+            "",
+            "zoo.cfg: clientPort is missing: clients cannot connect without it; add a line such as \
+         clientPort=2181",
+        ),
         (
             "clientPort=1\nserver.1=a:1:2;3",
-            "zoo.cfg:1: clientPort and the server line disagree: the latter says *:3",
+            "zoo.cfg:1: clientPort and the server line disagree: the server line has *:3",
         ),
         (
             "clientPort=3\nclientPortAddress=b\nserver.1=a:1:2;c:3",
-            "zoo.cfg:1: clientPort and the server line disagree: the latter says c:3",
+            "zoo.cfg:1: clientPort and the server line disagree: the server line has c:3",
         ),
         (
             "clientPort=1\nminSessionTimeout=60001",
-            "zoo.cfg:2: minSessionTimeout 60001 ms is above maxSessionTimeout 60000 ms (unset, they are 2 and 20 times \
+            "zoo.cfg:2: minSessionTimeout 60001 ms is above maxSessionTimeout 60000 ms (the defaults are 2 and 20 times \
              tickTime)",
         ),
         (
@@ -226,8 +230,8 @@ fn contradictions_are_errors() {
         (
             "clientPort=1\nconnection_throttle_tokens=2\nconnection_throttle_weight_enabled=true\n\
              connection_throttle_renew_session_weight=7",
-            "zoo.cfg:2: connection_throttle_tokens=2: no client could ever come back with its session, which costs 7 \
-             tokens (connection_throttle_renew_session_weight) of 6 at most",
+            "zoo.cfg:2: connection_throttle_tokens=2: no client could reconnect to its session, which costs 7 \
+             tokens (connection_throttle_renew_session_weight) while the bucket holds 6",
         ),
     ] {
         let text = complaint(&format!("{lines}\ndataDir=/d"));
@@ -286,12 +290,12 @@ fn adjusted_and_replaced_settings_leave_a_note() {
     assert_eq!(
         notes(&loaded),
         [
-            "zoo.cfg:4: autopurge.snapRetainCount=1 counts as 3, the least there is",
-            "zoo.cfg:6: preAllocSize replaces line 5, which sets it too",
-            "zoo.cfg:6: preAllocSize=1 counts as 64, the least there is",
-            "zoo.cfg:7: snapCount replaces line 3, which sets it too",
+            "zoo.cfg:4: autopurge.snapRetainCount=1 is treated as 3, the minimum",
+            "zoo.cfg:6: preAllocSize overrides the value on line 5",
+            "zoo.cfg:6: preAllocSize=1 is treated as 64, the minimum",
+            "zoo.cfg:7: snapCount overrides the value on line 3",
             "zoo.cfg:8: 4lw.commands.whitelist: `kill`, `config` are not four-letter words",
-            "zoo.cfg:9: jute.maxbuffer.extrasize=1 counts as 1024, the least there is",
+            "zoo.cfg:9: jute.maxbuffer.extrasize=1 is treated as 1024, the minimum",
         ]
     );
     assert_eq!(loaded.config.data.snapshot_after_transactions.get(), 7);
@@ -320,8 +324,8 @@ fn metrics_are_published_if_asked_for() {
         [
             "zoo.cfg:3: metricsProvider.httpPort is for metricsProvider.className=\
              org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider and has no effect without it",
-            "zoo.cfg:4: metricsProvider.numWorkerThreads has no effect: figures are counted where they arise; there is \
-             no queue of samples and nobody to work it off",
+            "zoo.cfg:4: metricsProvider.numWorkerThreads has no effect: metrics are recorded inline, \
+             without a sample queue or worker threads",
         ]
     );
     let null = with("metricsProvider.className=org.apache.zookeeper.metrics.impl.NullMetricsProvider");
@@ -334,8 +338,8 @@ fn metrics_are_published_if_asked_for() {
     for (line, said) in [
         ("metricsProvider.httpPort=65536", "expected a whole number from 0 to 65535 (port)"),
         ("metricsProvider.httpHost=a/b", "expected a host name or an address"),
-        ("metricsProvider.httpsPort=7443", "is refused: there is no TLS for metrics"),
-        ("metricsProvider.ssl.keyStore.location=/k", "is refused: there is no TLS for metrics"),
+        ("metricsProvider.httpsPort=7443", "is refused: the metrics port does not support TLS"),
+        ("metricsProvider.ssl.keyStore.location=/k", "is refused: the metrics port does not support TLS"),
     ] {
         assert!(complaint_about(line).contains(said), "{}", complaint_about(line));
     }
@@ -368,14 +372,14 @@ fn unknown_settings_are_ignored_with_a_warning_each() {
     assert_eq!(
         notes(&loaded),
         [
-            "zoo.cfg:3: adminPort: unknown setting, without effect",
-            "zoo.cfg:4: jaasLoginRenew: unknown setting, without effect",
-            "zoo.cfg:5: maxClientConns: unknown setting, without effect; did you mean maxClientCnxns?",
+            "zoo.cfg:3: adminPort: unknown setting, ignored",
+            "zoo.cfg:4: jaasLoginRenew: unknown setting, ignored",
+            "zoo.cfg:5: maxClientConns: unknown setting, ignored; did you mean maxClientCnxns?",
         ]
     );
     let many = with(&"x\n".repeat(1000)).notes;
     assert_eq!(many.len(), 101);
-    assert_eq!(many[100].to_string(), "zoo.cfg: 900 more settings are unknown and without effect");
+    assert_eq!(many[100].to_string(), "zoo.cfg: 900 more settings are unknown and ignored");
 }
 
 #[test]
@@ -388,7 +392,7 @@ fn settings_without_effect_are_noted_once_for_each_reason_and_only_if_they_ask_f
         notes(&loaded),
         [
             "zoo.cfg:3: maxBatchSize, flushDelay (line 4) and maxWriteQueuePollTime (line 6) have no effect: group commit \
-             is automatic: every write waiting when the disk is free goes into one fsync",
+             is automatic: all writes that are queued when the disk becomes idle share one fsync",
             "zoo.cfg:5: snapshot.compression.method has no effect: snapshots are always compressed (zstd)",
         ]
     );
@@ -414,10 +418,10 @@ fn values_are_read_as_zookeeper_reads_them() {
     assert_eq!(
         notes(&loaded),
         [
-            "zoo.cfg:3: skipACL=true counts as no, as in ZooKeeper: only yes switches it on",
-            "zoo.cfg:4: enforceQuota=yes counts as false, as in ZooKeeper: only true switches it on",
-            "zoo.cfg:6: snapCount=100,000 counts as 100000, as in ZooKeeper: it is no number",
-            "zoo.cfg:9: clientTcpKeepAlive=0 counts as false, as in ZooKeeper: only true switches it on",
+            "zoo.cfg:3: skipACL=true is treated as no, as in ZooKeeper: only yes enables it",
+            "zoo.cfg:4: enforceQuota=yes is treated as false, as in ZooKeeper: only true enables it",
+            "zoo.cfg:6: snapCount=100,000 is treated as 100000, as in ZooKeeper: not a number",
+            "zoo.cfg:9: clientTcpKeepAlive=0 is treated as false, as in ZooKeeper: only true enables it",
         ]
     );
 }
@@ -443,12 +447,12 @@ fn quotes_and_comments_in_values_cause_one_error() {
         ),
         (
             "dataDir=/d\nclientPort=1\ntickTime=2000 # two seconds",
-            "zoo.cfg:3: tickTime=2000 # two seconds: a comment needs a line of its own, which begins with #",
+            "zoo.cfg:3: tickTime=2000 # two seconds: a comment must be on its own line, starting with #",
         ),
         (
             "dataDir=~/data\nclientPort=1",
-            "zoo.cfg:1: dataDir=~/data: nothing replaces ~ here, it would be a directory below the current one; write the \
-             whole path",
+            "zoo.cfg:1: dataDir=~/data: ~ is not expanded and would name a subdirectory of the current \
+             directory; use the full path",
         ),
     ] {
         assert_eq!(complaint(lines), format!("zoo.cfg: 1 problem\n  {expected}"));

@@ -279,7 +279,7 @@ mod tests {
             error("127.0.0.1", port)
                 .of_member(2.into())
                 .to_string()
-                .contains("this is not server 2, as myid")
+                .contains("this is server 2, as set by myid")
         );
         // An address for documentation, which no machine has.
         assert!(error("192.0.2.1", 0).of_member(2.into()).to_string().contains("myid was copied"));

@@ -220,7 +220,7 @@ mod tests {
             StartMessage::new(&parse("zoo.cfg", text.as_bytes(), &overrides).unwrap().config).member.unwrap()
         };
         let beginning = "server 1 of 2 (participant); port 1 is for the other servers, ";
-        let plain = "in plain text: shield it from others";
+        let plain = "in plain text: restrict access to it";
         assert_eq!(message(""), format!("{beginning}{plain}"));
         assert_eq!(message("sslQuorum=true"), format!("{beginning}with TLS"));
         assert_eq!(message("portUnification=true"), format!("{beginning}with TLS or {plain}"));

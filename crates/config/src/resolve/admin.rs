@@ -187,7 +187,7 @@ mod tests {
             let loaded = parse("zoo.cfg", format!("dataDir=/d\n{lines}").as_bytes(), &overrides).unwrap();
             assert_eq!(loaded.config.admin, None, "{lines}");
             assert!(
-                loaded.notes.iter().any(|note| note.to_string().contains("no admin HTTP server")),
+                loaded.notes.iter().any(|note| note.to_string().contains("admin HTTP server is disabled")),
                 "{lines}"
             );
         }
@@ -217,8 +217,8 @@ mod tests {
         assert_eq!(
             notes,
             [
-                "zoo.cfg:3: admin.serverPort=80800 counts as 8080: it is not from 0 to 65535",
-                "zoo.cfg:4: admin.idleTimeout=soon counts as 30000: it is not from 1 to 2147483647",
+                "zoo.cfg:3: admin.serverPort=80800 is treated as 8080: expected 0 to 65535",
+                "zoo.cfg:4: admin.idleTimeout=soon is treated as 30000: expected 1 to 2147483647",
             ]
         );
     }

@@ -86,6 +86,6 @@ mod tests {
         }
         let note = |lines| read(lines).unwrap().notes[0].to_string();
         assert!(note("ostler.backup.keep=7d").ends_with("has no effect without ostler.backup.to"));
-        assert!(note("ostler.backup.to=/d/backups").contains("below dataDir"));
+        assert!(note("ostler.backup.to=/d/backups").contains("inside dataDir"));
     }
 }

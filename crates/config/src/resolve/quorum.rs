@@ -178,7 +178,7 @@ mod tests {
         assert_eq!([&logins.learner, &logins.server], ["QuorumLearner", "QuorumServer"]);
         for (text, reason) in [
             ("", "serverRequireSasl is not true"),
-            (&format!("{both}\nquorum.secretFile=/s"), "replaced by quorum.secretFile"),
+            (&format!("{both}\nquorum.secretFile=/s"), "quorum.secretFile takes precedence"),
         ] {
             let loaded = lines(text).unwrap();
             assert_eq!(loaded.config.quorum.logins, None);

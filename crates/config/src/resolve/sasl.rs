@@ -157,7 +157,7 @@ mod tests {
             ),
             (
                 "DigestAuthenticationProvider.enabled=false\nenforce.auth.enabled=true\nenforce.auth.schemes=digest",
-                "switches the scheme digest off",
+                "disables the digest scheme",
             ),
             ("enforce.auth.enabled=true\nenforce.auth.schemes=x509", "set secureClientPort"),
         ] {
@@ -178,7 +178,7 @@ mod tests {
         let loaded = read("superUser=ann\nsasl.serverconfig=Server").unwrap();
         assert_eq!(loaded.config.auth.sasl, None);
         let notes: Vec<_> = loaded.notes.iter().map(ToString::to_string).collect();
-        let expected = "zoo.cfg:3: superUser has no effect without ostler.jaasFile: nobody logs in by SASL";
+        let expected = "zoo.cfg:3: superUser has no effect without ostler.jaasFile: SASL is disabled";
         assert_eq!(notes, [expected]);
     }
 }

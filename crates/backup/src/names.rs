@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  <cluster>/snapshots/<index>-<time>.snap     the state after the log entry `index`
-//!  <cluster>/snapshots/<index>-<time>.checked  the snapshot was read back from the store and is good
+//!  <cluster>/snapshots/<index>-<time>.checked  marker: the snapshot was read back and verified
 //!  <cluster>/log/<first>-<last>-<time>.log     the committed log entries from `first` to `last`
 //! ```
 //!

@@ -11,7 +11,7 @@ use crate::*;
 const THREE: &str = "dataDir=/d\nclientPort=2181\ntickTime=2000\nserver.1=a:2888:3888\nserver.2=b:2888:3888\n\
                      server.3=c:2888:3888\n";
 
-/// A configuration read with other files around it.
+/// A configuration and the files that it refers to.
 struct Case<'a> {
     text: &'a str,
     files: BTreeMap<&'a str, &'a str>,
@@ -56,7 +56,7 @@ impl<'a> Case<'a> {
         self.loaded().config.ensemble.expect("there are server lines")
     }
 
-    /// The only problem, without where it is.
+    /// Returns the only problem, without its location.
     #[track_caller]
     fn complaint(&self) -> String {
         let text = self.read().expect_err("this should not be accepted").to_string();
@@ -307,7 +307,8 @@ fn surprising_settings_are_noted() {
     assert_eq!(
         notes(&format!("{}tickTime=200", lines(3))),
         ["zoo.cfg:6: the minimum session timeout of 400 ms is too short to outlast every election: a \
-          third of it, 133 ms, is less than the 800 ms an election may take, so such a client may be disconnected; set minSessionTimeout=2400"]
+          third of it, 133 ms, is less than the 800 ms an election may take, so such a client may be \
+          disconnected; set minSessionTimeout=2400"]
     );
     let everywhere = "dataDir=/d\nclientPort=1\nserver.1=0.0.0.0:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
     assert_eq!(
@@ -343,8 +344,9 @@ fn a_dynamic_file_has_the_server_lines() {
              {name}:3: clientPort: only server.N lines are allowed in this file\n  \
              {name}:4: a \\u must be followed by four hexadecimal digits; write \\\\u for a backslash and a u\n  \
              {name}:5: server.2=b: expected {}\n  \
-             {name}:6: group.1=1 is refused: hierarchical and oracle quorums change the fault tolerance and are not implemented; remove it; only one group of all participants with equal weights is accepted, which is a \
-             plain majority",
+             {name}:6: group.1=1 is refused: hierarchical and oracle quorums change the fault tolerance \
+             and are not implemented; remove it; only one group of all participants with equal weights is \
+             accepted, which is a plain majority",
             ServerSpec::EXPECTED
         )
     );

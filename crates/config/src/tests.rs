@@ -1,4 +1,4 @@
-//! Files in, configurations or complaints out.
+//! Tests of parsing: resulting settings, errors and notes.
 
 use std::collections::BTreeSet;
 use std::num::{NonZeroU32, NonZeroU64};
@@ -28,7 +28,7 @@ fn complaint(text: &str) -> String {
     read(text).expect_err("this should not be accepted").to_string()
 }
 
-/// The messages about a minimal file with one more line, without the heading.
+/// Returns the errors for a minimal file plus one line, without the heading.
 #[track_caller]
 fn complaint_about(line: &str) -> String {
     let text = complaint(&format!("{MINIMAL}{line}"));
@@ -360,7 +360,7 @@ fn non_configuration_files_are_refused() {
     assert!(escapes.ends_with("\n  ... and 902 more"), "{escapes}");
 }
 
-/// The settings in use, whatever was given.
+/// Returns the effective settings.
 fn settings(loaded: Loaded) -> ServerConfig {
     ServerConfig { given: String::new(), ..loaded.config }
 }
@@ -542,7 +542,7 @@ fn the_summary_shows_every_honoured_setting_with_its_default() {
     assert_eq!(admins["settings"]["ostler.admins"], json!("digest:ann:x"));
 }
 
-/// Keys of the table, some numbers and noise: what files are made of.
+/// Generates files from table keys, numbers and random text.
 fn line() -> impl Strategy<Value = String> {
     let names: Vec<_> = sections().flat_map(|(_, rows)| rows).map(|row| row.name.replace('*', "1")).collect();
     let value = prop_oneof![
@@ -560,7 +560,7 @@ proptest! {
         let _ = parse("zoo.cfg", &bytes, &Overrides::default());
     }
 
-    /// Either problems, each with a text, or a configuration that keeps its promises.
+    /// Parsing yields either described problems or a configuration that satisfies its invariants.
     #[test]
     fn arbitrary_settings_are_read_or_complained_about(lines in prop::collection::vec(line(), 0..6)) {
         match read(&format!("{MINIMAL}{}", lines.concat())) {

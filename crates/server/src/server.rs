@@ -6,9 +6,9 @@
 //!                          |   '--four-letter words--> reporter                          |  |    |
 //!                          '------------- inbox + wake-up ------------------------------'  |    |
 //!                                                        log writer <--rounds to persist---'    |
-//!                                                        snapshot writer <--walk from here on---'
+//!                                                        snapshot writer <--snapshot job--------'
 //!  archive: reads snapshot files for the super user's connections
-//!  http: answers operators and Prometheus, from what the others count and tell
+//!  http: serves the admin API and metrics, from the state and counters of the other threads
 //! ```
 
 #[cfg(test)]
@@ -478,7 +478,10 @@ impl Server {
             // The data was temporarily unavailable, but the ensemble still accepts it, so clear the record of its loss.
             let data_dir = self.data.snapshot_dir().parent();
             if let Some(Err(error)) = data_dir.map(lost_data::forget) {
-                tracing::warn!(%error, "failed to record that the data is usable again; the next start will still treat it as lost");
+                tracing::warn!(
+                    %error,
+                    "failed to record that the data is usable again; the next start will not be aware of it"
+                );
             }
         }
         is_serving

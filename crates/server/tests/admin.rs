@@ -1,4 +1,4 @@
-//! The admin HTTP server of a real server, asked as `curl`, probes and scripts for ZooKeeper ask.
+//! Tests the admin HTTP server with the requests of `curl`, probes and ZooKeeper scripts.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 /// Digest of the super user, whose password is `test`.
 const SUPER: &str = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
-/// How long a test waits for something that must happen. Only a bug makes it wait that long.
+/// Timeout for events that must happen. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(settings: &str) -> (Server, tempfile::TempDir) {
@@ -26,7 +26,7 @@ fn start(settings: &str) -> (Server, tempfile::TempDir) {
     (Server::start(loaded.config).unwrap(), dir)
 }
 
-/// A reply in parts.
+/// A parsed HTTP response.
 struct Reply {
     status: u16,
     /// In lower case.
@@ -110,7 +110,7 @@ async fn commands_match_the_four_letter_words() {
     assert_eq!(command(&server, "gtmk")["tracemask"], 17);
     assert!(command(&server, "stmk")["error"].is_string());
     assert_eq!(command(&server, "nonsense")["error"], "Unknown command: nonsense");
-    // Every one of them, as the list has it.
+    // Run every listed command.
     let list = get(&server, "/commands");
     let links =
         list.text().lines().filter_map(|line| line.strip_prefix("<a href=\"/commands/")?.split_once('"'));
@@ -157,7 +157,7 @@ async fn a_snapshot_is_a_backup_for_the_super_user_and_is_audited() {
     for (authorization, status, error) in [
         ("", 401, "Auth info is missing for the command"),
         ("Basic c3VwZXI6dGVzdA==", 401, "Not authenticated"),
-        // `world:anyone` may do everything with a new tree, and everybody is somebody.
+        // `world:anyone` has all permissions on a new tree and matches every identity.
         ("digest a:b", 403, "Not authorized"),
         ("ip", 403, "Not authorized"),
     ] {
@@ -171,7 +171,7 @@ async fn a_snapshot_is_a_backup_for_the_super_user_and_is_audited() {
     assert_eq!((restore.status, &restore.json()["command"]), (503, &"restore".into()));
     assert!(restore.text().contains("ostler snapshot restore"), "{}", restore.text());
 
-    // Any client can name itself in the open ACL of the root.
+    // Any client can add its own identity to the root's open ACL.
     let all = Perms::READ | Perms::WRITE | Perms::CREATE | Perms::DELETE | Perms::ADMIN;
     let backup = Acl::new(all, "digest", "a:3OptnM09ILoVSfbZtd3mB0IViII=");
     let acl = [open_acl()[0].clone(), backup];
@@ -280,7 +280,7 @@ fn https_takes_the_stores_of_the_ensemble() {
         let name = "localhost".try_into().unwrap();
         let connection = rustls::ClientConnection::new(client.clone(), name).unwrap();
         let mut stream = rustls::StreamOwned::new(connection, TcpStream::connect(address).unwrap());
-        // The certificate is somebody, who may not read everything.
+        // The certificate gives an identity, but not read access to everything.
         let text =
             "GET /commands/snapshot HTTP/1.1\r\nHost: x\r\nConnection: close\r\nAuthorization: x509\r\n\r\n";
         stream.write_all(text.as_bytes()).unwrap();

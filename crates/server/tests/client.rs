@@ -1,5 +1,4 @@
-//! Every operation of `ostler-client` against a server: one of ours in this process, or any other that speaks
-//! ZooKeeper's protocol:
+//! Tests every operation of `ostler-client` against an in-process server, or any other ZooKeeper-compatible server:
 //!
 //! ```text
 //! OSTLER_TEST_SERVER=127.0.0.1:2181 cargo test -p ostler-server --test client
@@ -166,7 +165,7 @@ async fn what_a_multi_may_hold() {
     let root = "/ostler-test-multi-rules";
     let (client, _events) = set_up(root).await;
     let path = format!("{root}/a");
-    // The result's form shows as what the server took the operation.
+    // The result's variant shows how the server interpreted the operation.
     for (form, flags, returns_stat) in [
         (CreateForm::Container, 0, true),
         (CreateForm::Create, 4, true),
@@ -334,7 +333,7 @@ async fn raw_connections() {
         read_only: None,
     };
     raw.send_connect(&request).await.unwrap();
-    // The answer to a request without the read-only flag goes without it too.
+    // If the request omits the read-only flag, so does the response.
     assert_eq!(raw.read_frame().await.unwrap().unwrap().len(), 36);
     // A body that does not decode; any xid is echoed.
     raw.send_request(Xid(-77), 4, b"\0\0").await.unwrap();

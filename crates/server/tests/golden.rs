@@ -1,5 +1,5 @@
-//! Every exchange recorded from Apache ZooKeeper (testing/testkit/golden), played to Ostler byte by byte: to one server, and
-//! to a follower and the leader of an ensemble.
+//! Replays every exchange recorded from Apache ZooKeeper (testing/testkit/golden) byte for byte: against a standalone
+//! server, and against a follower and the leader of an ensemble.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -11,14 +11,14 @@ use ostler_server::config::{self, Overrides};
 use ostler_testkit::golden::{self, Scenario, Side};
 use ostler_testkit::ports::Ports;
 
-/// The settings a scenario asks for, as a zoo.cfg for an empty directory.
+/// Returns a scenario's settings as a zoo.cfg for an empty directory.
 fn zoo_cfg(scenario: &Scenario, data_dir: &Path) -> String {
     let mut text = format!(
         "dataDir={}\nadmin.enableServer=false\nclientPort=0\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\npreAllocSize=64\ntickTime=2000\n",
         data_dir.display()
     );
     for setting in &scenario.settings {
-        // What Apache ZooKeeper only takes as a JVM property is a line of the file here.
+        // ZooKeeper's JVM properties are ordinary settings here.
         let key = setting.key.strip_prefix("zookeeper.").unwrap_or(&setting.key);
         text += &format!("{key}={}\n", setting.value);
     }
@@ -65,7 +65,7 @@ fn ostler_answers_as_recorded() {
     assert!(frames > 500, "only {frames} frames compared");
 }
 
-/// Three servers of this process, and what is theirs.
+/// Three in-process servers and their directories.
 struct Ensemble {
     servers: Vec<Server>,
     _data: Vec<tempfile::TempDir>,
@@ -91,7 +91,7 @@ impl Ensemble {
                 let text = zoo_cfg(scenario, directory.path()) + "initLimit=10\nsyncLimit=5\n" + &members;
                 let loaded = config::parse("zoo.cfg", text.as_bytes(), &Overrides::default())
                     .map_err(|error| error.to_string())?;
-                // Each returns when all have met.
+                // Each start returns once all servers have connected.
                 Ok(std::thread::spawn(move || Server::start(loaded.config)))
             })
             .collect::<Result<_, String>>()?;
@@ -130,11 +130,11 @@ impl Ensemble {
     }
 }
 
-/// How long anything may take before the test gives up.
+/// Timeout for any step of the test.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What is another in an ensemble, ZooKeeper's as Ostler's: `/zookeeper/config` has a transaction, members and version -1,
-/// and a reconfig is a question of rights.
+/// Expected differences in an ensemble, in ZooKeeper as in Ostler: `/zookeeper/config` has a transaction, members and
+/// version -1, and a reconfig depends on permissions.
 const OF_ONE_SERVER: [&str; 3] = ["builtin-tree", "reconfig-standalone", "super"];
 /// A ping is answered at once, so it can overtake a sync that waits for the other servers (docs/reference/compatibility.md).
 const OVERTAKEN: &str = "ping-and-xids";

@@ -31,7 +31,7 @@ async fn connect(server: &Server) -> Client {
     Client::connect(server.address(), &ConnectOptions::default()).await.unwrap().0
 }
 
-/// What a client does that has a name and a password.
+/// Connects and logs in with a user name and password.
 async fn log_in(client: &Client, user: &str, password: &str) -> Result<(), Error> {
     let mut login = ClientSession::new(&Credentials::password(user, password), "", [2; 16]);
     let mut answer = Vec::new();
@@ -66,7 +66,7 @@ async fn users_can_do_what_acls_let_them() {
 
     let ann = user(&server, "ann", "annsecret").await;
     assert_eq!(identities(&ann).await, ["ip:127.0.0.1", "sasl:ann"]);
-    // The list becomes the user's own.
+    // The ACL now names this user.
     ann.create("/ann", b"1", &[Acl::new(Perms::ALL, "auth", "")], CreateMode::Persistent).await.unwrap();
     assert_eq!(ann.get_acl("/ann").await.unwrap().0, [Acl::new(Perms::ALL, "sasl", "ann")]);
     let malformed = [Acl::new(Perms::ALL, "sasl", "ann@A@B")];
@@ -79,13 +79,13 @@ async fn users_can_do_what_acls_let_them() {
     let bob = user(&server, "bob", "bobsecret").await;
     assert!(no_auth(bob.get_data("/ann", false).await) && no_auth(bob.set_data("/ann", b"2", -1).await));
     assert!(no_auth(connect(&server).await.get_data("/ann", false).await));
-    // The user `super` is whom every sasl entry means; the super user is another.
+    // The user `super` matches every sasl entry, but is not the super user.
     let sasl_super = user(&server, "super", "second").await;
     sasl_super.set_data("/ann", b"2", -1).await.unwrap();
     assert!(no_auth(sasl_super.get_data("/digest", false).await));
     user(&server, "root", "rootsecret").await.set_data("/digest", b"3", -1).await.unwrap();
 
-    // What the log has is applied again with the same result.
+    // Replaying the log gives the same result.
     server.stop();
     let server = start(&dir, JAAS, settings).unwrap();
     assert!(no_auth(user(&server, "bob", "bobsecret").await.get_data("/ann", false).await));
@@ -141,7 +141,7 @@ async fn clients_may_have_to_log_in() {
     let world = [Acl::new(Perms::ALL, "world", "anyone")];
     for is_write in [false, true] {
         let client = connect(&server).await;
-        // It proves something, but not what it has to.
+        // Digest authentication does not satisfy the required scheme.
         client.add_auth("digest", b"u:p").await.unwrap();
         let error = match is_write {
             false => client.exists("/", false).await.unwrap_err(),

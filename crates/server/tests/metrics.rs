@@ -12,7 +12,7 @@ use ostler_types::{CreateMode, open_acl};
 
 const PROMETHEUS: &str =
     "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n";
-/// How long a test waits for something that must happen. Only a bug makes it wait that long.
+/// Timeout for events that must happen. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(settings: &str) -> Result<(Server, tempfile::TempDir), StartError> {
@@ -64,7 +64,7 @@ fn word(server: &Server, word: &str) -> String {
     text
 }
 
-/// A text in Prometheus's format, version 0.0.4, taken apart strictly.
+/// A strictly parsed Prometheus text exposition, format version 0.0.4.
 struct Exposition {
     /// Type by name.
     types: BTreeMap<String, String>,
@@ -318,7 +318,7 @@ fn nothing_else_is_served() {
         );
         assert_eq!(body.contains("znode_count"), request.starts_with("GET /metrics?"), "{request}");
     }
-    // Whether the answer survives that the rest of the request is never read is up to TCP.
+    // The rest of the request is never read, so TCP may discard the response.
     let mut endless = connect(metrics);
     let _ = endless.write_all(format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(1 << 20)).as_bytes());
     let mut answer = Vec::new();
@@ -331,7 +331,7 @@ fn nothing_else_is_served() {
 #[tokio::test]
 async fn slow_scrapers_block_nothing() {
     let (server, metrics, _dir) = serve("");
-    // More than are served at once; some ask for nothing, some for half, some never read what they get.
+    // Open more connections than are served at once. Some send nothing, some half a request, and some never read.
     let mut slow: Vec<TcpStream> = (0..64).map(|_| connect(metrics)).collect();
     for (index, stream) in slow.iter_mut().enumerate() {
         let request = "GET /metrics HTTP/1.1\r\nHost: metrics\r\n\r\n";
@@ -344,7 +344,7 @@ async fn slow_scrapers_block_nothing() {
     }
     assert!(word(&server, "mntr").contains("zk_znode_count"));
     client.close().await.unwrap();
-    // Nor do they hold up the stop.
+    // They do not block shutdown either.
     server.stop();
     drop(slow);
 }

@@ -1,4 +1,4 @@
-//! Every setting of ZooKeeper has a class, and `docs/reference/settings.md` says which.
+//! Checks that every ZooKeeper setting is classified, and that `docs/reference/settings.md` matches the table.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use ostler_server::config::{Class, Overrides, Setting, find, parse, sections};
 
-/// Names of ZooKeeper's settings, and nothing else of it.
+/// The names of ZooKeeper's settings.
 const REFERENCE: &str = include_str!("reference_keys.txt");
 
 const BEGIN: &str = "<!-- settings: generated from crates/server/src/config/table, do not edit -->\n";
@@ -35,7 +35,7 @@ fn every_setting_of_the_reference_has_a_class_of_its_own() {
 #[test]
 fn zookeepers_own_defaults_are_never_refused() {
     for row in sections().flat_map(|(_, rows)| rows) {
-        // TLS settings say that TLS is wanted, whatever their value.
+        // Any TLS setting implies that TLS is intended, regardless of its value.
         if row.default.starts_with('(') || row.name.starts_with("ssl.") {
             continue;
         }
@@ -47,7 +47,7 @@ fn zookeepers_own_defaults_are_never_refused() {
     }
 }
 
-/// A setting that works, as a row of a table.
+/// Formats an honoured setting as a table row.
 fn row(setting: &Setting) -> String {
     let Setting { aliases, default, unit, effect, name, .. } = setting;
     let names = std::iter::once(name).chain(*aliases).map(|name| format!("`{name}`")).collect::<Vec<_>>();
@@ -55,13 +55,13 @@ fn row(setting: &Setting) -> String {
     format!("| {} | {default} | {unit} | {effect} |\n", names.join(", "))
 }
 
-/// Settings that Ostler treats alike for the same reason.
+/// Settings that are ignored or refused for the same reason.
 struct Group {
     reason: String,
     names: Vec<String>,
 }
 
-/// Adds a setting to those of the same reason. `note` stands behind its name.
+/// Adds a setting to the group with the same reason. `note` follows its name.
 fn add(groups: &mut Vec<Group>, reason: String, setting: &Setting, note: &str) {
     let names = std::iter::once(&setting.name).chain(setting.aliases);
     let names = names.map(|name| format!("`{name}`{note}"));
@@ -71,7 +71,7 @@ fn add(groups: &mut Vec<Group>, reason: String, setting: &Setting, note: &str) {
     }
 }
 
-/// `text` as a sentence, unless it begins with a name.
+/// Capitalizes `text` and adds a full stop.
 fn sentence(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>()

@@ -34,8 +34,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Specifies the data directory. Snapshots are stored in its `ostler/` subdirectory. A relative \
          path is resolved against the working directory.",
     ),
-    honoured("dataLogDir", "(= dataDir)", "path", "Specifies the directory of the transaction log, which \
-     is stored in its `ostler/` subdirectory. A dedicated disk is recommended."),
+    honoured(
+        "dataLogDir",
+        "(= dataDir)",
+        "path",
+        "Specifies the directory of the transaction log, which \
+     is stored in its `ostler/` subdirectory. A dedicated disk is recommended.",
+    ),
     honoured(
         "datadir.autocreate",
         "true",
@@ -97,10 +102,16 @@ pub(super) const SETTINGS: &[Setting] = &[
         "yes",
         "yes/no",
         "Syncs a write before it is acknowledged. Any value other than `no` is treated as `yes`.",
-        "every write is synced before it is acknowledged; where durability does not matter, a dataDir on a memory file system is faster",
+        "every write is synced before it is acknowledged; where durability does not matter, a \
+         dataDir on a memory file system is faster",
     )
     .no_op_values(&["yes"]),
-    honoured("fsync.warningthresholdms", "1000", "ms", "Logs a warning when an fsync takes longer than this."),
+    honoured(
+        "fsync.warningthresholdms",
+        "1000",
+        "ms",
+        "Logs a warning when an fsync takes longer than this.",
+    ),
     no_effect("flushDelay", "0", "ms", "Delays an fsync to batch more writes.", GROUP_COMMIT),
     no_effect(
         "maxWriteQueuePollTime",
@@ -161,7 +172,12 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Maintains ZooKeeper's digest of the tree, which the `hash` command shows.",
     ),
     honoured("enforceQuota", "false", "true/false", "Refuses writes that exceed a hard quota."),
-    honoured("skipACL", "no", "yes/no", "If `yes`, disables all ACL checks, so that every client has full access."),
+    honoured(
+        "skipACL",
+        "no",
+        "yes/no",
+        "If `yes`, disables all ACL checks, so that every client has full access.",
+    ),
     no_effect(
         "enableEagerACLCheck",
         "false",
@@ -184,7 +200,12 @@ pub(super) const SETTINGS: &[Setting] = &[
         "ms",
         "Sets the interval between checks for empty containers and expired TTL nodes.",
     ),
-    honoured("znode.container.maxPerMinute", "10000", "nodes", "Limits the number of containers and TTL nodes deleted per minute."),
+    honoured(
+        "znode.container.maxPerMinute",
+        "10000",
+        "nodes",
+        "Limits container and TTL node deletions per minute.",
+    ),
     honoured(
         "znode.container.maxNeverUsedIntervalMs",
         "0",
@@ -192,7 +213,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Deletes a container that never had a child after this time. 0 disables the deletion.",
     ),
     no_effect("maxResponseCacheSize", "400", "entries", "Limits the cache of getData replies.", NO_CACHE),
-    no_effect("maxGetChildrenResponseCacheSize", "400", "entries", "Limits the cache of getChildren replies.", NO_CACHE),
+    no_effect(
+        "maxGetChildrenResponseCacheSize",
+        "400",
+        "entries",
+        "Limits the cache of getChildren replies.",
+        NO_CACHE,
+    ),
     no_effect(
         "commitProcessor.numWorkerThreads",
         "(cores)",
@@ -200,7 +227,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Sets the number of threads that process requests.",
         NO_PIPELINE,
     ),
-    no_effect("commitProcessor.shutdownTimeout", "5000", "ms", "Sets the commit processor's shutdown timeout.", NO_PIPELINE),
+    no_effect(
+        "commitProcessor.shutdownTimeout",
+        "5000",
+        "ms",
+        "Sets the commit processor's shutdown timeout.",
+        NO_PIPELINE,
+    ),
     no_effect(
         "commitProcessor.maxReadBatchSize",
         "-1",
@@ -250,13 +283,31 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Limits the dead watchers awaiting cleanup.",
         ONE_WATCH_TABLE,
     ),
-    no_effect("bitHashCacheSize", "10", "entries", "Sets the cache size of the optimized watch table.", ONE_WATCH_TABLE),
+    no_effect(
+        "bitHashCacheSize",
+        "10",
+        "entries",
+        "Sets the cache size of the optimized watch table.",
+        ONE_WATCH_TABLE,
+    ),
     no_effect("pathStats.enabled", "false", "true/false", "Logs the busiest paths.", NO_PATH_STATS),
     no_effect("pathStats.slotCapacity", "60", "slots", "Sets the number of sampling slots.", NO_PATH_STATS),
     no_effect("pathStats.slotDuration", "15", "s", "Sets the length of a sampling slot.", NO_PATH_STATS),
     no_effect("pathStats.maxDepth", "6", "levels", "Limits the depth of sampled paths.", NO_PATH_STATS),
-    no_effect("pathStats.sampleRate", "0.1", "ratio", "Sets the share of requests that is sampled.", NO_PATH_STATS),
-    no_effect("pathStats.initialDelay", "5", "s", "Sets the delay before the first path report.", NO_PATH_STATS),
+    no_effect(
+        "pathStats.sampleRate",
+        "0.1",
+        "ratio",
+        "Sets the share of requests that is sampled.",
+        NO_PATH_STATS,
+    ),
+    no_effect(
+        "pathStats.initialDelay",
+        "5",
+        "s",
+        "Sets the delay before the first path report.",
+        NO_PATH_STATS,
+    ),
     no_effect("pathStats.delay", "5", "s", "Sets the interval between path reports.", NO_PATH_STATS),
     no_effect("pathStats.topPathMax", "20", "paths", "Limits the paths in a report.", NO_PATH_STATS),
     honoured(

@@ -1,4 +1,4 @@
-//! Whole clients that misbehave, many at once.
+//! Tests with many misbehaving clients at once.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -20,7 +20,7 @@ fn random_bytes_at_the_port_from_many_connections() {
                     let count = 1 + random.below(3000);
                     let mut bytes = random.bytes(count);
                     if round % 3 == 0 {
-                        // Far enough in to be taken for a client.
+                        // Send enough to be treated as a client.
                         let hello = connect_request(30_000, ostler_types::SessionId::NONE, &[0; 16]);
                         bytes.splice(..0, hello);
                     }
@@ -115,7 +115,7 @@ fn sending_after_close_blocks_no_other_client() {
     assert_eq!(flooder.call(&Request::CloseSession).0.err, 0);
     let flood = std::thread::spawn(move || {
         let junk = vec![0; 1 << 20];
-        // Until the server has had enough of it.
+        // Send until the server closes the connection.
         while socket.write_all(&junk).is_ok() {}
     });
     for _ in 0..20 {
@@ -145,7 +145,7 @@ fn one_busy_client_does_not_keep_the_others_waiting() {
             })
         })
         .collect();
-    // Served while they are, not after them.
+    // It is served concurrently with the busy client.
     let mut served_meanwhile = 0;
     while greedy.iter().any(|thread| !thread.is_finished()) {
         owner.assert_alive();
@@ -185,7 +185,7 @@ fn words_are_answered_whatever_surrounds_them() {
     server.wait_for_no_connections();
 }
 
-/// What a client reads that sends these pieces and ends its side of the connection behind them, as `nc` does.
+/// Sends these chunks, half-closes the connection as `nc` does, and returns the reply.
 fn half_closing(address: std::net::SocketAddr, pieces: &[&[u8]]) -> String {
     let mut wire = Wire::open(address);
     for piece in pieces {

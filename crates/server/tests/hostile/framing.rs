@@ -1,4 +1,4 @@
-//! Lengths and boundaries.
+//! Tests of frame lengths and boundaries.
 
 use ostler_types::{ErrorCode, SessionId};
 use ostler_wire::Request;
@@ -55,7 +55,7 @@ fn a_frame_of_two_gigabytes_is_answered_and_never_held() {
     wire.send(&[0, 0, 0, 9, 0, 0, 0, 5]);
     let (header, _) = wire.reply().unwrap();
     assert_eq!((header.xid.0, header.err), (9, ErrorCode::BadArguments.code()));
-    // The rest may never come; the session goes on elsewhere.
+    // The rest may never arrive; the session resumes on another connection.
     wire.send(&[0; 1 << 16]);
     let mut again = Wire::resume(server.address, &wire);
     assert!(again.handshake(30_000));
@@ -86,7 +86,7 @@ fn handshakes_of_every_length() {
         let mut wire = Wire::open(server.address);
         wire.send(&length.to_be_bytes());
         wire.send(&vec![0; length as usize]);
-        // The password's length is 0 in these; what is shorter than that is no ConnectRequest.
+        // The password length is 0 in these. Anything shorter is not a ConnectRequest.
         assert_eq!(wire.frame().is_some(), length >= 28, "{length} bytes");
     }
     let modern = connect_request(30_000, SessionId::NONE, &[0; 16]);

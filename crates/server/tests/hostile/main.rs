@@ -1,5 +1,5 @@
-//! What no well-meant client sends, over real sockets. After each of it the server serves as before, and what
-//! reached its log can be replayed.
+//! Sends malformed input over real sockets. After each test the server must still serve, and its log must be
+//! replayable.
 
 mod clients;
 mod framing;

@@ -1,4 +1,4 @@
-//! Bodies no client sends, for every operation.
+//! Malformed request bodies for every operation.
 
 use ostler_types::{AddWatchMode, ErrorCode, WatcherKind, Zxid};
 use ostler_wire::multi::{ReadOp, WriteOp};
@@ -6,7 +6,7 @@ use ostler_wire::{Create, CreateForm, OpCode, Request, SetWatches};
 
 use crate::support::{Random, TestServer, Wire, body_of, create, open_acl};
 
-/// One well-formed request of every kind that a client sends after the handshake and that ends nothing.
+/// Returns one well-formed request of each kind that follows the handshake and does not close the session.
 fn every_request() -> Vec<Request<'static>> {
     let create = |form, path: &'static str, flags| Create {
         form,
@@ -65,7 +65,7 @@ fn every_request() -> Vec<Request<'static>> {
     ]
 }
 
-/// Sends a frame and reads up to its reply, over any events.
+/// Sends a frame and reads its reply, skipping watch events.
 fn exchange(wire: &mut Wire, op: i32, body: &[u8]) -> i32 {
     wire.send_frame(31, op, body);
     loop {
@@ -199,7 +199,7 @@ fn vectors_that_announce_more_than_there_is_are_refused() {
             [(OpCode::SetWatches, paths), (OpCode::Create, acl.clone()), (OpCode::SetData, data)]
         {
             let error = exchange(&mut wire, op.code(), &body);
-            // Below -1 jute has an empty vector, and what follows it is read as the next field.
+            // jute reads a length below -1 as an empty vector, and the following bytes as the next field.
             let empty = i32::from_be_bytes(count) < -1;
             assert!(error == ErrorCode::MarshallingError.code() || (empty && error != 0), "{op:?}: {error}");
         }
@@ -259,7 +259,7 @@ fn failed_authentication_is_answered_and_closes_that_connection_alone() {
     }
     let mut wire = Wire::with_session(server.address);
     assert_eq!(wire.call_raw(OpCode::Auth.code(), b"\0\0\0\0\0\0\0\x06digest\0\0\0\x03u:p"), Some(0));
-    // SASL is not configured, which is no failure.
+    // SASL is not configured, which is not an error.
     assert_eq!(wire.call_raw(OpCode::Sasl.code(), b"\0\0\0\x05token"), Some(0));
     wire.assert_alive();
 }

@@ -1,4 +1,4 @@
-//! Sessions claimed, moved and ended over real sockets.
+//! Tests of attaching, moving and closing sessions over real sockets.
 
 use ostler_types::{SessionId, Zxid};
 use ostler_wire::{ConnectRequest, OpCode, Request};
@@ -10,7 +10,7 @@ fn an_attach_closes_the_connection_that_had_the_session() {
     let server = TestServer::start();
     let mut first = Wire::with_session(server.address);
     assert_eq!(first.call(&create("/e", 1)).0.err, 0);
-    // Often enough that both workers have been old and new owner.
+    // Repeat until each worker has been both the old and the new owner.
     for _ in 0..20 {
         let mut second = Wire::resume(server.address, &first);
         assert!(second.handshake(30_000));
@@ -63,7 +63,7 @@ fn a_half_closed_connection_is_noticed_long_before_its_session_expires() {
     let server = TestServer::start();
     let mut wires: Vec<Wire> = (0..20).map(|_| Wire::with_session(server.address)).collect();
     for wire in &mut wires {
-        // Bytes and the end in one go, as a client that gives up does.
+        // Send the bytes and close at once, as a client that gives up does.
         wire.send_frame(1, 3, b"\0\0\0\x01/\0");
         wire.end_writing();
     }

@@ -1,4 +1,4 @@
-//! A server inside this process, and sockets that send anything.
+//! An in-process server, and raw sockets that can send arbitrary bytes.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -12,7 +12,7 @@ use ostler_wire::{
 };
 use tempfile::TempDir;
 
-/// How long a test waits for something that must happen. Only a bug makes it wait that long.
+/// Timeout for events that must happen. Only a failing test reaches it.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A server on a port and in a directory of its own.
@@ -28,7 +28,7 @@ impl TestServer {
         TestServer::with("")
     }
 
-    /// With more lines for its configuration.
+    /// Starts a server with additional configuration lines.
     pub fn with(settings: &str) -> TestServer {
         let dir = tempfile::tempdir().unwrap();
         let settings = settings.to_owned();
@@ -36,7 +36,7 @@ impl TestServer {
         TestServer { address: server.address(), server: Some(server), dir, settings }
     }
 
-    /// Stops it and starts another on the same data: everything in the log is applied again.
+    /// Restarts the server on the same data, which replays the log.
     pub fn restart(&mut self) {
         self.server.take().unwrap().stop();
         let server = serve(&self.dir, &self.settings);
@@ -44,7 +44,7 @@ impl TestServer {
         self.server = Some(server);
     }
 
-    /// A client that was never seen before can do everything.
+    /// Asserts that a new client is served normally.
     pub fn assert_serves(&self) {
         let mut wire = Wire::with_session(self.address);
         let path = format!("/serves-{:x}", wire.session.0);
@@ -63,7 +63,7 @@ impl TestServer {
         text
     }
 
-    /// A number of `mntr`.
+    /// Returns a metric from `mntr`.
     pub fn monitored(&self, key: &str) -> i64 {
         let text = self.word("mntr");
         let line = text.lines().find(|line| line.split('\t').next() == Some(key));
@@ -71,7 +71,7 @@ impl TestServer {
             .unwrap_or_else(|| panic!("{key} in {text}"))
     }
 
-    /// Waits until nobody is connected but the one who asks.
+    /// Waits until the polling connection is the only one.
     pub fn wait_for_no_connections(&self) {
         wait_for("all connections to be gone", || self.monitored("zk_num_alive_connections") <= 1);
     }
@@ -103,7 +103,7 @@ pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// A socket.
+/// A raw client connection.
 pub struct Wire {
     pub stream: TcpStream,
     input: Vec<u8>,
@@ -126,14 +126,14 @@ impl Wire {
         wire
     }
 
-    /// The session of `other` on a new socket.
+    /// Resumes the session of `other` on a new socket.
     pub fn resume(address: SocketAddr, other: &Wire) -> Wire {
         let mut wire = Wire::open(address);
         (wire.session, wire.password) = (other.session, other.password.clone());
         wire
     }
 
-    /// Asks for the session, or a new one; whether it was granted.
+    /// Requests this session or a new one, and returns whether it was granted.
     pub fn handshake(&mut self, timeout_ms: i32) -> bool {
         self.send(&connect_request(timeout_ms, self.session, &self.password));
         self.read_handshake()
@@ -150,7 +150,7 @@ impl Wire {
         true
     }
 
-    /// Sends bytes. That the server has closed meanwhile is for the reader to find out.
+    /// Sends bytes. A closed connection is detected by the next read.
     pub fn send(&mut self, bytes: &[u8]) {
         if let Err(error) = self.stream.write_all(bytes) {
             let gone = matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset);
@@ -168,7 +168,7 @@ impl Wire {
         let _ = self.stream.shutdown(Shutdown::Write);
     }
 
-    /// The payload of the next frame; nothing if the server has closed the connection.
+    /// Returns the payload of the next frame; `None` if the server has closed the connection.
     pub fn frame(&mut self) -> Option<Vec<u8>> {
         loop {
             if let frame::Scan::Frame(range) = frame::scan(&self.input, usize::MAX) {
@@ -217,7 +217,7 @@ impl Wire {
         assert_eq!(self.call(&Request::Exists { path: "/".into(), watch: false }).0.err, 0);
     }
 
-    /// Reads to the end, which must come.
+    /// Reads until the server closes the connection.
     pub fn assert_closed(&mut self) {
         while self.frame().is_some() {}
     }
@@ -258,7 +258,7 @@ pub fn body_of(request: &Request<'_>) -> Vec<u8> {
     bytes.split_off(12)
 }
 
-/// Numbers that are the same in every run.
+/// A deterministic random number generator.
 pub struct Random(u64);
 
 impl Random {

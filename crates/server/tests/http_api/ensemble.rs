@@ -1,4 +1,4 @@
-//! What servers tell of each other.
+//! Tests the information that servers report about each other.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn form(ports: &Ports) -> Vec<World> {
         format!("server.{}=127.0.0.1:{quorum}:{election};127.0.0.1:{client}\n", id + 1)
     };
     let lines: String = ports.iter().enumerate().map(line).collect();
-    // Each starts only when it belongs to a cluster, for which it needs the others.
+    // Start them concurrently, because each start blocks until the cluster has formed.
     std::thread::scope(|scope| {
         let start = |id| {
             let settings = format!("reconfigEnabled=true\nstandaloneEnabled=false\n{lines}");
@@ -43,7 +43,7 @@ fn every_server_reports_the_whole_ensemble() {
         assert_eq!(world.get("history", &[])["servers"].as_array().unwrap().len(), 3);
     }
 
-    // A session is known everywhere, with what only its own server knows.
+    // Every server reports the session, including details from the server that it is connected to.
     block_on(async {
         let options = ConnectOptions { session_timeout: Duration::from_secs(4), ..ConnectOptions::default() };
         let (client, _events) = Client::connect(worlds[1].server.address(), &options).await.unwrap();

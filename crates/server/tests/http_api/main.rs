@@ -1,4 +1,4 @@
-//! `/api/v1` of a real server, asked over HTTP as the console and other programs do.
+//! Tests `/api/v1` over HTTP, as the console and other programs use it.
 
 mod ensemble;
 mod sessions;

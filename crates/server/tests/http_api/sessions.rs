@@ -1,4 +1,4 @@
-//! Sessions over HTTP: who is there, who was lost, and why.
+//! Tests listing sessions and explaining their expiry over HTTP.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 
 use crate::support::{SUPER, World, block_on, wait_for};
 
-/// Of sessions that are to expire.
+/// Timeout of the sessions that are meant to expire.
 const SHORT: Duration = Duration::from_millis(400);
 const LONG: Duration = Duration::from_secs(4);
 
-/// A client that is heard only when it is told to speak.
+/// A client that sends heartbeats only on demand.
 async fn connect(world: &World, session_timeout: Duration) -> Client {
     let options = ConnectOptions { session_timeout, keep_alive: false, ..ConnectOptions::default() };
     Client::connect(world.server.address(), &options).await.unwrap().0
@@ -73,7 +73,7 @@ fn sessions_that_are_lost_together_are_one_event() {
         assert_eq!((&event["sessions"], &event["network"]), (&json!(7), &json!("127.0.0.1")), "{losses}");
         let summary =
             "7 sessions from 127.0.0.1 were lost: heartbeats stopped (client pause or network fault).";
-        // On a machine that is busy enough the server stands still.
+        // On a heavily loaded machine the server may stall.
         assert!(event["summary"] == json!(summary) || event["cause"] == json!("server_stalled"), "{losses}");
         let (from, until) = (&event["from_ms"], &event["until_ms"]);
         let list = world

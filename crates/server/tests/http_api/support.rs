@@ -8,11 +8,11 @@ use ostler_server::Server;
 use ostler_server::config::{self, Overrides};
 use serde_json::Value;
 
-/// How long a test waits for something that must happen. Only a bug makes it wait that long.
+/// Timeout for events that must happen. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
-/// What the super user's scripts send.
+/// Authorization header of the super user.
 pub const SUPER: (&str, &str) = ("Authorization", "digest super:secret");
 
 pub struct World {
@@ -21,7 +21,7 @@ pub struct World {
     _dir: tempfile::TempDir,
 }
 
-/// An answer. Its body is null if it is no JSON.
+/// An HTTP response. Its body is null unless it is JSON.
 #[derive(Debug)]
 pub struct Reply {
     pub status: u16,
@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// As a program does: with more headers if it has some.
+    /// Sends a request as an API client does, with optional extra headers.
     pub fn ask(&self, method: &str, target: &str, more: &[(&str, &str)], body: &Value) -> Reply {
         let host = self.http.to_string();
         let mut headers = vec![("Host", &*host)];
@@ -96,7 +96,7 @@ impl World {
         reply.json
     }
 
-    /// Status and code of an answer that is an error.
+    /// Returns the status and error code of a failed request.
     #[track_caller]
     pub fn refusal(&self, method: &str, target: &str, more: &[(&str, &str)], body: &Value) -> (u16, String) {
         let reply = self.ask(method, target, more, body);
@@ -111,7 +111,7 @@ impl World {
     }
 }
 
-/// As in a URL.
+/// Percent-encodes text for a URL.
 pub fn encoded(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02x}")).collect()
 }

@@ -1,4 +1,4 @@
-//! Who may see and do what over HTTP.
+//! Tests authentication and authorization over HTTP.
 
 use serde_json::{Value, json};
 
@@ -36,12 +36,12 @@ fn a_wrong_password_is_reported_and_rate_limited() {
     let login = |user: &str, password: &str| {
         world.ask("POST", "login", &[], &json!({ "user": user, "password": password }))
     };
-    // Nobody knows this user, and anybody may be one.
+    // Digest login accepts any user that the server has no password for.
     assert_eq!(login("new", "x").status, 200);
     for number in 0..3 {
         let refused = login("super", "wrong");
         assert_eq!((refused.status, &refused.json["error"]["code"]), (401, &json!("login_failed")));
-        // A guess stays a guess, whoever else logs in meanwhile.
+        // Successful logins of other users do not reset the count of failed attempts.
         assert_eq!(login(&format!("new{number}"), "x").status, if number < 2 { 200 } else { 429 });
     }
     let refused = login("super", "secret");
@@ -58,7 +58,7 @@ fn pages_of_other_sites_do_nothing() {
     world.get("sessions", &[]);
     let create = json!({ "path": "/x" }).to_string();
     let json = ("Content-Type", "application/json");
-    // A form of another site, a script of another site, a name that points here, a proxy.
+    // A cross-site form, a cross-site script, DNS rebinding, and a proxy.
     for (headers, status) in [
         (&[("Host", &*host), ("Content-Type", "text/plain")][..], 415),
         (&[("Host", &*host)], 415),
@@ -74,7 +74,7 @@ fn pages_of_other_sites_do_nothing() {
         let reply = world.send("GET", target, &[("Host", "evil.example")], "");
         assert_eq!(reply.status, 401, "{target}");
     }
-    // A stranger's login opens nothing; a real one does.
+    // An unknown user's login grants no access; a verified one does.
     let of = |credentials| [("Host", "console.example"), ("Authorization", credentials)];
     assert_eq!(world.send("GET", "znode?path=/", &of("digest any:body"), "").status, 403);
     assert_eq!(world.send("GET", "znode?path=/", &of("digest super:secret"), "").status, 200);
@@ -122,7 +122,7 @@ fn jaas_users_log_in_and_failures_are_audited() {
     let other = ("Authorization", "digest bob:secret");
     assert_eq!(world.refusal("GET", "znode?path=/his", &[other], &Value::Null).0, 403);
 
-    // A page needs to know nothing of schemes.
+    // The console does not need to specify a scheme.
     let login =
         |password: &str| world.ask("POST", "login", &[], &json!({ "user": "bob", "password": password }));
     let page = login("secret");
@@ -130,7 +130,7 @@ fn jaas_users_log_in_and_failures_are_audited() {
     assert_eq!(page.json["identities"], identities, "{page:?}");
     world.get("znode?path=/his", &[("Cookie", &cookie(&page.head))]);
 
-    // Nobody becomes a new user of the scheme `digest` under a name that the file has.
+    // A name from the JAAS file cannot be claimed as a new `digest` user.
     assert_eq!(login("guess").json["error"]["code"], json!("login_failed"));
     let unknown = ("Authorization", "sasl eve:secret");
     assert_eq!(world.refusal("GET", "whoami", &[unknown], &Value::Null).1, "login_failed");

@@ -22,7 +22,7 @@ fn examples() -> BTreeMap<&'static str, Value> {
     examples
 }
 
-/// Fields that the documentation shows and the answer lacks. `null` and lists without elements show nothing.
+/// Returns the documented fields that the response lacks. `null` and empty lists are not compared.
 fn missing(documented: &Value, given: &Value, path: &str, found: &mut Vec<String>) {
     match (documented, given) {
         (Value::Object(documented), Value::Object(given)) => {
@@ -48,7 +48,7 @@ fn the_documentation_shows_what_servers_answer() {
     let create = json!({ "path": "/app", "text": "{\"debug\":true}" });
     assert_eq!(world.ask("POST", "znode", &[], &create).status, 201);
     let examples = examples();
-    // What is there only at times.
+    // Fields that are not always present.
     let optional = [
         ".backup",
         ".health.problems[0].server",

@@ -1,4 +1,4 @@
-//! Who a client is by its certificate.
+//! Tests client identities from certificates.
 
 use std::io::{Read, Write};
 use std::net::Ipv4Addr;
@@ -55,7 +55,7 @@ fn a_certificate_opens_what_its_name_may_use() {
 #[test]
 fn an_address_that_a_certificate_is_not_for_is_refused_if_asked_for() {
     let secured = Secured::start("ssl.clientHostnameVerification=true\n");
-    // Certificates of servers name addresses, those of clients here do not.
+    // In these tests only server certificates contain addresses.
     let mut stream = encrypted(secured.address(), &secured.client("app"));
     let _ = stream.write_all(b"ruok");
     assert!(!matches!(stream.read(&mut [0; 4]), Ok(1..)));
@@ -65,7 +65,7 @@ fn an_address_that_a_certificate_is_not_for_is_refused_if_asked_for() {
 #[test]
 fn a_certificate_may_name_the_clients_host_if_it_can_be_looked_up() {
     let secured = Secured::start("ssl.clientHostnameVerification=true\nssl.allowReverseDnsLookup=true\n");
-    // As this machine's own files have it.
+    // The name comes from this machine's hosts file.
     let host = dns_lookup::lookup_addr(&Ipv4Addr::LOCALHOST.into()).unwrap();
     let mut client = Client::open(encrypted(secured.address(), &secured.client(&host)));
     assert_eq!(client.ask(&create("/own", b"", "auth", "")).0, 0);
@@ -86,7 +86,7 @@ fn clients_may_have_to_show_a_certificate_on_every_port() {
     assert_eq!(Client::open(encrypted(secured.address(), &secured.client("app"))).ask(&exists).0, 0);
     assert_eq!(Client::open(encrypted(secured.address(), &secured.anonymous())).ask(&exists).0, refused);
     assert_eq!(Client::open(tcp(secured.server.address())).ask(&exists).0, refused);
-    // One of an authority that nobody knows.
+    // A certificate from an untrusted CA.
     let stranger = Authority::new("Another authority", Duration::from_secs(3_600)).unwrap();
     let config = client(&stranger, Some("app"), &secured.files.path().join("trust.pem"));
     let _ = encrypted(secured.address(), &config).write_all(b"ruok");

@@ -1,4 +1,4 @@
-//! Clients that speak TLS to a real server.
+//! Tests TLS clients against a real server.
 
 mod identities;
 mod ports;

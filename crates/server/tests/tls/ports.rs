@@ -1,4 +1,4 @@
-//! Which port takes what.
+//! Tests which protocols each port accepts.
 
 use std::io::{Read, Write};
 
@@ -16,7 +16,7 @@ fn a_unified_port_takes_both() {
     let plain = Client::open(tcp(address));
     let moved = plain.moves_to(encrypted(address, &secured.anonymous()));
     assert_eq!(moved.session, plain.session);
-    // One byte says which it is, and the rest may take its time.
+    // The first byte selects the protocol; the rest may arrive later.
     let mut slow = tcp(address);
     slow.write_all(b"r").unwrap();
     slow.write_all(b"uok").unwrap();

@@ -1,4 +1,4 @@
-//! Bad input: it ends at once and costs the others nothing.
+//! Tests that invalid input is refused promptly without affecting other clients.
 
 use std::io::{Read, Write};
 
@@ -15,14 +15,14 @@ fn invalid_clients_are_refused() {
     let stranger = Authority::new("Another authority", std::time::Duration::from_secs(3_600)).unwrap();
     for config in [client(&stranger, Some("app"), &trust), secured.anonymous()] {
         let mut stream = encrypted(secured.address(), &config);
-        // Whether the client has finished its part before it hears that it is refused depends on the protocol.
+        // Depending on the TLS version, the client may finish its handshake before it receives the alert.
         let _ = stream.write_all(b"ruok");
         let error = stream.read(&mut [0; 4]).unwrap_err().to_string();
         assert!(error.contains("received fatal alert"), "{error}");
     }
     assert_eq!(secured.figure("auth_failed_count"), 2);
 
-    // Plain text where TLS is spoken, and the reverse.
+    // Plaintext on the TLS port, and the reverse.
     for bytes in [&b"ruok"[..], b"\0\0\0\x2d\0\0\0\0", b"GET / HTTP/1.1\r\n\r\n"] {
         let mut stream = tcp(secured.address());
         stream.write_all(bytes).unwrap();

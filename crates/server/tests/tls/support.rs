@@ -1,4 +1,4 @@
-//! A server with certificates of its own authority, and a small client.
+//! A server with certificates from a test CA, and a minimal client.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,7 +13,7 @@ use ostler_tls::{Authority, StoreFile, TlsSettings};
 use ostler_types::{SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ConnectResponse, ReplyHeader, Request};
 
-/// How long a test waits for something that must happen. Only a bug makes it wait that long.
+/// Timeout for events that must happen. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -24,7 +24,7 @@ pub struct Secured {
 }
 
 impl Secured {
-    /// A server with plain and TLS ports and these settings besides.
+    /// Starts a server with plaintext and TLS ports and these additional settings.
     pub fn start(settings: &str) -> Secured {
         let files = tempfile::tempdir().unwrap();
         let authority = Authority::new("Test's authority", DAY).unwrap();
@@ -48,7 +48,7 @@ impl Secured {
         self.server.secure_address().unwrap()
     }
 
-    /// What a client with a certificate of this name needs.
+    /// Returns the configuration of a client with a certificate for this name.
     pub fn client(&self, name: &str) -> Arc<ClientConfig> {
         client(&self.authority, Some(name), &self.files.path().join("trust.pem"))
     }
@@ -58,9 +58,9 @@ impl Secured {
         client(&self.authority, None, &self.files.path().join("trust.pem"))
     }
 
-    /// What a four-letter word says, in plain text.
+    /// Sends a four-letter word in plaintext and returns the reply.
     pub fn word(&self, word: &str) -> String {
-        // The connections of earlier words have their places until the server has seen them end.
+        // Connections of earlier words count against the limit until the server notices that they are closed.
         for _ in 0..500 {
             let (mut stream, mut text) = (tcp(self.server.address()), String::new());
             if let Ok(1..) = stream.write_all(word.as_bytes()).and_then(|()| stream.read_to_string(&mut text))
@@ -72,14 +72,14 @@ impl Secured {
         panic!("{word} gets no answer");
     }
 
-    /// A figure of `mntr`.
+    /// Returns a metric from `mntr`.
     pub fn figure(&self, name: &str) -> i64 {
         let text = self.word("mntr");
         let value = text.lines().find_map(|line| line.strip_prefix(&format!("zk_{name}\t")));
         value.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
     }
 
-    /// Waits until a figure of `mntr` is this.
+    /// Waits until a metric from `mntr` has this value.
     pub fn await_figure(&self, name: &str, value: i64) {
         while self.figure(name) != value {
             std::thread::sleep(Duration::from_millis(10));
@@ -87,7 +87,7 @@ impl Secured {
     }
 }
 
-/// What a client needs that has a certificate of `authority` and trusts what is in `trust`.
+/// Returns the configuration of a client with a certificate from `authority` and the trust store `trust`.
 pub fn client(authority: &Authority, name: Option<&str>, trust: &Path) -> Arc<ClientConfig> {
     let directory = tempfile::tempdir().unwrap();
     let key_store = name.map(|name| {
@@ -128,7 +128,7 @@ impl<S: Read + Write> Client<S> {
         Client::attach(stream, SessionId::NONE, &[0; 16])
     }
 
-    /// Comes back with this one's session on another stream.
+    /// Resumes this session on another stream.
     pub fn moves_to<T: Read + Write>(&self, stream: T) -> Client<T> {
         Client::attach(stream, self.session, &self.password)
     }

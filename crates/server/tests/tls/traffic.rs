@@ -1,4 +1,4 @@
-//! What goes through a connection, and how it ends.
+//! Tests data transfer and shutdown on TLS connections.
 
 use std::io::{Read, Write};
 use std::net::Shutdown;
@@ -42,7 +42,7 @@ fn both_sides_send_close_notify() {
     let secured = Secured::start("");
     let mut client = Client::open(encrypted(secured.address(), &secured.client("app")));
     assert_eq!(client.ask(&Request::CloseSession).0, 0);
-    // rustls takes an end without a goodbye for an error.
+    // rustls reports a close without close_notify as an error.
     assert_eq!(client.stream.read(&mut [0; 1]).unwrap(), 0);
 
     let mut stream = encrypted(secured.address(), &secured.client("app"));
@@ -63,7 +63,7 @@ fn a_session_resumes_on_another_port() {
     let mut moved = plain.moves_to(encrypted(secured.address(), &secured.client("app")));
     assert_eq!(moved.session, plain.session);
     assert_eq!(moved.ask(&Request::Exists { path: "/e".into(), watch: false }).0, 0);
-    // And a second connection with TLS resumes what the first has agreed on.
+    // A second TLS connection resumes the first one's TLS session.
     let config = secured.client("app");
     for is_first in [true, false] {
         let mut client = Client::open(encrypted(secured.address(), &config));

@@ -1,6 +1,7 @@
 //! Runs `ostler_engine::Core` and connects it to the other threads.
 
-pub mod combiner;
 pub mod core_thread;
 pub mod peer_addresses;
 pub mod rejoin;
+
+pub use crate::combiner; // TEMPORARY

@@ -21,7 +21,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use super::check::{self, Checked};
 use super::duty::Duty;
 use super::office::Office;
-use crate::disk::snapshot_download::{ArchiveEvent, Asker};
+use crate::messages::{ArchiveEvent, Asker};
 
 /// Pause between two looks at the store.
 const LOOK: Duration = Duration::from_secs(60);

@@ -17,9 +17,9 @@ use ostler_types::ServerId;
 
 use super::duty::{self, Duty};
 use super::stats::BackupStats;
-use crate::disk::snapshot_download::ArchiveEvent;
 use crate::limits::admission::Gate;
 use crate::limits::memory::{Sizes, tree_bytes};
+use crate::messages::ArchiveEvent;
 use crate::stats::ServerStatus;
 
 /// The parts of the running server that backups read.

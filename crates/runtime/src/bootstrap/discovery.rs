@@ -10,7 +10,7 @@ use ostler_platform::clock;
 use ostler_platform::random::random_id;
 use ostler_platform::startup::WaitsFor;
 
-use crate::core::core_thread::CoreEvent;
+use crate::messages::CoreEvent;
 
 /// Time between two looks at the operator's files, and at what is being waited for.
 const LOOK: Duration = Duration::from_millis(200);

@@ -18,10 +18,10 @@ use ostler_replication::Nodes;
 use ostler_storage::Identity;
 
 use crate::bootstrap::{discovery, quorum_logins};
-use crate::core::combiner::CoreSender;
-use crate::core::core_thread::CoreEvent;
+use crate::combiner::CoreSender;
 use crate::core::peer_addresses::Roster;
 use crate::limits::memory::Sizes;
+use crate::messages::CoreEvent;
 
 /// The feature levels this release can apply (`Settings::feature_level`).
 const FEATURES: Versions = Versions { oldest: 1, newest: 1 };

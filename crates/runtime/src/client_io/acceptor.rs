@@ -14,8 +14,9 @@ use ostler_storage::Obstacle;
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::client_io::tls::{Beginner, Handshakes};
-use crate::client_io::worker::{Arrival, Dealer};
+use crate::client_io::worker::Dealer;
 use crate::limits::admission::{Door, Gate};
+use crate::messages::Arrival;
 use crate::stats::ServerStatus;
 
 const WAKE: Token = Token(0);
@@ -256,7 +257,7 @@ mod tests {
     use ostler_platform::testing::{FAILED, Log};
 
     use super::*;
-    use crate::client_io::worker::{WorkerHandle, WorkerMessage};
+    use crate::messages::{WorkerHandle, WorkerMessage};
 
     #[test]
     fn ports_are_local_if_all_their_addresses_are() {

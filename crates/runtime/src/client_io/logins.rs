@@ -14,7 +14,7 @@ use ostler_sasl::{Mechanism, SectionError, ServerSettings};
 use parking_lot::Mutex;
 use rustix::fs::Access;
 
-use crate::client_io::worker::{WorkerHandle, WorkerMessage};
+use crate::messages::{WorkerHandle, WorkerMessage};
 
 const REPLAY_CACHE_DIRECTORY: &str = "KRB5RCACHEDIR";
 

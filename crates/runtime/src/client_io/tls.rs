@@ -10,7 +10,6 @@
 //! A handshake costs a millisecond of processor time, as much as a hundred reads. So it has threads of its own, which give way
 //! to all others: ten thousand clients that come back at once wait for each other, and nobody else waits for them.
 
-mod encryption;
 mod handshake;
 mod judge;
 mod keys;
@@ -18,20 +17,13 @@ mod lookup;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub(crate) use encryption::SEAL_BYTES;
-pub use encryption::{Encryption, Failure, Reading};
 pub(crate) use handshake::Beginner;
 pub use handshake::{HandshakeThread, Handshakes};
 pub use judge::identities_of;
 pub use keys::{KeyWatch, Keys};
 pub use lookup::NameLookup;
 
-/// A connection whose handshake is over.
-pub struct Secured {
-    pub encryption: Encryption,
-    /// What the client has sent already, decrypted.
-    pub early: Vec<u8>,
-}
+pub use crate::tls_stream::{Encryption, Reading}; // TEMPORARY
 
 /// What is counted, for the metrics.
 #[derive(Debug, Default)]

@@ -11,28 +11,25 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, Sender, SyncSender, TryRecvError};
+use std::sync::mpsc::{Receiver, Sender, TryRecvError};
 use std::time::Duration;
 
 use mio::net::TcpStream;
 use mio::{Interest, Poll, Token, Waker};
-use ostler_engine::{
-    ConnId, ConnToken, ConnectionEnd, ConnectionFacts, Effect, Frontend, FrontendId, LoginAnswer, Millis,
-    Output, PathFacts, WatchFacts,
-};
+use ostler_engine::{ConnId, ConnectionEnd, Effect, Frontend, FrontendId, Millis, Output};
 use ostler_platform::clock;
 use ostler_platform::log_rate_limit::{self, Line};
 use ostler_tree::EndCause;
-use ostler_types::ErrorCode;
 
 use crate::client_io::logins::SlowStep;
-use crate::client_io::tls::{Encryption, Handshakes};
-use crate::core::combiner::{CoreSender, Turned};
-use crate::core::core_thread::CoreEvent;
+use crate::client_io::tls::Handshakes;
+use crate::combiner::{CoreSender, Turned};
 use crate::disk::log_writer::LogSharer;
-use crate::disk::snapshot_download::{ArchiveEvent, Asker};
 use crate::limits::admission::Place;
+use crate::messages::{ArchiveEvent, Asker, CoreEvent};
+pub use crate::messages::{Arrival, Question, WorkerHandle, WorkerMessage}; // TEMPORARY: make this a private import
 use crate::session_log;
+use crate::tls_stream::Encryption;
 
 mod dealer;
 mod encrypted;
@@ -46,7 +43,7 @@ mod tests;
 mod thread;
 mod turns;
 
-pub use dealer::{Arrival, Dealer};
+pub use dealer::Dealer;
 use farewells::Farewells;
 use heard::HeardThrough;
 use readers::Readers;
@@ -77,82 +74,6 @@ const LINGER_MS: Millis = 1_000;
 /// A connection that is to be closed has this long to take what was sent before the end; a client that has
 /// stopped reading would otherwise hold its output and its socket for good.
 const LAST_OUTPUT_MS: Millis = 5_000;
-
-/// Paths and how many sessions watch each, and the place to go on from.
-pub(crate) type WatchedPaths = (Vec<(String, usize)>, Option<u32>);
-
-/// A four-letter word somebody sent.
-pub struct Question {
-    pub frontend: FrontendId,
-    pub connection: ConnToken,
-    pub bytes: Vec<u8>,
-}
-
-/// What other threads ask of a worker.
-pub enum WorkerMessage {
-    /// Serve this connection.
-    Accepted(Arrival),
-    /// Answer a four-letter word.
-    Answer(ConnToken, Vec<u8>),
-    /// Go on with a login.
-    Login(LoginAnswer),
-    /// Answer a read of a snapshot.
-    Snapshot(ConnToken, Result<Vec<u8>, ErrorCode>),
-    /// Describe the connections.
-    Connections(SyncSender<Vec<ConnectionFacts>>),
-    /// Describe the watches.
-    Watches(SyncSender<Vec<WatchFacts>>),
-    /// Describe who watches this path.
-    WatchersOf(String, SyncSender<Vec<WatchFacts>>),
-    /// From this place on, name some of the paths that have at least so many watchers.
-    WatchedMost(u32, usize, SyncSender<WatchedPaths>),
-    /// Describe what clients ask for.
-    Paths(SyncSender<Vec<PathFacts>>),
-    /// Tell who speaks TLS.
-    Encrypted(SyncSender<Vec<SocketAddr>>),
-    /// Reset the connections' counters (`crst`).
-    ResetConnections(SyncSender<()>),
-    /// Answer, and nothing else.
-    Pulse(SyncSender<()>),
-    /// Finish what is in flight, then end.
-    Stop,
-}
-
-/// How other threads reach a worker.
-#[derive(Clone)]
-pub struct WorkerHandle {
-    messages: Sender<WorkerMessage>,
-    waker: Arc<Waker>,
-    /// Connections it has been given and has not closed.
-    connections: Arc<AtomicUsize>,
-}
-
-impl WorkerHandle {
-    /// Hands over a message. A worker that has ended drops it, as the whole server is ending then.
-    pub fn send(&self, message: WorkerMessage) {
-        if self.messages.send(message).is_ok() {
-            self.wake();
-        }
-    }
-
-    /// Hands over a connection, of which it learns when it [wakes](Self::wake).
-    fn give(&self, arrival: Arrival) {
-        self.connections.fetch_add(1, Ordering::Relaxed);
-        // See `send`.
-        let _ = self.messages.send(WorkerMessage::Accepted(arrival));
-    }
-
-    /// How many connections it has, those included that it does not know of yet.
-    pub fn connections(&self) -> usize {
-        self.connections.load(Ordering::Relaxed)
-    }
-
-    /// There is something in the frontend's inbox, or a connection.
-    pub fn wake(&self) {
-        // The waker is an eventfd in the worker's own poll; it fails only when that is gone.
-        let _ = self.waker.wake();
-    }
-}
 
 struct Socket {
     stream: TcpStream,
@@ -285,7 +206,7 @@ impl Worker {
             stopping: false,
             stop_by: Millis::MAX,
         };
-        Ok((worker, WorkerHandle { messages: sender, waker, connections }))
+        Ok((worker, WorkerHandle::new(sender, waker, connections)))
     }
 
     /// A turn of the loop.
@@ -690,15 +611,5 @@ impl Worker {
             }
         }
         self.sockets.iter().all(Option::is_none)
-    }
-}
-
-#[cfg(test)]
-impl WorkerHandle {
-    /// Of no worker: it wakes `poll`, and the test gets its messages.
-    pub(crate) fn waking(poll: &Poll) -> (WorkerHandle, Receiver<WorkerMessage>) {
-        let waker = Arc::new(Waker::new(poll.registry(), WAKE).unwrap());
-        let (messages, receiver) = std::sync::mpsc::channel();
-        (WorkerHandle { messages, waker, connections: Arc::default() }, receiver)
     }
 }

@@ -1,5 +1,5 @@
 //! The core with everything it works with: turns of [`ostler_engine::Core`], whose decisions go to the other threads.
-//! [`CoreSender`](crate::core::combiner::CoreSender) says who takes the turns. A turn waits for no client and for no fsync, so
+//! [`CoreSender`](crate::combiner::CoreSender) says who takes the turns. A turn waits for no client and for no fsync, so
 //! neither stops heartbeats.
 
 use std::collections::BTreeMap;
@@ -10,27 +10,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use ostler_diagnosis::Cause;
 use ostler_engine::{
-    Core, CoreEffect, CoreError, CoreStatus, FrontendId, FrontendRequests, Millis, News, Recorder,
-    SessionEnd, SharedState,
+    Core, CoreEffect, CoreError, CoreStatus, Millis, News, Recorder, SessionEnd, SharedState,
 };
 use ostler_node::{CoreTurns, SnapshotRequest, ticket_from};
 use ostler_peers::{Delivery, PeerEvent, Peers, Sent, Standing};
 use ostler_platform::clock;
 use ostler_replication::SnapshotOffer;
 use ostler_storage::SnapshotStore;
-use ostler_tree::{EndCause, State};
+use ostler_tree::EndCause;
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId};
 use parking_lot::Mutex;
 
-use crate::client_io::worker::WorkerHandle;
-use crate::core::combiner::Turned;
+use crate::combiner::{By, CoreTask, Turned};
 use crate::core::peer_addresses::Roster;
 use crate::core::rejoin::Rejoin;
 use crate::disk::log_writer::LogWriterHandle;
 use crate::disk::membership_writer::MembershipWatch;
-use crate::disk::snapshot_download::{ArchiveEvent, Asker};
 use crate::disk::snapshots::SnapshotJob;
 use crate::limits::admission::Gate;
+pub use crate::messages::CoreEvent; // TEMPORARY: make this a private import
+use crate::messages::{ArchiveEvent, Asker, WorkerHandle};
 use crate::session_log::{self, QuotaLog};
 use crate::stats::CoreStats;
 
@@ -39,49 +38,6 @@ const HAND_OVER_MS: Millis = 1_500;
 
 /// A stop waits at most this long for the log, once every client has its answer.
 const STOP_MS: Millis = 3_000;
-
-/// An event for the core.
-pub enum CoreEvent {
-    /// A frontend has requests.
-    Frontend(FrontendRequests),
-    /// Something happened between this server and the others.
-    Peer(PeerEvent),
-    /// Rounds up to this number are durable.
-    Persisted(u64),
-    /// The log writer was told to stop and found the disk full; it has ended.
-    LogGivenUp,
-    /// A snapshot is durable and validated, or failed; the next one may be begun.
-    SnapshotDone {
-        /// The snapshot that other servers can be offered, if it is durable.
-        offer: Option<SnapshotOffer>,
-        /// Snapshots cover the log up to this index.
-        log_may_go_up_to: Option<u64>,
-    },
-    /// The last snapshot failed, and another attempt may succeed.
-    SnapshotWanted,
-    /// A client wants a snapshot of the present state.
-    SaveSnapshot(Asker),
-    /// A snapshot from another server is durable and restored, or has failed and was logged.
-    SnapshotRestored { index: LogIndex, state: Option<Box<State>> },
-    /// When sessions expire, for `dump`: milliseconds from now.
-    Deadlines(SyncSender<Vec<(Millis, SessionId)>>),
-    /// Answer, and nothing else.
-    Pulse(SyncSender<()>),
-    /// Forget what this server has proposed (`srst`).
-    ResetProposals,
-    /// Hand leadership to another server, if this one has it; answered when that is done or given up.
-    HandOver(SyncSender<()>),
-    /// Every worker has ended; finish what is in the log and end.
-    Stop,
-}
-
-/// Who takes a turn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum By {
-    ItsThread,
-    /// Another thread. An I/O worker names its frontend: it sees to its inbox and to the log itself.
-    Visitor(Option<FrontendId>),
-}
 
 /// Parts of the core.
 pub struct CoreParts {
@@ -222,9 +178,10 @@ impl CoreThread {
             rejoin,
         }
     }
+}
 
-    /// Handles what has come, lets the core decide, and passes its decisions on.
-    pub(crate) fn turn(&mut self, by: By) -> Turned {
+impl CoreTask for CoreThread {
+    fn turn(&mut self, by: By) -> Turned {
         (self.by, self.turned) = (by, Turned::default());
         let now = clock::now();
         let is_visitor = by != By::ItsThread;
@@ -267,8 +224,7 @@ impl CoreThread {
         self.turned
     }
 
-    /// When its own thread must take a turn, even if nothing happens.
-    pub(crate) fn next_turn(&self) -> Millis {
+    fn next_turn(&self) -> Millis {
         let has_long_work = !self.later.is_empty() || !self.deadline_askers.is_empty();
         if self.has_events || has_long_work {
             return 0;
@@ -278,8 +234,7 @@ impl CoreThread {
         if self.is_stopping { next.min(now + 1) } else { next }
     }
 
-    /// Whether it was told to stop and the log is done.
-    pub fn is_over(&mut self) -> bool {
+    fn is_over(&mut self) -> bool {
         if !self.is_stopping {
             return false;
         }
@@ -288,7 +243,9 @@ impl CoreThread {
         // The leader may go on sending: entries that are not durable count nowhere yet.
         self.core.is_durable() || self.log_given_up || now >= stop_by
     }
+}
 
+impl CoreThread {
     /// Handles one event; returns whether it is time to stop.
     fn handle(&mut self, event: CoreEvent, now: Millis) -> bool {
         match event {

@@ -16,10 +16,10 @@ use ostler_storage::{AppendError, Log, Obstacle, Shortage, Space};
 use ostler_types::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::core::combiner::CoreSender;
-use crate::core::core_thread::CoreEvent;
+use crate::combiner::CoreSender;
 use crate::disk::disk_budget::DiskBudget;
 use crate::limits::admission::Gate;
+use crate::messages::CoreEvent;
 use crate::stats::Series;
 
 /// How often a full disk is looked at again.
@@ -409,7 +409,7 @@ mod tests {
     use ostler_types::{LogIndex, Term};
 
     use super::*;
-    use crate::core::combiner::tests::Sleeper;
+    use crate::combiner::tests::Sleeper;
 
     const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
 

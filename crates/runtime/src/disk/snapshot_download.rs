@@ -4,16 +4,15 @@
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use ostler_engine::{ConnToken, FrontendId, SnapshotName, SnapshotRead};
+use ostler_engine::{SnapshotName, SnapshotRead};
 use ostler_platform::bandwidth_limit::Pace;
 use ostler_storage::{SnapshotError, SnapshotFile, SnapshotInfo, SnapshotStore};
 use ostler_types::{ErrorCode, LogIndex, Zxid};
 use serde_json::json;
-use tokio::sync::oneshot;
 
-use crate::client_io::worker::{WorkerHandle, WorkerMessage};
-use crate::core::combiner::CoreSender;
-use crate::core::core_thread::CoreEvent;
+use crate::combiner::CoreSender;
+pub use crate::messages::{ArchiveEvent, Asker}; // TEMPORARY: make this a private import
+use crate::messages::{CoreEvent, WorkerHandle, WorkerMessage};
 
 /// Bytes of a file that are read at once: well below what stock clients take (jute.maxbuffer, 1 MiB). Clients go on where
 /// they were after a restart, so this is the same for every server and ever.
@@ -22,24 +21,6 @@ const PART_BYTES: u64 = 256 << 10;
 const CLOSE_AFTER: Duration = Duration::from_secs(60);
 /// Files open at once. More readers than this still get their parts, unless their file is purged.
 pub const OPEN_FILES: usize = 4;
-
-/// What the thread is told.
-pub enum ArchiveEvent {
-    /// A client wants something.
-    Asked(Asker, SnapshotRead),
-    /// The requested snapshot is durable at this index, or could not be written.
-    Written(Vec<Asker>, Option<LogIndex>),
-}
-
-/// Somebody to be answered.
-pub enum Asker {
-    Client {
-        frontend: FrontendId,
-        connection: ConnToken,
-    },
-    /// By HTTP.
-    Operator(oneshot::Sender<Result<Vec<u8>, ErrorCode>>),
-}
 
 struct Open {
     name: SnapshotName,
@@ -193,7 +174,9 @@ mod tests {
     use std::sync::mpsc::channel;
 
     use ostler_datadir::testing::{store_on, write_snapshot};
+    use ostler_engine::FrontendId;
     use ostler_storage::SimDisk;
+    use tokio::sync::oneshot;
 
     use super::*;
     use crate::core::core_thread::tests::CONNECTION;

@@ -17,11 +17,11 @@ use ostler_tree::State;
 use ostler_types::LogIndex;
 use parking_lot::Mutex;
 
-use crate::core::combiner::CoreSender;
-use crate::core::core_thread::CoreEvent;
+use crate::combiner::CoreSender;
 use crate::disk::session_records::SessionRecords;
 use crate::limits::admission::Gate;
 use crate::limits::memory::{Memory, tree_bytes};
+use crate::messages::CoreEvent;
 use crate::stats::Series;
 
 /// Slots of the tree walked under one hold of the read lock: well under a millisecond.

@@ -19,14 +19,15 @@ use ostler_tls::rustls::{self, InvalidMessage};
 use ostler_types::AuthId;
 use socket2::SockRef;
 
-use super::encryption::{Encryption, Failure, Reading};
+use super::TlsStats;
 use super::judge::{Judge, Refusal};
 use super::keys::Keys;
 use super::lookup::{NameLookup, Nameless};
-use super::{Secured, TlsStats};
 use crate::audit::AuditLog;
-use crate::client_io::worker::{Arrival, Dealer};
+use crate::client_io::worker::Dealer;
 use crate::limits::admission::Place;
+use crate::messages::Arrival;
+use crate::tls_stream::{Encryption, Failure, Reading, Secured};
 
 const WAKE: Token = Token(usize::MAX);
 const EVENTS: usize = 256;

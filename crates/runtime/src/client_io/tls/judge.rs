@@ -11,8 +11,8 @@ use ostler_tls::{Side, explain, explain_closed, is_for_client, rustls, x509_id};
 use ostler_types::AuthId;
 
 use super::TlsStats;
-use super::encryption::Encryption;
 use crate::audit::AuditLog;
+use crate::tls_stream::Encryption;
 
 /// Judges clients, on any thread.
 pub(super) struct Judge {

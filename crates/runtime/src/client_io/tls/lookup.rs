@@ -11,12 +11,12 @@ use ostler_engine::Millis;
 use ostler_platform::clock;
 use parking_lot::Mutex;
 
-use super::Secured;
-use super::encryption::Encryption;
 use super::handshake::InProgress;
 use super::judge::{Judge, Refusal};
-use crate::client_io::worker::{Arrival, Dealer};
+use crate::client_io::worker::Dealer;
 use crate::limits::admission::Place;
+use crate::messages::Arrival;
+use crate::tls_stream::{Encryption, Secured};
 
 /// A client whose handshake is over, except for its name.
 pub(super) struct Nameless {

@@ -1,26 +1,6 @@
 //! Deals new connections to the workers.
 
-use std::net::SocketAddr;
-
-use ostler_types::AuthId;
-
-use super::WorkerHandle;
-use crate::client_io::tls::Secured;
-use crate::limits::admission::Place;
-
-/// A connection on its way to a worker.
-pub struct Arrival {
-    pub stream: std::net::TcpStream,
-    /// Where it comes from.
-    pub peer: SocketAddr,
-    pub place: Place,
-    /// Whether it came to the port for linearizable reads.
-    pub is_linearizable: bool,
-    /// Its TLS, if it has any.
-    pub secured: Option<Box<Secured>>,
-    /// What the client has proved already: by its certificate, or over HTTP.
-    pub identities: Vec<AuthId>,
-}
+use crate::messages::{Arrival, WorkerHandle};
 
 /// Deals connections out to the workers.
 #[derive(Clone)]

@@ -6,7 +6,8 @@ use ostler_engine::{ConnId, ConnectionEnd, Millis};
 use ostler_platform::log_rate_limit::{self, Line};
 
 use super::Worker;
-use crate::client_io::tls::{Beginner, Failure, Reading, SEAL_BYTES, Secured};
+use crate::client_io::tls::Beginner;
+use crate::tls_stream::{Failure, Reading, SEAL_BYTES, Secured};
 
 /// Room for what was in records is kept up to this size, bytes.
 const KEEP_OPENED: usize = 128 << 10;

@@ -7,21 +7,21 @@ mod traffic;
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::sync::mpsc::{channel, sync_channel};
+use std::sync::mpsc::{SyncSender, channel, sync_channel};
 
 use mio::Events;
 use ostler_engine::{AuthSettings, CHILDREN_AT_ONCE, FrontendSettings, Lease};
 use ostler_platform::testing::{FAILED, Log};
 use ostler_tls::rustls::ClientConnection;
 use ostler_tls::{Authority, ClientAuth, StoreFile, TlsSettings};
-use ostler_types::{AuthId, SessionId, Xid, Zxid};
+use ostler_types::{AuthId, ErrorCode, SessionId, Xid, Zxid};
 use ostler_wire::{ConnectRequest, ReplyHeader, Request, frame};
 use socket2::SockRef;
 
 use super::*;
-use crate::client_io::tls::Secured;
 use crate::core::core_thread::tests::Server;
 use crate::limits::admission::{Door, Gate};
+use crate::tls_stream::Secured;
 
 const TIMEOUT_MS: u32 = 600_000;
 /// More than a socket holds.

@@ -14,8 +14,8 @@ use std::time::Instant;
 use ostler_config::{Overrides, ServerConfig, standalone_default};
 use ostler_datadir::testing::store_on;
 use ostler_engine::{
-    ConnId, ConnToken, CoreSettings, Handshake, Inbox, Lease, PEER_VERSION, PeerFrame, RecorderSettings,
-    Replica, ReplicaSettings,
+    ConnId, ConnToken, CoreSettings, FrontendId, FrontendRequests, Handshake, Inbox, Lease, PEER_VERSION,
+    PeerFrame, RecorderSettings, Replica, ReplicaSettings,
 };
 use ostler_node::Recovered;
 use ostler_peers::testing::hello;
@@ -23,13 +23,13 @@ use ostler_peers::{Myself, PeerSettings};
 use ostler_platform::testing::{FAILED, Log};
 use ostler_replication::{Nodes, Replicator, Settings};
 use ostler_storage::{DataDir, ExpectIdentity, Identity, LogOptions, SimDisk};
-use ostler_tree::{Command, EndCondition, Member};
+use ostler_tree::{Command, EndCondition, Member, State};
 use ostler_types::Slot;
 use ostler_types::member::ServerSpec;
 use tempfile::TempDir;
 
 use super::*;
-use crate::core::combiner::CoreSender;
+use crate::combiner::CoreSender;
 use crate::core::peer_addresses::tests::config_of;
 use crate::disk::log_writer::{LogSharer, LogWriter};
 use crate::disk::session_records::SessionRecords;

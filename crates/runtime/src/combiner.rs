@@ -10,11 +10,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 
-use ostler_engine::FrontendId;
+use ostler_engine::{FrontendId, Millis};
 use ostler_platform::clock;
 use parking_lot::Mutex;
 
-use crate::core::core_thread::{By, CoreEvent, CoreThread};
+use crate::messages::CoreEvent;
 
 /// So many turns a visitor takes one after the other, as long as others bring events. Then the core's own thread goes on.
 const VISITOR_TURNS: usize = 4;
@@ -33,7 +33,7 @@ pub struct Ended;
 #[derive(Default)]
 struct Desk {
     /// Not before its thread runs, and not after its end.
-    core: Mutex<Option<CoreThread>>,
+    core: Mutex<Option<Box<dyn CoreTask>>>,
     /// Whether events may have come since the last turn began. Always swapped, so that who takes it back has seen the events.
     has_new: AtomicBool,
     /// When the core's thread looks by itself. Changed by whoever is at the core.
@@ -43,11 +43,31 @@ struct Desk {
 
 /// What a visitor's turns have left for him to do.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Turned {
+pub struct Turned {
     /// His own frontend has something in its inbox, and nobody else wakes it.
     pub(crate) has_mail: bool,
     /// The log has rounds to write, and nobody else wakes it.
     pub(crate) has_rounds: bool,
+}
+
+/// Who takes a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum By {
+    ItsThread,
+    /// Another thread. An I/O worker names its frontend: it sees to its inbox and to the log itself.
+    Visitor(Option<FrontendId>),
+}
+
+/// The event loop that the combiner runs. A trait, because the core depends on the threads that send events to it.
+pub trait CoreTask: Send + 'static {
+    /// Runs one iteration: handles queued events, advances the core and dispatches its effects.
+    fn turn(&mut self, by: By) -> Turned;
+
+    /// Returns the time at which the core thread must run the next iteration, even without an event.
+    fn next_turn(&self) -> Millis;
+
+    /// Returns whether a stop was requested and the log has been flushed or abandoned.
+    fn is_over(&mut self) -> bool;
 }
 
 impl CoreSender {
@@ -115,11 +135,11 @@ impl CoreSender {
     }
 
     /// The core's own thread: puts the core in its place and sees to it until it is told to stop.
-    pub fn run(&self, core: CoreThread) {
+    pub fn run(&self, core: impl CoreTask) {
         let desk = &self.desk;
         // There is one such thread.
         let _ = desk.thread.set(std::thread::current());
-        *desk.core.lock() = Some(core);
+        *desk.core.lock() = Some(Box::new(core));
         loop {
             let mut place = desk.core.lock();
             let Some(core) = &mut *place else { return };
@@ -203,8 +223,8 @@ pub(crate) mod tests {
         }
 
         /// Puts a core in its place, without a thread of its own.
-        pub(crate) fn seat(&self, core: CoreThread) {
-            *self.desk.core.lock() = Some(core);
+        pub(crate) fn seat(&self, core: impl CoreTask) {
+            *self.desk.core.lock() = Some(Box::new(core));
         }
     }
 
@@ -239,7 +259,7 @@ pub(crate) mod tests {
     fn an_event_that_finds_somebody_at_the_core_is_left_for_him_to_see() {
         let Server { core, sender, .. } = Server::serving();
         let mut place = sender.desk.core.lock();
-        *place = Some(core);
+        *place = Some(Box::new(core));
         sender.send(new_session()).unwrap();
         assert!(!sender.turn(None).has_rounds && sender.desk.has_new());
         drop(place);

@@ -27,6 +27,13 @@ pub struct Encryption {
     is_ending: bool,
 }
 
+/// A connection whose handshake is over.
+pub struct Secured {
+    pub encryption: Encryption,
+    /// What the client has sent already, decrypted.
+    pub early: Vec<u8>,
+}
+
 /// What a read has brought.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reading {

@@ -18,8 +18,8 @@ use ostler_platform::clock;
 use ostler_platform::log_rate_limit::{self, Line};
 use parking_lot::Mutex;
 
-use self::files::{Files, Unwritten};
-use self::line::Lines;
+use self::files::{LostLines, RotatingFile};
+use self::line::LineFormatter;
 
 /// Memory of an act besides its texts, bytes.
 const ACT_BYTES: usize = size_of::<AuditedAct>() + 32;
@@ -28,7 +28,7 @@ const ACT_BYTES: usize = size_of::<AuditedAct>() + 32;
 const LOGINS_PER_MINUTE: u64 = 100;
 const MINUTE_MS: i64 = 60_000;
 /// The last entries have this long to be written when the server stops.
-const LAST_ENTRIES: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why there would be no audit log.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ pub struct AuditError {
 #[derive(Debug, Default)]
 pub struct AuditStats {
     /// Bytes of entries that wait.
-    waiting: AtomicUsize,
+    queued_bytes: AtomicUsize,
     lost: AtomicU64,
 }
 
@@ -62,7 +62,7 @@ pub struct AuditLog {
     messages: Sender<Message>,
     stats: Arc<AuditStats>,
     /// Memory that entries may take while they wait to be written, bytes.
-    most_waiting: usize,
+    max_queued_bytes: usize,
 }
 
 enum Message {
@@ -90,10 +90,10 @@ impl Audit for AuditLog {
     }
 
     fn record_many(&self, entries: Box<dyn Iterator<Item = AuditEntry> + Send>, bytes: usize) {
-        let before = self.stats.waiting.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.stats.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         // One entry alone may be larger: the end of a session with very many ephemerals.
-        if before > 0 && before + bytes > self.most_waiting {
-            self.stats.waiting.fetch_sub(bytes, Ordering::Relaxed);
+        if before > 0 && before + bytes > self.max_queued_bytes {
+            self.stats.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.stats.lost.fetch_add(entries.map(|entry| entry.acts.len() as u64).sum(), Ordering::Relaxed);
             return;
         }
@@ -126,7 +126,7 @@ impl AuditThread {
     pub fn start(
         config: &AuditConfig,
         data: &DataConfig,
-        most_waiting: usize,
+        max_queued_bytes: usize,
     ) -> Result<AuditThread, AuditError> {
         if data.create_missing && config.file.parent() == Some(&data.data_dir) {
             // If it cannot be made, the file cannot either, and that says why.
@@ -136,8 +136,8 @@ impl AuditThread {
         let (alive, ended) = channel();
         let stats = Arc::new(AuditStats::default());
         let error = |source| AuditError { file: config.file.clone(), source };
-        let files = Files::open(config).map_err(error)?;
-        let lines = Lines::new(config.format, ostler_platform::process::user_name());
+        let files = RotatingFile::open(config).map_err(error)?;
+        let lines = LineFormatter::new(config.format, ostler_platform::process::user_name());
         let mut writer = Writer::new(files, lines, stats.clone());
         let run = move || {
             // Dropped with this closure, when the thread ends.
@@ -146,7 +146,7 @@ impl AuditThread {
         };
         ostler_platform::side_task::spawn("audit", run).map_err(error)?;
         Ok(AuditThread {
-            log: Arc::new(AuditLog { messages, stats, most_waiting }),
+            log: Arc::new(AuditLog { messages, stats, max_queued_bytes }),
             ended: Mutex::new(ended),
         })
     }
@@ -171,7 +171,7 @@ impl Drop for AuditThread {
     fn drop(&mut self) {
         // It fails only if the thread has panicked.
         let _ = self.log.messages.send(Message::End);
-        if self.ended.get_mut().recv_timeout(LAST_ENTRIES) == Err(RecvTimeoutError::Timeout) {
+        if self.ended.get_mut().recv_timeout(FLUSH_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             tracing::error!("the disk does not take the last lines of the audit log; they may be lost");
         }
     }
@@ -179,19 +179,19 @@ impl Drop for AuditThread {
 
 /// What the thread works with.
 struct Writer {
-    files: Files,
-    lines: Lines,
+    files: RotatingFile,
+    lines: LineFormatter,
     stats: Arc<AuditStats>,
     /// Lost lines that the audit log tells of.
-    told: u64,
+    reported_lost: u64,
     /// Since when failed logins are counted, Unix time, and how many there were.
     logins_since_ms: i64,
     logins: u64,
 }
 
 impl Writer {
-    fn new(files: Files, lines: Lines, stats: Arc<AuditStats>) -> Writer {
-        Writer { files, lines, stats, told: 0, logins_since_ms: 0, logins: 0 }
+    fn new(files: RotatingFile, lines: LineFormatter, stats: Arc<AuditStats>) -> Writer {
+        Writer { files, lines, stats, reported_lost: 0, logins_since_ms: 0, logins: 0 }
     }
 
     fn run(&mut self, messages: &Receiver<Message>) {
@@ -205,7 +205,7 @@ impl Writer {
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             };
-            self.tell_lost();
+            self.report_lost();
             let mut next = Some(first);
             while let Some(message) = next {
                 let Message::Entry(Queued { at_ms, entries, bytes }) = message else {
@@ -214,17 +214,17 @@ impl Writer {
                 };
                 self.end_minute(at_ms);
                 for entry in entries {
-                    let is_left_out = entry.is_login() && {
+                    let is_suppressed = entry.is_login() && {
                         self.logins += 1;
                         self.logins > LOGINS_PER_MINUTE
                     };
-                    for act in entry.acts.iter().filter(|_| !is_left_out) {
+                    for act in entry.acts.iter().filter(|_| !is_suppressed) {
                         let line = self.lines.line(at_ms, &entry, act);
                         let written = self.files.push(line);
-                        self.judge(written);
+                        self.count_lost(written);
                     }
                 }
-                self.stats.waiting.fetch_sub(bytes, Ordering::Relaxed);
+                self.stats.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
                 next = messages.try_recv().ok();
             }
             self.flush();
@@ -243,18 +243,18 @@ impl Writer {
             let reason = format!("{more} more in a minute");
             let entry = AuditEntry::of_server("login", AuditResult::Failure(reason.into()));
             let written = self.files.push(self.lines.line(clock::wall_ms(), &entry, &entry.acts[0]));
-            self.judge(written);
+            self.count_lost(written);
         }
     }
 
     fn flush(&mut self) {
         let flushed = self.files.flush();
-        self.judge(flushed);
+        self.count_lost(flushed);
     }
 
     /// Counts what could not be written.
-    fn judge(&self, written: Result<(), Unwritten>) {
-        let Err(Unwritten { lines, error }) = written else { return };
+    fn count_lost(&self, written: Result<(), LostLines>) {
+        let Err(LostLines { lines, error }) = written else { return };
         self.stats.lost.fetch_add(lines, Ordering::Relaxed);
         if let Some(text) = log_rate_limit::due(Line::warning("the audit log cannot be written")) {
             tracing::error!(file = %self.files.path().display(), %error, "{text}, and its lines are lost until it can");
@@ -262,16 +262,16 @@ impl Writer {
     }
 
     /// Has the audit log say where lines are missing, once it can be written again.
-    fn tell_lost(&mut self) {
+    fn report_lost(&mut self) {
         let lost = self.stats.lost();
-        if lost == self.told {
+        if lost == self.reported_lost {
             return;
         }
-        let lines = lost - self.told;
+        let lines = lost - self.reported_lost;
         let entry = AuditEntry::of_server("linesLost", AuditResult::Failure(format!("{lines} lines").into()));
         let line = self.lines.line(clock::wall_ms(), &entry, &entry.acts[0]);
         if self.files.push(line).and_then(|()| self.files.flush()).is_ok() {
-            self.told = lost;
+            self.reported_lost = lost;
             let file = self.files.path().display();
             tracing::warn!(%file, lines, "lines of the audit log were lost: its disk was too slow, or took none");
         }
@@ -284,7 +284,7 @@ mod tests {
 
     use super::*;
 
-    const MOST_WAITING: usize = 32 << 20;
+    const MAX_QUEUED_BYTES: usize = 32 << 20;
     use ostler_config::AuditFormat;
 
     fn entry(path: &str) -> AuditEntry {
@@ -296,7 +296,7 @@ mod tests {
     fn a_disk_that_takes_nothing_costs_lines_and_nobody_waits() {
         let (messages, received) = channel();
         let stats = Arc::<AuditStats>::default();
-        let log = AuditLog { messages, stats: stats.clone(), most_waiting: MOST_WAITING };
+        let log = AuditLog { messages, stats: stats.clone(), max_queued_bytes: MAX_QUEUED_BYTES };
         let path = "x".repeat(1 << 20);
         // Nobody writes them.
         for _ in 0..100 {
@@ -313,7 +313,7 @@ mod tests {
         let text = format!("dataDir={}\nclientPort=1\naudit.enable=true", dir.path().display());
         let config = ostler_config::parse("f", text.as_bytes(), &Default::default()).unwrap().config;
         let audit = config.audit.unwrap();
-        let thread = AuditThread::start(&audit, &config.data, MOST_WAITING).unwrap();
+        let thread = AuditThread::start(&audit, &config.data, MAX_QUEUED_BYTES).unwrap();
         for _ in 0..5_000 {
             thread.log().record(AuditEntry::of_stranger([10, 0, 0, 8].into(), "nobody knows it"));
         }
@@ -339,20 +339,20 @@ mod tests {
             format: AuditFormat::Text,
         };
         let data = ostler_config::standalone_default(&Default::default()).unwrap().config.data;
-        let error = AuditThread::start(&config, &data, MOST_WAITING).err().unwrap().to_string();
+        let error = AuditThread::start(&config, &data, MAX_QUEUED_BYTES).err().unwrap().to_string();
         assert!(error.contains("ostler.audit.file") && error.contains("logs/audit.log"), "{error}");
 
         std::fs::create_dir(dir.path().join("logs")).unwrap();
-        let files = Files::open(&config).unwrap();
+        let files = RotatingFile::open(&config).unwrap();
         let stats = Arc::<AuditStats>::default();
-        let lines = Lines::new(AuditFormat::Text, "zk".into());
+        let lines = LineFormatter::new(AuditFormat::Text, "zk".into());
         let mut writer = Writer::new(files, lines, stats.clone());
         let write = |writer: &mut Writer| {
             let entry = entry("/a");
-            writer.tell_lost();
+            writer.report_lost();
             let pushed = writer.files.push(writer.lines.line(0, &entry, &entry.acts[0]));
             let written = pushed.and_then(|()| writer.files.flush());
-            writer.judge(written);
+            writer.count_lost(written);
         };
         std::fs::remove_dir_all(dir.path().join("logs")).unwrap();
         write(&mut writer);

@@ -17,157 +17,157 @@ use parking_lot::Mutex;
 use crate::messages::CoreEvent;
 
 /// So many turns a visitor takes one after the other, as long as others bring events. Then the core's own thread goes on.
-const VISITOR_TURNS: usize = 4;
+const MAX_INLINE_ITERATIONS: usize = 4;
 
 /// How the other threads reach the core.
 #[derive(Clone)]
 pub struct CoreSender {
     events: Sender<CoreEvent>,
-    desk: Arc<Desk>,
+    shared: Arc<CoreLock>,
 }
 
 /// The core has ended, and with it the server.
 #[derive(Clone, Copy, Debug)]
-pub struct Ended;
+pub struct CoreStopped;
 
 #[derive(Default)]
-struct Desk {
+struct CoreLock {
     /// Not before its thread runs, and not after its end.
     core: Mutex<Option<Box<dyn CoreTask>>>,
     /// Whether events may have come since the last turn began. Always swapped, so that who takes it back has seen the events.
-    has_new: AtomicBool,
+    has_new_events: AtomicBool,
     /// When the core's thread looks by itself. Changed by whoever is at the core.
-    looks_at: AtomicU64,
+    wakes_at: AtomicU64,
     thread: OnceLock<Thread>,
 }
 
 /// What a visitor's turns have left for him to do.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Turned {
+pub struct FollowUp {
     /// His own frontend has something in its inbox, and nobody else wakes it.
-    pub(crate) has_mail: bool,
+    pub(crate) has_inbox_work: bool,
     /// The log has rounds to write, and nobody else wakes it.
     pub(crate) has_rounds: bool,
 }
 
 /// Who takes a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum By {
-    ItsThread,
+pub enum RunBy {
+    OwnThread,
     /// Another thread. An I/O worker names its frontend: it sees to its inbox and to the log itself.
-    Visitor(Option<FrontendId>),
+    Inline(Option<FrontendId>),
 }
 
 /// The event loop that the combiner runs. A trait, because the core depends on the threads that send events to it.
 pub trait CoreTask: Send + 'static {
     /// Runs one iteration: handles queued events, advances the core and dispatches its effects.
-    fn turn(&mut self, by: By) -> Turned;
+    fn iterate(&mut self, by: RunBy) -> FollowUp;
 
     /// Returns the time at which the core thread must run the next iteration, even without an event.
-    fn next_turn(&self) -> Millis;
+    fn next_iteration(&self) -> Millis;
 
     /// Returns whether a stop was requested and the log has been flushed or abandoned.
-    fn is_over(&mut self) -> bool;
+    fn has_stopped(&mut self) -> bool;
 }
 
 impl CoreSender {
     /// With what the core will receive.
     pub fn new() -> (CoreSender, Receiver<CoreEvent>) {
         let (events, receiver) = channel();
-        (CoreSender { events, desk: Arc::default() }, receiver)
+        (CoreSender { events, shared: Arc::default() }, receiver)
     }
 
     /// Has the core's thread deal with an event.
     ///
     /// # Errors
     /// The core has ended.
-    pub fn send(&self, event: CoreEvent) -> Result<(), Ended> {
-        self.put(event)?;
-        self.see_to_it();
+    pub fn send(&self, event: CoreEvent) -> Result<(), CoreStopped> {
+        self.enqueue(event)?;
+        self.wake_if_idle();
         Ok(())
     }
 
-    /// Puts an event down. Whoever does must then [`turn`](Self::turn) or [`see_to_it`](Self::see_to_it).
+    /// Puts an event down. Whoever does must then [`run_inline`](Self::run_inline) or [`wake_if_idle`](Self::wake_if_idle).
     ///
     /// # Errors
     /// The core has ended.
-    pub(crate) fn put(&self, event: CoreEvent) -> Result<(), Ended> {
-        self.events.send(event).map_err(|_| Ended)?;
-        self.desk.has_new.swap(true, Ordering::SeqCst);
+    pub(crate) fn enqueue(&self, event: CoreEvent) -> Result<(), CoreStopped> {
+        self.events.send(event).map_err(|_| CoreStopped)?;
+        self.shared.has_new_events.swap(true, Ordering::SeqCst);
         Ok(())
     }
 
     /// Wakes the core's thread, unless somebody is at the core. He looks for new events before he goes.
-    pub(crate) fn see_to_it(&self) {
+    pub(crate) fn wake_if_idle(&self) {
         fence(Ordering::SeqCst);
-        if !self.desk.core.is_locked() {
-            self.desk.wake();
+        if !self.shared.core.is_locked() {
+            self.shared.wake();
         }
     }
 
     /// Takes the core's turn here and now, if nobody else is at it. A visitor of this frontend does himself what is left.
-    pub(crate) fn turn(&self, visitor: Option<FrontendId>) -> Turned {
-        let desk = &self.desk;
-        let mut left = Turned::default();
-        for _ in 0..VISITOR_TURNS {
+    pub(crate) fn run_inline(&self, caller: Option<FrontendId>) -> FollowUp {
+        let shared = &self.shared;
+        let mut pending = FollowUp::default();
+        for _ in 0..MAX_INLINE_ITERATIONS {
             fence(Ordering::SeqCst);
-            let Some(mut place) = desk.core.try_lock() else { return left };
-            let Some(core) = &mut *place else { return left };
-            desk.has_new.swap(false, Ordering::SeqCst);
-            let turned = ostler_platform::side_task::critical(|| core.turn(By::Visitor(visitor)));
-            left.has_mail |= turned.has_mail;
-            left.has_rounds |= turned.has_rounds;
-            let deadline = core.next_turn();
-            let is_earlier = deadline < desk.looks_at.load(Ordering::Relaxed);
+            let Some(mut guard) = shared.core.try_lock() else { return pending };
+            let Some(core) = &mut *guard else { return pending };
+            shared.has_new_events.swap(false, Ordering::SeqCst);
+            let follow_up = ostler_platform::side_task::critical(|| core.iterate(RunBy::Inline(caller)));
+            pending.has_inbox_work |= follow_up.has_inbox_work;
+            pending.has_rounds |= follow_up.has_rounds;
+            let deadline = core.next_iteration();
+            let is_earlier = deadline < shared.wakes_at.load(Ordering::Relaxed);
             if is_earlier {
-                desk.looks_at.store(deadline, Ordering::Relaxed);
+                shared.wakes_at.store(deadline, Ordering::Relaxed);
             }
-            drop(place);
+            drop(guard);
             if is_earlier {
-                desk.wake();
+                shared.wake();
             }
-            if !desk.has_new() {
-                return left;
+            if !shared.has_new_events() {
+                return pending;
             }
         }
-        desk.wake();
-        left
+        shared.wake();
+        pending
     }
 
     /// The core's own thread: puts the core in its place and sees to it until it is told to stop.
     pub fn run(&self, core: impl CoreTask) {
-        let desk = &self.desk;
+        let shared = &self.shared;
         // There is one such thread.
-        let _ = desk.thread.set(std::thread::current());
-        *desk.core.lock() = Some(Box::new(core));
+        let _ = shared.thread.set(std::thread::current());
+        *shared.core.lock() = Some(Box::new(core));
         loop {
-            let mut place = desk.core.lock();
-            let Some(core) = &mut *place else { return };
-            desk.has_new.swap(false, Ordering::SeqCst);
-            core.turn(By::ItsThread);
-            if core.is_over() {
-                let core = place.take();
-                drop(place);
+            let mut guard = shared.core.lock();
+            let Some(core) = &mut *guard else { return };
+            shared.has_new_events.swap(false, Ordering::SeqCst);
+            core.iterate(RunBy::OwnThread);
+            if core.has_stopped() {
+                let core = guard.take();
+                drop(guard);
                 // Other threads end when it drops its senders.
                 drop(core);
                 return;
             }
-            let deadline = core.next_turn();
-            desk.looks_at.store(deadline, Ordering::Relaxed);
-            drop(place);
-            if !desk.has_new() {
+            let deadline = core.next_iteration();
+            shared.wakes_at.store(deadline, Ordering::Relaxed);
+            drop(guard);
+            if !shared.has_new_events() {
                 std::thread::park_timeout(clock::until(deadline, clock::now()));
             }
         }
     }
 }
 
-impl Desk {
+impl CoreLock {
     /// Whether there may be events that the core has not taken, now that it was left. Either this sees them, or whoever brought them
     /// has found nobody at the core.
-    fn has_new(&self) -> bool {
+    fn has_new_events(&self) -> bool {
         fence(Ordering::SeqCst);
-        self.has_new.load(Ordering::SeqCst)
+        self.has_new_events.load(Ordering::SeqCst)
     }
 
     fn wake(&self) {
@@ -194,14 +194,14 @@ pub(crate) mod tests {
 
     impl Sleeper {
         /// In the place of another thread.
-        pub(crate) fn at(place: &OnceLock<Thread>) -> Sleeper {
+        pub(crate) fn at(guard: &OnceLock<Thread>) -> Sleeper {
             let (wakes, woken) = channel();
             let sleep = move || {
                 std::thread::park();
                 wakes.send(())
             };
             let thread = std::thread::spawn(sleep).thread().clone();
-            place.set(thread.clone()).unwrap();
+            guard.set(thread.clone()).unwrap();
             Sleeper { thread, woken }
         }
 
@@ -219,12 +219,12 @@ pub(crate) mod tests {
 
     impl CoreSender {
         pub(crate) fn sleeper(&self) -> Sleeper {
-            Sleeper::at(&self.desk.thread)
+            Sleeper::at(&self.shared.thread)
         }
 
         /// Puts a core in its place, without a thread of its own.
-        pub(crate) fn seat(&self, core: impl CoreTask) {
-            *self.desk.core.lock() = Some(Box::new(core));
+        pub(crate) fn install_core(&self, core: impl CoreTask) {
+            *self.shared.core.lock() = Some(Box::new(core));
         }
     }
 
@@ -233,15 +233,15 @@ pub(crate) mod tests {
         let Server { core, sender, .. } = Server::serving();
         let (reply, replies) = sync_channel(1);
         sender.send(CoreEvent::Pulse(reply)).unwrap();
-        sender.turn(None);
+        sender.run_inline(None);
         assert!(replies.try_recv().is_err(), "there is no core yet");
-        let desk = sender.clone();
-        let thread = std::thread::spawn(move || desk.run(core));
+        let shared = sender.clone();
+        let thread = std::thread::spawn(move || shared.run(core));
         replies.recv_timeout(FAILED).unwrap();
         // Its turn is over then.
-        drop(sender.desk.core.lock());
-        assert!(!sender.desk.has_new() && sender.desk.looks_at.load(Ordering::Relaxed) > 0);
-        assert_eq!(sender.desk.thread.get().unwrap().id(), thread.thread().id());
+        drop(sender.shared.core.lock());
+        assert!(!sender.shared.has_new_events() && sender.shared.wakes_at.load(Ordering::Relaxed) > 0);
+        assert_eq!(sender.shared.thread.get().unwrap().id(), thread.thread().id());
         sender.send(CoreEvent::Stop).unwrap();
         thread.join().unwrap();
         assert!(sender.send(CoreEvent::Stop).is_err(), "the core is dropped, which ends the other threads");
@@ -258,39 +258,40 @@ pub(crate) mod tests {
     #[test]
     fn an_event_that_finds_somebody_at_the_core_is_left_for_him_to_see() {
         let Server { core, sender, .. } = Server::serving();
-        let mut place = sender.desk.core.lock();
-        *place = Some(Box::new(core));
+        let mut guard = sender.shared.core.lock();
+        *guard = Some(Box::new(core));
         sender.send(new_session()).unwrap();
-        assert!(!sender.turn(None).has_rounds && sender.desk.has_new());
-        drop(place);
-        assert!(sender.turn(Some(FrontendId(0))).has_rounds && !sender.desk.has_new());
+        assert!(!sender.run_inline(None).has_rounds && sender.shared.has_new_events());
+        drop(guard);
+        assert!(sender.run_inline(Some(FrontendId(0))).has_rounds && !sender.shared.has_new_events());
     }
 
     #[test]
     fn a_visitor_wakes_the_cores_thread_for_what_he_leaves_to_it() {
         let Server { core, sender, .. } = Server::serving();
-        sender.seat(core);
-        sender.desk.looks_at.store(clock::now(), Ordering::Relaxed);
+        sender.install_core(core);
+        sender.shared.wakes_at.store(clock::now(), Ordering::Relaxed);
         let thread = sender.sleeper();
-        sender.put(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
-        sender.turn(None);
+        sender.enqueue(CoreEvent::Deadlines(sync_channel(1).0)).unwrap();
+        sender.run_inline(None);
         thread.wait_until_woken();
-        assert_eq!(sender.desk.looks_at.load(Ordering::Relaxed), 0);
+        assert_eq!(sender.shared.wakes_at.load(Ordering::Relaxed), 0);
     }
 
     #[test]
     fn a_visitor_takes_a_few_turns_while_events_come_and_then_wakes_the_cores_thread() {
         let (Server { core, sender, .. }, most) = (Server::serving(), ostler_node::CoreTurns::events(true));
-        sender.seat(core);
+        sender.install_core(core);
         // A turn waits for each reply to be taken.
         let ((reply, replies), thread) = (sync_channel(0), sender.sleeper());
-        (0..VISITOR_TURNS * most).for_each(|_| sender.put(CoreEvent::Pulse(reply.clone())).unwrap());
-        let visitor = sender.clone();
-        std::thread::spawn(move || visitor.turn(None));
-        for taken in 0..VISITOR_TURNS * most {
+        (0..MAX_INLINE_ITERATIONS * most)
+            .for_each(|_| sender.enqueue(CoreEvent::Pulse(reply.clone())).unwrap());
+        let caller = sender.clone();
+        std::thread::spawn(move || caller.run_inline(None));
+        for taken in 0..MAX_INLINE_ITERATIONS * most {
             replies.recv_timeout(FAILED).unwrap();
             if taken % most == 0 {
-                sender.put(CoreEvent::ResetProposals).unwrap();
+                sender.enqueue(CoreEvent::ResetProposals).unwrap();
             }
         }
         thread.wait_until_woken();
@@ -299,20 +300,20 @@ pub(crate) mod tests {
     #[test]
     fn a_worker_that_takes_the_turn_hears_of_his_mail() {
         let mut server = Server::serving();
-        server.hear(new_session());
+        server.deliver(new_session());
         server.write_log();
-        server.sender.seat(server.core);
-        assert!(server.sender.turn(Some(FrontendId(0))).has_mail);
+        server.sender.install_core(server.core);
+        assert!(server.sender.run_inline(Some(FrontendId(0))).has_inbox_work);
     }
 
     #[test]
     fn the_logs_thread_takes_the_turn_after_a_write() {
         let Server { core, sender, log_writer, serving, .. } = Server::alone();
-        sender.seat(core);
-        sender.turn(None);
+        sender.install_core(core);
+        sender.run_inline(None);
         let thread = std::thread::spawn(move || log_writer.unwrap().run());
         serving.recv_timeout(FAILED).unwrap();
-        drop(sender.desk.core.lock().take());
+        drop(sender.shared.core.lock().take());
         thread.join().unwrap();
     }
 }

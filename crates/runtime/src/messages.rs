@@ -16,8 +16,8 @@ use ostler_tree::State;
 use ostler_types::{AuthId, ErrorCode, LogIndex, SessionId};
 use tokio::sync::oneshot;
 
-use crate::limits::admission::Place;
-use crate::tls_stream::Secured;
+use crate::limits::admission::ConnectionPermit;
+use crate::tls_stream::TlsSession;
 
 /// An event for the core.
 pub enum CoreEvent {
@@ -28,7 +28,7 @@ pub enum CoreEvent {
     /// Rounds up to this number are durable.
     Persisted(u64),
     /// The log writer was told to stop and found the disk full; it has ended.
-    LogGivenUp,
+    LogAbandoned,
     /// A snapshot is durable and validated, or failed; the next one may be begun.
     SnapshotDone {
         /// The snapshot that other servers can be offered, if it is durable.
@@ -37,9 +37,9 @@ pub enum CoreEvent {
         log_may_go_up_to: Option<u64>,
     },
     /// The last snapshot failed, and another attempt may succeed.
-    SnapshotWanted,
+    RetrySnapshot,
     /// A client wants a snapshot of the present state.
-    SaveSnapshot(Asker),
+    SaveSnapshot(SnapshotRequester),
     /// A snapshot from another server is durable and restored, or has failed and was logged.
     SnapshotRestored { index: LogIndex, state: Option<Box<State>> },
     /// When sessions expire, for `dump`: milliseconds from now.
@@ -55,15 +55,15 @@ pub enum CoreEvent {
 }
 
 /// What the thread is told.
-pub enum ArchiveEvent {
+pub enum DownloadEvent {
     /// A client wants something.
-    Asked(Asker, SnapshotRead),
+    Asked(SnapshotRequester, SnapshotRead),
     /// The requested snapshot is durable at this index, or could not be written.
-    Written(Vec<Asker>, Option<LogIndex>),
+    Written(Vec<SnapshotRequester>, Option<LogIndex>),
 }
 
 /// Somebody to be answered.
-pub enum Asker {
+pub enum SnapshotRequester {
     Client {
         frontend: FrontendId,
         connection: ConnToken,
@@ -73,15 +73,15 @@ pub enum Asker {
 }
 
 /// A connection on its way to a worker.
-pub struct Arrival {
+pub struct AcceptedConnection {
     pub stream: std::net::TcpStream,
     /// Where it comes from.
     pub peer: SocketAddr,
-    pub place: Place,
+    pub place: ConnectionPermit,
     /// Whether it came to the port for linearizable reads.
     pub is_linearizable: bool,
     /// Its TLS, if it has any.
-    pub secured: Option<Box<Secured>>,
+    pub secured: Option<Box<TlsSession>>,
     /// What the client has proved already: by its certificate, or over HTTP.
     pub identities: Vec<AuthId>,
 }
@@ -90,7 +90,7 @@ pub struct Arrival {
 pub(crate) type WatchedPaths = (Vec<(String, usize)>, Option<u32>);
 
 /// A four-letter word somebody sent.
-pub struct Question {
+pub struct FourLetterRequest {
     pub frontend: FrontendId,
     pub connection: ConnToken,
     pub bytes: Vec<u8>,
@@ -99,7 +99,7 @@ pub struct Question {
 /// What other threads ask of a worker.
 pub enum WorkerMessage {
     /// Serve this connection.
-    Accepted(Arrival),
+    Accepted(AcceptedConnection),
     /// Answer a four-letter word.
     Answer(ConnToken, Vec<u8>),
     /// Go on with a login.
@@ -152,7 +152,7 @@ impl WorkerHandle {
     }
 
     /// Hands over a connection, of which it learns when it [wakes](Self::wake).
-    pub(crate) fn give(&self, arrival: Arrival) {
+    pub(crate) fn give(&self, arrival: AcceptedConnection) {
         self.connections.fetch_add(1, Ordering::Relaxed);
         // See `send`.
         let _ = self.messages.send(WorkerMessage::Accepted(arrival));

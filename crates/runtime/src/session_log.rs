@@ -101,7 +101,7 @@ pub fn news(news: &News) {
 #[derive(Debug, Default)]
 pub struct ReplayProgress {
     /// When the next line is due; none is before the first look.
-    tell_at: Option<Millis>,
+    log_at: Option<Millis>,
     /// How far it was at the last look.
     applied: LogIndex,
 }
@@ -109,11 +109,11 @@ pub struct ReplayProgress {
 impl ReplayProgress {
     /// Logs the progress now and then, as long as there is any. Without a majority a server may wait at the last committed entry.
     pub fn tell(&mut self, applied: LogIndex, last: LogIndex, now: Millis) {
-        let tell_at = *self.tell_at.get_or_insert(now + PROGRESS_MS);
-        if now < tell_at {
+        let log_at = *self.log_at.get_or_insert(now + PROGRESS_MS);
+        if now < log_at {
             return;
         }
-        self.tell_at = Some(now + PROGRESS_MS);
+        self.log_at = Some(now + PROGRESS_MS);
         if std::mem::replace(&mut self.applied, applied) < applied && applied < last {
             tracing::info!(%applied, of = %last, "applying the log before serving");
         }
@@ -125,13 +125,13 @@ const OVER_QUOTA: Line = Line::event("a write went over a quota");
 /// Time between two lines about the same quota, milliseconds.
 const QUOTA_PAUSE_MS: Millis = 60_000;
 /// Most quotas with a line in that time.
-const QUOTAS: usize = 1_000;
+const MAX_QUOTAS: usize = 1_000;
 
 /// Writes beyond a quota: one line per path and minute, the first write that does it.
 #[derive(Debug, Default)]
 pub(crate) struct QuotaLog {
     /// When each path was last spoken of.
-    told: HashMap<Box<str>, Millis>,
+    logged_at: HashMap<Box<str>, Millis>,
 }
 
 impl QuotaLog {
@@ -144,18 +144,18 @@ impl QuotaLog {
     }
 
     fn is_time_for(&mut self, path: &str, now: Millis) -> bool {
-        if let Some(&told) = self.told.get(path)
-            && now.saturating_sub(told) < QUOTA_PAUSE_MS
+        if let Some(&logged_at) = self.logged_at.get(path)
+            && now.saturating_sub(logged_at) < QUOTA_PAUSE_MS
         {
             return false;
         }
-        if self.told.len() >= QUOTAS {
-            self.told.retain(|_, &mut told| now.saturating_sub(told) < QUOTA_PAUSE_MS);
+        if self.logged_at.len() >= MAX_QUOTAS {
+            self.logged_at.retain(|_, &mut logged_at| now.saturating_sub(logged_at) < QUOTA_PAUSE_MS);
         }
-        if self.told.len() >= QUOTAS {
+        if self.logged_at.len() >= MAX_QUOTAS {
             return false;
         }
-        self.told.insert(path.into(), now);
+        self.logged_at.insert(path.into(), now);
         true
     }
 }
@@ -230,8 +230,8 @@ mod tests {
         let mut log = QuotaLog::default();
         let times = [0, 1, 59_999, 60_000, 60_001].map(|now| log.is_time_for("/a", now));
         assert_eq!(times, [true, false, false, true, false]);
-        let told = (0..5_000).filter(|i| log.is_time_for(&format!("/n{i}"), 60_001)).count();
-        assert_eq!(told, QUOTAS - 1);
+        let logged_at = (0..5_000).filter(|i| log.is_time_for(&format!("/n{i}"), 60_001)).count();
+        assert_eq!(logged_at, MAX_QUOTAS - 1);
         assert!(log.is_time_for("/b", 120_001));
     }
 }

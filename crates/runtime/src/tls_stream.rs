@@ -10,33 +10,33 @@ use ostler_tls::rustls::unbuffered::{
 use ostler_tls::rustls::{self, CommonState, ServerConfig};
 
 /// Plain bytes that become records at once: a few records.
-const PLAIN_BYTES: usize = 32 << 10;
+const PLAINTEXT_BYTES: usize = 32 << 10;
 /// Room for them when they are encrypted. A record of 16 KiB grows by some 30 bytes, and a new key may go before them.
-pub(crate) const SEAL_BYTES: usize = PLAIN_BYTES + 512;
+pub(crate) const CIPHERTEXT_BYTES: usize = PLAINTEXT_BYTES + 512;
 
 /// The TLS of one connection. An idle one holds keys and no buffers.
-pub struct Encryption {
+pub struct TlsStream {
     connection: UnbufferedServerConnection,
     /// The beginning of something whose end has not come yet.
     received: Vec<u8>,
     /// Records that the socket has not taken yet.
-    sealed: Vec<u8>,
+    ciphertext: Vec<u8>,
     /// How many bytes of the connection's output are in them and not counted as sent.
-    output_sealed: usize,
-    has_peer_ended: bool,
-    is_ending: bool,
+    output_encrypted: usize,
+    has_peer_closed: bool,
+    is_closing: bool,
 }
 
 /// A connection whose handshake is over.
-pub struct Secured {
-    pub encryption: Encryption,
+pub struct TlsSession {
+    pub encryption: TlsStream,
     /// What the client has sent already, decrypted.
     pub early: Vec<u8>,
 }
 
 /// What a read has brought.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reading {
+pub enum ReadOutcome {
     /// The socket was empty.
     Nothing,
     /// All that it held at that moment.
@@ -48,25 +48,25 @@ pub enum Reading {
 }
 
 /// Why a connection cannot go on.
-pub enum Failure {
+pub enum TlsStreamError {
     Socket,
     Tls(rustls::Error),
 }
 
-impl Encryption {
-    pub fn new(config: std::sync::Arc<ServerConfig>) -> Result<Encryption, rustls::Error> {
-        Ok(Encryption {
+impl TlsStream {
+    pub fn new(config: std::sync::Arc<ServerConfig>) -> Result<TlsStream, rustls::Error> {
+        Ok(TlsStream {
             connection: UnbufferedServerConnection::new(config)?,
             received: Vec::new(),
-            sealed: Vec::new(),
-            output_sealed: 0,
-            has_peer_ended: false,
-            is_ending: false,
+            ciphertext: Vec::new(),
+            output_encrypted: 0,
+            has_peer_closed: false,
+            is_closing: false,
         })
     }
 
     /// What is known of the peer.
-    pub fn facts(&self) -> &CommonState {
+    pub fn tls_state(&self) -> &CommonState {
         &self.connection
     }
 
@@ -76,22 +76,22 @@ impl Encryption {
         socket: &mut impl Read,
         scratch: &mut [u8],
         plain: &mut Vec<u8>,
-    ) -> Result<Reading, Failure> {
+    ) -> Result<ReadOutcome, TlsStreamError> {
         let kept = self.received.len();
-        let (before, room) = scratch.split_at_mut_checked(kept).ok_or(Failure::Socket)?;
-        let count = match socket.read(room) {
-            Ok(0) => return Ok(Reading::End),
+        let (before, free) = scratch.split_at_mut_checked(kept).ok_or(TlsStreamError::Socket)?;
+        let count = match socket.read(free) {
+            Ok(0) => return Ok(ReadOutcome::End),
             Ok(count) => count,
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                return Ok(if self.has_peer_ended { Reading::End } else { Reading::Nothing });
+                return Ok(if self.has_peer_closed { ReadOutcome::End } else { ReadOutcome::Nothing });
             }
-            Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(Reading::Part),
-            Err(_) => return Err(Failure::Socket),
+            Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(ReadOutcome::Part),
+            Err(_) => return Err(TlsStreamError::Socket),
         };
         before.copy_from_slice(&self.received);
-        let reading = if count == room.len() { Reading::Part } else { Reading::All };
-        self.open(&mut scratch[..kept + count], plain).map_err(Failure::Tls)?;
-        Ok(if self.has_peer_ended { Reading::End } else { reading })
+        let reading = if count == free.len() { ReadOutcome::Part } else { ReadOutcome::All };
+        self.open(&mut scratch[..kept + count], plain).map_err(TlsStreamError::Tls)?;
+        Ok(if self.has_peer_closed { ReadOutcome::End } else { reading })
     }
 
     /// Decrypts what has come, all of it since the last whole record.
@@ -111,15 +111,15 @@ impl Encryption {
                         discard += record.discard;
                     }
                 }
-                Ok(ConnectionState::EncodeTlsData(data)) => encode(data, &mut self.sealed),
+                Ok(ConnectionState::EncodeTlsData(data)) => encode(data, &mut self.ciphertext),
                 Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
-                Ok(ConnectionState::PeerClosed) => self.has_peer_ended = true,
+                Ok(ConnectionState::PeerClosed) => self.has_peer_closed = true,
                 Ok(_) => is_done = true,
                 Err(error) => failed = Some(error),
             }
             bytes = &mut bytes[discard..];
             if let Some(error) = failed {
-                self.seal_alert(bytes);
+                self.queue_alert(bytes);
                 return Err(error);
             }
             if is_done {
@@ -131,23 +131,23 @@ impl Encryption {
     }
 
     /// After an error there may be something to say about it.
-    fn seal_alert(&mut self, rest: &mut [u8]) {
+    fn queue_alert(&mut self, rest: &mut [u8]) {
         // With nothing left to say, rustls would read the bad record again, which it does not expect.
         while self.connection.wants_write()
             && let Ok(ConnectionState::EncodeTlsData(data)) = self.connection.process_tls_records(rest).state
         {
-            encode(data, &mut self.sealed);
+            encode(data, &mut self.ciphertext);
         }
     }
 
     /// Whether the peer has said that it sends nothing more.
-    pub(crate) fn has_peer_ended(&self) -> bool {
-        self.has_peer_ended
+    pub(crate) fn has_peer_closed(&self) -> bool {
+        self.has_peer_closed
     }
 
     /// Whether there are records that the socket has not taken.
     pub(crate) fn has_unsent(&self) -> bool {
-        !self.sealed.is_empty()
+        !self.ciphertext.is_empty()
     }
 
     /// Writes once, of what is left and otherwise of `output`. Returns how many bytes the socket has taken.
@@ -160,30 +160,30 @@ impl Encryption {
         output: &mut Output,
         scratch: &mut [u8],
     ) -> io::Result<usize> {
-        if self.sealed.is_empty() {
+        if self.ciphertext.is_empty() {
             let unsent = output.unsent();
-            let plain = &unsent[..unsent.len().min(PLAIN_BYTES)];
-            let count = self.seal(plain, scratch)?;
-            self.output_sealed = plain.len();
-            let taken = if self.sealed.is_empty() { socket.write(&scratch[..count]) } else { Ok(0) };
+            let plain = &unsent[..unsent.len().min(PLAINTEXT_BYTES)];
+            let count = self.encrypt(plain, scratch)?;
+            self.output_encrypted = plain.len();
+            let taken = if self.ciphertext.is_empty() { socket.write(&scratch[..count]) } else { Ok(0) };
             // What is encrypted must go out, whatever the socket says now.
-            self.sealed.extend_from_slice(&scratch[*taken.as_ref().unwrap_or(&0)..count]);
+            self.ciphertext.extend_from_slice(&scratch[*taken.as_ref().unwrap_or(&0)..count]);
             self.count_sent(taken?, output)
         } else {
-            let taken = socket.write(&self.sealed)?;
-            self.sealed.drain(..taken);
+            let taken = socket.write(&self.ciphertext)?;
+            self.ciphertext.drain(..taken);
             self.count_sent(taken, output)
         }
     }
 
     fn count_sent(&mut self, taken: usize, output: &mut Output) -> io::Result<usize> {
-        let sent = if self.sealed.is_empty() {
-            self.sealed = Vec::new();
-            self.output_sealed
+        let sent = if self.ciphertext.is_empty() {
+            self.ciphertext = Vec::new();
+            self.output_encrypted
         } else {
-            taken.min(self.output_sealed.saturating_sub(1))
+            taken.min(self.output_encrypted.saturating_sub(1))
         };
-        self.output_sealed -= sent;
+        self.output_encrypted -= sent;
         // Output that was given up is there no more.
         output.advance(sent.min(output.unsent().len()));
         Ok(taken)
@@ -191,33 +191,33 @@ impl Encryption {
 
     /// Writes a short text. It gets lost if the socket does not take all of it.
     pub fn say(&mut self, socket: &mut impl Write, text: &[u8]) -> io::Result<()> {
-        let mut record = vec![0; text.len() + SEAL_BYTES - PLAIN_BYTES];
-        let count = self.seal(text, &mut record)?;
-        self.sealed.extend_from_slice(&record[..count]);
+        let mut record = vec![0; text.len() + CIPHERTEXT_BYTES - PLAINTEXT_BYTES];
+        let count = self.encrypt(text, &mut record)?;
+        self.ciphertext.extend_from_slice(&record[..count]);
         self.flush(socket).map(drop)
     }
 
     /// Writes what is left. Returns whether that is all.
     pub fn flush(&mut self, socket: &mut impl Write) -> io::Result<bool> {
-        while !self.sealed.is_empty() {
-            match socket.write(&self.sealed) {
-                Ok(count) => drop(self.sealed.drain(..count)),
+        while !self.ciphertext.is_empty() {
+            match socket.write(&self.ciphertext) {
+                Ok(count) => drop(self.ciphertext.drain(..count)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
-        self.sealed = Vec::new();
+        self.ciphertext = Vec::new();
         Ok(true)
     }
 
     /// Tells the peer that nothing more comes. Returns whether the socket has taken that.
     pub fn end(&mut self, socket: &mut impl Write) -> bool {
-        if !self.is_ending {
-            self.is_ending = true;
+        if !self.is_closing {
+            self.is_closing = true;
             let mut alert = [0; 256];
             if let Ok(count) = self.with_keys(|traffic| traffic.queue_close_notify(&mut alert)) {
-                self.sealed.extend_from_slice(&alert[..count]);
+                self.ciphertext.extend_from_slice(&alert[..count]);
             }
         }
         // A client that is gone needs no goodbye.
@@ -225,21 +225,21 @@ impl Encryption {
     }
 
     /// Encrypts all of `plain`; returns how many bytes that makes.
-    fn seal(&mut self, plain: &[u8], into: &mut [u8]) -> io::Result<usize> {
+    fn encrypt(&mut self, plain: &[u8], into: &mut [u8]) -> io::Result<usize> {
         self.with_keys(|traffic| traffic.encrypt(plain, into))
     }
 
     fn with_keys(
         &mut self,
-        mut seal: impl FnMut(&mut WriteTraffic<'_, ServerConnectionData>) -> Result<usize, EncryptError>,
+        mut encrypt: impl FnMut(&mut WriteTraffic<'_, ServerConnectionData>) -> Result<usize, EncryptError>,
     ) -> io::Result<usize> {
         loop {
             match self.connection.process_tls_records(&mut self.received).state {
                 Ok(ConnectionState::WriteTraffic(mut traffic)) => {
-                    return seal(&mut traffic).map_err(io::Error::other);
+                    return encrypt(&mut traffic).map_err(io::Error::other);
                 }
                 // The answer to a peer's new key, which goes before whatever is encrypted with ours.
-                Ok(ConnectionState::EncodeTlsData(data)) => encode(data, &mut self.sealed),
+                Ok(ConnectionState::EncodeTlsData(data)) => encode(data, &mut self.ciphertext),
                 Ok(ConnectionState::TransmitTlsData(data)) => data.done(),
                 Ok(_) => return Err(ErrorKind::NotConnected.into()),
                 Err(error) => return Err(io::Error::other(error)),
@@ -249,11 +249,11 @@ impl Encryption {
 }
 
 /// Adds a record that rustls has made.
-fn encode(mut data: EncodeTlsData<'_, ServerConnectionData>, sealed: &mut Vec<u8>) {
-    let start = sealed.len();
+fn encode(mut data: EncodeTlsData<'_, ServerConnectionData>, ciphertext: &mut Vec<u8>) {
+    let start = ciphertext.len();
     if let Err(EncodeError::InsufficientSize(error)) = data.encode(&mut []) {
-        sealed.resize(start + error.required_size, 0);
-        let count = data.encode(&mut sealed[start..]).unwrap_or(0);
-        sealed.truncate(start + count);
+        ciphertext.resize(start + error.required_size, 0);
+        let count = data.encode(&mut ciphertext[start..]).unwrap_or(0);
+        ciphertext.truncate(start + count);
     }
 }

@@ -8,21 +8,21 @@ use std::path::{Path, PathBuf};
 use ostler_config::AuditConfig;
 
 /// Lines are written together up to this size, bytes.
-const TOGETHER: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 /// The owner writes. The group may read, for programs that collect logs.
 const MODE: u32 = 0o640;
 
 /// The newest file, and the older ones beside it: `NAME.1` is the newest of them.
 ///
 /// Others may move or remove the newest, as logrotate does. Then there is a new one.
-pub(super) struct Files {
+pub(super) struct RotatingFile {
     path: PathBuf,
     /// `None` after a failure.
     file: Option<File>,
     /// It is no file that could be put aside, such as `/dev/stdout`.
     is_stream: bool,
     /// Of one file.
-    most_bytes: u64,
+    max_bytes: u64,
     /// With the newest.
     count: u32,
     buffer: Vec<u8>,
@@ -34,24 +34,24 @@ pub(super) struct Files {
 
 /// Lines that are lost.
 #[derive(Debug)]
-pub(super) struct Unwritten {
+pub(super) struct LostLines {
     pub(super) lines: u64,
     pub(super) error: io::Error,
 }
 
-impl Files {
-    pub(super) fn open(config: &AuditConfig) -> io::Result<Files> {
-        let mut files = Files {
+impl RotatingFile {
+    pub(super) fn open(config: &AuditConfig) -> io::Result<RotatingFile> {
+        let mut files = RotatingFile {
             path: config.file.clone(),
             file: None,
             is_stream: false,
-            most_bytes: config.file_bytes.get(),
+            max_bytes: config.file_bytes.get(),
             count: config.files.get(),
             buffer: Vec::new(),
             lines: 0,
             written: 0,
         };
-        let file = files.look()?;
+        let file = files.reopen()?;
         // The name of a standard stream leads to a file if the stream does. That file is somebody else's.
         let is_link = files.path.starts_with("/dev") && files.path.is_symlink();
         files.is_stream = is_link || !file.metadata()?.is_file();
@@ -64,17 +64,17 @@ impl Files {
     }
 
     /// Adds a line, which a later [`flush`](Self::flush) writes at the latest.
-    pub(super) fn push(&mut self, line: &[u8]) -> Result<(), Unwritten> {
+    pub(super) fn push(&mut self, line: &[u8]) -> Result<(), LostLines> {
         let after = self.written + (self.buffer.len() + line.len()) as u64;
-        let is_full = after > self.most_bytes && !self.is_stream;
+        let is_full = after > self.max_bytes && !self.is_stream;
         let mut result = Ok(());
-        if is_full || self.buffer.len() >= TOGETHER {
+        if is_full || self.buffer.len() >= BUFFER_BYTES {
             result = self.flush();
         }
         // Another process may have emptied the file meanwhile.
-        if is_full && result.is_ok() && self.written + line.len() as u64 > self.most_bytes {
+        if is_full && result.is_ok() && self.written + line.len() as u64 > self.max_bytes {
             // A file that cannot be put aside gets no more.
-            self.begin_new().map_err(|error| Unwritten { lines: 1, error })?;
+            self.rotate().map_err(|error| LostLines { lines: 1, error })?;
         }
         self.buffer.extend_from_slice(line);
         self.lines += 1;
@@ -82,16 +82,16 @@ impl Files {
     }
 
     /// Writes all lines. Lines that cannot be written are dropped.
-    pub(super) fn flush(&mut self) -> Result<(), Unwritten> {
+    pub(super) fn flush(&mut self) -> Result<(), LostLines> {
         let lines = std::mem::take(&mut self.lines);
         let result = if self.buffer.is_empty() { Ok(()) } else { self.write() };
         self.buffer.clear();
-        self.buffer.shrink_to(2 * TOGETHER);
-        result.map_err(|error| Unwritten { lines, error })
+        self.buffer.shrink_to(2 * BUFFER_BYTES);
+        result.map_err(|error| LostLines { lines, error })
     }
 
     fn write(&mut self) -> io::Result<()> {
-        let mut file = self.look()?;
+        let mut file = self.reopen()?;
         if let Err(error) = file.write_all(&self.buffer) {
             if !self.is_stream {
                 // No half line stays.
@@ -105,7 +105,7 @@ impl Files {
     }
 
     /// Takes the file with this name, which may be another one than before, and notes its size.
-    fn look(&mut self) -> io::Result<File> {
+    fn reopen(&mut self) -> io::Result<File> {
         let identity = |of: &fs::Metadata| (of.dev(), of.ino());
         let current = self.file.take().filter(|file| {
             self.is_stream
@@ -120,7 +120,7 @@ impl Files {
     }
 
     /// Puts the file aside and begins a new one. Removes the oldest files beyond the configured number.
-    fn begin_new(&mut self) -> io::Result<()> {
+    fn rotate(&mut self) -> io::Result<()> {
         self.file = None;
         let oldest = self.count - 1;
         let older = |number: u32| {
@@ -146,7 +146,7 @@ impl Files {
         } else {
             fs::remove_file(&self.path)?
         }
-        self.file = Some(self.look()?);
+        self.file = Some(self.reopen()?);
         Ok(())
     }
 }
@@ -159,14 +159,14 @@ mod tests {
 
     use super::*;
 
-    fn open(dir: &Path, file_bytes: u64, files: u32) -> Files {
+    fn open(dir: &Path, file_bytes: u64, files: u32) -> RotatingFile {
         let config = AuditConfig {
             file: dir.join("audit.log"),
             file_bytes: NonZeroU64::new(file_bytes).unwrap(),
             files: files.try_into().unwrap(),
             format: AuditFormat::Text,
         };
-        Files::open(&config).unwrap()
+        RotatingFile::open(&config).unwrap()
     }
 
     /// Sizes by name.

@@ -7,10 +7,10 @@ use serde::Serialize;
 use time::OffsetDateTime;
 
 /// Longest value that is written whole, characters. Of a longer one this much is left. So no line is longer than a file.
-const MOST_CHARACTERS: usize = 8 << 10;
+const MAX_VALUE_CHARS: usize = 8 << 10;
 
 /// Makes lines.
-pub(super) struct Lines {
+pub(super) struct LineFormatter {
     format: AuditFormat,
     /// The user that the server runs as.
     server: String,
@@ -42,9 +42,9 @@ struct Fields<'a> {
     identities: Vec<String>,
 }
 
-impl Lines {
-    pub(super) fn new(format: AuditFormat, server: String) -> Lines {
-        Lines { format, server, text: String::new() }
+impl LineFormatter {
+    pub(super) fn new(format: AuditFormat, server: String) -> LineFormatter {
+        LineFormatter { format, server, text: String::new() }
     }
 
     /// The line for one act of an entry, with its end.
@@ -67,23 +67,23 @@ impl Lines {
         let (result, reason) = match &entry.result {
             AuditResult::Success => ("success", None),
             AuditResult::Invoked => ("invoked", None),
-            AuditResult::Failure(reason) => ("failure", Some(shortened(reason))),
+            AuditResult::Failure(reason) => ("failure", Some(truncated(reason))),
         };
         let identities = entry.identities.iter().filter(|_| !is_text);
         Fields {
             timestamp: timestamp(at_ms, is_text),
             level: if reason.is_some() { "ERROR" } else { "INFO" },
             session: entry.session.map(|session| session.to_string()),
-            user: if entry.identities.is_empty() { self.server.clone() } else { shortened(&names.join(",")) },
+            user: if entry.identities.is_empty() { self.server.clone() } else { truncated(&names.join(",")) },
             ip: entry.identities.iter().find(|id| id.scheme == "ip").map(|id| &*id.id),
             operation: act.operation,
-            znode: act.znode.as_deref().map(shortened),
+            znode: act.znode.as_deref().map(truncated),
             znode_type: act.znode_type,
-            acl: act.acl.as_deref().map(shortened),
+            acl: act.acl.as_deref().map(truncated),
             result,
             reason,
             identities: identities
-                .map(|id| shortened(&format!("{}:{}", id.scheme, name(id).unwrap_or_default())))
+                .map(|id| truncated(&format!("{}:{}", id.scheme, name(id).unwrap_or_default())))
                 .collect(),
         }
     }
@@ -136,8 +136,8 @@ fn push_on_one_line(line: &mut String, text: &str) {
     }
 }
 
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(MOST_CHARACTERS) {
+fn truncated(text: &str) -> String {
+    match text.char_indices().nth(MAX_VALUE_CHARS) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_owned(),
     }
@@ -170,7 +170,7 @@ mod tests {
     const AT_MS: i64 = 1_782_907_200_123;
 
     fn line(format: AuditFormat, entry: &AuditEntry) -> String {
-        let mut lines = Lines::new(format, "zookeeper".to_owned());
+        let mut lines = LineFormatter::new(format, "zookeeper".to_owned());
         String::from_utf8(lines.line(AT_MS, entry, &entry.acts[0]).to_vec()).unwrap()
     }
 

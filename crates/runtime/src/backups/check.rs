@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 /// How thoroughly a snapshot was checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Checked {
+pub(super) enum CheckLevel {
     /// All of it was restored.
     Restored,
     /// Every byte was compared with its checksums; there was no memory for a second tree.
@@ -27,10 +27,10 @@ pub(super) fn check(
     snapshot: &SavedSnapshot,
     read_bytes: usize,
     may_restore: impl FnOnce(&SnapshotInfo) -> bool,
-) -> Result<Checked, DataError> {
+) -> Result<CheckLevel, DataError> {
     let name = snapshot.name();
     let reader = SnapshotReader::open(
-        &Stored { place: place.clone(), bytes: snapshot.bytes, read_bytes: read_bytes as u64 },
+        &StoredDisk { place: place.clone(), bytes: snapshot.bytes, read_bytes: read_bytes as u64 },
         Path::new(&name),
     )?;
     let info = reader.info();
@@ -39,14 +39,14 @@ pub(super) fn check(
     }
     if !may_restore(&info) {
         reader.verify()?;
-        return Ok(Checked::Read);
+        return Ok(CheckLevel::Read);
     }
     drop(recovery::restore(reader, &info)?);
-    Ok(Checked::Restored)
+    Ok(CheckLevel::Restored)
 }
 
 /// One file of a store, as the readers of snapshots want to have it.
-struct Stored {
+struct StoredDisk {
     place: Arc<dyn Place>,
     bytes: u64,
     read_bytes: u64,
@@ -93,7 +93,7 @@ impl DiskFile for StoredFile {
     }
 }
 
-impl Disk for Stored {
+impl Disk for StoredDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         if mode != OpenMode::Read {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
@@ -179,8 +179,8 @@ mod tests {
             place.write(&saved.name(), &mut &*bytes).unwrap();
             check(&place, saved, 100, |_| may_restore)
         };
-        assert_eq!(checked(&saved, &bytes, true).unwrap(), Checked::Restored);
-        assert_eq!(checked(&saved, &bytes, false).unwrap(), Checked::Read);
+        assert_eq!(checked(&saved, &bytes, true).unwrap(), CheckLevel::Restored);
+        assert_eq!(checked(&saved, &bytes, false).unwrap(), CheckLevel::Read);
         let mut altered = bytes.clone();
         altered[bytes.len() / 2] ^= 1;
         for may_restore in [true, false] {

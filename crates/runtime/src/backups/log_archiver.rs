@@ -10,56 +10,56 @@ use ostler_backup::{PlaceError, SavedLog, Store, StoreError};
 use ostler_platform::clock;
 use ostler_storage::{ArchivedLog, Entry, LogReadError, LogReader};
 
-use super::duty::Duty;
-use super::office::Office;
+use super::context::BackupContext;
+use super::role::WriterRole;
 
 /// The newest file is replaced by a longer one until it has so many bytes, or is so old.
 const SHORT_BYTES: usize = 256 << 10;
 const SHORT_FOR: Duration = Duration::from_secs(600);
 /// How long another server may leave entries unarchived before this one takes over: intervals, and at least this time.
-const PATIENCE: (u32, Duration) = (4, Duration::from_secs(60));
+const TAKEOVER_DELAY: (u32, Duration) = (4, Duration::from_secs(60));
 /// So many entries do not wait for the interval to be over: where much is written, the log is purged soon.
-const MANY: u64 = 1_000;
+const MAX_PENDING_ENTRIES: u64 = 1_000;
 /// A server that has just joined has no log from before. The others have so many times that time to help out.
-const HELP: u32 = 3;
+const PEER_WAIT_FACTOR: u32 = 3;
 
 pub(super) struct LogArchiver {
-    office: Arc<Office>,
+    context: Arc<BackupContext>,
     store: Option<Store>,
     /// The last entry in the store, if it was looked.
     end: Option<u64>,
     /// The last file by name that was seen or written.
     last_name: String,
     reader: Option<LogReader>,
-    newest: Option<Newest>,
+    newest: Option<ShortFile>,
     /// The newest file at the first look, until it is known to have the entries of this server's log.
-    unproven: Option<SavedLog>,
+    unverified: Option<SavedLog>,
     /// Since when this server lacks entries that are in the store.
     behind: Option<Instant>,
     /// Whether the store had a hole that no snapshot closes when it was first looked at.
-    has_found_hole: bool,
+    has_found_gap: bool,
     /// Since when this server cannot go on, because its log begins too late.
     stuck: Option<Instant>,
     /// Whether this server writes although it is another one's turn.
     has_taken_over: bool,
     /// The last moment of which the store has to have everything soon.
-    mark: Mark,
+    checkpoint: Checkpoint,
     /// When the next turn is due.
-    next_turn: Instant,
+    next_iteration: Instant,
     has_failed: bool,
     /// The count of local snapshots at the last call.
     snapshots: u64,
 }
 
 /// A moment, and the last entry that was applied by then.
-struct Mark {
+struct Checkpoint {
     at: Instant,
     wall_ms: i64,
     applied: u64,
 }
 
 /// The newest file, if this server has written it and it is short.
-struct Newest {
+struct ShortFile {
     file: SavedLog,
     begun: Instant,
     entries: Vec<Entry>,
@@ -75,104 +75,105 @@ enum ArchiveError {
 }
 
 impl LogArchiver {
-    pub(super) fn new(office: Arc<Office>) -> LogArchiver {
+    pub(super) fn new(context: Arc<BackupContext>) -> LogArchiver {
         LogArchiver {
-            office,
+            context,
             store: None,
             end: None,
             last_name: String::new(),
             reader: None,
             newest: None,
-            unproven: None,
+            unverified: None,
             behind: None,
-            has_found_hole: false,
+            has_found_gap: false,
             stuck: None,
             has_taken_over: false,
-            mark: Mark { at: Instant::now(), wall_ms: clock::wall_ms(), applied: 0 },
-            next_turn: Instant::now(),
+            checkpoint: Checkpoint { at: Instant::now(), wall_ms: clock::wall_ms(), applied: 0 },
+            next_iteration: Instant::now(),
             has_failed: false,
             snapshots: 0,
         }
     }
 
     /// To be called about once a second.
-    pub(super) fn turn(&mut self, now: Instant) {
-        let is_writer = self.office.is_writer.load(Ordering::Relaxed) && !self.has_failed;
-        let waiting = self.end.map_or(0, |end| self.office.applied().saturating_sub(end));
+    pub(super) fn tick(&mut self, now: Instant) {
+        let is_writer = self.context.is_writer.load(Ordering::Relaxed) && !self.has_failed;
+        let waiting = self.end.map_or(0, |end| self.context.applied().saturating_sub(end));
         // On a small disk a few large entries lead to a snapshot, and the next one purges them.
-        let snapshots = self.office.server.status.snapshots_written();
-        let is_purge_near = std::mem::replace(&mut self.snapshots, snapshots) != snapshots || waiting >= MANY;
-        if now < self.next_turn && !(is_writer && is_purge_near) {
+        let snapshots = self.context.server.status.snapshots_written();
+        let is_purge_near =
+            std::mem::replace(&mut self.snapshots, snapshots) != snapshots || waiting >= MAX_PENDING_ENTRIES;
+        if now < self.next_iteration && !(is_writer && is_purge_near) {
             return;
         }
-        let duty = self.office.duty();
-        if duty == Duty::Nobodys {
+        let role = self.context.role();
+        if role == WriterRole::Inactive {
             return;
         }
-        self.next_turn = now + self.office.config.log_interval;
-        let result = self.archive(duty == Duty::Mine, now);
+        self.next_iteration = now + self.context.config.log_interval;
+        let result = self.archive(role == WriterRole::Writer, now);
         self.has_failed = result.is_err();
         match result {
-            Ok(true) => self.office.stats.log_is_well(),
+            Ok(true) => self.context.stats.log_succeeded(),
             Ok(false) => {}
             Err(error) => {
                 // What was read and is not in the store is read again.
                 (self.reader, self.newest) = (None, None);
-                self.office.stats.log_failed(&error.to_string());
+                self.context.stats.log_failed(&error.to_string());
             }
         }
     }
 
     /// Returns whether the store has caught up with the mark.
     fn archive(&mut self, is_mine: bool, now: Instant) -> Result<bool, ArchiveError> {
-        let (read_ms, applied) = (clock::wall_ms(), self.office.applied());
+        let (read_ms, applied) = (clock::wall_ms(), self.context.applied());
         let store = match &self.store {
             Some(store) => store.clone(),
-            None => self.store.insert(self.office.open()?).clone(),
+            None => self.store.insert(self.context.open()?).clone(),
         };
-        let mut end = self.look(&store, applied)?;
+        let mut end = self.poll_store(&store, applied)?;
         let is_same = self.has_same_history(&store, applied, now)?;
-        self.office.has_other_history.store(!is_same, Ordering::Relaxed);
+        self.context.has_other_history.store(!is_same, Ordering::Relaxed);
         if !is_same {
             return Err(StoreError::OtherHistory.into());
         }
         if is_mine {
             self.has_taken_over = false;
-        } else if !self.has_taken_over && end < self.mark.applied {
-            self.has_taken_over = now.duration_since(self.mark.at) > self.patience();
+        } else if !self.has_taken_over && end < self.checkpoint.applied {
+            self.has_taken_over = now.duration_since(self.checkpoint.at) > self.takeover_delay();
             if self.has_taken_over {
                 tracing::info!("no other server archives the log into this store: this one does");
             }
         }
         let is_writer = is_mine || self.has_taken_over;
         if is_writer {
-            if std::mem::take(&mut self.has_found_hole) {
-                self.hole(end);
+            if std::mem::take(&mut self.has_found_gap) {
+                self.report_gap(end);
             }
-            end = self.write_on(&store, end, applied, read_ms)?;
+            end = self.append_from(&store, end, applied, read_ms)?;
         }
-        self.office.is_writer.store(is_writer && self.stuck.is_none(), Ordering::Relaxed);
-        let has_caught_up = end >= self.mark.applied;
+        self.context.is_writer.store(is_writer && self.stuck.is_none(), Ordering::Relaxed);
+        let has_caught_up = end >= self.checkpoint.applied;
         if has_caught_up {
-            self.office.stats.archived(self.mark.wall_ms, end);
-            self.mark = Mark { at: now, wall_ms: read_ms, applied };
+            self.context.stats.archived(self.checkpoint.wall_ms, end);
+            self.checkpoint = Checkpoint { at: now, wall_ms: read_ms, applied };
         }
         if end >= applied {
-            self.office.stats.archived(read_ms, end);
+            self.context.stats.archived(read_ms, end);
         }
         Ok(has_caught_up)
     }
 
     /// Looks for files that others have written, and returns the last entry in the store.
-    fn look(&mut self, store: &Store, applied: u64) -> Result<u64, StoreError> {
-        let cluster_id = self.office.identity.cluster_id;
+    fn poll_store(&mut self, store: &Store, applied: u64) -> Result<u64, StoreError> {
+        let cluster_id = self.context.identity.cluster_id;
         let Some(known) = self.end else {
             let contents = store.contents(cluster_id)?;
             self.last_name = contents.log.last().map(SavedLog::name).unwrap_or_default();
-            self.unproven = contents.log.iter().copied().max_by_key(|file| file.last);
+            self.unverified = contents.log.iter().copied().max_by_key(|file| file.last);
             let is_new = contents.snapshots.is_empty() && contents.log.is_empty();
             // Without any snapshot the first one is on its way.
-            self.has_found_hole = !contents.snapshots.is_empty() && !contents.is_whole();
+            self.has_found_gap = !contents.snapshots.is_empty() && !contents.is_whole();
             // The first snapshot comes after the first entry, so that there is nothing between them.
             let end = if is_new { applied } else { contents.end() };
             self.end = Some(end);
@@ -194,13 +195,13 @@ impl LogArchiver {
     /// Whether the store goes on as this server's log does, as far as that can be told. It does not if the servers were started from an
     /// old copy of their data.
     fn has_same_history(&mut self, store: &Store, applied: u64, now: Instant) -> Result<bool, ArchiveError> {
-        let Some(file) = self.unproven else {
-            return Ok(!self.office.has_other_history.load(Ordering::Relaxed));
+        let Some(file) = self.unverified else {
+            return Ok(!self.context.has_other_history.load(Ordering::Relaxed));
         };
         if applied < file.last {
             // A server that has just started hears of the last entries from the others.
             let since = *self.behind.get_or_insert(now);
-            return Ok(now.duration_since(since) < self.patience() * HELP);
+            return Ok(now.duration_since(since) < self.takeover_delay() * PEER_WAIT_FACTOR);
         }
         let archived = match store.read_log(&file) {
             // A damaged one says nothing, nor does one that has been replaced by a longer one.
@@ -208,14 +209,14 @@ impl LogArchiver {
             entries => entries?.pop(),
         };
         // It may have been purged.
-        let own = self.office.log_from(file.last).read(applied, 1).ok();
+        let own = self.context.log_from(file.last).read(applied, 1).ok();
         let own = own.and_then(|entries| entries.into_iter().next());
-        self.unproven = None;
+        self.unverified = None;
         Ok(archived.zip(own).is_none_or(|(archived, own)| archived == own))
     }
 
     /// Writes what comes behind `end`, and returns the new end.
-    fn write_on(
+    fn append_from(
         &mut self,
         store: &Store,
         mut end: u64,
@@ -223,17 +224,17 @@ impl LogArchiver {
         read_ms: i64,
     ) -> Result<u64, ArchiveError> {
         while end < applied {
-            let office = &self.office;
-            let reader = self.reader.get_or_insert_with(|| office.log_from(end + 1));
-            let entries = match reader.read(applied, office.buffer_bytes) {
+            let context = &self.context;
+            let reader = self.reader.get_or_insert_with(|| context.log_from(end + 1));
+            let entries = match reader.read(applied, context.buffer_bytes) {
                 Err(LogReadError::Gone { .. }) => {
                     (self.reader, self.newest) = (None, None);
                     let stuck = self.stuck.get_or_insert_with(Instant::now).elapsed();
-                    if !self.office.is_alone() && stuck < self.patience() * HELP {
+                    if !self.context.is_alone() && stuck < self.takeover_delay() * PEER_WAIT_FACTOR {
                         break;
                     }
                     self.stuck = None;
-                    self.hole(end);
+                    self.report_gap(end);
                     end = applied;
                     break;
                 }
@@ -253,16 +254,16 @@ impl LogArchiver {
     fn write(&mut self, store: &Store, entries: Vec<Entry>, read_ms: i64) -> Result<u64, StoreError> {
         let newest = self.newest.take().filter(|newest| newest.begun.elapsed() < SHORT_FOR);
         let (replaced, begun, mut all) = match newest {
-            Some(Newest { file, begun, entries }) => (Some(file), begun, entries),
+            Some(ShortFile { file, begun, entries }) => (Some(file), begun, entries),
             None => (None, Instant::now(), Vec::new()),
         };
         all.extend(entries);
-        let log = ArchivedLog { identity: self.office.identity, entries: all };
+        let log = ArchivedLog { identity: self.context.identity, entries: all };
         let bytes = log.encode();
         let (first, last) = (log.entries[0].index, log.entries[log.entries.len() - 1].index);
-        let cluster_id = self.office.identity.cluster_id;
+        let cluster_id = self.context.identity.cluster_id;
         let file = SavedLog { cluster_id, first, last, read_ms: read_ms as u64, bytes: bytes.len() as u64 };
-        self.office.leave_room(file.bytes)?;
+        self.context.check_free_space(file.bytes)?;
         store.write(&file.name(), &mut &*bytes)?;
         self.last_name = self.last_name.clone().max(file.name());
         if let Some(replaced) = replaced
@@ -272,20 +273,20 @@ impl LogArchiver {
             tracing::debug!(%error, "cannot remove a file whose entries are in a longer one");
         }
         let size: usize = log.entries.iter().map(|entry| entry.data.len() + size_of::<Entry>()).sum();
-        self.newest = (size < SHORT_BYTES).then_some(Newest { file, begun, entries: log.entries });
+        self.newest = (size < SHORT_BYTES).then_some(ShortFile { file, begun, entries: log.entries });
         Ok(last)
     }
 
-    fn patience(&self) -> Duration {
-        (self.office.config.log_interval * PATIENCE.0).max(PATIENCE.1)
+    fn takeover_delay(&self) -> Duration {
+        (self.context.config.log_interval * TAKEOVER_DELAY.0).max(TAKEOVER_DELAY.1)
     }
 
-    fn hole(&self, after: u64) {
+    fn report_gap(&self, after: u64) {
         tracing::warn!(
             after,
             "entries of the log are missing in the store of backups, because it could not be written for too long: what \
              came then cannot be brought back, and a new snapshot is made so that everything later can"
         );
-        self.office.want_snapshot();
+        self.context.request_snapshot();
     }
 }

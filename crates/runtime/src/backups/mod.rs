@@ -6,18 +6,18 @@
 //!                      then reads it back, restores it, and removes what is too old
 //! ```
 //!
-//! Every server with `ostler.backup.to` has both threads, and one of them works ([`duty`]). What the others see of the store
+//! Every server with `ostler.backup.to` has both threads, and one of them works ([`role`]). What the others see of the store
 //! tells them whether it does. Nobody needs to know what was done before: the names of the files say it. So a server takes over
 //! where the store ends, from its own log, which reaches back to its second newest snapshot. `docs/reference/log-and-snapshot.md` describes the store.
 //!
 //! Neither thread holds a lock while it waits for the store, so a slow store delays backups and nothing else.
 
 mod check;
-mod duty;
-mod keeper;
+mod context;
 mod log_archiver;
-mod office;
+mod role;
 mod stats;
+mod uploader;
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -29,10 +29,10 @@ pub use stats::{BackupState, BackupStats};
 
 use ostler_platform::side_task;
 
-use keeper::Keeper;
+use context::BackupContext;
+pub use context::BackupSources;
 use log_archiver::LogArchiver;
-pub use office::BackupSources;
-use office::Office;
+use uploader::SnapshotUploader;
 
 /// Backups matter less than clients.
 #[cfg(target_os = "linux")]
@@ -52,16 +52,16 @@ pub fn start(
     let (Some(config), Some(stats)) = (server.config.backup.clone(), stats) else {
         return Ok(Vec::new());
     };
-    let office = Arc::new(Office::new(server, identity, config, stats));
+    let context = Arc::new(BackupContext::new(server, identity, config, stats));
     let (log_stop, log_stopped) = channel();
     let (stop, stopped) = channel();
-    spawn("backup-log", office.clone(), BackupStats::log_failed, move |office| {
-        let mut archiver = LogArchiver::new(office);
-        repeat(&log_stopped, |_| archiver.turn(Instant::now()));
+    spawn("backup-log", context.clone(), BackupStats::log_failed, move |context| {
+        let mut archiver = LogArchiver::new(context);
+        repeat(&log_stopped, |_| archiver.tick(Instant::now()));
     })?;
-    spawn("backup", office, BackupStats::snapshot_failed, move |office| {
-        let mut keeper = Keeper::new(office);
-        repeat(&stopped, |stopped| keeper.turn(stopped, Instant::now()));
+    spawn("backup", context, BackupStats::snapshot_failed, move |context| {
+        let mut uploader = SnapshotUploader::new(context);
+        repeat(&stopped, |stopped| uploader.tick(stopped, Instant::now()));
     })?;
     Ok(vec![log_stop, stop])
 }
@@ -69,16 +69,16 @@ pub fn start(
 /// Starts a side task. A panic is reported through `failed`, and `work` begins again with new state.
 fn spawn(
     name: &str,
-    office: Arc<Office>,
+    context: Arc<BackupContext>,
     failed: fn(&BackupStats, &str),
-    work: impl Fn(Arc<Office>) + Send + 'static,
+    work: impl Fn(Arc<BackupContext>) + Send + 'static,
 ) -> std::io::Result<()> {
     let work = move || {
         // On Linux this is about the calling thread alone.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::nice(NICE);
-        while let Err(panicked) = side_task::catch(|| work(office.clone())) {
-            failed(&office.stats, &panicked.to_string());
+        while let Err(panicked) = side_task::catch(|| work(context.clone())) {
+            failed(&context.stats, &panicked.to_string());
             std::thread::sleep(RETRY_AFTER_PANIC);
         }
     };

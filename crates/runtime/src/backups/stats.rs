@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// What fails for a shorter time may pass by itself.
-const NEWS_AFTER_MS: i64 = 300_000;
+const REPORT_AFTER_MS: i64 = 300_000;
 
 /// Characters of an error that are told.
-const LONGEST: usize = 400;
+const MAX_ERROR_CHARS: usize = 400;
 
 /// What one server knows of the store.
 #[derive(Debug)]
@@ -30,12 +30,12 @@ pub struct BackupStats {
     archived_ms: AtomicI64,
     archived_index: AtomicU64,
     failures: AtomicU64,
-    snapshot_trouble: Mutex<Option<Trouble>>,
-    log_trouble: Mutex<Option<Trouble>>,
+    snapshot_failure: Mutex<Option<OngoingFailure>>,
+    log_failure: Mutex<Option<OngoingFailure>>,
 }
 
 #[derive(Clone, Debug)]
-struct Trouble {
+struct OngoingFailure {
     since_ms: i64,
     text: String,
 }
@@ -64,8 +64,8 @@ impl BackupStats {
             archived_ms: AtomicI64::new(started_ms),
             archived_index: AtomicU64::new(0),
             failures: AtomicU64::new(0),
-            snapshot_trouble: Mutex::new(None),
-            log_trouble: Mutex::new(None),
+            snapshot_failure: Mutex::new(None),
+            log_failure: Mutex::new(None),
         }
     }
 
@@ -88,30 +88,30 @@ impl BackupStats {
     }
 
     pub(super) fn snapshot_failed(&self, text: &str) {
-        self.failed(&self.snapshot_trouble, "backups fail, and are tried again", text);
+        self.failed(&self.snapshot_failure, "backups fail, and are tried again", text);
     }
 
     pub(super) fn log_failed(&self, text: &str) {
-        self.failed(&self.log_trouble, "the log cannot be archived, and it is tried again", text);
+        self.failed(&self.log_failure, "the log cannot be archived, and it is tried again", text);
     }
 
-    pub(super) fn snapshot_is_well(&self) {
-        if self.snapshot_trouble.lock().take().is_some() {
+    pub(super) fn snapshot_succeeded(&self) {
+        if self.snapshot_failure.lock().take().is_some() {
             tracing::info!("backups work again");
         }
     }
 
-    pub(super) fn log_is_well(&self) {
-        if self.log_trouble.lock().take().is_some() {
+    pub(super) fn log_succeeded(&self) {
+        if self.log_failure.lock().take().is_some() {
             tracing::info!("the log is archived again");
         }
     }
 
-    fn failed(&self, trouble: &Mutex<Option<Trouble>>, what: &str, text: &str) {
+    fn failed(&self, trouble: &Mutex<Option<OngoingFailure>>, what: &str, text: &str) {
         self.failures.fetch_add(1, Ordering::Relaxed);
         // Answers of stores may have many lines, and reports have one for each thing.
         let text: String =
-            text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(LONGEST).collect();
+            text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(MAX_ERROR_CHARS).collect();
         let mut trouble = trouble.lock();
         if let Some(known) = &mut *trouble {
             // Said once, until it works again. Reports have the newest cause.
@@ -120,7 +120,7 @@ impl BackupStats {
             return;
         }
         tracing::warn!(error = text, "{what}");
-        *trouble = Some(Trouble { since_ms: clock::wall_ms(), text });
+        *trouble = Some(OngoingFailure { since_ms: clock::wall_ms(), text });
     }
 
     /// Seconds since the newest good snapshot was begun, or since the start if there is none.
@@ -158,14 +158,14 @@ impl BackupStats {
     /// What has failed for some time.
     pub fn trouble(&self) -> Option<String> {
         let now_ms = clock::wall_ms();
-        let lasts = |trouble: &Trouble| now_ms - trouble.since_ms >= NEWS_AFTER_MS;
-        let told = |trouble: &Mutex<Option<Trouble>>, what: &str| {
+        let lasts = |trouble: &OngoingFailure| now_ms - trouble.since_ms >= REPORT_AFTER_MS;
+        let describe = |trouble: &Mutex<Option<OngoingFailure>>, what: &str| {
             let trouble = trouble.lock().clone().filter(lasts)?;
             let minutes = (now_ms - trouble.since_ms) / 60_000;
             Some(format!("{what} for {minutes} minutes: {}", trouble.text))
         };
-        told(&self.snapshot_trouble, "backups have failed")
-            .or_else(|| told(&self.log_trouble, "the log could not be archived"))
+        describe(&self.snapshot_failure, "backups have failed")
+            .or_else(|| describe(&self.log_failure, "the log could not be archived"))
     }
 
     pub fn state(&self) -> BackupState {
@@ -192,10 +192,10 @@ mod tests {
         stats.log_failed("no such host");
         stats.log_failed("no such host");
         assert_eq!((stats.failures(), stats.trouble()), (2, None));
-        stats.log_trouble.lock().as_mut().unwrap().since_ms -= 2 * NEWS_AFTER_MS;
-        let told = "the log could not be archived for 10 minutes: no such host";
-        assert_eq!(stats.trouble().as_deref(), Some(told));
-        stats.log_is_well();
+        stats.log_failure.lock().as_mut().unwrap().since_ms -= 2 * REPORT_AFTER_MS;
+        let describe = "the log could not be archived for 10 minutes: no such host";
+        assert_eq!(stats.trouble().as_deref(), Some(describe));
+        stats.log_succeeded();
         assert_eq!(stats.trouble(), None);
     }
 }

@@ -13,11 +13,11 @@ use ostler_platform::startup::WaitsFor;
 use crate::messages::CoreEvent;
 
 /// Time between two looks at the operator's files, and at what is being waited for.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// What is being waited for is told when it has been the same for this long: servers are rarely started all at once.
-const SETTLED: Duration = Duration::from_secs(1);
+const LOG_DELAY: Duration = Duration::from_secs(1);
 /// And told again after this long.
-const REMIND: Duration = Duration::from_secs(60);
+const LOG_REPEAT: Duration = Duration::from_secs(60);
 
 /// Introduces this server to the others until it is born. `events` has nothing but what the peers say. What is being
 /// waited for is logged and kept in `waits_for`; `announce` changes what the others are told, which is its
@@ -34,41 +34,41 @@ pub fn wait(
     announce: impl Fn(String),
 ) -> Result<Option<Birth>, RecvTimeoutError> {
     let me = (config.server_id, node);
-    let mut nursery = Nursery::new(me, config.servers.clone(), past.clone(), clock::now());
-    let mut reason = Reason::tell_first(nursery.reason());
-    let (mut looked, mut said) = (Instant::now(), String::new());
+    let mut discovery = Nursery::new(me, config.servers.clone(), past.clone(), clock::now());
+    let mut reason = WaitReason::log_first(discovery.reason());
+    let (mut polled_at, mut announced) = (Instant::now(), String::new());
     loop {
         waits_for.lock().clone_from(&reason.text);
-        let joined = match events.recv_timeout(LOOK) {
+        let joined = match events.recv_timeout(POLL_INTERVAL) {
             Ok(CoreEvent::Peer(PeerEvent::Heard { hello, standing, .. })) => {
                 // Only a member knows what this server is.
                 let standing = standing.filter(|standing| *standing != Standing::Unborn);
-                nursery.heard(caller(hello), standing, clock::now())
+                discovery.heard(caller(hello), standing, clock::now())
             }
             Ok(_) | Err(RecvTimeoutError::Timeout) => None,
             Err(error @ RecvTimeoutError::Disconnected) => return Err(error),
         };
-        if looked.elapsed() >= LOOK {
-            looked = Instant::now();
+        if polled_at.elapsed() >= POLL_INTERVAL {
+            polled_at = Instant::now();
             // Whoever brings data, as `ostler recover` does, removes the mark.
             if matches!(past, Past::Lost(_)) && !LostData::is_marked(&*home.disk, &home.data_dir) {
                 return Ok(None);
             }
-            nursery.look(clock::now(), home.has_word());
-            let introduction = nursery.introduction();
-            if said != introduction {
+            discovery.look(clock::now(), home.has_word());
+            let introduction = discovery.introduction();
+            if announced != introduction {
                 announce(introduction.clone());
-                said = introduction;
+                announced = introduction;
             }
         }
-        if let Some(birth) = joined.or_else(|| nursery.found(&mut random_id)) {
-            if matches!(birth, Birth::Founded(..)) {
+        if let Some(outcome) = joined.or_else(|| discovery.found(&mut random_id)) {
+            if matches!(outcome, Birth::Founded(..)) {
                 // Founding takes long with much data, and the others see here that it is under way.
-                announce(nursery.introduction());
+                announce(discovery.introduction());
             }
-            return Ok(Some(birth));
+            return Ok(Some(outcome));
         }
-        reason.tell(nursery.reason(), Instant::now());
+        reason.update(discovery.reason(), Instant::now());
     }
 }
 
@@ -78,26 +78,26 @@ fn caller(hello: Hello) -> Caller {
 }
 
 /// What is being waited for, and what the log says of it.
-struct Reason {
+struct WaitReason {
     text: String,
     since: Instant,
     /// When it was told, if it was.
-    told: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
-impl Reason {
-    fn tell_first(text: String) -> Reason {
+impl WaitReason {
+    fn log_first(text: String) -> WaitReason {
         tracing::info!("{text}");
-        Reason { text, since: Instant::now(), told: Some(Instant::now()) }
+        WaitReason { text, since: Instant::now(), logged_at: Some(Instant::now()) }
     }
 
-    fn tell(&mut self, text: String, now: Instant) {
+    fn update(&mut self, text: String, now: Instant) {
         if self.text != text {
-            *self = Reason { text, since: now, told: None };
+            *self = WaitReason { text, since: now, logged_at: None };
         }
-        if self.told.map_or(now - self.since >= SETTLED, |told| now - told >= REMIND) {
+        if self.logged_at.map_or(now - self.since >= LOG_DELAY, |logged_at| now - logged_at >= LOG_REPEAT) {
             tracing::warn!("{}", self.text);
-            self.told = Some(now);
+            self.logged_at = Some(now);
         }
     }
 }
@@ -137,42 +137,44 @@ mod tests {
         let (sender, receiver) = channel();
         events.into_iter().for_each(|event| sender.send(event).unwrap());
         drop(sender);
-        let (said, waits_for) = (RefCell::new(String::new()), WaitsFor::default());
-        let announce = |text| *said.borrow_mut() = text;
-        let birth = wait((101, &Past::New), &config_of(1, &LINES), &home(), &receiver, &waits_for, announce);
+        let (announced, waits_for) = (RefCell::new(String::new()), WaitsFor::default());
+        let announce = |text| *announced.borrow_mut() = text;
+        let outcome =
+            wait((101, &Past::New), &config_of(1, &LINES), &home(), &receiver, &waits_for, announce);
         assert!(waits_for.lock().starts_with("this server is empty"), "{waits_for:?}");
-        (birth.ok().map(Option::unwrap), said.take())
+        (outcome.ok().map(Option::unwrap), announced.take())
     }
 
     #[test]
     fn a_server_joins_only_when_it_is_called_a_member() {
         let unknown = || heard(2, Some(7), Some(Standing::Unknown));
         assert_eq!(born(vec![unknown(), heard(2, Some(7), None)]).0, None);
-        let (birth, _) = born(vec![unknown(), heard(2, Some(7), Some(Standing::Member))]);
-        assert_eq!(birth, Some(Birth::Joined(Identity { cluster_id: 7, node_id: 101 })));
+        let (outcome, _) = born(vec![unknown(), heard(2, Some(7), Some(Standing::Member))]);
+        assert_eq!(outcome, Some(Birth::Joined(Identity { cluster_id: 7, node_id: 101 })));
     }
 
     #[test]
     fn a_server_founds_when_all_have_come_and_says_so_before() {
         assert_eq!(born(vec![heard(2, None, None)]).0, None);
-        let (birth, said) = born(vec![heard(2, None, None), heard(3, None, Some(Standing::Unborn))]);
-        let Some(Birth::Founded(_, members)) = birth else { panic!("{birth:?}") };
+        let (outcome, announced) = born(vec![heard(2, None, None), heard(3, None, Some(Standing::Unborn))]);
+        let Some(Birth::Founded(_, members)) = outcome else { panic!("{outcome:?}") };
         assert_eq!(Vec::from_iter(members.values().map(|member| member.node.unwrap().0)), [101, 102, 103]);
-        assert!(said.ends_with(",first=1"), "{said}");
+        assert!(announced.ends_with(",first=1"), "{announced}");
     }
 
     #[test]
     fn a_server_that_has_lost_its_data_says_so_and_waits_no_longer_when_the_mark_is_gone() {
         let (home, (_sender, events)) = (home(), channel());
         LostData::mark(&*home.disk, &home.data_dir, (true, "a bit flipped"), &mut random_id).unwrap();
-        let (past, said) = (Past::Lost("a bit flipped".to_owned()), RefCell::new(String::new()));
+        let (past, announced) = (Past::Lost("a bit flipped".to_owned()), RefCell::new(String::new()));
         let announce = |text| {
-            *said.borrow_mut() = text;
+            *announced.borrow_mut() = text;
             LostData::forget(&*home.disk, &home.data_dir).unwrap();
         };
-        let birth = wait((101, &past), &config_of(1, &LINES), &home, &events, &WaitsFor::default(), announce);
-        assert_eq!(birth, Ok(None));
-        assert!(said.borrow().ends_with(",lost"), "{said:?}");
+        let outcome =
+            wait((101, &past), &config_of(1, &LINES), &home, &events, &WaitsFor::default(), announce);
+        assert_eq!(outcome, Ok(None));
+        assert!(announced.borrow().ends_with(",lost"), "{announced:?}");
     }
 
     #[test]
@@ -180,13 +182,13 @@ mod tests {
         let (home, (sender, events), waits_for) = (home(), channel(), WaitsFor::default());
         home.disk.create_dir_all(&home.data_dir.join(ostler_node::WORD)).unwrap();
         sender.send(heard(2, None, None)).unwrap();
-        let (sender, said) = (RefCell::new(Some(sender)), RefCell::new(String::new()));
+        let (sender, announced) = (RefCell::new(Some(sender)), RefCell::new(String::new()));
         let announce = |text| {
-            *said.borrow_mut() = text;
+            *announced.borrow_mut() = text;
             sender.take();
         };
         wait((101, &Past::New), &config_of(1, &LINES), &home, &events, &waits_for, announce).unwrap_err();
-        assert!(said.borrow().ends_with(",new"), "{said:?}");
+        assert!(announced.borrow().ends_with(",new"), "{announced:?}");
         let reason = waits_for.lock();
         assert!(reason.contains("server 3 ("), "{reason}");
     }
@@ -194,11 +196,13 @@ mod tests {
     #[test]
     fn what_is_waited_for_is_told_when_it_has_settled_and_then_now_and_again() {
         let (log, mut reason, mut now) =
-            (Log::start(), Reason::tell_first("for all".to_owned()), Instant::now());
-        for (after, told) in [(SETTLED, 0), (SETTLED / 2, 0), (SETTLED / 2, 1), (SETTLED, 1), (REMIND, 2)] {
+            (Log::start(), WaitReason::log_first("for all".to_owned()), Instant::now());
+        for (after, logged_at) in
+            [(LOG_DELAY, 0), (LOG_DELAY / 2, 0), (LOG_DELAY / 2, 1), (LOG_DELAY, 1), (LOG_REPEAT, 2)]
+        {
             now += after;
-            reason.tell("for one".to_owned(), now);
-            assert_eq!(log.count("for one"), told);
+            reason.update("for one".to_owned(), now);
+            assert_eq!(log.count("for one"), logged_at);
         }
     }
 }

@@ -19,7 +19,7 @@ use ostler_storage::Identity;
 
 use crate::bootstrap::{discovery, quorum_logins};
 use crate::combiner::CoreSender;
-use crate::core::peer_addresses::Roster;
+use crate::core::peer_addresses::PeerAddressBook;
 use crate::limits::memory::Sizes;
 use crate::messages::CoreEvent;
 
@@ -47,7 +47,7 @@ pub enum BootstrapError {
 pub struct Opened {
     pub recovered: Recovered,
     /// The other servers, unless there can be none.
-    pub peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    pub peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     /// Voters and learners at the snapshot that the state was restored from.
     pub membership: Nodes,
 }
@@ -67,9 +67,9 @@ pub fn open(
         let mut member = Member::new(&config.data, ensemble.server_id, waits_for);
         return match member.start()? {
             Start::Unborn(unborn) => {
-                be_born(config, ensemble, (member, unborn), (sender, events), waits_for, certificates)
+                initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates)
             }
-            Start::Data(recovered) => go_on(config, ensemble, &directory, sender, certificates, recovered),
+            Start::Data(recovered) => resume(config, ensemble, &directory, sender, certificates, recovered),
         };
     }
     let data_dir = take_over::open_alone(&config.data, waits_for)?;
@@ -91,21 +91,21 @@ pub fn open(
         let Some(ensemble) = &config.ensemble else {
             return Err(RecoveryError::NoServerLines(directory).into());
         };
-        return go_on(config, ensemble, &directory, sender, certificates, recovered);
+        return resume(config, ensemble, &directory, sender, certificates, recovered);
     }
     let ensemble = config.ensemble.as_ref().expect("a server without server lines is a standalone one");
     if let Some(node) = unborn {
         let unborn = Unborn { node, past: Past::New, place: Place::Empty(data_dir) };
         let member = Member::new(&config.data, ensemble.server_id, waits_for);
-        return be_born(config, ensemble, (member, unborn), (sender, events), waits_for, certificates);
+        return initialize(config, ensemble, (member, unborn), (sender, events), waits_for, certificates);
     }
     home.withdraw_word().map_err(RecoveryError::from)?;
     let recovered = recovery::recover(data_dir, recovery::new_identity(), &config.data)?;
-    go_on(config, ensemble, &directory, sender, certificates, recovered)
+    resume(config, ensemble, &directory, sender, certificates, recovered)
 }
 
 /// Waits until this server belongs to a cluster, and makes the data of its life there.
-fn be_born(
+fn initialize(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
     (mut member, unborn): (Member<'_>, Unborn),
@@ -115,19 +115,19 @@ fn be_born(
 ) -> Result<Opened, BootstrapError> {
     let (node, home) = (unborn.node, recovery::home(&config.data));
     let (directory, _) = recovery::directories(&config.data);
-    let introduction = Introduction { ensemble, incarnation: ostler_platform::random::random_id() };
+    let introduction = LocalIdentity { ensemble, incarnation: ostler_platform::random::random_id() };
     let says = ostler_node::introduction(&ensemble.servers, ensemble.server_id, &unborn.past);
     let myself = introduction.of(None, node, (0, 0), says);
-    let (peers, roster) = begin_to_talk(config, ensemble, &directory, myself, sender, certificates)?;
-    roster.tell(&peers);
+    let (peers, address_book) = start_peers(config, ensemble, &directory, myself, sender, certificates)?;
+    address_book.update_peers(&peers);
     let ended = |_| {
         RecoveryError::from(DataError::Inconsistent("stopped before it belonged to a cluster".to_owned()))
     };
     let announce = |text| peers.set_members(text);
-    let birth =
+    let outcome =
         discovery::wait((node, &unborn.past), ensemble, &home, events, waits_for, announce).map_err(ended)?;
     let volume = member.volume.take();
-    let recovered = match birth {
+    let recovered = match outcome {
         Some(Birth::Founded(identity, members)) => {
             let recovered = match volume {
                 Some(volume) => {
@@ -157,11 +157,11 @@ fn be_born(
     take_over::note(&config.data)?;
     peers.set_myself(introduction.of_data(&recovered.data));
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
-    Ok(Opened { recovered, peers: Some((Arc::new(peers), roster)), membership })
+    Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership })
 }
 
 /// Goes on as the member of a cluster that the data is of.
-fn go_on(
+fn resume(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
     directory: &Path,
@@ -169,8 +169,8 @@ fn go_on(
     certificates: &Arc<CertificateEnds>,
     recovered: Recovered,
 ) -> Result<Opened, BootstrapError> {
-    let introduction = Introduction { ensemble, incarnation: ostler_platform::random::random_id() };
-    let (peers, roster) = begin_to_talk(
+    let introduction = LocalIdentity { ensemble, incarnation: ostler_platform::random::random_id() };
+    let (peers, address_book) = start_peers(
         config,
         ensemble,
         directory,
@@ -179,16 +179,16 @@ fn go_on(
         certificates,
     )?;
     let membership = recovered.data.membership(ensemble.servers.len() > 1);
-    Ok(Opened { recovered, peers: Some((Arc::new(peers), roster)), membership })
+    Ok(Opened { recovered, peers: Some((Arc::new(peers), address_book)), membership })
 }
 
 /// What this process says of itself to other servers.
-struct Introduction<'a> {
+struct LocalIdentity<'a> {
     ensemble: &'a EnsembleConfig,
     incarnation: u64,
 }
 
-impl Introduction<'_> {
+impl LocalIdentity<'_> {
     fn of(
         &self,
         identity: Option<Identity>,
@@ -215,15 +215,15 @@ impl Introduction<'_> {
     }
 }
 
-fn begin_to_talk(
+fn start_peers(
     config: &ServerConfig,
     ensemble: &EnsembleConfig,
     directory: &Path,
     myself: Myself,
     sender: &CoreSender,
     certificates: &Arc<CertificateEnds>,
-) -> Result<(Peers, Arc<Roster>), BootstrapError> {
-    let roster = Arc::new(Roster::new(ensemble.clone()));
+) -> Result<(Peers, Arc<PeerAddressBook>), BootstrapError> {
+    let address_book = Arc::new(PeerAddressBook::new(ensemble.clone()));
     let settings = peer_settings(config, directory, certificates)?;
     // Not earlier: secrets of passwords take a while, and others would wait for an answer.
     let mut listeners = Vec::new();
@@ -239,12 +239,12 @@ fn begin_to_talk(
         let sender = sender.clone();
         move |event| {
             // The core ends with the process.
-            let _ = sender.put(CoreEvent::Peer(event));
-            sender.turn(None);
+            let _ = sender.enqueue(CoreEvent::Peer(event));
+            sender.run_inline(None);
         }
     };
-    let peers = Peers::start(settings, listeners, myself, roster.clone(), on_event)?;
-    Ok((peers, roster))
+    let peers = Peers::start(settings, listeners, myself, address_book.clone(), on_event)?;
+    Ok((peers, address_book))
 }
 
 fn peer_settings(
@@ -321,9 +321,9 @@ mod tests {
             std::thread::spawn(move || drop(opens.send(opened(&config).unwrap())));
         }
         let Opened { recovered, peers, membership } = open.recv_timeout(FAILED).unwrap();
-        let (peers, roster) = peers.unwrap();
+        let (peers, address_book) = peers.unwrap();
         let state = recovered.data.state;
-        roster.set_state(Arc::new(state.into()));
+        address_book.set_state(Arc::new(state.into()));
         let joined = open.recv_timeout(FAILED).unwrap();
         assert!(membership.voters.len() == 2 && membership.voters.contains(&own_node(&joined)));
         assert_eq!(joined.membership.voters, [], "only the leader can tell");
@@ -370,7 +370,7 @@ mod tests {
         let unborn = Unborn { node: 7, past: Past::New, place: Place::Empty(data_dir) };
         let (ensemble, member) =
             (config.ensemble.as_ref().unwrap(), Member::new(&config.data, 1.into(), &waits_for));
-        be_born(&config, ensemble, (member, unborn), (&sender, &events), &waits_for, &Arc::default())
+        initialize(&config, ensemble, (member, unborn), (&sender, &events), &waits_for, &Arc::default())
             .unwrap();
         assert!(matches!(
             take_over::look(&config.data, &waits_for),

@@ -13,10 +13,10 @@ use ostler_sasl::jaas::Section;
 use crate::client_io::logins::{self, LoginsError};
 
 /// What begins the name of a user's option.
-const USER: &str = "user_";
+const USER_PREFIX: &str = "user_";
 /// Users that count beside the server's own: an introduction has room for eight proofs, and one is for the secret on which servers agree. All
 /// servers take the same of a longer list, and two need one in common.
-const MOST: usize = 6;
+const MAX_USERS: usize = 6;
 
 /// Why servers could not log in to each other.
 #[derive(Debug, thiserror::Error)]
@@ -59,7 +59,7 @@ pub(crate) fn secrets(config: &QuorumLogins) -> Result<Vec<Secret>, QuorumLogins
     if users.is_empty() {
         return Err(missing(&config.server, "user_NAME=\"password\""));
     }
-    let others = users.into_iter().filter(|user| *user != own).take(MOST);
+    let others = users.into_iter().filter(|user| *user != own).take(MAX_USERS);
     Ok([own].into_iter().chain(others).map(|(name, password)| Secret::of_login(name, password)).collect())
 }
 
@@ -73,7 +73,7 @@ fn own_login(section: &Section) -> Option<(&str, &str)> {
 
 fn all_users(section: &Section) -> impl Iterator<Item = (&str, &str)> {
     let options = section.modules.iter().flat_map(|module| module.options());
-    options.filter_map(|(name, password)| Some((name.strip_prefix(USER)?, password)))
+    options.filter_map(|(name, password)| Some((name.strip_prefix(USER_PREFIX)?, password)))
 }
 
 #[cfg(test)]

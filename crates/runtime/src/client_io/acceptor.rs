@@ -13,11 +13,13 @@ use ostler_platform::log_rate_limit::{self, Line};
 use ostler_storage::Obstacle;
 use socket2::{SockRef, TcpKeepalive};
 
-use crate::client_io::tls::{Beginner, Handshakes};
-use crate::client_io::worker::Dealer;
-use crate::limits::admission::{Door, Gate};
-use crate::messages::Arrival;
+use crate::client_io::tls::{Handshakes, PendingHandshake};
+use crate::client_io::worker::ConnectionDispatcher;
+use crate::limits::admission::{PortKind, ResourceLimits};
+use crate::messages::AcceptedConnection;
 use crate::stats::ServerStatus;
+
+pub use self::SecurePort as SecureDoor; // TEMPORARY
 
 const WAKE: Token = Token(0);
 /// The first listener; the others follow.
@@ -110,14 +112,14 @@ fn first_address(sockets: &[std::net::TcpListener]) -> std::io::Result<Option<So
 }
 
 /// Where connections to the port for TLS go.
-pub struct SecureDoor {
+pub struct SecurePort {
     /// `None` if there is no such port.
     pub handshakes: Option<Arc<Handshakes>>,
     /// Knows whether this server serves, if nobody gets in otherwise.
     pub only_while_serving: Option<Arc<dyn ServerStatus>>,
 }
 
-impl SecureDoor {
+impl SecurePort {
     fn is_open(&self) -> bool {
         self.only_while_serving.as_ref().is_none_or(|status| status.mode().is_some())
     }
@@ -127,9 +129,9 @@ impl SecureDoor {
 pub struct Acceptor {
     poll: Poll,
     listeners: Vec<(mio::net::TcpListener, Port)>,
-    gate: Arc<Gate>,
-    dealer: Dealer,
-    secure: SecureDoor,
+    gate: Arc<ResourceLimits>,
+    dispatcher: ConnectionDispatcher,
+    secure: SecurePort,
     stop: Arc<AtomicBool>,
 }
 
@@ -150,9 +152,9 @@ impl AcceptorHandle {
 impl Acceptor {
     pub fn new(
         listener: Listener,
-        gate: Arc<Gate>,
-        dealer: Dealer,
-        secure: SecureDoor,
+        gate: Arc<ResourceLimits>,
+        dispatcher: ConnectionDispatcher,
+        secure: SecurePort,
     ) -> std::io::Result<(Acceptor, AcceptorHandle)> {
         let poll = Poll::new()?;
         let waker = Waker::new(poll.registry(), WAKE)?;
@@ -163,7 +165,7 @@ impl Acceptor {
             listeners.push((socket, port));
         }
         let stop = Arc::new(AtomicBool::new(false));
-        let acceptor = Acceptor { poll, listeners, gate, dealer, secure, stop: stop.clone() };
+        let acceptor = Acceptor { poll, listeners, gate, dispatcher, secure, stop: stop.clone() };
         Ok((acceptor, AcceptorHandle { stop, waker }))
     }
 
@@ -191,7 +193,7 @@ impl Acceptor {
     fn accept_all(&mut self, index: usize) -> bool {
         loop {
             let waiting = self.accept_some(index);
-            self.dealer.wake();
+            self.dispatcher.wake();
             match waiting {
                 Ok(true) => {}
                 Ok(false) => return true,
@@ -225,11 +227,11 @@ impl Acceptor {
 
     fn admit(&mut self, stream: mio::net::TcpStream, peer: SocketAddr, port: Port) {
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let door = if port == Port::Secure { Door::Secure } else { Door::Plain };
-        let place = match self.gate.admit(door, peer.ip()) {
+        let kind = if port == Port::Secure { PortKind::Secure } else { PortKind::Plain };
+        let place = match self.gate.admit(kind, peer.ip()) {
             Ok(place) => place,
             Err(refusal) => {
-                refusal.tell(peer);
+                refusal.log(peer);
                 // A reset tells the client at once, and leaves nothing behind here.
                 let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
                 return;
@@ -239,11 +241,24 @@ impl Acceptor {
         match &self.secure.handshakes {
             Some(_) if port == Port::Secure && !self.secure.is_open() => {}
             Some(handshakes) if port == Port::Secure => {
-                handshakes.begin(Beginner { stream, peer, place, is_linearizable, received: Vec::new() });
+                handshakes.begin(PendingHandshake {
+                    stream,
+                    peer,
+                    place,
+                    is_linearizable,
+                    received: Vec::new(),
+                });
             }
             _ => {
                 let (secured, identities) = (None, Vec::new());
-                self.dealer.give(Arrival { stream, peer, place, is_linearizable, secured, identities });
+                self.dispatcher.give(AcceptedConnection {
+                    stream,
+                    peer,
+                    place,
+                    is_linearizable,
+                    secured,
+                    identities,
+                });
             }
         }
     }
@@ -289,10 +304,11 @@ mod tests {
         poll: &Poll,
         places: Option<usize>,
     ) -> (Acceptor, AcceptorHandle, Receiver<WorkerMessage>) {
-        let ((worker, messages), gate) = (WorkerHandle::waking(poll), Gate::new(&three_ports(), places, 0));
-        let secure = SecureDoor { handshakes: None, only_while_serving: None };
+        let ((worker, messages), gate) =
+            (WorkerHandle::waking(poll), ResourceLimits::new(&three_ports(), places, 0));
+        let secure = SecurePort { handshakes: None, only_while_serving: None };
         let (acceptor, handle) =
-            Acceptor::new(listener, gate.into(), Dealer::new(vec![worker]), secure).unwrap();
+            Acceptor::new(listener, gate.into(), ConnectionDispatcher::new(vec![worker]), secure).unwrap();
         (acceptor, handle, messages)
     }
 

@@ -11,19 +11,20 @@
 //! to all others: ten thousand clients that come back at once wait for each other, and nobody else waits for them.
 
 mod handshake;
-mod judge;
 mod keys;
 mod lookup;
+mod verifier;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub(crate) use handshake::Beginner;
+pub(crate) use handshake::PendingHandshake;
 pub use handshake::{HandshakeThread, Handshakes};
-pub use judge::identities_of;
 pub use keys::{KeyWatch, Keys};
 pub use lookup::NameLookup;
+pub use verifier::identities_of;
 
-pub use crate::tls_stream::{Encryption, Reading}; // TEMPORARY
+pub use crate::tls_stream::ReadOutcome as Reading; // TEMPORARY
+pub use crate::tls_stream::TlsStream as Encryption; // TEMPORARY
 
 /// What is counted, for the metrics.
 #[derive(Debug, Default)]

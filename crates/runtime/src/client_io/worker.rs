@@ -23,35 +23,41 @@ use ostler_tree::EndCause;
 
 use crate::client_io::logins::SlowStep;
 use crate::client_io::tls::Handshakes;
-use crate::combiner::{CoreSender, Turned};
-use crate::disk::log_writer::LogSharer;
-use crate::limits::admission::Place;
-use crate::messages::{ArchiveEvent, Asker, CoreEvent};
-pub use crate::messages::{Arrival, Question, WorkerHandle, WorkerMessage}; // TEMPORARY: make this a private import
+use crate::combiner::{CoreSender, FollowUp};
+use crate::disk::log_writer::InlineLogWriter;
+use crate::limits::admission::ConnectionPermit;
+use crate::messages::{AcceptedConnection, FourLetterRequest};
+use crate::messages::{CoreEvent, DownloadEvent, SnapshotRequester};
 use crate::session_log;
-use crate::tls_stream::Encryption;
+use crate::tls_stream::TlsStream;
 
-mod dealer;
+mod close_pacing;
+mod dispatcher;
 mod encrypted;
-mod farewells;
-mod heard;
-mod readers;
-mod reads;
-mod stand_in;
+mod fair_queue;
+mod heard_through;
+mod recent_reads;
+mod sole_client;
+mod standby_thread;
 #[cfg(test)]
 mod tests;
 mod thread;
-mod turns;
 
-pub use dealer::Dealer;
-use farewells::Farewells;
-use heard::HeardThrough;
-use readers::Readers;
-use reads::LastReads;
-pub use stand_in::StandIn;
+use close_pacing::ClosePacer;
+pub use dispatcher::ConnectionDispatcher;
+use fair_queue::FairQueue;
+use heard_through::HeardThrough;
+use recent_reads::RecentReads;
+use sole_client::SoleClientDetector;
+pub use standby_thread::StandbySlot;
 pub use thread::serve;
-use thread::{Next, Room};
-use turns::Turns;
+use thread::{Buffers, Next};
+
+pub use crate::messages::AcceptedConnection as Arrival; // TEMPORARY
+pub use crate::messages::FourLetterRequest as Question; // TEMPORARY
+pub use crate::messages::{WorkerHandle, WorkerMessage}; // TEMPORARY
+pub use dispatcher::ConnectionDispatcher as Dealer; // TEMPORARY
+pub use standby_thread::StandbySlot as StandIn; // TEMPORARY
 
 const WAKE: Token = Token(usize::MAX);
 /// Bytes read from one socket before the others have their turn.
@@ -60,15 +66,15 @@ const READ_BYTES: usize = 64 << 10;
 const EVENTS: usize = 4 << 10;
 /// The most sockets read, written besides those that were read, seen off, and taken over in one turn: a millisecond or
 /// less each. When thousands of clients come or go at once, the others have their turn in between.
-const READS_PER_TURN: usize = 128;
-const FLUSHES_PER_TURN: usize = 64;
-const FAREWELLS_PER_TURN: usize = 32;
-const ACCEPTS_PER_TURN: usize = 64;
+const READS_PER_ITERATION: usize = 128;
+const FLUSHES_PER_ITERATION: usize = 64;
+const CLOSES_PER_ITERATION: usize = 32;
+const ACCEPTS_PER_ITERATION: usize = 64;
 /// Bytes written to one socket before the others have their turn.
 const FLUSH_BYTES: usize = 256 << 10;
 /// With more writes than this in one turn, the core's work is left to its own thread: sockets are read meanwhile, and the next batch
 /// becomes as large.
-const BULK: usize = 64;
+const BULK_WRITES: usize = 64;
 /// When stopping, a connection has this long to take its last bytes and close (design, "Graceful stop").
 const LINGER_MS: Millis = 1_000;
 /// A connection that is to be closed has this long to take what was sent before the end; a client that has
@@ -78,15 +84,15 @@ const LAST_OUTPUT_MS: Millis = 5_000;
 struct Socket {
     stream: TcpStream,
     peer: SocketAddr,
-    place: Place,
+    place: ConnectionPermit,
     is_linearizable: bool,
     /// `None` if it is plain text.
-    encryption: Option<Box<Encryption>>,
+    encryption: Option<Box<TlsStream>>,
     /// An edge was seen and the socket has not been read empty since.
     readable: bool,
     /// The peer has ended its side: an edge that is not repeated, so the socket is read until it says so.
     read_closed: bool,
-    reads: LastReads,
+    reads: RecentReads,
     /// When it is closed whatever is left to be sent or read.
     close_by: Option<Millis>,
     /// The write side is shut; what is left is to wait for the peer.
@@ -102,9 +108,9 @@ impl Socket {
     }
 
     /// Writes once, at most so many bytes of `output`; returns how many the socket has taken.
-    fn write(&mut self, output: &mut Output, most: usize, sealed: &mut [u8]) -> std::io::Result<usize> {
+    fn write(&mut self, output: &mut Output, most: usize, ciphertext: &mut [u8]) -> std::io::Result<usize> {
         if let Some(encryption) = &mut self.encryption {
-            return encryption.write(&mut self.stream, output, sealed);
+            return encryption.write(&mut self.stream, output, ciphertext);
         }
         let unsent = output.unsent();
         let count = self.stream.write(&unsent[..unsent.len().min(most)])?;
@@ -114,7 +120,7 @@ impl Socket {
 
     /// Whether it stays, and was [heard lately](LastReads::lately) so many times.
     fn is_active(&self, times: usize, now: Millis) -> bool {
-        !self.read_closed && self.close_by.is_none() && self.reads.lately(now) >= times
+        !self.read_closed && self.close_by.is_none() && self.reads.recent_count(now) >= times
     }
 }
 
@@ -126,32 +132,32 @@ pub struct Worker {
     frontend_id: FrontendId,
     sockets: Vec<Option<Socket>>,
     /// Sockets with something left to read.
-    ready: Turns<ConnId>,
+    ready: FairQueue<ConnId>,
     /// Sockets that had more than was read in this turn.
     unfinished: Vec<ConnId>,
     /// Connections with something to write.
-    flushes: Turns<ConnId>,
+    flushes: FairQueue<ConnId>,
     /// Connections with more to write than they may in one turn.
     unwritten: Vec<ConnId>,
-    farewells: Farewells,
+    close_pacer: ClosePacer,
     /// Of the loop, counted.
-    turn: u64,
+    iteration: u64,
     /// Whether messages are left for the next turn.
     has_messages: bool,
     /// Whether the frontend's inbox has something of which no wake-up tells.
-    has_mail: bool,
+    has_inbox_work: bool,
     heard_through: HeardThrough,
-    readers: Readers,
+    sole_client: SoleClientDetector,
     core: CoreSender,
-    log: LogSharer,
-    questions: Sender<Question>,
-    archive: Sender<ArchiveEvent>,
+    log: InlineLogWriter,
+    questions: Sender<FourLetterRequest>,
+    archive: Sender<DownloadEvent>,
     logins: Sender<SlowStep>,
     /// For clients that begin with TLS where others speak plain text, if they may.
     handshakes: Option<Arc<Handshakes>>,
     /// Where records are made, and what was in those that have come.
-    sealed: Box<[u8]>,
-    opened: Vec<u8>,
+    ciphertext: Box<[u8]>,
+    plaintext: Vec<u8>,
     /// As in its handle.
     connections: Arc<AtomicUsize>,
     /// Connections on their way out, and when they are dropped: first those whose last output is not written
@@ -166,9 +172,9 @@ impl Worker {
     /// A worker and the handle to it.
     pub fn new(
         frontend_id: FrontendId,
-        (core, log): (CoreSender, LogSharer),
-        questions: Sender<Question>,
-        (archive, logins): (Sender<ArchiveEvent>, Sender<SlowStep>),
+        (core, log): (CoreSender, InlineLogWriter),
+        questions: Sender<FourLetterRequest>,
+        (archive, logins): (Sender<DownloadEvent>, Sender<SlowStep>),
         handshakes: Option<Arc<Handshakes>>,
         make_frontend: impl FnOnce(Millis) -> Frontend,
     ) -> std::io::Result<(Worker, WorkerHandle)> {
@@ -182,24 +188,24 @@ impl Worker {
             frontend: make_frontend(clock::now()),
             frontend_id,
             sockets: Vec::new(),
-            ready: Turns::new(),
+            ready: FairQueue::new(),
             unfinished: Vec::new(),
-            flushes: Turns::new(),
+            flushes: FairQueue::new(),
             unwritten: Vec::new(),
-            farewells: Farewells::default(),
-            turn: 0,
+            close_pacer: ClosePacer::default(),
+            iteration: 0,
             has_messages: false,
-            has_mail: false,
+            has_inbox_work: false,
             heard_through: HeardThrough::new(clock::now()),
-            readers: Readers::default(),
+            sole_client: SoleClientDetector::default(),
             core,
             log,
             questions,
             archive,
             logins,
             handshakes,
-            sealed: Box::default(),
-            opened: Vec::new(),
+            ciphertext: Box::default(),
+            plaintext: Vec::new(),
             connections: connections.clone(),
             last_output: VecDeque::new(),
             lingering: VecDeque::new(),
@@ -210,11 +216,11 @@ impl Worker {
     }
 
     /// A turn of the loop.
-    fn turn(&mut self, room: &mut Room, clock: impl Fn() -> Millis) -> Next {
-        let Room { events, scratch } = room;
-        self.turn += 1;
+    fn iterate(&mut self, buffers: &mut Buffers, clock: impl Fn() -> Millis) -> Next {
+        let Buffers { events, scratch } = buffers;
+        self.iteration += 1;
         let before = clock();
-        let timeout = self.rest(before);
+        let timeout = self.poll_timeout(before);
         if let Err(error) = self.poll.poll(events, Some(timeout))
             && error.kind() != ErrorKind::Interrupted
         {
@@ -236,73 +242,73 @@ impl Worker {
             }
         }
         if events.iter().count() < events.capacity() {
-            self.heard_through.found_all(before, &self.ready);
+            self.heard_through.record_complete_poll(before, &self.ready);
         }
         if self.take_messages(now).is_none() {
-            return Next::End;
+            return Next::Stop;
         }
         for taken in 0.. {
-            let Some(id) = self.ready.next_of_batch(taken, READS_PER_TURN) else { break };
+            let Some(id) = self.ready.next_of_batch(taken, READS_PER_ITERATION) else { break };
             self.read(id, scratch, now);
         }
-        self.has_mail = false;
+        self.has_inbox_work = false;
         self.frontend.process_inbox(now);
         self.frontend.tick(now);
         self.perform(now);
-        self.end_closing(now);
+        self.drop_overdue(now);
         // Before those come again that have still more: they were read from, so they were heard.
         let heard_through = self.heard_through.after(&self.ready);
         for id in self.unfinished.drain(..) {
             self.ready.push(id, false);
         }
-        let is_alone = self.readers.is_one_alone();
-        let mut next = Next::Turn;
+        let is_sole_client = self.sole_client.has_sole_client();
+        let mut next = Next::Continue;
         if let Some(requests) = self.frontend.take_requests(heard_through, now) {
-            let is_bulk = requests.commands.count() > BULK;
-            if self.core.put(CoreEvent::Frontend(requests)).is_err() {
-                return Next::End;
+            let is_bulk = requests.commands.count() > BULK_WRITES;
+            if self.core.enqueue(CoreEvent::Frontend(requests)).is_err() {
+                return Next::Stop;
             }
-            let turned = if is_bulk {
-                self.core.see_to_it();
-                Turned::default()
+            let follow_up = if is_bulk {
+                self.core.wake_if_idle();
+                FollowUp::default()
             } else {
-                self.core.turn(Some(self.frontend_id))
+                self.core.run_inline(Some(self.frontend_id))
             };
-            self.has_mail = turned.has_mail;
-            if turned.has_rounds && is_alone && self.log.is_quick() {
+            self.has_inbox_work = follow_up.has_inbox_work;
+            if follow_up.has_rounds && is_sole_client && self.log.is_fast() {
                 next = Next::Write;
-            } else if turned.has_rounds {
+            } else if follow_up.has_rounds {
                 self.log.wake();
             }
         }
         if self.stopping && self.finish_stopping(now) {
             self.log.wake();
-            return Next::End;
+            return Next::Stop;
         }
         next
     }
 
     /// How long it may wait for its sockets.
-    fn rest(&self, now: Millis) -> Duration {
+    fn poll_timeout(&self, now: Millis) -> Duration {
         if !self.is_idle() {
             return Duration::ZERO;
         }
         let closing = [&self.last_output, &self.lingering].map(|queue| queue.front());
         let closing =
-            closing.into_iter().flatten().map(|&(until, _)| until).chain(self.farewells.due()).min();
+            closing.into_iter().flatten().map(|&(until, _)| until).chain(self.close_pacer.due()).min();
         clock::until(self.frontend.next_deadline().min(closing.unwrap_or(Millis::MAX)), now)
     }
 
     /// Whether there is nothing to do until something happens.
     fn is_idle(&self) -> bool {
-        let has_work = self.has_messages || self.has_mail || self.frontend.has_effects();
+        let has_work = self.has_messages || self.has_inbox_work || self.frontend.has_effects();
         self.ready.is_empty() && self.flushes.is_empty() && !has_work
     }
 
     fn take_messages(&mut self, now: Millis) -> Option<()> {
         let mut accepted = 0;
         loop {
-            self.has_messages = accepted == ACCEPTS_PER_TURN;
+            self.has_messages = accepted == ACCEPTS_PER_ITERATION;
             if self.has_messages {
                 return Some(());
             }
@@ -353,11 +359,11 @@ impl Worker {
         }
     }
 
-    fn accept(&mut self, arrival: Arrival, now: Millis) {
+    fn accept(&mut self, arrival: AcceptedConnection, now: Millis) {
         if self.stopping {
-            return self.is_gone();
+            return self.count_closed();
         }
-        let Arrival { stream, peer, place, is_linearizable, secured, identities } = arrival;
+        let AcceptedConnection { stream, peer, place, is_linearizable, secured, identities } = arrival;
         let mut stream = TcpStream::from_std(stream);
         let id = if is_linearizable {
             self.frontend.open_linearizable(peer, now)
@@ -372,7 +378,7 @@ impl Worker {
                 tracing::warn!(%peer, %error, "{text}");
             }
             self.frontend.remove(id, ConnectionEnd::SocketError, now);
-            return self.is_gone();
+            return self.count_closed();
         }
         let slot = id.0 as usize;
         if self.sockets.len() <= slot {
@@ -386,7 +392,7 @@ impl Worker {
             encryption: None,
             readable: false,
             read_closed: false,
-            reads: LastReads::default(),
+            reads: RecentReads::default(),
             close_by: None,
             lingering: false,
             has_more: false,
@@ -427,7 +433,7 @@ impl Worker {
             Ok(0) if self.frontend.input_ended(id) => socket.readable = false,
             Ok(0) => self.drop_connection(id, ConnectionEnd::PeerClosed, now),
             Ok(count) => {
-                let is_first = socket.reads.note(now, self.turn);
+                let is_first = socket.reads.note(now, self.iteration);
                 if is_first && scratch[0] == ostler_platform::tls::FIRST_BYTE {
                     return self.begin_handshake(id, &scratch[..count], now);
                 }
@@ -437,7 +443,7 @@ impl Worker {
                 } else {
                     self.unfinished.push(id);
                 }
-                self.readers.note(id);
+                self.sole_client.note(id);
                 self.frontend.receive(id, &scratch[..count], now);
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => socket.readable = false,
@@ -460,8 +466,8 @@ impl Worker {
                     // Answers to what was just read go out at once, as few as they are. The log may bring answers and
                     // events by the thousand, and the ends of sessions, which are more work than another write.
                     match self.frontend.end_of(id) {
-                        Some(ConnectionEnd::SessionEnded(EndCause::Closed)) => self.farewells.push(id),
-                        None if socket.reads.was_in(self.turn) => self.flush(id, now),
+                        Some(ConnectionEnd::SessionEnded(EndCause::Closed)) => self.close_pacer.push(id),
+                        None if socket.reads.was_in(self.iteration) => self.flush(id, now),
                         end => self.flushes.push(id, end.is_none() && socket.is_active(1, now)),
                     }
                 }
@@ -473,7 +479,7 @@ impl Worker {
                     }
                 }
                 Effect::Text(connection, bytes) => {
-                    let question = Question { frontend: self.frontend_id, connection, bytes };
+                    let question = FourLetterRequest { frontend: self.frontend_id, connection, bytes };
                     // The reporter ends with the server.
                     let _ = self.questions.send(question);
                 }
@@ -483,23 +489,23 @@ impl Worker {
                 }
                 Effect::LoginFailed(peer, failure) => session_log::login_failed(peer, &failure),
                 Effect::Snapshot(connection, read) => {
-                    let asker = Asker::Client { frontend: self.frontend_id, connection };
+                    let requester = SnapshotRequester::Client { frontend: self.frontend_id, connection };
                     // Likewise.
-                    let _ = self.archive.send(ArchiveEvent::Asked(asker, read));
+                    let _ = self.archive.send(DownloadEvent::Asked(requester, read));
                 }
             }
         }
         self.frontend.recycle(effects);
         for taken in 0.. {
-            let Some(id) = self.flushes.next_of_batch(taken, FLUSHES_PER_TURN) else { break };
+            let Some(id) = self.flushes.next_of_batch(taken, FLUSHES_PER_ITERATION) else { break };
             if let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) {
                 socket.has_more = false;
             }
             self.flush(id, now);
         }
-        for _ in 0..FAREWELLS_PER_TURN {
+        for _ in 0..CLOSES_PER_ITERATION {
             // The slot may have a new user by now, whom it does no harm.
-            let Some(id) = self.farewells.next(now) else { break };
+            let Some(id) = self.close_pacer.next(now) else { break };
             self.flush(id, now);
         }
         self.unwritten.sort_unstable();
@@ -521,7 +527,7 @@ impl Worker {
                 socket.has_more = true;
                 return self.unwritten.push(id);
             }
-            match socket.write(output, left, &mut self.sealed) {
+            match socket.write(output, left, &mut self.ciphertext) {
                 Ok(count) => left = left.saturating_sub(count),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -535,7 +541,7 @@ impl Worker {
             return self.drop_connection(id, ConnectionEnd::SocketError, now);
         }
         self.frontend.output_progress(id, now);
-        if self.frontend.is_finished(id) && self.has_said_goodbye(id) {
+        if self.frontend.is_finished(id) && self.has_sent_close_notify(id) {
             self.close(id, now);
         } else if self.frontend.is_closing(id)
             && let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize)
@@ -578,7 +584,7 @@ impl Worker {
     }
 
     /// Drops the connections whose time to close is over.
-    fn end_closing(&mut self, now: Millis) {
+    fn drop_overdue(&mut self, now: Millis) {
         let due = |queue: &mut VecDeque<_>| queue.pop_front_if(|&mut (until, _)| until <= now);
         while let Some((until, id)) = due(&mut self.last_output).or_else(|| due(&mut self.lingering)) {
             // The slot may have a new user by now, or the output has been written after all.
@@ -592,14 +598,14 @@ impl Worker {
 
     fn drop_connection(&mut self, id: ConnId, end: ConnectionEnd, now: Millis) {
         let Some(socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) else { return };
-        self.is_gone();
+        self.count_closed();
         drop(socket);
         if let Some(closed) = self.frontend.remove(id, end, now) {
             session_log::connection_closed(&closed);
         }
     }
 
-    fn is_gone(&self) {
+    fn count_closed(&self) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 

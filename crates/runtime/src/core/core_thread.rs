@@ -21,17 +21,18 @@ use ostler_tree::EndCause;
 use ostler_types::{LogIndex, NodeId, ServerId, SessionId};
 use parking_lot::Mutex;
 
-use crate::combiner::{By, CoreTask, Turned};
-use crate::core::peer_addresses::Roster;
+use crate::combiner::{CoreTask, FollowUp, RunBy};
+use crate::core::peer_addresses::PeerAddressBook;
 use crate::core::rejoin::Rejoin;
 use crate::disk::log_writer::LogWriterHandle;
 use crate::disk::membership_writer::MembershipWatch;
 use crate::disk::snapshots::SnapshotJob;
-use crate::limits::admission::Gate;
-pub use crate::messages::CoreEvent; // TEMPORARY: make this a private import
-use crate::messages::{ArchiveEvent, Asker, WorkerHandle};
+use crate::limits::admission::ResourceLimits;
+use crate::messages::{DownloadEvent, SnapshotRequester, WorkerHandle};
 use crate::session_log::{self, QuotaLog};
 use crate::stats::CoreStats;
+
+pub use crate::messages::CoreEvent; // TEMPORARY
 
 /// A stopping leader tries to hand over for this long.
 const HAND_OVER_MS: Millis = 1_500;
@@ -46,15 +47,15 @@ pub struct CoreParts {
     pub log: LogWriterHandle,
     pub snapshots: Sender<SnapshotJob>,
     /// Receives the news of requested snapshots.
-    pub archive: Sender<ArchiveEvent>,
+    pub archive: Sender<DownloadEvent>,
     pub store: SnapshotStore,
     pub state: SharedState,
     /// Knows how much memory there is, and hears of other servers that are short of it.
-    pub gate: Arc<Gate>,
+    pub gate: Arc<ResourceLimits>,
     /// One per frontend, by its id.
     pub workers: Vec<WorkerHandle>,
     /// The other servers, unless there can be none.
-    pub peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    pub peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     /// Notices changes of the membership.
     pub membership: MembershipWatch,
     /// State of this server, for reports.
@@ -74,29 +75,29 @@ pub struct CoreThread {
     events: Receiver<CoreEvent>,
     /// Whether events are left for the next turn.
     has_events: bool,
-    by: By,
+    by: RunBy,
     /// What is left for a visitor.
-    turned: Turned,
+    follow_up: FollowUp,
     /// What its own thread is to do, because it may take long.
-    later: Vec<CoreEffect>,
+    deferred: Vec<CoreEffect>,
     /// Who asks when sessions expire, likewise.
-    deadline_askers: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
-    turns: CoreTurns,
+    deadline_requests: Vec<SyncSender<Vec<(Millis, SessionId)>>>,
+    schedule: CoreTurns,
     is_stopping: bool,
     /// Then it ends, whatever the log does.
     stop_by: Option<Millis>,
     core: Core,
     log: LogWriterHandle,
     snapshots: Sender<SnapshotJob>,
-    archive: Sender<ArchiveEvent>,
+    archive: Sender<DownloadEvent>,
     /// Clients that wait for the next snapshot, and clients that wait for the one being written.
-    snapshot_askers: Vec<Asker>,
-    snapshot_written_for: Vec<Asker>,
+    snapshot_requesters: Vec<SnapshotRequester>,
+    requesters_in_progress: Vec<SnapshotRequester>,
     store: SnapshotStore,
     state: SharedState,
-    gate: Arc<Gate>,
+    gate: Arc<ResourceLimits>,
     workers: Vec<WorkerHandle>,
-    peers: Option<(Arc<Peers>, Arc<Roster>)>,
+    peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     membership: MembershipWatch,
     status: Arc<Mutex<CoreStatus>>,
     stats: Arc<CoreStats>,
@@ -107,7 +108,7 @@ pub struct CoreThread {
     serving: Option<SyncSender<()>>,
     /// The receiver of the news that leadership was handed over, and the deadline.
     handing_over: Option<(Millis, SyncSender<()>)>,
-    log_given_up: bool,
+    is_log_abandoned: bool,
     /// Snapshots in a row that were not completed.
     failed_snapshots: u32,
     /// Server ids of the nodes heard from.
@@ -145,19 +146,19 @@ impl CoreThread {
         CoreThread {
             events,
             has_events: false,
-            by: By::ItsThread,
-            turned: Turned::default(),
-            later: Vec::new(),
-            deadline_askers: Vec::new(),
-            turns: CoreTurns::new(tick_ms, clock::now()),
+            by: RunBy::OwnThread,
+            follow_up: FollowUp::default(),
+            deferred: Vec::new(),
+            deadline_requests: Vec::new(),
+            schedule: CoreTurns::new(tick_ms, clock::now()),
             is_stopping: false,
             stop_by: None,
             core,
             log,
             snapshots,
             archive,
-            snapshot_askers: Vec::new(),
-            snapshot_written_for: Vec::new(),
+            snapshot_requesters: Vec::new(),
+            requesters_in_progress: Vec::new(),
             store,
             state,
             gate,
@@ -170,7 +171,7 @@ impl CoreThread {
             newest_ms: i64::MAX,
             serving: Some(serving),
             handing_over: None,
-            log_given_up: false,
+            is_log_abandoned: false,
             failed_snapshots: 0,
             servers: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -181,67 +182,67 @@ impl CoreThread {
 }
 
 impl CoreTask for CoreThread {
-    fn turn(&mut self, by: By) -> Turned {
-        (self.by, self.turned) = (by, Turned::default());
+    fn iterate(&mut self, by: RunBy) -> FollowUp {
+        (self.by, self.follow_up) = (by, FollowUp::default());
         let now = clock::now();
-        let is_visitor = by != By::ItsThread;
-        let mut most = CoreTurns::events(is_visitor);
-        while most > 0
+        let is_inline = by != RunBy::OwnThread;
+        let mut budget = CoreTurns::events(is_inline);
+        while budget > 0
             && let Ok(event) = self.events.try_recv()
         {
             self.is_stopping |= self.handle(event, now);
-            most -= 1;
+            budget -= 1;
         }
-        self.has_events = most == 0;
-        let is_tick = self.turns.tick(&mut self.core, is_visitor, now);
+        self.has_events = budget == 0;
+        let is_tick = self.schedule.tick(&mut self.core, is_inline, now);
         if is_tick {
-            self.judge_memory(now);
-            self.judge_disk(now);
+            self.exchange_memory_state(now);
+            self.exchange_disk_state(now);
         }
         // A snapshot in the middle of the replay would free only a part of the log.
         let is_replayed = self.core.is_serving() || !self.core.has_backlog();
         if is_replayed && self.log.budget().is_snapshot_due(self.core.applied().0, now) {
             self.core.ask_for_snapshot();
         }
-        if !is_visitor {
-            std::mem::take(&mut self.later).into_iter().for_each(|effect| self.perform(effect));
-            std::mem::take(&mut self.deadline_askers)
+        if !is_inline {
+            std::mem::take(&mut self.deferred).into_iter().for_each(|effect| self.perform(effect));
+            std::mem::take(&mut self.deadline_requests)
                 .iter()
-                .for_each(|reply| self.tell_deadlines(reply, now));
+                .for_each(|reply| self.reply_with_deadlines(reply, now));
         }
         self.advance(now);
         self.hand_over(now);
         if is_tick {
             *self.status.lock() = self.core.status();
             self.watch_membership();
-            if let Some((peers, roster)) = &self.peers {
-                roster.tell(peers);
+            if let Some((peers, address_book)) = &self.peers {
+                address_book.update_peers(peers);
             }
         }
-        if self.turned.has_rounds && !matches!(by, By::Visitor(Some(_))) {
+        if self.follow_up.has_rounds && !matches!(by, RunBy::Inline(Some(_))) {
             self.log.wake();
         }
-        self.turned
+        self.follow_up
     }
 
-    fn next_turn(&self) -> Millis {
-        let has_long_work = !self.later.is_empty() || !self.deadline_askers.is_empty();
+    fn next_iteration(&self) -> Millis {
+        let has_long_work = !self.deferred.is_empty() || !self.deadline_requests.is_empty();
         if self.has_events || has_long_work {
             return 0;
         }
         let now = clock::now();
-        let next = self.turns.next(&self.core, now);
+        let next = self.schedule.next(&self.core, now);
         if self.is_stopping { next.min(now + 1) } else { next }
     }
 
-    fn is_over(&mut self) -> bool {
+    fn has_stopped(&mut self) -> bool {
         if !self.is_stopping {
             return false;
         }
         let now = clock::now();
         let stop_by = *self.stop_by.get_or_insert(now + STOP_MS);
         // The leader may go on sending: entries that are not durable count nowhere yet.
-        self.core.is_durable() || self.log_given_up || now >= stop_by
+        self.core.is_durable() || self.is_log_abandoned || now >= stop_by
     }
 }
 
@@ -252,16 +253,16 @@ impl CoreThread {
             CoreEvent::Frontend(requests) => self.core.receive(requests, now),
             CoreEvent::Peer(event) => self.peer(event, now),
             CoreEvent::Persisted(number) => self.core.persisted(number),
-            CoreEvent::SaveSnapshot(asker) => {
-                self.snapshot_askers.push(asker);
+            CoreEvent::SaveSnapshot(requester) => {
+                self.snapshot_requesters.push(requester);
                 self.core.ask_for_snapshot();
             }
             CoreEvent::SnapshotDone { offer, log_may_go_up_to } => {
-                if !self.snapshot_written_for.is_empty() {
-                    let askers = std::mem::take(&mut self.snapshot_written_for);
+                if !self.requesters_in_progress.is_empty() {
+                    let requesters = std::mem::take(&mut self.requesters_in_progress);
                     let index = offer.as_ref().map(|offer| offer.index);
                     // It ends with the server.
-                    let _ = self.archive.send(ArchiveEvent::Written(askers, index));
+                    let _ = self.archive.send(DownloadEvent::Written(requesters, index));
                 }
                 self.log.budget().snapshot_ended(offer.as_ref().map(|offer| offer.index.0), now);
                 self.log.wake();
@@ -275,15 +276,15 @@ impl CoreThread {
                     self.log.purge(up_to);
                 }
             }
-            CoreEvent::SnapshotWanted => self.core.ask_for_snapshot(),
+            CoreEvent::RetrySnapshot => self.core.ask_for_snapshot(),
             CoreEvent::SnapshotRestored { index, state } => match state {
                 Some(state) => {
                     let fetched = self.core.snapshot_fetched(index, state);
-                    self.or_die(fetched);
+                    self.exit_on_error(fetched);
                 }
                 None => self.core.fetch_failed(index),
             },
-            CoreEvent::Deadlines(reply) => self.deadline_askers.push(reply),
+            CoreEvent::Deadlines(reply) => self.deadline_requests.push(reply),
             CoreEvent::Pulse(reply) => {
                 let _ = reply.send(());
             }
@@ -293,15 +294,15 @@ impl CoreThread {
             }
             CoreEvent::HandOver(reply) => self.handing_over = Some((now + HAND_OVER_MS, reply)),
             CoreEvent::Stop => {
-                self.log.give_up_if_full();
+                self.log.abandon_if_full();
                 return true;
             }
-            CoreEvent::LogGivenUp => self.log_given_up = true,
+            CoreEvent::LogAbandoned => self.is_log_abandoned = true,
         }
         false
     }
 
-    fn tell_deadlines(&self, reply: &SyncSender<Vec<(Millis, SessionId)>>, now: Millis) {
+    fn reply_with_deadlines(&self, reply: &SyncSender<Vec<(Millis, SessionId)>>, now: Millis) {
         let deadlines = self.core.deadlines(now);
         let from_now = deadlines.into_iter().map(|(at, session)| (at.saturating_sub(now), session));
         // The asking thread may have given up.
@@ -333,8 +334,8 @@ impl CoreThread {
             }
             PeerEvent::Gone { server_id, node_id } => {
                 tracing::info!(server = server_id.get(), "no process listens at that server any more");
-                if let Some((_, roster)) = &self.peers {
-                    roster.is_gone(server_id);
+                if let Some((_, address_book)) = &self.peers {
+                    address_book.peer_exited(server_id);
                 }
                 self.core.link_down(NodeId(node_id), true, now);
             }
@@ -356,7 +357,7 @@ impl CoreThread {
                 self.servers.insert(node, server_id);
                 for frame in frames {
                     let taken = self.core.frame(node, frame, now);
-                    self.or_die(taken);
+                    self.exit_on_error(taken);
                 }
                 drop(credit);
             }
@@ -378,15 +379,15 @@ impl CoreThread {
     }
 
     /// Has the core tell the other servers, and hears of them.
-    fn judge_memory(&mut self, now: Millis) {
+    fn exchange_memory_state(&mut self, now: Millis) {
         let memory = self.gate.memory();
         self.core.judge_memory(memory.is_short(), now);
-        self.core.limit_replay(memory.for_replay());
-        memory.set_elsewhere(self.core.short_of_memory());
+        self.core.limit_replay(memory.replay_limit());
+        memory.set_short_peer(self.core.short_of_memory());
     }
 
     /// Exchanges the state of the log's disk with the other servers.
-    fn judge_disk(&mut self, now: Millis) {
+    fn exchange_disk_state(&mut self, now: Millis) {
         match self.core.judge_disk(!self.gate.has_room(), now) {
             Some(true) => tracing::warn!(
                 "the log cannot grow here, and a quorum of other servers has space: clients are disconnected so that they \
@@ -399,10 +400,10 @@ impl CoreThread {
     }
 
     fn watch_membership(&mut self) {
-        let Some((_, roster)) = &self.peers else { return };
+        let Some((_, address_book)) = &self.peers else { return };
         let state = self.state.read();
-        if self.membership.look(state.membership(), state.last_zxid()) {
-            roster.look_again();
+        if self.membership.observe(state.membership(), state.last_zxid()) {
+            address_book.mark_stale();
         }
     }
 
@@ -419,11 +420,11 @@ impl CoreThread {
     /// Lets the core decide, and passes its decisions on.
     fn advance(&mut self, now: Millis) {
         let applied = self.core.applied();
-        let is_visitor = self.by != By::ItsThread;
-        let advanced = CoreTurns::advance(&mut self.core, is_visitor, now, clock::wall_ms());
-        self.or_die(advanced);
+        let is_inline = self.by != RunBy::OwnThread;
+        let advanced = CoreTurns::advance(&mut self.core, is_inline, now, clock::wall_ms());
+        self.exit_on_error(advanced);
         if self.core.applied() != applied {
-            self.note_propagation();
+            self.record_propagation();
         }
         let effects = self.core.take_effects();
         // Published before the frontends are woken: a client that gets the reply to a reconfig may ask for the role next.
@@ -463,7 +464,7 @@ impl CoreThread {
     }
 
     /// Notes how long ago the newest log entry was proposed that is applied now.
-    fn note_propagation(&mut self) {
+    fn record_propagation(&mut self) {
         let time_ms = self.state.read().time_ms();
         // Some entries have no time of their own, and during replay all are old.
         let is_new = std::mem::replace(&mut self.newest_ms, time_ms) < time_ms;
@@ -487,31 +488,33 @@ impl CoreThread {
             CoreEffect::Send { .. } => unreachable!("sent together"),
             CoreEffect::Persist(round) => {
                 self.log.push(round);
-                self.turned.has_rounds = true;
+                self.follow_up.has_rounds = true;
             }
-            CoreEffect::Wake(frontend) if self.by == By::Visitor(Some(frontend)) => {
-                self.turned.has_mail = true;
+            CoreEffect::Wake(frontend) if self.by == RunBy::Inline(Some(frontend)) => {
+                self.follow_up.has_inbox_work = true;
             }
             CoreEffect::Wake(frontend) => self.workers[frontend.0 as usize].wake(),
             CoreEffect::WriteSnapshot { term, index, membership } => {
                 // From here on apply keeps old records until the walk has reached them.
                 let mut state = self.state.write();
                 let request = SnapshotRequest::begin(&mut state, (index, term), membership);
-                state.limit_stash(self.gate.memory().for_stash(self.failed_snapshots));
+                state.limit_stash(self.gate.memory().stash_limit(self.failed_snapshots));
                 drop(state);
                 self.log.budget().snapshot_began(clock::now());
-                self.snapshot_written_for.append(&mut self.snapshot_askers);
+                self.requesters_in_progress.append(&mut self.snapshot_requesters);
                 // The snapshot thread ends after this one.
                 let _ = self.snapshots.send(SnapshotJob::Write(request));
             }
             // It makes a file.
-            effect @ CoreEffect::FetchSnapshot { .. } if self.by != By::ItsThread => self.later.push(effect),
+            effect @ CoreEffect::FetchSnapshot { .. } if self.by != RunBy::OwnThread => {
+                self.deferred.push(effect)
+            }
             CoreEffect::FetchSnapshot { node, offer } => self.fetch(node, &offer),
             CoreEffect::Discard(state) => {
                 // Dropping millions of znodes takes a while.
                 let _ = self.snapshots.send(SnapshotJob::Discard(state));
             }
-            CoreEffect::News(news) => self.tell(news),
+            CoreEffect::News(news) => self.handle_news(news),
         }
     }
 
@@ -526,7 +529,7 @@ impl CoreThread {
             return self.core.fetch_failed(offer.index);
         };
         // Its thread ends after this one.
-        let _ = self.snapshots.send(SnapshotJob::MakeRoom(ticket.file_bytes));
+        let _ = self.snapshots.send(SnapshotJob::FreeSpace(ticket.file_bytes));
         match self.store.receive(ticket.index) {
             Ok(file) => peers.fetch_snapshot(server, node.0, ticket, file),
             Err(error) => {
@@ -536,11 +539,11 @@ impl CoreThread {
         }
     }
 
-    fn tell(&mut self, news: News) {
-        if let Some((_, roster)) = &self.peers
+    fn handle_news(&mut self, news: News) {
+        if let Some((_, address_book)) = &self.peers
             && matches!(news, News::Nodes(_) | News::Installed { .. })
         {
-            roster.look_again();
+            address_book.mark_stale();
         }
         if let News::Installed { index } = &news {
             self.log.budget().snapshot_installed(index.0);
@@ -550,12 +553,12 @@ impl CoreThread {
         if let News::SessionEnded(end) = &news {
             if self.core.is_serving() {
                 session_log::session_ended(end);
-                self.count_end(end);
+                self.count_session_end(end);
             }
             return;
         }
         if let News::PeerDiverged { .. } = &news {
-            self.stats.differs();
+            self.stats.peer_diverged();
         }
         if let News::Leader { leader, .. } = &news
             && self.peers.is_some()
@@ -576,13 +579,13 @@ impl CoreThread {
     }
 
     /// Ends the process if the core cannot go on.
-    fn or_die(&self, result: Result<(), CoreError>) {
+    fn exit_on_error(&self, result: Result<(), CoreError>) {
         if let Err(error) = result {
             self.rejoin.stopped(&error);
         }
     }
 
-    fn count_end(&self, end: &SessionEnd) {
+    fn count_session_end(&self, end: &SessionEnd) {
         if self.status.lock().is_leader {
             self.stats.session_ended(end.cause);
         }

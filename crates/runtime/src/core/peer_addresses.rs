@@ -15,23 +15,25 @@ use ostler_types::member::ServerSpec;
 use ostler_types::{NodeId, ServerId};
 use parking_lot::Mutex;
 
+pub use self::PeerAddressBook as Roster; // TEMPORARY
+
 /// Addresses to try for one server at most.
-const MOST_ADDRESSES: usize = 8;
+const MAX_ADDRESSES: usize = 8;
 
 /// See the module's documentation.
-pub struct Roster {
+pub struct PeerAddressBook {
     config: EnsembleConfig,
     /// The replicated state; none while this server is unborn.
     state: Mutex<Option<SharedState>>,
     /// Where servers of this cluster that have introduced themselves say that they are.
-    callers: Mutex<BTreeMap<ServerId, Vec<PeerAddress>>>,
+    announced: Mutex<BTreeMap<ServerId, Vec<PeerAddress>>>,
     /// What the peers were told last.
-    told: Mutex<Told>,
+    published: Mutex<Published>,
     is_stale: AtomicBool,
 }
 
 #[derive(Default)]
-struct Told {
+struct Published {
     /// Whom to dial.
     targets: Vec<PeerTarget>,
     /// This server's own lines, the newest first.
@@ -40,13 +42,13 @@ struct Told {
     members: BTreeSet<ServerId>,
 }
 
-impl Roster {
-    pub fn new(config: EnsembleConfig) -> Roster {
-        Roster {
+impl PeerAddressBook {
+    pub fn new(config: EnsembleConfig) -> PeerAddressBook {
+        PeerAddressBook {
             config,
             state: Mutex::new(None),
-            callers: Mutex::new(BTreeMap::new()),
-            told: Mutex::new(Told::default()),
+            announced: Mutex::new(BTreeMap::new()),
+            published: Mutex::new(Published::default()),
             is_stale: AtomicBool::new(true),
         }
     }
@@ -54,16 +56,16 @@ impl Roster {
     /// From now on the membership in `state` counts.
     pub fn set_state(&self, state: SharedState) {
         *self.state.lock() = Some(state);
-        self.look_again();
+        self.mark_stale();
     }
 
     /// The membership may have changed.
-    pub(crate) fn look_again(&self) {
+    pub(crate) fn mark_stale(&self) {
         self.is_stale.store(true, Ordering::Release);
     }
 
     /// Tells the peers whom to dial, and where this server is, if that has changed.
-    pub fn tell(&self, peers: &Peers) {
+    pub fn update_peers(&self, peers: &Peers) {
         if !self.is_stale.swap(false, Ordering::AcqRel) {
             return;
         }
@@ -72,21 +74,23 @@ impl Roster {
             None => BTreeMap::new(),
         };
         let own = lines.remove(&self.config.server_id).unwrap_or_default();
-        let mut told = self.told.lock();
+        let mut published = self.published.lock();
         // A server that was removed is dialed no more; it calls again, and then hears what it is.
-        self.callers.lock().retain(|server, _| lines.contains_key(server) || !told.members.contains(server));
-        told.members = lines.keys().copied().collect();
-        let targets = self.targets(lines, &own, &told.targets);
-        if told.targets != targets {
-            told.targets.clone_from(&targets);
+        self.announced
+            .lock()
+            .retain(|server, _| lines.contains_key(server) || !published.members.contains(server));
+        published.members = lines.keys().copied().collect();
+        let targets = self.targets(lines, &own, &published.targets);
+        if published.targets != targets {
+            published.targets.clone_from(&targets);
             peers.set_targets(targets);
         }
-        if told.own != own {
+        if published.own != own {
             let newest = own.iter().find(|line| !line.has_wildcard());
             let newest = newest.unwrap_or(self.config.this());
             peers.set_members(ostler_node::members_text(&self.config.servers, newest));
             peers.listen_also(own.iter().flat_map(|line| self.config.quorum_listen_of(line)).collect());
-            told.own = own;
+            published.own = own;
         }
     }
 
@@ -110,21 +114,21 @@ impl Roster {
         } else {
             configured.clone()
         };
-        for (&server, addresses) in &*self.callers.lock() {
+        for (&server, addresses) in &*self.announced.lock() {
             now.entry(server).or_default().extend(addresses.iter().cloned());
         }
         let taken: Vec<PeerAddress> =
             now.values().flatten().cloned().chain(own.iter().flat_map(quorum_addresses)).collect();
         let target = |(server_id, addresses): (ServerId, Vec<PeerAddress>)| {
             let dialed = before.iter().filter(|target| target.server_id == server_id);
-            let past = dialed
+            let earlier = dialed
                 .flat_map(|target| &target.addresses)
                 .chain(configured.get(&server_id).into_iter().flatten());
             // Another server may have got its old address.
-            let past = past.filter(|address| !taken.contains(address)).cloned();
+            let earlier = earlier.filter(|address| !taken.contains(address)).cloned();
             let mut unique = Vec::new();
-            for address in addresses.into_iter().chain(past) {
-                if !unique.contains(&address) && unique.len() < MOST_ADDRESSES {
+            for address in addresses.into_iter().chain(earlier) {
+                if !unique.contains(&address) && unique.len() < MAX_ADDRESSES {
                     unique.push(address);
                 }
             }
@@ -136,9 +140,9 @@ impl Roster {
     }
 
     /// No process listens there any more. One that comes back calls again.
-    pub(crate) fn is_gone(&self, server: ServerId) {
-        if self.callers.lock().remove(&server).is_some() {
-            self.look_again();
+    pub(crate) fn peer_exited(&self, server: ServerId) {
+        if self.announced.lock().remove(&server).is_some() {
+            self.mark_stale();
         }
     }
 }
@@ -178,7 +182,7 @@ fn oldest_version(state: &State) -> u16 {
     }
 }
 
-impl KnownServers for Roster {
+impl KnownServers for PeerAddressBook {
     fn standing(&self, hello: &Hello) -> Result<Standing, Refusal> {
         let from = &hello.from;
         let shared = self.state.lock().clone();
@@ -191,12 +195,12 @@ impl KnownServers for Roster {
             );
             return Err(Refusal { code: RefusalCode::Versions, reason });
         }
-        let (node, is_born) = (NodeId(from.node_id), from.cluster_id.is_some());
+        let (node, is_initialized) = (NodeId(from.node_id), from.cluster_id.is_some());
         let state = state.read();
         let membership = state.membership();
         match membership.server_of(node).map(|slot| membership.id_of(slot)) {
             Some(owner) if owner != from.server_id => Err(Refusal::copied(owner, from)),
-            _ => Ok(Standing::of(from.server_id, node, is_born, &state)),
+            _ => Ok(Standing::of(from.server_id, node, is_initialized, &state)),
         }
     }
 
@@ -209,14 +213,14 @@ impl KnownServers for Roster {
             return;
         }
         let addresses = quorum_addresses(&spec);
-        let told = self.told.lock();
-        let dialed = told.targets.iter().find(|target| target.server_id == server);
+        let published = self.published.lock();
+        let dialed = published.targets.iter().find(|target| target.server_id == server);
         if dialed.is_some_and(|target| addresses.iter().all(|address| target.addresses.contains(address))) {
             return;
         }
-        drop(told);
-        self.callers.lock().insert(server, addresses);
-        self.look_again();
+        drop(published);
+        self.announced.lock().insert(server, addresses);
+        self.mark_stale();
     }
 
     fn homes(&self, server_id: ServerId) -> Vec<PeerAddress> {
@@ -277,14 +281,14 @@ pub(crate) mod tests {
         }
     }
 
-    impl Roster {
+    impl PeerAddressBook {
         pub(crate) fn dialed(&self) -> Vec<ServerId> {
-            self.told.lock().targets.iter().map(|target| target.server_id).collect()
+            self.published.lock().targets.iter().map(|target| target.server_id).collect()
         }
     }
 
-    fn roster() -> Roster {
-        Roster::new(config_of(1, &["a:1:9", "b:1:9", "c:1:9"]))
+    fn address_book() -> PeerAddressBook {
+        PeerAddressBook::new(config_of(1, &["a:1:9", "b:1:9", "c:1:9"]))
     }
 
     /// A state whose members have these lines. The first `joined` of them have a node.
@@ -309,7 +313,7 @@ pub(crate) mod tests {
 
     #[test]
     fn an_address_that_changes_is_tried_beside_the_old_one() {
-        let roster = roster();
+        let address_book = address_book();
         let lines = |two: &[&str], three: &str| {
             BTreeMap::from([
                 (2.into(), two.iter().map(|line| spec(line)).collect()),
@@ -317,35 +321,35 @@ pub(crate) mod tests {
             ])
         };
         let own = [spec("a:1:9")];
-        let before = roster.targets(BTreeMap::new(), &[], &[]);
+        let before = address_book.targets(BTreeMap::new(), &[], &[]);
         assert_eq!(shown(&before), ["2 b:1", "3 c:1"], "as configured, while nothing else is known");
-        let proposed = roster.targets(lines(&["b:2:9", "b:1:9"], "c:1:9"), &own, &before);
+        let proposed = address_book.targets(lines(&["b:2:9", "b:1:9"], "c:1:9"), &own, &before);
         assert_eq!(shown(&proposed), ["2 b:2 b:1", "3 c:1"]);
-        let done = roster.targets(lines(&["b:2:9"], "c:1:9"), &own, &proposed);
+        let done = address_book.targets(lines(&["b:2:9"], "c:1:9"), &own, &proposed);
         assert_eq!(done, proposed, "a server may not have opened the new one yet");
-        let swapped = roster.targets(lines(&["c:1:9"], "b:1:9"), &own, &done);
+        let swapped = address_book.targets(lines(&["c:1:9"], "b:1:9"), &own, &done);
         assert_eq!(shown(&swapped), ["2 c:1 b:2", "3 b:1"], "the old one is another server's by now");
-        let removed = roster.targets(BTreeMap::from([(3.into(), vec![spec("b:1:9")])]), &own, &swapped);
+        let removed = address_book.targets(BTreeMap::from([(3.into(), vec![spec("b:1:9")])]), &own, &swapped);
         assert_eq!(shown(&removed), ["3 b:1 c:1"]);
-        assert_eq!(roster.targets(BTreeMap::new(), &own, &removed), [], "it is the only member");
+        assert_eq!(address_book.targets(BTreeMap::new(), &own, &removed), [], "it is the only member");
     }
 
     #[test]
     fn a_release_that_cannot_read_the_log_is_refused() {
-        let (roster, state) = (roster(), SharedState::default());
-        roster.set_state(state.clone());
+        let (address_book, state) = (address_book(), SharedState::default());
+        address_book.set_state(state.clone());
         let hello = |newest| Hello { versions: Versions { oldest: 1, newest }, ..hello(3, "") };
-        assert_eq!(roster.standing(&hello(TELLS_TIME - 1)), Ok(Standing::Unknown));
+        assert_eq!(address_book.standing(&hello(TELLS_TIME - 1)), Ok(Standing::Unknown));
         let now = Moment { time_ms: 1, witnessed_ms: 1 };
         state.write().begin_witnessed_entry(Term(1), LogIndex(1), now);
         let raised = SharedState::default();
         let settings = Settings { feature_level: Settings::CERTIFICATES, ..Settings::default() };
         raised.write().apply(&Command::Configure(settings), None);
         for state in [state, raised] {
-            roster.set_state(state);
-            assert_eq!(roster.standing(&hello(TELLS_TIME)), Ok(Standing::Unknown));
+            address_book.set_state(state);
+            assert_eq!(address_book.standing(&hello(TELLS_TIME)), Ok(Standing::Unknown));
             let Err(Refusal { code: RefusalCode::Versions, reason }) =
-                roster.standing(&hello(TELLS_TIME - 1))
+                address_book.standing(&hello(TELLS_TIME - 1))
             else {
                 panic!("it could not read what it would be sent")
             };
@@ -356,18 +360,19 @@ pub(crate) mod tests {
             &Command::Configure(Settings { feature_level: Settings::LARGE_REMOVALS, ..settings }),
             None,
         );
-        roster.set_state(newest);
-        let is_admitted = |version| roster.standing(&hello(version)).is_ok();
+        address_book.set_state(newest);
+        let is_admitted = |version| address_book.standing(&hello(version)).is_ok();
         assert_eq!([KNOWS_LARGE_REMOVALS - 1, KNOWS_LARGE_REMOVALS].map(is_admitted), [false, true]);
     }
 
     #[test]
     fn a_server_is_looked_for_where_it_says_that_it_is() {
-        let roster = roster();
-        let says = |line: &str| roster.callers.lock().insert(3.into(), quorum_addresses(&spec(line)));
-        says("c:5:9");
+        let address_book = address_book();
+        let announce =
+            |line: &str| address_book.announced.lock().insert(3.into(), quorum_addresses(&spec(line)));
+        announce("c:5:9");
         let lines = BTreeMap::from([(2.into(), vec![spec("b:1:9")]), (3.into(), vec![spec("c:1:9")])]);
-        assert_eq!(shown(&roster.targets(lines, &[spec("a:1:9")], &[])), ["2 b:1", "3 c:1 c:5"]);
+        assert_eq!(shown(&address_book.targets(lines, &[spec("a:1:9")], &[])), ["2 b:1", "3 c:1 c:5"]);
     }
 
     #[test]
@@ -376,56 +381,56 @@ pub(crate) mod tests {
         let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [b, c, elsewhere] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
         let lines = [one.peers.addresses()[0], b, c].map(|address| format!("{address}:9"));
-        let roster = Roster::new(config_of(1, &lines[..2]));
+        let address_book = PeerAddressBook::new(config_of(1, &lines[..2]));
         let dialed = || {
-            roster.tell(&one.peers);
-            shown(&roster.told.lock().targets)
+            address_book.update_peers(&one.peers);
+            shown(&address_book.published.lock().targets)
         };
-        let call = |server, line: &str| roster.met(&hello(server, &format!("self={line}")));
+        let call = |server, line: &str| address_book.met(&hello(server, &format!("self={line}")));
         let only_b = [format!("2 {b}")];
         assert_eq!(dialed(), only_b);
         call(2, &lines[1]);
-        assert!(roster.callers.lock().is_empty(), "it is dialed there anyway");
+        assert!(address_book.announced.lock().is_empty(), "it is dialed there anyway");
         call(1, &lines[2]);
         call(3, &format!("0.0.0.0:{}:9", c.port()));
         assert_eq!(dialed(), only_b, "neither says where another server is");
         call(3, &lines[2]);
         assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c}")], "it may lead by now");
-        roster.is_gone(3.into());
+        address_book.peer_exited(3.into());
         assert_eq!(dialed(), only_b);
 
-        roster.set_state(state_with(&lines, 3));
+        address_book.set_state(state_with(&lines, 3));
         assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c}")]);
         call(3, &format!("{elsewhere}:9"));
         assert_eq!(dialed(), [format!("2 {b}"), format!("3 {c} {elsewhere}")]);
-        roster.set_state(state_with(&lines[..2], 2));
+        address_book.set_state(state_with(&lines[..2], 2));
         assert_eq!(dialed(), only_b);
     }
 
     #[test]
     fn a_server_with_the_node_of_another_member_is_refused() {
-        let roster = roster();
-        roster.set_state(state_with(&["a:1:9", "b:1:9", "c:1:9"], 3));
+        let address_book = address_book();
+        address_book.set_state(state_with(&["a:1:9", "b:1:9", "c:1:9"], 3));
         let mut copy = hello(2, "");
-        assert_eq!(roster.standing(&copy), Ok(Standing::Member));
+        assert_eq!(address_book.standing(&copy), Ok(Standing::Member));
         copy.from.server_id = 3.into();
-        let refusal = roster.standing(&copy).unwrap_err();
+        let refusal = address_book.standing(&copy).unwrap_err();
         assert_eq!(refusal.code, RefusalCode::Copied);
         assert!(refusal.reason.starts_with("server 2 and server 3 both run with the disk"), "{refusal}");
     }
 
     #[test]
     fn only_the_membership_vouches_for_an_address() {
-        let roster = roster();
+        let address_book = address_book();
         let at = |host: &str| PeerAddress { host: host.to_owned(), port: 1 };
-        assert_eq!(roster.standing(&hello(2, "")), Ok(Standing::Unborn));
-        assert_eq!(roster.homes(2.into()), [at("b")]);
-        assert!(!roster.is_home(2.into(), &at("b")), "it is only configured");
-        roster.set_state(state_with(&["a:1:9", "x:1:9", "0.0.0.0:1:9"], 3));
-        roster.met(&hello(2, "self=y:1:9"));
-        assert_eq!([2, 3, 4].map(|id: u8| roster.homes(id.into())), [vec![at("x")], vec![], vec![]]);
+        assert_eq!(address_book.standing(&hello(2, "")), Ok(Standing::Unborn));
+        assert_eq!(address_book.homes(2.into()), [at("b")]);
+        assert!(!address_book.is_home(2.into(), &at("b")), "it is only configured");
+        address_book.set_state(state_with(&["a:1:9", "x:1:9", "0.0.0.0:1:9"], 3));
+        address_book.met(&hello(2, "self=y:1:9"));
+        assert_eq!([2, 3, 4].map(|id: u8| address_book.homes(id.into())), [vec![at("x")], vec![], vec![]]);
         assert_eq!(
-            ["x", "b", "y", "a"].map(|host| roster.is_home(2.into(), &at(host))),
+            ["x", "b", "y", "a"].map(|host| address_book.is_home(2.into(), &at(host))),
             [true, false, false, false]
         );
     }
@@ -434,9 +439,9 @@ pub(crate) mod tests {
     fn only_the_first_voter_makes_a_secret_and_only_for_members_that_are_settled() {
         let lines = ["a:1:9:observer", "b:1:9", "c:1:9"];
         let agrees = |server, state: SharedState| {
-            let roster = Roster::new(config_of(server, &lines));
-            roster.set_state(state);
-            roster.to_agree_with()
+            let address_book = PeerAddressBook::new(config_of(server, &lines));
+            address_book.set_state(state);
+            address_book.to_agree_with()
         };
         assert_eq!([1, 2, 3].map(|id| agrees(id, state_with(&lines, 3))), [None, Some(vec![101, 103]), None]);
         assert_eq!(agrees(2, state_with(&lines, 2)), None, "one has not come yet");
@@ -449,10 +454,10 @@ pub(crate) mod tests {
     fn a_server_whose_line_changes_opens_its_new_port_and_says_where_it_is() {
         let ((one, mut two), ports) = (ostler_peers::testing::pair(), Ports::reserve(1).unwrap());
         let mut lines = [&one, &two].map(|server| format!("{}:9", server.peers.addresses()[0]));
-        let roster = Roster::new(config_of(1, &lines));
+        let address_book = PeerAddressBook::new(config_of(1, &lines));
         lines[0] = format!("127.0.0.1:{}:9", ports[0]);
-        roster.set_state(state_with(&lines, 2));
-        roster.tell(&one.peers);
+        address_book.set_state(state_with(&lines, 2));
+        address_book.update_peers(&one.peers);
         let moved = PeerTarget { server_id: 1.into(), addresses: quorum_addresses(&spec(&lines[0])) };
         two.peers.set_targets(Vec::new());
         two.peers.set_targets(vec![moved]);
@@ -462,7 +467,7 @@ pub(crate) mod tests {
     #[test]
     fn only_so_many_addresses_of_a_server_are_tried() {
         let many = (1..=20).map(|port| spec(&format!("b:{port}:99"))).collect();
-        let targets = roster().targets(BTreeMap::from([(2.into(), many)]), &[], &[]);
-        assert_eq!(targets[0].addresses.len(), MOST_ADDRESSES);
+        let targets = address_book().targets(BTreeMap::from([(2.into(), many)]), &[], &[]);
+        assert_eq!(targets[0].addresses.len(), MAX_ADDRESSES);
     }
 }

@@ -62,20 +62,20 @@ fn existing(dir: &Path) -> Option<std::path::PathBuf> {
 /// See the module's documentation.
 pub struct DiskBudget {
     store: SnapshotStore,
-    room: RoomMaker,
+    purger: RoomMaker,
     segment: u64,
     is_shared: bool,
     /// Whether `Schedule::need` is set. Read in every turn of the core.
     is_needed: AtomicBool,
     schedule: Mutex<Schedule>,
-    sizes: Mutex<Sizes>,
+    sizes: Mutex<DiskUsage>,
 }
 
 #[derive(Default)]
 struct Schedule {
     /// Index of the newest snapshot that was verified by this process; 0 if there is none.
     newest: u64,
-    need: Option<Need>,
+    need: Option<SnapshotReason>,
     /// Start of the snapshot that is being written.
     began: Option<Millis>,
     ended: Millis,
@@ -84,7 +84,7 @@ struct Schedule {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Need {
+enum SnapshotReason {
     /// The log has reached its share of the disk.
     LogIsLong,
     /// The log cannot grow. Any new snapshot may help: deletes make it smaller.
@@ -93,7 +93,7 @@ enum Need {
 
 /// Sizes at the last review, in bytes.
 #[derive(Clone, Copy, Default)]
-struct Sizes {
+struct DiskUsage {
     /// Index of the snapshot that they refer to.
     index: u64,
     snapshot: u64,
@@ -110,7 +110,7 @@ impl DiskBudget {
         is_shared: bool,
     ) -> Arc<DiskBudget> {
         let budget = Arc::new(DiskBudget {
-            room: RoomMaker::new(store.clone(), config),
+            purger: RoomMaker::new(store.clone(), config),
             store,
             segment: config.segment_bytes.get(),
             is_shared,
@@ -133,8 +133,8 @@ impl DiskBudget {
         let not_before = match (schedule.retry_at, schedule.need) {
             (_, None) => return false,
             (Some(retry_at), _) => retry_at,
-            (None, Some(Need::LogIsLong)) => 0,
-            (None, Some(Need::DiskIsFull)) => schedule.ended + REPEAT_MS,
+            (None, Some(SnapshotReason::LogIsLong)) => 0,
+            (None, Some(SnapshotReason::DiskIsFull)) => schedule.ended + REPEAT_MS,
         };
         schedule.began.is_none() && applied > schedule.newest && now >= not_before
     }
@@ -179,36 +179,40 @@ impl DiskBudget {
         // A snapshot that has ended meanwhile makes the result obsolete.
         if schedule.newest == sizes.index {
             let is_owed = is_full || schedule.retry_at.is_some();
-            schedule.need = if is_long { Some(Need::LogIsLong) } else { is_owed.then_some(Need::DiskIsFull) };
+            schedule.need = if is_long {
+                Some(SnapshotReason::LogIsLong)
+            } else {
+                is_owed.then_some(SnapshotReason::DiskIsFull)
+            };
         }
         self.is_needed.store(schedule.need.is_some(), Ordering::Relaxed);
     }
 
-    fn measure(&self, log: &Log) -> Sizes {
+    fn measure(&self, log: &Log) -> DiskUsage {
         let (index, mut sizes) = (self.schedule.lock().newest, *self.sizes.lock());
         if index != sizes.index
             && let Ok(Some(file)) = self.store.open_file_at(index)
         {
             sizes.snapshot = file.info().file_bytes;
         }
-        sizes = Sizes { index, log_after: log.bytes_after(index), ..sizes };
+        sizes = DiskUsage { index, log_after: log.bytes_after(index), ..sizes };
         *self.sizes.lock() = sizes;
         sizes
     }
 
     /// Space on the log's disk that the next snapshot may need. The log grows by another segment before it is asked again.
-    fn reserved(&self, sizes: Sizes) -> u64 {
+    fn reserved(&self, sizes: DiskUsage) -> u64 {
         if self.is_shared { sizes.snapshot + sizes.log_after + self.segment } else { 0 }
     }
 
     /// Space on the log's disk that the next snapshot has taken already, or can take from older ones.
-    fn in_other_snapshots(&self, sizes: Sizes) -> Result<u64, DiskError> {
+    fn in_other_snapshots(&self, sizes: DiskUsage) -> Result<u64, DiskError> {
         let [finished, unfinished] = if self.is_shared { self.store.used_bytes()? } else { [0; 2] };
         Ok(finished.saturating_sub(sizes.snapshot) + unfinished)
     }
 
     /// Rule 1.
-    fn is_log_long(&self, log: &Log, sizes: Sizes) -> Result<bool, DiskError> {
+    fn is_log_long(&self, log: &Log, sizes: DiskUsage) -> Result<bool, DiskError> {
         let next_snapshot = if self.is_shared { sizes.snapshot } else { 0 };
         let space = log.free_bytes()?.saturating_add(log.file_bytes());
         let is_long = |space: u64| {
@@ -220,7 +224,7 @@ impl DiskBudget {
     }
 
     /// Rule 2. Removes the least valuable files first, and stops as soon as two more segments fit.
-    fn reclaim(&self, log: &mut Log, sizes: Sizes, is_full: bool) -> Result<(), DiskError> {
+    fn reclaim(&self, log: &mut Log, sizes: DiskUsage, is_full: bool) -> Result<(), DiskError> {
         let mut wanted = self.reserved(sizes) + 2 * self.segment;
         // The file system does not report quotas, so `is_full` counts even if much space seems free.
         if sizes.index == 0 || !is_full && log.free_bytes()? >= wanted {
@@ -231,7 +235,7 @@ impl DiskBudget {
         let newest = listed.iter().flatten().filter(|info| info.meta.index >= sizes.index).count();
         if self.is_shared {
             wanted = wanted.saturating_sub(self.store.used_bytes()?[1]).max(2 * self.segment);
-            self.room.until_free(wanted, newest.max(USUALLY_KEPT));
+            self.purger.until_free(wanted, newest.max(USUALLY_KEPT));
         }
         let second_newest = self.store.log_may_go_up_to(2)?.unwrap_or(0).min(sizes.index);
         for up_to in [second_newest, sizes.index] {
@@ -242,12 +246,12 @@ impl DiskBudget {
         // The last fallback snapshots go only if that can help. First, if it lets the log grow.
         let available = log.free_bytes()?.saturating_add(self.in_other_snapshots(sizes)?);
         if self.is_shared && available >= wanted - self.segment {
-            self.room.until_free(wanted, newest);
+            self.purger.until_free(wanted, newest);
         }
         // Second, to fit a snapshot that frees segments, or that is smaller after deletes.
         let may_shrink = self.is_shared && available.saturating_add(sizes.snapshot) >= 2 * self.segment;
         if is_full && (log.segments() > 1 || may_shrink) {
-            self.room.until_free(sizes.snapshot + sizes.log_after, newest);
+            self.purger.until_free(sizes.snapshot + sizes.log_after, newest);
         }
         Ok(())
     }

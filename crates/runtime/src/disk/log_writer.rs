@@ -18,23 +18,25 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::combiner::CoreSender;
 use crate::disk::disk_budget::DiskBudget;
-use crate::limits::admission::Gate;
+use crate::limits::admission::ResourceLimits;
 use crate::messages::CoreEvent;
 use crate::stats::Series;
 
+pub use self::InlineLogWriter as LogSharer; // TEMPORARY
+
 /// How often a full disk is looked at again.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// A worker writes himself only while that takes no longer, microseconds.
-const QUICK_US: u64 = 1_000;
+const INLINE_MAX_US: u64 = 1_000;
 /// After so many bytes of entries, the core's work is left to its own thread, so that the next write can begin.
 const BULK_BYTES: usize = 64 << 10;
 /// The setting that says where the log is.
 const LOG_DIR: &str = "dataLogDir";
 
 /// What all who may write share.
-struct Desk {
+struct SharedLog {
     /// Handed over by the core, and not taken by a writer yet.
-    handed: Mutex<Vec<Persist>>,
+    queued: Mutex<Vec<Persist>>,
     writer: Mutex<Writer>,
     budget: Arc<DiskBudget>,
     /// Snapshots cover the log up to this index. 0 if it is purged.
@@ -43,9 +45,9 @@ struct Desk {
     took_us: AtomicU64,
     thread: OnceLock<Thread>,
     /// The core has ended: what it has asked for is done, and then the log's thread ends.
-    is_deserted: AtomicBool,
-    /// See [`LogWriterHandle::give_up_if_full`].
-    gives_up: AtomicBool,
+    has_core_stopped: AtomicBool,
+    /// See [`LogWriterHandle::abandon_if_full`].
+    abandons_if_full: AtomicBool,
 }
 
 struct Writer {
@@ -54,43 +56,43 @@ struct Writer {
     core: CoreSender,
     /// Sends the frames that had to wait for a durable round.
     peers: Option<Arc<Peers>>,
-    gate: Arc<Gate>,
+    gate: Arc<ResourceLimits>,
     stats: Arc<LogStats>,
     fsync_warning: Duration,
     /// Whether the log of this server says that the disk is full.
-    has_told: bool,
+    has_logged_full: bool,
 }
 
 /// How the core reaches the log. Dropped, it ends the log's thread.
-pub struct LogWriterHandle(Arc<Desk>);
+pub struct LogWriterHandle(Arc<SharedLog>);
 
 /// How an I/O worker reaches the log.
 #[derive(Clone)]
-pub struct LogSharer(Arc<Desk>);
+pub struct InlineLogWriter(Arc<SharedLog>);
 
 /// The log's thread, not yet running.
-pub struct LogWriter(Arc<Desk>);
+pub struct LogWriter(Arc<SharedLog>);
 
 /// The right to write.
-pub struct Turn<'d> {
-    desk: &'d Desk,
+pub struct WriteGuard<'d> {
+    shared: &'d SharedLog,
     writer: Option<MutexGuard<'d, Writer>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Written {
+enum WriteOutcome {
     Nothing,
     Done {
         is_bulk: bool,
     },
     /// There is no room. The rounds stay.
-    Not,
+    Blocked,
 }
 
 impl LogWriterHandle {
     /// Takes a round. Whoever lets the core decide sees to it that somebody writes it.
     pub fn push(&self, round: Persist) {
-        self.0.handed.lock().push(round);
+        self.0.queued.lock().push(round);
     }
 
     /// Has the log's thread write.
@@ -105,9 +107,9 @@ impl LogWriterHandle {
     }
 
     /// No client waits for an answer any more: entries that find no room on the disk are given up, and
-    /// [`CoreEvent::LogGivenUp`] says so.
-    pub(crate) fn give_up_if_full(&self) {
-        self.0.gives_up.store(true, Ordering::Relaxed);
+    /// [`CoreEvent::LogAbandoned`] says so.
+    pub(crate) fn abandon_if_full(&self) {
+        self.0.abandons_if_full.store(true, Ordering::Relaxed);
     }
 
     /// After reporting a snapshot to it, [`wake`](Self::wake) the log's thread.
@@ -115,22 +117,22 @@ impl LogWriterHandle {
         &self.0.budget
     }
 
-    pub fn sharer(&self) -> LogSharer {
-        LogSharer(self.0.clone())
+    pub fn sharer(&self) -> InlineLogWriter {
+        InlineLogWriter(self.0.clone())
     }
 }
 
 impl Drop for LogWriterHandle {
     fn drop(&mut self) {
-        self.0.is_deserted.store(true, Ordering::Release);
+        self.0.has_core_stopped.store(true, Ordering::Release);
         self.0.wake();
     }
 }
 
-impl LogSharer {
+impl InlineLogWriter {
     /// Whether the disk is so quick that waiting for it is less than waking somebody who does.
-    pub(crate) fn is_quick(&self) -> bool {
-        self.0.took_us.load(Ordering::Relaxed) < QUICK_US
+    pub(crate) fn is_fast(&self) -> bool {
+        self.0.took_us.load(Ordering::Relaxed) < INLINE_MAX_US
     }
 
     /// Has the log's thread write.
@@ -139,33 +141,33 @@ impl LogSharer {
     }
 
     /// The right to write, unless somebody has it. He sees to everything that was handed over before.
-    pub fn begin(&self) -> Option<Turn<'_>> {
+    pub fn begin(&self) -> Option<WriteGuard<'_>> {
         let writer = self.0.writer.try_lock()?;
-        Some(Turn { desk: &self.0, writer: Some(writer) })
+        Some(WriteGuard { shared: &self.0, writer: Some(writer) })
     }
 }
 
-impl Turn<'_> {
+impl WriteGuard<'_> {
     /// Writes everything that waits, and has it told.
     pub fn write(&mut self) {
         if let Some(writer) = &mut self.writer {
-            writer.write(self.desk);
+            writer.write(self.shared);
         }
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for WriteGuard<'_> {
     fn drop(&mut self) {
         let is_done = |writer: MutexGuard<'_, Writer>| {
-            writer.rounds.are_written() && !self.desk.budget.is_review_due(&writer.log)
+            writer.rounds.are_written() && !self.shared.budget.is_review_due(&writer.log)
         };
-        if !self.writer.take().is_some_and(is_done) || self.desk.has_work() {
-            self.desk.wake();
+        if !self.writer.take().is_some_and(is_done) || self.shared.has_work() {
+            self.shared.wake();
         }
     }
 }
 
-impl Desk {
+impl SharedLog {
     fn wake(&self) {
         if let Some(thread) = self.thread.get() {
             thread.unpark();
@@ -174,7 +176,7 @@ impl Desk {
 
     /// Whether rounds were handed over that no writer has taken.
     fn has_work(&self) -> bool {
-        !self.handed.lock().is_empty()
+        !self.queued.lock().is_empty()
     }
 }
 
@@ -204,69 +206,69 @@ impl LogWriter {
         budget: Arc<DiskBudget>,
         core: CoreSender,
         peers: Option<Arc<Peers>>,
-        gate: Arc<Gate>,
+        gate: Arc<ResourceLimits>,
         stats: Arc<LogStats>,
         fsync_warning: Duration,
     ) -> (LogWriter, LogWriterHandle) {
         let rounds = Rounds::default();
-        let writer = Writer { log, rounds, core, peers, gate, stats, fsync_warning, has_told: false };
-        let desk = Arc::new(Desk {
-            handed: Mutex::default(),
+        let writer = Writer { log, rounds, core, peers, gate, stats, fsync_warning, has_logged_full: false };
+        let shared = Arc::new(SharedLog {
+            queued: Mutex::default(),
             writer: Mutex::new(writer),
             budget,
             purge_up_to: AtomicU64::new(0),
             // Not known yet.
             took_us: AtomicU64::new(u64::MAX),
             thread: OnceLock::new(),
-            is_deserted: AtomicBool::new(false),
-            gives_up: AtomicBool::new(false),
+            has_core_stopped: AtomicBool::new(false),
+            abandons_if_full: AtomicBool::new(false),
         });
-        (LogWriter(desk.clone()), LogWriterHandle(desk))
+        (LogWriter(shared.clone()), LogWriterHandle(shared))
     }
 
     /// Runs until the core is gone and everything it asked for is done, or given up.
     pub fn run(self) {
-        let desk = &*self.0;
+        let shared = &*self.0;
         // There is one such thread.
-        let _ = desk.thread.set(std::thread::current());
-        let core = desk.writer.lock().core.clone();
+        let _ = shared.thread.set(std::thread::current());
+        let core = shared.writer.lock().core.clone();
         let mut review_at = Instant::now();
         loop {
             // The core hands nothing over after that.
-            let is_over = desk.is_deserted.load(Ordering::Acquire);
-            let mut writer = desk.writer.lock();
+            let is_over = shared.has_core_stopped.load(Ordering::Acquire);
+            let mut writer = shared.writer.lock();
             // Before the next write, which may need the room.
-            let up_to = desk.purge_up_to.swap(0, Ordering::Relaxed);
+            let up_to = shared.purge_up_to.swap(0, Ordering::Relaxed);
             if up_to > 0 {
                 writer.purge(up_to);
             }
             // Other programs change the free space too, so there are also reviews at intervals.
-            if up_to > 0 || desk.budget.is_review_due(&writer.log) || Instant::now() >= review_at {
-                writer.review(&desk.budget);
-                review_at = Instant::now() + RETRY;
+            if up_to > 0 || shared.budget.is_review_due(&writer.log) || Instant::now() >= review_at {
+                writer.review(&shared.budget);
+                review_at = Instant::now() + RETRY_INTERVAL;
             }
-            let written = writer.write(desk);
+            let written = writer.write(shared);
             drop(writer);
             match written {
                 // The next fsync comes first if somebody waits for it.
-                Written::Done { is_bulk } if is_bulk || desk.has_work() => core.see_to_it(),
-                Written::Done { .. } => _ = core.turn(None),
-                Written::Not if desk.gives_up.load(Ordering::Relaxed) => {
+                WriteOutcome::Done { is_bulk } if is_bulk || shared.has_work() => core.wake_if_idle(),
+                WriteOutcome::Done { .. } => _ = core.run_inline(None),
+                WriteOutcome::Blocked if shared.abandons_if_full.load(Ordering::Relaxed) => {
                     tracing::warn!(
                         "stopping while the log cannot grow: the last writes, none of them acknowledged, are given up"
                     );
                     // The core may have ended for another reason.
-                    let _ = core.send(CoreEvent::LogGivenUp);
+                    let _ = core.send(CoreEvent::LogAbandoned);
                     break;
                 }
-                Written::Not => std::thread::sleep(RETRY),
+                WriteOutcome::Blocked => std::thread::sleep(RETRY_INTERVAL),
                 // Whoever finds the writer's place taken leaves his rounds to us: they may have come just now.
-                Written::Nothing if desk.has_work() => {}
-                Written::Nothing if is_over => break,
-                Written::Nothing => std::thread::park_timeout(RETRY),
+                WriteOutcome::Nothing if shared.has_work() => {}
+                WriteOutcome::Nothing if is_over => break,
+                WriteOutcome::Nothing => std::thread::park_timeout(RETRY_INTERVAL),
             }
         }
-        if let Err(error) = desk.writer.lock().log.sync() {
+        if let Err(error) = shared.writer.lock().log.sync() {
             ostler_platform::process::die(
                 ostler_platform::process::EXIT_DATA,
                 format_args!("the last fsync failed: {error}"),
@@ -277,10 +279,10 @@ impl LogWriter {
 
 impl Writer {
     /// Writes everything that waits with one fsync, and has it told. Nothing is acknowledged before.
-    fn write(&mut self, desk: &Desk) -> Written {
-        std::mem::take(&mut *desk.handed.lock()).into_iter().for_each(|round| self.rounds.push(round));
+    fn write(&mut self, shared: &SharedLog) -> WriteOutcome {
+        std::mem::take(&mut *shared.queued.lock()).into_iter().for_each(|round| self.rounds.push(round));
         if self.rounds.are_written() {
-            return Written::Nothing;
+            return WriteOutcome::Nothing;
         }
         let entries = self.rounds.gather().iter().flat_map(|batch| &batch.entries);
         let is_bulk = entries.map(|entry| entry.data.len()).sum::<usize>() > BULK_BYTES;
@@ -305,9 +307,9 @@ impl Writer {
                 );
             }
             Err(AppendError::Full(Shortage { obstacle, cause })) => {
-                desk.took_us.store(u64::MAX, Ordering::Relaxed);
-                if self.gate.set_log_room(Space::Full, Some(obstacle)) || !self.has_told {
-                    self.has_told = true;
+                shared.took_us.store(u64::MAX, Ordering::Relaxed);
+                if self.gate.set_log_room(Space::Full, Some(obstacle)) || !self.has_logged_full {
+                    self.has_logged_full = true;
                     tracing::error!(
                         cause,
                         "{}: nothing can be written until that changes; {}",
@@ -315,16 +317,16 @@ impl Writer {
                         obstacle.remedy()
                     );
                 }
-                return Written::Not;
+                return WriteOutcome::Blocked;
             }
         };
-        self.has_told = false;
-        self.measured(started.elapsed(), self.log.syncs() > syncs, desk);
+        self.has_logged_full = false;
+        self.record_latency(started.elapsed(), self.log.syncs() > syncs, shared);
         // This comes before the answers: a client that has its answer must be refused at once if there is no room left.
         self.watch_space();
         if let Some(durable) = durable {
             // Somebody turns to the core right after this. Frames that find no room are lost, as on a bad network.
-            let core = |number| _ = self.core.put(CoreEvent::Persisted(number));
+            let core = |number| _ = self.core.enqueue(CoreEvent::Persisted(number));
             let mut frames: Vec<(NodeId, Vec<Bytes>)> = Vec::new();
             durable.tell(core, |node, frame| match frames.last_mut() {
                 Some((to, more)) if *to == node => more.push(frame),
@@ -336,12 +338,12 @@ impl Writer {
                 }
             }
         }
-        Written::Done { is_bulk }
+        WriteOutcome::Done { is_bulk }
     }
 
-    fn measured(&self, took: Duration, has_synced: bool, desk: &Desk) {
+    fn record_latency(&self, took: Duration, has_synced: bool, shared: &SharedLog) {
         if has_synced {
-            desk.took_us.store(took.as_micros() as u64, Ordering::Relaxed);
+            shared.took_us.store(took.as_micros() as u64, Ordering::Relaxed);
             self.stats.fsync.record(took);
         }
         if took > self.fsync_warning {
@@ -358,7 +360,7 @@ impl Writer {
         let is_full = self.gate.log_obstacle().is_some_and(Obstacle::is_space);
         budget.review(&mut self.log, is_full);
         // A round that found no space keeps the gate closed until it is written.
-        if !self.has_told {
+        if !self.has_logged_full {
             if self.log.space() != Space::Ok {
                 // The review may have freed the space. A failure shows in `watch_space`.
                 let _ = self.log.prepare_spare();
@@ -414,26 +416,27 @@ mod tests {
     const ME: Identity = Identity { cluster_id: 1, node_id: 2 };
 
     /// A log writer on a disk of its own, its handle, and its messages to the core.
-    struct Desk {
+    struct Fixture {
         disk: SimDisk,
-        gate: Arc<Gate>,
+        gate: Arc<ResourceLimits>,
         stats: Arc<LogStats>,
         writer: LogWriter,
         handle: LogWriterHandle,
         core: Receiver<CoreEvent>,
     }
 
-    fn desk() -> Desk {
-        desk_with(None)
+    fn fixture() -> Fixture {
+        fixture_with(None)
     }
 
-    fn desk_with(peers: Option<Arc<Peers>>) -> Desk {
+    fn fixture_with(peers: Option<Arc<Peers>>) -> Fixture {
         let disk = SimDisk::new(1);
         let data_dir = DataDir::open(Arc::new(disk.clone()), Path::new("/d"), Path::new("/d")).unwrap();
         let data = data_dir.recover(ExpectIdentity::OrCreate(ME), options()).unwrap();
         let (budget, log) = (crate::disk::disk_budget::tests::budget(&data.log, data.snapshots), data.log);
         let config = ostler_config::standalone_default(&ostler_config::Overrides::default()).unwrap().config;
-        let (gate, stats) = (Arc::new(Gate::new(&config.listen, None, 0)), Arc::new(LogStats::default()));
+        let (gate, stats) =
+            (Arc::new(ResourceLimits::new(&config.listen, None, 0)), Arc::new(LogStats::default()));
         let (sender, core) = CoreSender::new();
         let (writer, handle) = LogWriter::new(
             log,
@@ -444,7 +447,7 @@ mod tests {
             stats.clone(),
             config.data.fsync_warning,
         );
-        Desk { disk, gate, stats, writer, handle, core }
+        Fixture { disk, gate, stats, writer, handle, core }
     }
 
     fn options() -> LogOptions {
@@ -458,7 +461,7 @@ mod tests {
         Persist { number, install: None, entries, hard_state: None, must_sync, then_send }
     }
 
-    fn wait_for_gate(gate: &Gate, allows_writes: bool) {
+    fn wait_for_gate(gate: &ResourceLimits, allows_writes: bool) {
         let since = Instant::now();
         while gate.writes_allowed() != allows_writes {
             assert!(since.elapsed() < Duration::from_secs(60), "writes are allowed: {}", !allows_writes);
@@ -481,19 +484,19 @@ mod tests {
         }
     }
 
-    impl LogSharer {
+    impl InlineLogWriter {
         pub(crate) fn sleeper(&self) -> Sleeper {
             Sleeper::at(&self.0.thread)
         }
 
-        pub(crate) fn set_quick(&self, is_quick: bool) {
-            self.0.took_us.store(QUICK_US - u64::from(is_quick), Ordering::Relaxed);
+        pub(crate) fn set_fast(&self, is_fast: bool) {
+            self.0.took_us.store(INLINE_MAX_US - u64::from(is_fast), Ordering::Relaxed);
         }
     }
 
     #[test]
     fn a_stop_gives_up_what_a_full_disk_has_no_room_for() {
-        let Desk { disk, gate, writer, handle, core, .. } = desk();
+        let Fixture { disk, gate, writer, handle, core, .. } = fixture();
         handle.send(round(1, 100, true));
         let thread = std::thread::spawn(move || writer.run());
         assert!(matches!(core.recv(), Ok(CoreEvent::Persisted(1))));
@@ -501,14 +504,14 @@ mod tests {
         // More than a segment.
         handle.send(round(2, 100 << 10, true));
         wait_for_gate(&gate, false);
-        handle.give_up_if_full();
-        assert!(matches!(core.recv(), Ok(CoreEvent::LogGivenUp)));
+        handle.abandon_if_full();
+        assert!(matches!(core.recv(), Ok(CoreEvent::LogAbandoned)));
         thread.join().unwrap();
     }
 
     #[test]
     fn only_rounds_that_were_synced_count_as_fsyncs() {
-        let Desk { stats, writer, handle, core, .. } = desk();
+        let Fixture { stats, writer, handle, core, .. } = fixture();
         let thread = std::thread::spawn(move || writer.run());
         for (number, must_sync, fsyncs) in [(1, true, 1), (2, false, 1), (3, false, 1), (4, true, 2)] {
             handle.send(round(number, 10, must_sync));
@@ -521,7 +524,7 @@ mod tests {
 
     #[test]
     fn writes_are_turned_away_while_only_the_reserve_is_left() {
-        let Desk { disk, gate, writer, handle, core, .. } = desk();
+        let Fixture { disk, gate, writer, handle, core, .. } = fixture();
         let spares = writer.0.writer.lock().log.spare_maker();
         let thread = std::thread::spawn(move || writer.run());
         disk.set_capacity(Some(disk.used()));
@@ -543,7 +546,7 @@ mod tests {
     fn what_depends_on_a_round_is_sent_when_it_is_durable_and_never_if_it_is_given_up() {
         let (one, mut two) = pair();
         let (peers, to) = (Arc::new(one.peers), two.node_id());
-        let Desk { disk, gate, writer, handle, core, .. } = desk_with(Some(peers.clone()));
+        let Fixture { disk, gate, writer, handle, core, .. } = fixture_with(Some(peers.clone()));
         let saying = |number, bytes, frame: &'static [u8]| Persist {
             then_send: vec![(NodeId(to), frame.into())],
             ..round(number, bytes, true)
@@ -558,8 +561,8 @@ mod tests {
         // Frames arrive in the order in which they were sent.
         say(b"full");
         assert_eq!(two.wait_frames(1, 1), ["full"]);
-        handle.give_up_if_full();
-        while !matches!(core.recv(), Ok(CoreEvent::LogGivenUp)) {}
+        handle.abandon_if_full();
+        while !matches!(core.recv(), Ok(CoreEvent::LogAbandoned)) {}
         thread.join().unwrap();
         say(b"over");
         assert_eq!(two.wait_frames(1, 1), ["over"]);
@@ -567,9 +570,9 @@ mod tests {
 
     #[test]
     fn who_writes_himself_leaves_nothing_lying_about() {
-        let Desk { writer, handle, core, .. } = desk();
+        let Fixture { writer, handle, core, .. } = fixture();
         let sharer = handle.sharer();
-        assert!(!sharer.is_quick(), "nobody knows yet");
+        assert!(!sharer.is_fast(), "nobody knows yet");
         handle.push(round(1, 10, true));
         let mut turn = sharer.begin().unwrap();
         turn.write();
@@ -609,7 +612,7 @@ mod tests {
             },
         ];
         for leave in cases {
-            let Desk { disk, handle, .. } = desk();
+            let Fixture { disk, handle, .. } = fixture();
             let thread = handle.sleeper();
             let _kept = leave(handle, &disk);
             thread.wait_until_woken();
@@ -618,7 +621,7 @@ mod tests {
 
     #[test]
     fn after_a_large_write_the_cores_own_thread_goes_on() {
-        let Desk { writer, handle, core: _core, .. } = desk();
+        let Fixture { writer, handle, core: _core, .. } = fixture();
         let thread = writer.0.writer.lock().core.sleeper();
         handle.push(round(1, 65 << 10, true));
         drop(handle);
@@ -628,7 +631,7 @@ mod tests {
 
     #[test]
     fn everything_that_was_handed_over_is_durable_at_the_end() {
-        let Desk { disk, writer, handle, core, .. } = desk();
+        let Fixture { disk, writer, handle, core, .. } = fixture();
         handle.push(round(1, 10, false));
         drop(handle);
         writer.run();
@@ -638,7 +641,7 @@ mod tests {
 
     #[test]
     fn the_log_is_purged_as_far_as_snapshots_cover_it_and_no_further() {
-        let Desk { writer, handle, .. } = desk();
+        let Fixture { writer, handle, .. } = fixture();
         let sharer = handle.sharer();
         // Each has a segment of its own.
         for number in 1..=4 {
@@ -655,7 +658,7 @@ mod tests {
 
     #[test]
     fn a_round_that_has_found_no_room_is_written_when_there_is_some() {
-        let Desk { disk, gate, writer, handle, core, .. } = desk();
+        let Fixture { disk, gate, writer, handle, core, .. } = fixture();
         disk.fail_from(0, Fault::Enospc);
         handle.send(round(1, 10, true));
         let thread = std::thread::spawn(move || writer.run());
@@ -672,7 +675,7 @@ mod tests {
     fn what_has_waited_for_a_round_goes_only_to_the_node_that_it_is_for() {
         let (one, mut two) = pair();
         let (to, other) = (NodeId(two.node_id()), NodeId(7));
-        let Desk { writer: _writer, handle, .. } = desk_with(Some(Arc::new(one.peers)));
+        let Fixture { writer: _writer, handle, .. } = fixture_with(Some(Arc::new(one.peers)));
         let frames = [(to, "a"), (other, "x"), (other, "y"), (to, "b"), (to, "c")];
         let then_send = frames.map(|(node, frame)| (node, Bytes::from(frame))).into();
         handle.push(Persist { then_send, ..round(1, 10, true) });
@@ -682,25 +685,25 @@ mod tests {
 
     #[test]
     fn workers_keep_away_from_a_disk_that_is_slow_or_full_and_slow_fsyncs_are_counted() {
-        let Desk { disk, stats, writer, handle, .. } = desk();
-        let (sharer, desk) = (handle.sharer(), &*writer.0);
-        let (quick, slow) = (Duration::from_micros(100), desk.writer.lock().fsync_warning);
-        for (took, has_synced, is_quick, slow_ones) in [
+        let Fixture { disk, stats, writer, handle, .. } = fixture();
+        let (sharer, shared) = (handle.sharer(), &*writer.0);
+        let (quick, slow) = (Duration::from_micros(100), shared.writer.lock().fsync_warning);
+        for (took, has_synced, is_fast, slow_ones) in [
             (quick, true, true, 0),
             (slow, true, false, 0),
             (slow * 2, true, false, 1),
             (quick, false, false, 1),
             (quick, true, true, 1),
         ] {
-            desk.writer.lock().measured(took, has_synced, desk);
-            assert_eq!((sharer.is_quick(), stats.slow()), (is_quick, slow_ones), "{took:?}");
+            shared.writer.lock().record_latency(took, has_synced, shared);
+            assert_eq!((sharer.is_fast(), stats.slow()), (is_fast, slow_ones), "{took:?}");
         }
         stats.reset();
         assert_eq!((stats.slow(), stats.fsync.distribution().count), (0, 0));
         disk.fail_from(0, Fault::Enospc);
         handle.push(round(1, 10, true));
         sharer.begin().unwrap().write();
-        assert!(!sharer.is_quick());
+        assert!(!sharer.is_fast());
     }
 
     #[test]
@@ -708,7 +711,7 @@ mod tests {
         for (number, code) in
             [(1, ostler_platform::process::EXIT_DATA), (2, ostler_platform::process::EXIT_FAILURE)]
         {
-            let Desk { disk, writer, handle, core, .. } = desk();
+            let Fixture { disk, writer, handle, core, .. } = fixture();
             disk.fail_from(0, Fault::Eio);
             // The second one would leave a gap.
             handle.push(round(number, 10, true));
@@ -720,7 +723,7 @@ mod tests {
 
     #[test]
     fn a_stop_whose_last_fsync_fails_is_no_success() {
-        let Desk { disk, writer, handle, .. } = desk();
+        let Fixture { disk, writer, handle, .. } = fixture();
         handle.push(round(1, 10, false));
         handle.sharer().begin().unwrap().write();
         disk.fail_from(0, Fault::Eio);
@@ -733,7 +736,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_is_told_once_each_time() {
-        let (log, Desk { disk, gate, handle, .. }) = (Log::start(), desk());
+        let (log, Fixture { disk, gate, handle, .. }) = (Log::start(), fixture());
         let write = || handle.sharer().begin().unwrap().write();
         for number in 1..=2 {
             // As when the reserve was begun.

@@ -47,13 +47,13 @@ struct OwnLine {
 }
 
 /// What a change of this server's own line means for the port that clients use. (What the other servers use is opened at
-/// once, by [`Roster`](crate::core::peer_addresses::Roster).)
+/// once, by [`PeerAddressBook`](crate::core::peer_addresses::PeerAddressBook).)
 #[derive(Debug, PartialEq, Eq)]
-enum OwnChange {
+enum ClientAddressChange {
     /// It should listen elsewhere.
-    Moves,
+    Changed,
     /// It listens where the line says, again.
-    MovesBack,
+    Reverted,
 }
 
 /// Writes. Runs on its own thread until the watch is dropped.
@@ -81,30 +81,30 @@ pub fn watch(config: &ServerConfig, server_id: ServerId) -> (MembershipWatch, Op
 
 impl MembershipWatch {
     /// Looks at the membership as it is now. Returns whether anything about it has changed since the last look.
-    pub fn look(&mut self, membership: &Membership, last_zxid: Zxid) -> bool {
+    pub fn observe(&mut self, membership: &Membership, last_zxid: Zxid) -> bool {
         let pending = membership.pending.as_ref().map(|pending| pending.begun);
         let now = (membership.version, pending, membership.voters.len() + membership.learners.len());
         if self.seen == Some(now) {
             return false;
         }
         self.seen = Some(now);
-        self.say_what_needs_a_restart(membership);
+        self.log_if_restart_needed(membership);
         self.write(membership, last_zxid);
         true
     }
 
-    fn say_what_needs_a_restart(&mut self, membership: &Membership) {
+    fn log_if_restart_needed(&mut self, membership: &Membership) {
         let server = self.server_id;
         let slot = membership.slot_of(server);
         let Some(member) = slot.and_then(|slot| membership.members.get(&slot)) else { return };
         match self.own_change(&member.spec) {
-            Some(OwnChange::Moves) => tracing::warn!(
+            Some(ClientAddressChange::Changed) => tracing::warn!(
                 setting = format_args!("server.{server}"),
                 value = %member.spec,
                 "reconfig has changed this server's own address for clients: it goes on listening on the old one, and the \
                  new one takes effect when this server is restarted"
             ),
-            Some(OwnChange::MovesBack) => tracing::info!(
+            Some(ClientAddressChange::Reverted) => tracing::info!(
                 setting = format_args!("server.{server}"),
                 value = %member.spec,
                 "reconfig has changed this server's own address for clients back to the one it listens on: no restart is \
@@ -116,7 +116,7 @@ impl MembershipWatch {
 
     /// Compares this server's published addresses with the earlier ones. The configuration is not asked:
     /// a server's own file may rightly name an address that the others do not use, such as `0.0.0.0`.
-    fn own_change(&mut self, spec: &ServerSpec) -> Option<OwnChange> {
+    fn own_change(&mut self, spec: &ServerSpec) -> Option<ClientAddressChange> {
         let Some(own) = &mut self.own else {
             self.own = Some(OwnLine { first: spec.clone(), last: spec.clone() });
             return None;
@@ -128,7 +128,11 @@ impl MembershipWatch {
         if last.client == spec.client {
             return None;
         }
-        Some(if own.first.client == spec.client { OwnChange::MovesBack } else { OwnChange::Moves })
+        Some(if own.first.client == spec.client {
+            ClientAddressChange::Reverted
+        } else {
+            ClientAddressChange::Changed
+        })
     }
 
     fn write(&mut self, membership: &Membership, last_zxid: Zxid) {
@@ -248,11 +252,11 @@ mod tests {
     #[test]
     fn what_changes_is_written_once() {
         let (mut watch, jobs) = watching(0);
-        let mut look = |membership| watch.look(&membership, Zxid(9));
-        assert!(look(membership(5, &[1, 2], None)));
-        assert!(!look(membership(5, &[1, 2], None)));
-        assert!(look(membership(5, &[1, 2], Some((7, &[1, 2, 3])))));
-        assert!(look(membership(10, &[1, 2, 3], None)));
+        let mut observe = |membership| watch.observe(&membership, Zxid(9));
+        assert!(observe(membership(5, &[1, 2], None)));
+        assert!(!observe(membership(5, &[1, 2], None)));
+        assert!(observe(membership(5, &[1, 2], Some((7, &[1, 2, 3])))));
+        assert!(observe(membership(10, &[1, 2, 3], None)));
         let written: Vec<Job> = jobs.try_iter().collect();
         let expected = [
             Job::Commit(lines(&[1, 2]), Zxid(5)),
@@ -265,10 +269,10 @@ mod tests {
     #[test]
     fn an_abandoned_proposal_is_taken_back_and_an_old_version_is_not_written() {
         let (mut watch, jobs) = watching(5);
-        watch.look(&membership(5, &[1, 2], None), Zxid(9));
+        watch.observe(&membership(5, &[1, 2], None), Zxid(9));
         assert_eq!(jobs.try_iter().count(), 0);
-        watch.look(&membership(5, &[1, 2], Some((7, &[1]))), Zxid(9));
-        watch.look(&membership(5, &[1, 2], None), Zxid(10));
+        watch.observe(&membership(5, &[1, 2], Some((7, &[1]))), Zxid(9));
+        watch.observe(&membership(5, &[1, 2], None), Zxid(10));
         let last = jobs.try_iter().last();
         assert_eq!(last, Some(Job::Commit(lines(&[1, 2]), Zxid(5))));
     }
@@ -278,7 +282,7 @@ mod tests {
         let (mut watch, jobs) = watching(0);
         watch.listens_at = Some(ServerSpec::parse("inner:7:8").unwrap().addresses);
         let mut written = |membership| {
-            watch.look(&membership, Zxid(9));
+            watch.observe(&membership, Zxid(9));
             let Ok(Job::Commit(lines, _)) = jobs.try_recv() else { panic!("nothing is committed") };
             lines[&1.into()].to_string()
         };
@@ -291,10 +295,10 @@ mod tests {
     #[test]
     fn neither_a_server_alone_nor_one_removed_writes() {
         let (mut watch, jobs) = watching(0);
-        watch.look(&membership(5, &[1], None), Zxid(9));
-        watch.look(&membership(6, &[2, 3], None), Zxid(9));
+        watch.observe(&membership(5, &[1], None), Zxid(9));
+        watch.observe(&membership(6, &[2, 3], None), Zxid(9));
         assert_eq!(jobs.try_iter().count(), 0);
-        watch.look(&membership(7, &[1, 2], None), Zxid(9));
+        watch.observe(&membership(7, &[1, 2], None), Zxid(9));
         assert_eq!(jobs.try_iter().count(), 1);
     }
 
@@ -304,23 +308,23 @@ mod tests {
         let mut change = |line: &str| watch.own_change(&ServerSpec::parse(line).unwrap());
         assert_eq!(change("h:1:2;3"), None, "what it is to begin with");
         assert_eq!(change("g:5:9:observer;3"), None, "neither the ports for servers nor the role");
-        assert_eq!(change("h:1:9;4"), Some(OwnChange::Moves));
+        assert_eq!(change("h:1:9;4"), Some(ClientAddressChange::Changed));
         assert_eq!(change("h:1:2;4"), None, "said once");
-        assert_eq!(change("h:1:2;5"), Some(OwnChange::Moves));
-        assert_eq!(change("h:1:2;3"), Some(OwnChange::MovesBack));
+        assert_eq!(change("h:1:2;5"), Some(ClientAddressChange::Changed));
+        assert_eq!(change("h:1:2;3"), Some(ClientAddressChange::Reverted));
     }
 
     #[test]
     fn nodes_that_come_are_changes_with_nothing_to_write_and_an_ensemble_that_shrinks_to_one_is_written() {
         let ((mut watch, jobs), mut now) = (watching(0), membership(5, &[1, 2], None));
-        watch.look(&membership(4, &[1, 2], Some((7, &[1, 2]))), Zxid(4));
-        watch.look(&now, Zxid(9));
+        watch.observe(&membership(4, &[1, 2], Some((7, &[1, 2]))), Zxid(4));
+        watch.observe(&now, Zxid(9));
         assert_eq!(jobs.try_iter().count(), 2);
         for node in [1, 2].map(NodeId) {
             now.learners.insert(node);
-            assert!(watch.look(&now, Zxid(9)) && jobs.try_recv().is_err());
+            assert!(watch.observe(&now, Zxid(9)) && jobs.try_recv().is_err());
         }
-        watch.look(&membership(6, &[1], None), Zxid(9));
+        watch.observe(&membership(6, &[1], None), Zxid(9));
         assert_eq!(jobs.try_recv(), Ok(Job::Commit(lines(&[1]), Zxid(6))));
     }
 
@@ -338,8 +342,8 @@ mod tests {
         let (mut watch, writer) = watch(&loaded.unwrap().config, 1.into());
         let mut moved = membership(6, &[1, 2], None);
         moved.members.get_mut(&Slot(1)).unwrap().spec = ServerSpec::parse("h1:1:2;4").unwrap();
-        watch.look(&membership(5, &[1, 2], None), Zxid(9));
-        watch.look(&moved, Zxid(9));
+        watch.observe(&membership(5, &[1, 2], None), Zxid(9));
+        watch.observe(&moved, Zxid(9));
         drop(watch);
         writer.unwrap().run();
         let written = std::fs::read_to_string(dir.path().join("zoo.cfg.dynamic.6")).unwrap();

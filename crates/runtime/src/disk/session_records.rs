@@ -24,7 +24,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 const FILE: &str = "sessions";
 /// Longest file that is read, bytes. The ends of 100,000 sessions, as many as can be configured, take at most 130 MB, and
 /// half a million live sessions the rest. A larger file is not ours, and must not take the server's memory.
-const LONGEST: u64 = 256 << 20;
+const MAX_FILE_BYTES: u64 = 256 << 20;
 
 /// See the module's documentation.
 pub struct SessionRecords {
@@ -50,7 +50,7 @@ impl SessionRecords {
 
     fn load(&self) -> std::result::Result<(), String> {
         let length = fs::metadata(&self.file).map(|file| file.len());
-        if length.as_ref().is_ok_and(|&length| length > LONGEST) {
+        if length.as_ref().is_ok_and(|&length| length > MAX_FILE_BYTES) {
             return Err("it is too large to be the server's".to_owned());
         }
         let bytes = match length.and_then(|_| fs::read(&self.file)) {
@@ -149,7 +149,7 @@ mod tests {
             assert!(records.load().is_err(), "{wrong:?}");
         }
         // Of no bytes on the disk, but it would be read into memory.
-        fs::File::create(&records.file).unwrap().set_len(LONGEST + 1).unwrap();
+        fs::File::create(&records.file).unwrap().set_len(MAX_FILE_BYTES + 1).unwrap();
         assert!(records.load().unwrap_err().contains("too large"));
     }
 }

@@ -11,8 +11,12 @@ use ostler_types::{ErrorCode, LogIndex, Zxid};
 use serde_json::json;
 
 use crate::combiner::CoreSender;
-pub use crate::messages::{ArchiveEvent, Asker}; // TEMPORARY: make this a private import
 use crate::messages::{CoreEvent, WorkerHandle, WorkerMessage};
+use crate::messages::{DownloadEvent, SnapshotRequester};
+
+pub use self::SnapshotDownloads as Archive; // TEMPORARY
+pub use crate::messages::DownloadEvent as ArchiveEvent; // TEMPORARY
+pub use crate::messages::SnapshotRequester as Asker; // TEMPORARY
 
 /// Bytes of a file that are read at once: well below what stock clients take (jute.maxbuffer, 1 MiB). Clients go on where
 /// they were after a restart, so this is the same for every server and ever.
@@ -22,27 +26,32 @@ const CLOSE_AFTER: Duration = Duration::from_secs(60);
 /// Files open at once. More readers than this still get their parts, unless their file is purged.
 pub const OPEN_FILES: usize = 4;
 
-struct Open {
+struct OpenSnapshot {
     name: SnapshotName,
     file: SnapshotFile,
     used: Instant,
 }
 
-pub struct Archive {
+pub struct SnapshotDownloads {
     store: SnapshotStore,
     workers: Vec<WorkerHandle>,
     core: CoreSender,
     pace: Pace,
-    open: Vec<Open>,
+    open: Vec<OpenSnapshot>,
 }
 
-impl Archive {
-    pub fn new(store: SnapshotStore, workers: Vec<WorkerHandle>, core: CoreSender, pace: Pace) -> Archive {
-        Archive { store, workers, core, pace, open: Vec::new() }
+impl SnapshotDownloads {
+    pub fn new(
+        store: SnapshotStore,
+        workers: Vec<WorkerHandle>,
+        core: CoreSender,
+        pace: Pace,
+    ) -> SnapshotDownloads {
+        SnapshotDownloads { store, workers, core, pace, open: Vec::new() }
     }
 
     /// Answers until the workers and the core are gone.
-    pub fn run(&mut self, events: &Receiver<ArchiveEvent>) {
+    pub fn run(&mut self, events: &Receiver<DownloadEvent>) {
         loop {
             let event = if self.open.is_empty() {
                 events.recv().map_err(|_| RecvTimeoutError::Disconnected)
@@ -51,18 +60,18 @@ impl Archive {
             };
             self.open.retain(|open| open.used.elapsed() < CLOSE_AFTER);
             match event {
-                Ok(ArchiveEvent::Asked(asker, SnapshotRead::New)) => {
+                Ok(DownloadEvent::Asked(requester, SnapshotRead::New)) => {
                     // It ends with the server.
-                    let _ = self.core.send(CoreEvent::SaveSnapshot(asker));
+                    let _ = self.core.send(CoreEvent::SaveSnapshot(requester));
                 }
-                Ok(ArchiveEvent::Asked(asker, SnapshotRead::Part { name, part })) => {
+                Ok(DownloadEvent::Asked(requester, SnapshotRead::Part { name, part })) => {
                     let answer = self.part(name, part);
-                    self.answer(asker, answer);
+                    self.answer(requester, answer);
                 }
-                Ok(ArchiveEvent::Written(askers, index)) => {
+                Ok(DownloadEvent::Written(requesters, index)) => {
                     let answer = index.ok_or(ErrorCode::ThrottledOp).and_then(|index| self.describe(index));
-                    for asker in askers {
-                        self.answer(asker, answer.clone());
+                    for requester in requesters {
+                        self.answer(requester, answer.clone());
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {}
@@ -71,12 +80,12 @@ impl Archive {
         }
     }
 
-    fn answer(&self, asker: Asker, answer: Result<Vec<u8>, ErrorCode>) {
-        match asker {
-            Asker::Client { frontend, connection } => {
+    fn answer(&self, requester: SnapshotRequester, answer: Result<Vec<u8>, ErrorCode>) {
+        match requester {
+            SnapshotRequester::Client { frontend, connection } => {
                 self.workers[frontend.0 as usize].send(WorkerMessage::Snapshot(connection, answer));
             }
-            Asker::Operator(sender) => {
+            SnapshotRequester::Operator(sender) => {
                 // An operator may have given up.
                 let _ = sender.send(answer);
             }
@@ -87,7 +96,7 @@ impl Archive {
     fn describe(&mut self, index: LogIndex) -> Result<Vec<u8>, ErrorCode> {
         let file = self.open(index)?;
         let SnapshotInfo { meta, digest, file_bytes, records, .. } = file.info();
-        let told = json!({
+        let description = json!({
             "version": 1,
             "name": name_of(file.info()).to_string(),
             "index": meta.index,
@@ -100,7 +109,7 @@ impl Archive {
         });
         // An open file can be read even after it was purged.
         self.keep(file);
-        Ok(told.to_string().into_bytes())
+        Ok(description.to_string().into_bytes())
     }
 
     fn part(&mut self, name: SnapshotName, part: u64) -> Result<Vec<u8>, ErrorCode> {
@@ -153,7 +162,7 @@ impl Archive {
     /// Keeps a file open for its next readers, in the place of the one that was not read from for longest if there are too
     /// many; returns where it is.
     fn keep(&mut self, file: SnapshotFile) -> usize {
-        let open = Open { name: name_of(file.info()), file, used: Instant::now() };
+        let open = OpenSnapshot { name: name_of(file.info()), file, used: Instant::now() };
         if self.open.len() < OPEN_FILES {
             self.open.push(open);
             return self.open.len() - 1;
@@ -181,8 +190,8 @@ mod tests {
     use super::*;
     use crate::core::core_thread::tests::CONNECTION;
 
-    fn archive(disk: &SimDisk) -> Archive {
-        Archive::new(store_on(disk), Vec::new(), CoreSender::new().0, Pace::new(None))
+    fn archive(disk: &SimDisk) -> SnapshotDownloads {
+        SnapshotDownloads::new(store_on(disk), Vec::new(), CoreSender::new().0, Pace::new(None))
     }
 
     #[test]
@@ -192,9 +201,10 @@ mod tests {
         getrandom::fill(&mut noise).unwrap();
         let info = write_snapshot(&archive.store, 5, &noise);
         let (name, file) = (name_of(&info), disk.contents(&info.path).unwrap());
-        let told: serde_json::Value = serde_json::from_slice(&archive.describe(name.index).unwrap()).unwrap();
+        let description: serde_json::Value =
+            serde_json::from_slice(&archive.describe(name.index).unwrap()).unwrap();
         let expected = [json!("5-5"), json!(file.len()), json!(262_144)];
-        assert_eq!(["name", "bytes", "part_bytes"].map(|key| told[key].clone()), expected);
+        assert_eq!(["name", "bytes", "part_bytes"].map(|key| description[key].clone()), expected);
         assert!([0, 1].map(|part| archive.part(name, part).unwrap()).concat() == file);
         let others = [SnapshotName { created_ms: 6, ..name }, SnapshotName { index: LogIndex(6), ..name }];
         for (name, part) in [(name, 2), (name, u64::MAX), (others[0], 0), (others[1], 0)] {
@@ -233,13 +243,13 @@ mod tests {
         let ((worker, messages), (core, to_core)) = (WorkerHandle::waking(&poll), CoreSender::new());
         (archive.workers, archive.core) = (vec![worker], core);
         let name = name_of(&write_snapshot(&archive.store, 5, &[]));
-        let client = || Asker::Client { frontend: FrontendId(0), connection: CONNECTION };
-        let ((operator, mut told), (events, receiver)) = (oneshot::channel(), channel());
+        let client = || SnapshotRequester::Client { frontend: FrontendId(0), connection: CONNECTION };
+        let ((operator, mut description), (events, receiver)) = (oneshot::channel(), channel());
         for event in [
-            ArchiveEvent::Asked(client(), SnapshotRead::New),
-            ArchiveEvent::Written(vec![client()], None),
-            ArchiveEvent::Written(vec![Asker::Operator(operator), client()], Some(name.index)),
-            ArchiveEvent::Asked(client(), SnapshotRead::Part { name, part: 1 }),
+            DownloadEvent::Asked(client(), SnapshotRead::New),
+            DownloadEvent::Written(vec![client()], None),
+            DownloadEvent::Written(vec![SnapshotRequester::Operator(operator), client()], Some(name.index)),
+            DownloadEvent::Asked(client(), SnapshotRead::Part { name, part: 1 }),
         ] {
             events.send(event).unwrap();
         }
@@ -250,8 +260,11 @@ mod tests {
             WorkerMessage::Snapshot(CONNECTION, answer) => answer,
             _ => panic!("it is about snapshots"),
         };
-        let expected =
-            [Err(ErrorCode::ThrottledOp), Ok(told.try_recv().unwrap().unwrap()), Err(ErrorCode::NoNode)];
+        let expected = [
+            Err(ErrorCode::ThrottledOp),
+            Ok(description.try_recv().unwrap().unwrap()),
+            Err(ErrorCode::NoNode),
+        ];
         assert_eq!(Vec::from_iter(messages.try_iter().map(answer)), expected);
     }
 
@@ -261,12 +274,15 @@ mod tests {
         let names = [1, 2, 3].map(|index| name_of(&write_snapshot(&archive.store, index, &[])));
         let (events, receiver) = channel();
         let answers = [names[0], names[1]].map(|name| {
-            let (operator, told) = oneshot::channel();
+            let (operator, description) = oneshot::channel();
             archive.part(name, 0).unwrap();
             events
-                .send(ArchiveEvent::Asked(Asker::Operator(operator), SnapshotRead::Part { name, part: 0 }))
+                .send(DownloadEvent::Asked(
+                    SnapshotRequester::Operator(operator),
+                    SnapshotRead::Part { name, part: 0 },
+                ))
                 .unwrap();
-            told
+            description
         });
         archive.open[0].used -= CLOSE_AFTER;
         // The test may stand still.
@@ -274,6 +290,6 @@ mod tests {
         archive.store.purge(1).unwrap();
         drop(events);
         archive.run(&receiver);
-        assert_eq!(answers.map(|mut told| told.try_recv().unwrap().is_ok()), [false, true]);
+        assert_eq!(answers.map(|mut description| description.try_recv().unwrap().is_ok()), [false, true]);
     }
 }

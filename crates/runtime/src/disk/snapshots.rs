@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::combiner::CoreSender;
 use crate::disk::session_records::SessionRecords;
-use crate::limits::admission::Gate;
+use crate::limits::admission::ResourceLimits;
 use crate::limits::memory::{Memory, tree_bytes};
 use crate::messages::CoreEvent;
 use crate::stats::Series;
@@ -30,7 +30,7 @@ const SLICE_SLOTS: u32 = 1_000;
 /// before it, which is started from if the newest turns out to be damaged.
 const FALLBACKS_WITHOUT_PURGING: usize = 2;
 /// When a snapshot that failed is tried again.
-const TRY_AGAIN: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// A request of the core.
 pub enum SnapshotJob {
@@ -41,10 +41,10 @@ pub enum SnapshotJob {
         ticket: SnapshotTicket,
         file: Box<IncomingSnapshot>,
         /// Knows how much memory there is for its state, beside the present one.
-        gate: Arc<Gate>,
+        gate: Arc<ResourceLimits>,
     },
     /// Make room for a snapshot of so many bytes, which is being fetched.
-    MakeRoom(u64),
+    FreeSpace(u64),
     /// Drop a state, which takes long.
     Discard(Box<State>),
 }
@@ -83,9 +83,9 @@ pub struct SnapshotWriter {
     core: CoreSender,
     stats: Arc<SnapshotStats>,
     records: Arc<SessionRecords>,
-    room: RoomMaker,
+    purger: RoomMaker,
     /// When to ask for a snapshot again, if the last one failed.
-    try_again: Option<Instant>,
+    retry_at: Option<Instant>,
     /// Snapshots that the log must reach back to.
     retain: usize,
     purge_interval: Option<Duration>,
@@ -101,7 +101,7 @@ impl SnapshotWriter {
         records: Arc<SessionRecords>,
         config: &DataConfig,
     ) -> SnapshotWriter {
-        let room = RoomMaker::new(store.clone(), config);
+        let purger = RoomMaker::new(store.clone(), config);
         let purge_interval = config.purge_interval;
         let retain = match purge_interval {
             Some(_) => config.purge_retain.get() as usize,
@@ -114,8 +114,8 @@ impl SnapshotWriter {
             core,
             stats,
             records,
-            room,
-            try_again: None,
+            purger,
+            retry_at: None,
             retain,
             purge_interval,
         }
@@ -127,7 +127,7 @@ impl SnapshotWriter {
         let mut purged = Instant::now();
         loop {
             let purge_at = self.purge_interval.map(|interval| purged + interval);
-            let job = match [purge_at, self.try_again].into_iter().flatten().min() {
+            let job = match [purge_at, self.retry_at].into_iter().flatten().min() {
                 Some(at) => jobs.recv_timeout(at.saturating_duration_since(Instant::now())),
                 None => jobs.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
@@ -136,8 +136,8 @@ impl SnapshotWriter {
                 Ok(SnapshotJob::Restore { ticket, file, gate }) => {
                     self.restored(&ticket, *file, gate.memory())
                 }
-                Ok(SnapshotJob::MakeRoom(bytes)) => {
-                    self.room.for_received(bytes);
+                Ok(SnapshotJob::FreeSpace(bytes)) => {
+                    self.purger.for_received(bytes);
                     continue;
                 }
                 Ok(SnapshotJob::Discard(state)) => {
@@ -150,7 +150,7 @@ impl SnapshotWriter {
                         self.purge();
                         purged = now;
                     }
-                    if self.is_time_to_try_again(now) && self.core.send(CoreEvent::SnapshotWanted).is_err() {
+                    if self.is_retry_due(now) && self.core.send(CoreEvent::RetrySnapshot).is_err() {
                         return;
                     }
                     continue;
@@ -164,13 +164,13 @@ impl SnapshotWriter {
     }
 
     /// Whether a failed snapshot may succeed now.
-    fn is_time_to_try_again(&mut self, now: Instant) -> bool {
-        if self.try_again.is_none_or(|at| now < at) {
+    fn is_retry_due(&mut self, now: Instant) -> bool {
+        if self.retry_at.is_none_or(|at| now < at) {
             return false;
         }
         // A disk without room would be filled and cleared again and again.
-        let is_hopeless = self.stats.obstacle().is_some_and(Obstacle::is_space) && !self.room.has_enough();
-        self.try_again = is_hopeless.then_some(now + TRY_AGAIN);
+        let is_hopeless = self.stats.obstacle().is_some_and(Obstacle::is_space) && !self.purger.has_enough();
+        self.retry_at = is_hopeless.then_some(now + RETRY_DELAY);
         !is_hopeless
     }
 
@@ -179,8 +179,8 @@ impl SnapshotWriter {
         let index = request.index;
         // A restart will not read the log before the snapshot, which tells how sessions ended.
         self.records.save();
-        self.room.for_snapshot();
-        self.try_again = None;
+        self.purger.for_snapshot();
+        self.retry_at = None;
         let written = self.write(request);
         *self.stats.obstacle.lock() =
             written.as_ref().err().map(|e| e.obstacle().unwrap_or(Obstacle::Failing));
@@ -189,9 +189,9 @@ impl SnapshotWriter {
             Ok(offer) => CoreEvent::SnapshotDone { offer, log_may_go_up_to: self.log_may_go_up_to() },
             Err(error) => {
                 self.stats.failed.fetch_add(1, Ordering::Relaxed);
-                let has_made_room = error.is_full() && self.room.after_failed_snapshot();
-                self.try_again =
-                    Some(Instant::now() + if has_made_room { Duration::ZERO } else { TRY_AGAIN });
+                let has_freed_space = error.is_full() && self.purger.after_failed_snapshot();
+                self.retry_at =
+                    Some(Instant::now() + if has_freed_space { Duration::ZERO } else { RETRY_DELAY });
                 tracing::error!(
                     %error,
                     %index,
@@ -208,7 +208,7 @@ impl SnapshotWriter {
         let started = Instant::now();
         let index = LogIndex(ticket.index);
         let restored = file.adopt(self.identity, ticket).map_err(DataError::from).and_then(|info| {
-            if tree_bytes(info.records, info.raw_bytes) > memory.for_second_tree() {
+            if tree_bytes(info.records, info.raw_bytes) > memory.second_tree_limit() {
                 // From here on a start goes on with this snapshot, as after a crash.
                 ostler_platform::process::start_again(format_args!(
                     "memory is too short for the old data and the leader's snapshot together: starting again with the snapshot"
@@ -240,7 +240,7 @@ impl SnapshotWriter {
                 Written::Whole(offer) => break offer,
                 Written::GivenUp if snapshot.has_overflowed() => {
                     tracing::warn!(%index, "snapshot given up for another: no memory for the znodes that changed meanwhile");
-                    self.try_again = Some(Instant::now());
+                    self.retry_at = Some(Instant::now());
                     return Ok(None);
                 }
                 Written::GivenUp => {
@@ -431,7 +431,7 @@ mod tests {
             disk.set_capacity(Some(disk.used()));
             let store = writer.store.clone();
             let job =
-                if is_fetched { SnapshotJob::MakeRoom(1) } else { SnapshotJob::Write(request(&writer, 6)) };
+                if is_fetched { SnapshotJob::FreeSpace(1) } else { SnapshotJob::Write(request(&writer, 6)) };
             run(writer, [SnapshotJob::Discard(Box::new(state_at(1))), job]);
             assert_eq!(store.list().unwrap().len(), if is_fetched { 3 } else { 4 });
         }
@@ -446,15 +446,15 @@ mod tests {
             disk.fail_at(0, fault);
             assert_eq!(write_up_to(&mut writer, 1), None);
             assert_eq!((stats.failed(), stats.obstacle()), (1, Some(obstacle)));
-            assert!(!writer.is_time_to_try_again(before));
+            assert!(!writer.is_retry_due(before));
 
-            let later = Instant::now() + TRY_AGAIN;
+            let later = Instant::now() + RETRY_DELAY;
             disk.set_capacity(Some(disk.used()));
             let is_full = obstacle == Obstacle::Full;
-            assert_eq!(writer.is_time_to_try_again(later), !is_full);
+            assert_eq!(writer.is_retry_due(later), !is_full);
             disk.set_capacity(None);
-            assert!(!writer.is_time_to_try_again(later));
-            assert_eq!(writer.is_time_to_try_again(later + TRY_AGAIN), is_full);
+            assert!(!writer.is_retry_due(later));
+            assert_eq!(writer.is_retry_due(later + RETRY_DELAY), is_full);
 
             write_up_to(&mut writer, 1);
             assert_eq!((stats.failed(), stats.obstacle(), stats.time.distribution().count), (1, None, 1));
@@ -480,9 +480,9 @@ mod tests {
         writer.core = core;
         jobs.send(SnapshotJob::Write(request(&writer, 6))).unwrap();
         let thread = std::thread::spawn(move || writer.run(receiver));
-        let next = || events.recv_timeout(TRY_AGAIN / 2);
+        let next = || events.recv_timeout(RETRY_DELAY / 2);
         assert!(matches!(next(), Ok(CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None })));
-        assert!(matches!(next(), Ok(CoreEvent::SnapshotWanted)));
+        assert!(matches!(next(), Ok(CoreEvent::RetrySnapshot)));
         assert_eq!(store.list().unwrap().len(), 3);
         drop(jobs);
         thread.join().unwrap();
@@ -492,9 +492,9 @@ mod tests {
     fn a_snapshot_that_is_written_ends_the_attempts_and_the_records_of_sessions_are_saved_with_it() {
         let (dir, mut writer) = (tempfile::tempdir().unwrap(), writer(1));
         let file = dir.path().join("sessions");
-        (writer.records, writer.try_again) = (Arc::new(SessionRecords::at(&file)), Some(Instant::now()));
+        (writer.records, writer.retry_at) = (Arc::new(SessionRecords::at(&file)), Some(Instant::now()));
         write_up_to(&mut writer, 1);
-        assert!(file.exists() && writer.try_again.is_none());
+        assert!(file.exists() && writer.retry_at.is_none());
     }
 
     #[test]

@@ -13,16 +13,19 @@ use ostler_types::ServerId;
 
 use crate::limits::memory::Memory;
 
+pub use self::PortKind as Door; // TEMPORARY
+pub use self::ResourceLimits as Gate; // TEMPORARY
+
 /// Limits on connections, counted for the whole server.
 #[derive(Debug)]
-pub struct Gate {
+pub struct ResourceLimits {
     max_per_address: Option<usize>,
     max_total: Option<usize>,
     /// Connections for which there are file descriptors.
-    places: Option<usize>,
-    /// By [`Door`]: each has these limits for itself, as in ZooKeeper.
+    descriptors: Option<usize>,
+    /// By [`PortKind`]: each has these limits for itself, as in ZooKeeper.
     connections: [Connections; 3],
-    throttle: Option<(ConnectionThrottle, Mutex<Bucket>)>,
+    throttle: Option<(ConnectionThrottle, Mutex<TokenBucket>)>,
     /// Four-letter words that are answered.
     words: Whitelist,
     /// What the log has room for: a [`Space`]. Read for every write.
@@ -39,7 +42,7 @@ pub struct Gate {
 
 /// Ports whose connections are counted together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum PortKind {
     /// `clientPort` and `linearizableClientPort`.
     Plain,
     /// `secureClientPort`.
@@ -56,20 +59,20 @@ struct Connections {
 
 /// A connection that was admitted. It counts until this is dropped.
 #[derive(Debug)]
-pub struct Place {
-    gate: Arc<Gate>,
-    door: Door,
+pub struct ConnectionPermit {
+    gate: Arc<ResourceLimits>,
+    kind: PortKind,
     address: IpAddr,
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.gate.closed(self.door, self.address);
+        self.gate.release(self.kind, self.address);
     }
 }
 
 #[derive(Debug)]
-struct Bucket {
+struct TokenBucket {
     tokens: u64,
     filled_at: Millis,
 }
@@ -87,7 +90,7 @@ pub enum Refusal {
 
 impl Refusal {
     /// Tells the log, unless it has been told often enough.
-    pub fn tell(self, peer: SocketAddr) {
+    pub fn log(self, peer: SocketAddr) {
         let (limit, text) = match self {
             Refusal::PerAddress(limit) => (limit, "too many connections from one address (maxClientCnxns)"),
             Refusal::Total(limit) => (limit, "too many connections (maxCnxns)"),
@@ -103,17 +106,17 @@ impl Refusal {
     }
 }
 
-impl Gate {
-    /// A gate for as many connections as there are `places` (file descriptors), if that is limited.
-    pub fn new(config: &ListenConfig, places: Option<usize>, now: Millis) -> Gate {
+impl ResourceLimits {
+    /// A gate for as many connections as there are `descriptors` (file descriptors), if that is limited.
+    pub fn new(config: &ListenConfig, descriptors: Option<usize>, now: Millis) -> ResourceLimits {
         let throttle = config.throttle.map(|throttle| {
-            let bucket = Bucket { tokens: throttle.capacity(), filled_at: now };
+            let bucket = TokenBucket { tokens: throttle.capacity(), filled_at: now };
             (throttle, Mutex::new(bucket))
         });
-        Gate {
+        ResourceLimits {
             max_per_address: config.max_connections_per_address.map(|n| n.get() as usize),
             max_total: config.max_connections.map(|n| n.get() as usize),
-            places,
+            descriptors,
             connections: Default::default(),
             throttle,
             words: Whitelist::NONE,
@@ -127,26 +130,26 @@ impl Gate {
     }
 
     /// Has the server answer these four-letter words.
-    pub fn answering(self, words: Whitelist) -> Gate {
-        Gate { words, ..self }
+    pub fn answering(self, words: Whitelist) -> ResourceLimits {
+        ResourceLimits { words, ..self }
     }
 
     /// Counts a new connection, unless it is one too many.
-    pub fn admit(self: &Arc<Self>, door: Door, address: IpAddr) -> Result<Place, Refusal> {
-        self.count_in(door, address).inspect_err(|_| {
+    pub fn admit(self: &Arc<Self>, kind: PortKind, address: IpAddr) -> Result<ConnectionPermit, Refusal> {
+        self.try_acquire(kind, address).inspect_err(|_| {
             self.rejected.fetch_add(1, Ordering::Relaxed);
         })?;
-        Ok(Place { gate: self.clone(), door, address })
+        Ok(ConnectionPermit { gate: self.clone(), kind, address })
     }
 
-    fn count_in(&self, door: Door, address: IpAddr) -> Result<(), Refusal> {
-        let Connections { total, by_address } = &self.connections[door as usize];
+    fn try_acquire(&self, kind: PortKind, address: IpAddr) -> Result<(), Refusal> {
+        let Connections { total, by_address } = &self.connections[kind as usize];
         if let Some(max) = self.max_total.filter(|&max| total.load(Ordering::Relaxed) >= max) {
             return Err(Refusal::Total(max));
         }
-        let all = || self.connections.iter().map(|door| door.total.load(Ordering::Relaxed)).sum::<usize>();
-        if let Some(places) = self.places.filter(|&places| all() >= places) {
-            return Err(Refusal::Descriptors(places));
+        let all = || self.connections.iter().map(|kind| kind.total.load(Ordering::Relaxed)).sum::<usize>();
+        if let Some(descriptors) = self.descriptors.filter(|&descriptors| all() >= descriptors) {
+            return Err(Refusal::Descriptors(descriptors));
         }
         if let Some(max) = self.max_per_address {
             let mut by_address = by_address.lock().expect("no panic while counting");
@@ -160,8 +163,8 @@ impl Gate {
         Ok(())
     }
 
-    fn closed(&self, door: Door, address: IpAddr) {
-        let Connections { total, by_address } = &self.connections[door as usize];
+    fn release(&self, kind: PortKind, address: IpAddr) {
+        let Connections { total, by_address } = &self.connections[kind as usize];
         total.fetch_sub(1, Ordering::Relaxed);
         if self.max_per_address.is_some() {
             let mut by_address = by_address.lock().expect("no panic while counting");
@@ -226,7 +229,7 @@ impl Gate {
     }
 }
 
-impl Admission for Gate {
+impl Admission for ResourceLimits {
     fn takes_trace_mask(&self) -> bool {
         self.words.allows(Word::Stmk)
     }
@@ -245,7 +248,7 @@ impl Admission for Gate {
     }
 
     fn memory_left(&self) -> u64 {
-        self.memory.for_second_tree()
+        self.memory.second_tree_limit()
     }
 
     fn headroom(&self) -> u64 {
@@ -304,27 +307,27 @@ pub(crate) mod tests {
             max_connections: NonZeroU32::new(3),
             ..listen()
         };
-        let gate = Arc::new(Gate::new(&config, None, 0));
+        let gate = Arc::new(ResourceLimits::new(&config, None, 0));
         let (a, b): (IpAddr, IpAddr) = ("10.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap());
-        let admit = |address| gate.admit(Door::Plain, address);
-        let places = [a, a].map(|address| admit(address).unwrap());
+        let admit = |address| gate.admit(PortKind::Plain, address);
+        let descriptors = [a, a].map(|address| admit(address).unwrap());
         assert_eq!(admit(a).unwrap_err(), Refusal::PerAddress(2));
         let _other = admit(b).unwrap();
         assert_eq!(admit(b).unwrap_err(), Refusal::Total(3));
-        let _secure = [a, a, b].map(|address| gate.admit(Door::Secure, address).unwrap());
-        assert_eq!(gate.admit(Door::Secure, b).unwrap_err(), Refusal::Total(3));
-        let [first, second] = places;
+        let _secure = [a, a, b].map(|address| gate.admit(PortKind::Secure, address).unwrap());
+        assert_eq!(gate.admit(PortKind::Secure, b).unwrap_err(), Refusal::Total(3));
+        let [first, second] = descriptors;
         drop(first);
-        assert_eq!(gate.connections[Door::Plain as usize].by_address.lock().unwrap()[&a], 1);
+        assert_eq!(gate.connections[PortKind::Plain as usize].by_address.lock().unwrap()[&a], 1);
         drop(second);
         drop([a, a].map(|address| admit(address).unwrap()));
-        assert_eq!(*gate.connections[Door::Plain as usize].by_address.lock().unwrap(), [(b, 1)].into());
+        assert_eq!(*gate.connections[PortKind::Plain as usize].by_address.lock().unwrap(), [(b, 1)].into());
         assert_eq!(gate.rejected(), 3);
         gate.reset_counters();
         assert_eq!(gate.rejected(), 0);
-        let few = Arc::new(Gate::new(&config, Some(1), 0));
-        let _first = few.admit(Door::Plain, a).unwrap();
-        assert_eq!(few.admit(Door::Secure, b).unwrap_err(), Refusal::Descriptors(1));
+        let few = Arc::new(ResourceLimits::new(&config, Some(1), 0));
+        let _first = few.admit(PortKind::Plain, a).unwrap();
+        assert_eq!(few.admit(PortKind::Secure, b).unwrap_err(), Refusal::Descriptors(1));
     }
 
     #[test]
@@ -337,7 +340,7 @@ pub(crate) mod tests {
             new_session_cost: NonZeroU32::new(2).unwrap(),
             renew_session_cost: one,
         };
-        let gate = Gate::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        let gate = ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
         assert!(gate.connect_allowed(true, 0));
         assert!(!gate.connect_allowed(false, 0));
         assert!(gate.connect_allowed(true, 0));
@@ -359,9 +362,9 @@ pub(crate) mod tests {
             new_session_cost: weight(3),
             renew_session_cost: weight(2),
         };
-        let gate = || Gate::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        let gate = || ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
         let admitted =
-            |gate: &Gate, renew, now| (0..100).filter(|_| gate.connect_allowed(renew, now)).count();
+            |gate: &ResourceLimits, renew, now| (0..100).filter(|_| gate.connect_allowed(renew, now)).count();
         let new = gate();
         assert_eq!([0, 101, 1_000_000].map(|now| admitted(&new, false, now)), [10, 2, 10]);
         assert_eq!(admitted(&gate(), true, 0), 15);
@@ -380,7 +383,7 @@ pub(crate) mod tests {
             new_session_cost: one,
             renew_session_cost: one,
         };
-        let gate = Gate::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
+        let gate = ResourceLimits::new(&ListenConfig { throttle: Some(throttle), ..listen() }, None, 0);
         assert!(gate.connect_allowed(false, 0));
         assert!(gate.connect_allowed(false, 19));
         assert!(!gate.connect_allowed(false, 20));
@@ -389,7 +392,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_less_room_the_log_has_the_fewer_may_use_it() {
-        let gate = Gate::new(&ListenConfig { throttle: None, ..listen() }, None, 0);
+        let gate = ResourceLimits::new(&ListenConfig { throttle: None, ..listen() }, None, 0);
         let allowed = |space, obstacle| {
             let is_news = gate.set_log_room(space, obstacle);
             let [new, renewed] = [false, true].map(|renew| gate.connect_allowed(renew, 0));
@@ -408,15 +411,15 @@ pub(crate) mod tests {
     #[test]
     fn the_argument_of_stmk_is_waited_for_only_if_the_word_is_answered() {
         for (words, waits) in [(Whitelist::NONE, false), (Whitelist::all(), true)] {
-            assert_eq!(Gate::new(&listen(), None, 0).answering(words).takes_trace_mask(), waits);
+            assert_eq!(ResourceLimits::new(&listen(), None, 0).answering(words).takes_trace_mask(), waits);
         }
     }
 
     #[test]
     fn the_tree_does_not_grow_while_another_server_is_short_of_memory() {
-        let gate = Gate::new(&listen(), None, 0);
+        let gate = ResourceLimits::new(&listen(), None, 0);
         assert!(gate.growth_allowed() && gate.memory_left() == u64::MAX);
-        gate.memory().set_elsewhere(Some(2.into()));
+        gate.memory().set_short_peer(Some(2.into()));
         assert!(!gate.growth_allowed());
     }
 }

@@ -1,7 +1,7 @@
 //! The memory that this server may have, and what follows from it.
 //!
 //! ```text
-//!  ostler-memory: Bounds --Room--> Judge --Supply--> Memory <--reads-- Gate (refuses writes that make the tree larger),
+//!  ostler-memory: MemoryLimits --MemoryUsage--> PressureDetector --MemoryPressure--> Memory <--reads-- ResourceLimits (refuses writes that make the tree larger),
 //!                                                                      core (tells the other servers), metrics, reports
 //! ```
 //!
@@ -9,7 +9,7 @@
 //! start. So near the limit the tree must not grow. Everything else goes on.
 
 mod bounds;
-mod judge;
+mod pressure;
 mod sizes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,43 +22,47 @@ use ostler_engine::SharedState;
 use ostler_types::ServerId;
 use parking_lot::Mutex;
 
-use crate::limits::admission::Gate;
-use bounds::Bounds;
-use judge::Judge;
+use crate::limits::admission::ResourceLimits;
+use bounds::MemoryLimits;
+use pressure::PressureDetector;
 
-pub use bounds::{Room, Whose};
-pub use judge::Supply;
-pub(crate) use judge::tree_bytes;
+pub use bounds::{LimitSource, MemoryUsage};
+pub use pressure::MemoryPressure;
+pub(crate) use pressure::tree_bytes;
 pub use sizes::Sizes;
 pub use sizes::allocator_environment;
 
+pub use bounds::LimitSource as Whose; // TEMPORARY
+pub use bounds::MemoryUsage as Room; // TEMPORARY
+pub use pressure::MemoryPressure as Supply; // TEMPORARY
+
 /// Bytes by which memory may grow in a millisecond. It is looked again before the room could be filled.
-const FASTEST: i64 = 200_000;
-const LOOK_MS: std::ops::RangeInclusive<i64> = 10..=1_000;
+const MAX_GROWTH_PER_MS: i64 = 200_000;
+const POLL_MS: std::ops::RangeInclusive<i64> = 10..=1_000;
 /// While the tree cannot grow there is less hurry.
-const SHORT_LOOK_MS: i64 = 25;
+const SHORT_POLL_MS: i64 = 25;
 
 /// What is known of this server's memory, and of the others'.
 #[derive(Debug, Default)]
 pub struct Memory {
     /// Unknown if the server is to have no limit.
-    bounds: OnceLock<Bounds>,
+    bounds: OnceLock<MemoryLimits>,
     /// Read for every write.
     is_short: AtomicBool,
     is_short_elsewhere: AtomicBool,
-    /// See [`Judge::is_overdrawn`].
+    /// See [`PressureDetector::is_overdrawn`].
     is_overdrawn: AtomicBool,
     /// As of the last measurement, and 0 before the first.
     reserve: AtomicU64,
     headroom: AtomicU64,
-    seen: Mutex<Seen>,
+    latest: Mutex<Measurement>,
 }
 
 /// The last look.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
-    room: Option<Room>,
-    supply: Supply,
+struct Measurement {
+    room: Option<MemoryUsage>,
+    supply: MemoryPressure,
     /// Another server for which the tree must not grow.
     elsewhere: Option<ServerId>,
 }
@@ -97,47 +101,47 @@ impl Memory {
             && self.measure().is_none_or(|room| peak + room.reserve() / 2 <= room.left())
     }
 
-    fn measure(&self) -> Option<Room> {
-        self.bounds.get().and_then(Bounds::read)
+    fn measure(&self) -> Option<MemoryUsage> {
+        self.bounds.get().and_then(MemoryLimits::read)
     }
 
     /// Memory for the old znodes that a snapshot keeps. Writes of this server's clients wait from half of it on.
     ///
     /// Writes through other servers do not wait, and could overflow every attempt while the log grows beyond what a restart can
     /// replay. So the limit doubles with each of the `failures` in a row.
-    pub(crate) fn for_stash(&self, failures: u32) -> u64 {
-        self.for_replay().saturating_mul(2_u64.saturating_pow(failures.saturating_add(1)))
+    pub(crate) fn stash_limit(&self, failures: u32) -> u64 {
+        self.replay_limit().saturating_mul(2_u64.saturating_pow(failures.saturating_add(1)))
     }
 
     /// Memory that a restart will have for the log after the newest snapshot. It takes a few seconds to give that back, in which
     /// the tree should be able to grow.
-    pub(crate) fn for_replay(&self) -> u64 {
-        let bytes = |room: Room| u64::try_from(room.spare() / 2).unwrap_or(0).max(room.reserve() / 4);
+    pub(crate) fn replay_limit(&self) -> u64 {
+        let bytes = |room: MemoryUsage| u64::try_from(room.spare() / 2).unwrap_or(0).max(room.reserve() / 4);
         self.room().map_or(u64::MAX, bytes)
     }
 
     /// Memory that there is now for a second tree, beside the present one.
-    pub(crate) fn for_second_tree(&self) -> u64 {
+    pub(crate) fn second_tree_limit(&self) -> u64 {
         self.measure().map_or(u64::MAX, |room| u64::try_from(room.spare()).unwrap_or(0))
     }
 
     /// The limit that will be met first, and what is used of it. `None` without a limit.
-    pub fn room(&self) -> Option<Room> {
-        self.seen.lock().room
+    pub fn room(&self) -> Option<MemoryUsage> {
+        self.latest.lock().room
     }
 
-    pub fn supply(&self) -> Supply {
-        self.seen.lock().supply
+    pub fn supply(&self) -> MemoryPressure {
+        self.latest.lock().supply
     }
 
     /// Another server for which the tree must not grow.
     pub fn elsewhere(&self) -> Option<ServerId> {
-        self.seen.lock().elsewhere
+        self.latest.lock().elsewhere
     }
 
     /// The core has heard of such a server, or not any more.
-    pub(crate) fn set_elsewhere(&self, server: Option<ServerId>) {
-        self.seen.lock().elsewhere = server;
+    pub(crate) fn set_short_peer(&self, server: Option<ServerId>) {
+        self.latest.lock().elsewhere = server;
         if server.is_some() == self.is_short_elsewhere.swap(server.is_some(), Ordering::Relaxed) {
             return;
         }
@@ -152,76 +156,78 @@ impl Memory {
     }
 
     /// Takes the result of a look, and tells the log what has changed.
-    fn set(&self, room: Option<Room>, supply: Supply) {
+    fn set(&self, room: Option<MemoryUsage>, supply: MemoryPressure) {
         let before = {
-            let mut seen = self.seen.lock();
-            seen.room = room;
-            std::mem::replace(&mut seen.supply, supply)
+            let mut latest = self.latest.lock();
+            latest.room = room;
+            std::mem::replace(&mut latest.supply, supply)
         };
-        self.is_short.store(supply == Supply::Short, Ordering::Relaxed);
-        let headroom = |room: Room| room.left().saturating_sub(room.reserve() - room.reserve() / 4);
+        self.is_short.store(supply == MemoryPressure::Short, Ordering::Relaxed);
+        let headroom = |room: MemoryUsage| room.left().saturating_sub(room.reserve() - room.reserve() / 4);
         self.headroom.store(room.map_or(u64::MAX, headroom), Ordering::Relaxed);
         self.reserve.store(room.map_or(0, |room| room.reserve()), Ordering::Relaxed);
         let Some(room) = room.filter(|_| supply != before) else { return };
         let limit = room.whose;
         match supply {
-            Supply::Short => tracing::error!(
+            MemoryPressure::Short => tracing::error!(
                 used = %room,
                 %limit,
                 "memory is short: creates and other writes that make the tree larger are refused (THROTTLEDOP, not executed), and \
                  everything else goes on. Delete znodes, or raise the limit"
             ),
-            Supply::Low if before == Supply::Enough => {
+            MemoryPressure::Low if before == MemoryPressure::Enough => {
                 tracing::warn!(used = %room, %limit, "memory is low: before the limit is met, the tree must not grow any more")
             }
-            Supply::Low => tracing::info!(used = %room, %limit, "there is memory for a larger tree again"),
-            Supply::Enough => tracing::info!(used = %room, %limit, "there is enough memory again"),
+            MemoryPressure::Low => {
+                tracing::info!(used = %room, %limit, "there is memory for a larger tree again")
+            }
+            MemoryPressure::Enough => tracing::info!(used = %room, %limit, "there is enough memory again"),
         }
     }
 }
 
 /// The memory of this process's container, if that has a limit.
-pub fn of_container() -> Option<Room> {
-    Bounds::of(MemoryLimit::Found)?.read().filter(|room| room.whose == Whose::Container)
+pub fn of_container() -> Option<MemoryUsage> {
+    MemoryLimits::of(MemoryLimit::Found)?.read().filter(|room| room.whose == LimitSource::Container)
 }
 
 /// Looks at the memory all the time.
 pub struct MemoryWatch {
-    judge: Judge,
+    detector: PressureDetector,
     state: SharedState,
-    gate: Arc<Gate>,
+    gate: Arc<ResourceLimits>,
 }
 
 impl MemoryWatch {
     /// `None` if `ostler.memoryLimit` says that there is no limit.
-    pub fn new(limit: MemoryLimit, state: SharedState, gate: Arc<Gate>) -> Option<MemoryWatch> {
-        let bounds = Bounds::of(limit)?;
+    pub fn new(limit: MemoryLimit, state: SharedState, gate: Arc<ResourceLimits>) -> Option<MemoryWatch> {
+        let bounds = MemoryLimits::of(limit)?;
         gate.memory().bounds.get_or_init(|| bounds);
-        let mut watch = MemoryWatch { judge: Judge::default(), state, gate };
+        let mut watch = MemoryWatch { detector: PressureDetector::default(), state, gate };
         // A server that starts again with a tree that is too large must not take one more znode.
-        watch.look();
+        watch.poll();
         Some(watch)
     }
 
     /// Returns when to look again.
-    fn look(&mut self) -> Duration {
+    fn poll(&mut self) -> Duration {
         let room = self.gate.memory().measure();
         let tree = || self.state.read().footprint();
-        let supply = room.as_ref().map_or(Supply::Enough, |room| self.judge.judge(room, tree));
-        let is_overdrawn = supply == Supply::Short && self.judge.is_overdrawn();
+        let supply = room.as_ref().map_or(MemoryPressure::Enough, |room| self.detector.update(room, tree));
+        let is_overdrawn = supply == MemoryPressure::Short && self.detector.is_overdrawn();
         self.gate.memory().is_overdrawn.store(is_overdrawn, Ordering::Relaxed);
         self.gate.memory().set(room, supply);
         let pause = match room {
-            _ if supply == Supply::Short => SHORT_LOOK_MS,
-            Some(room) => room.spare() / FASTEST,
-            None => *LOOK_MS.end(),
+            _ if supply == MemoryPressure::Short => SHORT_POLL_MS,
+            Some(room) => room.spare() / MAX_GROWTH_PER_MS,
+            None => *POLL_MS.end(),
         };
-        Duration::from_millis(pause.clamp(*LOOK_MS.start(), *LOOK_MS.end()) as u64)
+        Duration::from_millis(pause.clamp(*POLL_MS.start(), *POLL_MS.end()) as u64)
     }
 
     /// Works until the other end of `stop` is gone.
     pub fn run(&mut self, stop: &Receiver<()>) {
-        while stop.recv_timeout(self.look()) == Err(RecvTimeoutError::Timeout) {}
+        while stop.recv_timeout(self.poll()) == Err(RecvTimeoutError::Timeout) {}
     }
 }
 
@@ -233,11 +239,14 @@ mod tests {
     fn ordinary_writes_use_the_reserve_and_large_ones_need_memory_on_every_server() {
         const MIB: u64 = 1 << 20;
         let memory = Memory::default();
-        memory.set(Some(Room { limit: 128 * MIB, used: 114 * MIB, whose: Whose::Container }), Supply::Short);
+        memory.set(
+            Some(MemoryUsage { limit: 128 * MIB, used: 114 * MIB, whose: LimitSource::Container }),
+            MemoryPressure::Short,
+        );
         assert_eq!(memory.headroom(), 2 * MIB);
-        let stash = memory.for_stash(0);
-        assert_eq!([2, 100].map(|failures| memory.for_stash(failures)), [4 * stash, u64::MAX]);
-        memory.set_elsewhere(Some(2.into()));
+        let stash = memory.stash_limit(0);
+        assert_eq!([2, 100].map(|failures| memory.stash_limit(failures)), [4 * stash, u64::MAX]);
+        memory.set_short_peer(Some(2.into()));
         assert!(memory.can_apply(MIB, 3 * MIB) && !memory.can_apply(MIB, 4 * MIB));
         memory.is_overdrawn.store(true, Ordering::Relaxed);
         assert!(memory.can_apply(0, MIB) && !memory.can_apply(1, 0));

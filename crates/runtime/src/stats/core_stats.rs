@@ -77,7 +77,7 @@ impl CoreStats {
     }
 
     /// Another server's state differs from this leader's.
-    pub(crate) fn differs(&self) {
+    pub(crate) fn peer_diverged(&self) {
         self.counts.lock().differences += 1;
     }
 
@@ -115,14 +115,14 @@ impl Counts {
 
     /// Sessions that expired while this server led.
     pub fn sessions_expired(&self) -> u64 {
-        let place = ENDS.iter().position(|&(end, _)| end == EndCause::Expired);
-        place.map_or(0, |place| self.ended[place])
+        let index = ENDS.iter().position(|&(end, _)| end == EndCause::Expired);
+        index.map_or(0, |index| self.ended[index])
     }
 }
 
 fn count<K: PartialEq, const N: usize>(counts: &mut [u64; N], names: &[(K, &str); N], key: K) {
-    if let Some(place) = names.iter().position(|(known, _)| *known == key) {
-        counts[place] += 1;
+    if let Some(index) = names.iter().position(|(known, _)| *known == key) {
+        counts[index] += 1;
     }
 }
 

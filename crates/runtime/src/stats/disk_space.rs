@@ -22,11 +22,11 @@ struct Directory {
     /// The setting that names it.
     name: &'static str,
     path: PathBuf,
-    seen: Mutex<Seen>,
+    latest: Mutex<Measurement>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct Measurement {
     /// `None` if it cannot be told.
     free: Option<u64>,
     trend: Trend,
@@ -34,7 +34,8 @@ struct Seen {
 
 impl DiskSpace {
     pub fn new(config: &DataConfig) -> DiskSpace {
-        let directory = |name, path: &PathBuf| Directory { name, path: path.clone(), seen: Mutex::default() };
+        let directory =
+            |name, path: &PathBuf| Directory { name, path: path.clone(), latest: Mutex::default() };
         let directories =
             [directory("dataDir", &config.data_dir), directory("dataLogDir", &config.data_log_dir)];
         let space = DiskSpace { directories, noise: config.segment_bytes.get().saturating_mul(4) };
@@ -43,39 +44,40 @@ impl DiskSpace {
     }
 
     pub fn look(&self) {
-        for Directory { path, seen, .. } in &self.directories {
+        for Directory { path, latest, .. } in &self.directories {
             let free = RealDisk.free_bytes(path).ok();
-            let mut seen = seen.lock();
-            seen.free = free;
+            let mut latest = latest.lock();
+            latest.free = free;
             if let Some(free) = free {
-                seen.trend.note(free, clock::now());
+                latest.trend.note(free, clock::now());
             }
         }
     }
 
     pub fn free_bytes(&self) -> Vec<(String, Number)> {
-        self.figures(|seen| seen.free.map(Number::from))
+        self.values(|latest| latest.free.map(Number::from))
     }
 
     /// Seconds until each disk is full, if it fills up.
     pub fn full_in_seconds(&self) -> Vec<(String, Number)> {
-        self.figures(|seen| self.full_in(seen).map(|time| time.as_secs().into()))
+        self.values(|latest| self.full_in(latest).map(|time| time.as_secs().into()))
     }
 
     /// The disk that will be full first, by the setting that names its directory.
     pub fn full_first(&self) -> Option<(&'static str, Duration)> {
         let all = self.directories.iter();
-        let full = all.filter_map(|directory| Some((directory.name, self.full_in(&directory.seen.lock())?)));
+        let full =
+            all.filter_map(|directory| Some((directory.name, self.full_in(&directory.latest.lock())?)));
         full.min_by_key(|&(_, time)| time)
     }
 
-    fn full_in(&self, Seen { free, trend }: &Seen) -> Option<Duration> {
+    fn full_in(&self, Measurement { free, trend }: &Measurement) -> Option<Duration> {
         trend.full_in((*free)?, self.noise)
     }
 
-    fn figures(&self, of: impl Fn(&Seen) -> Option<Number>) -> Vec<(String, Number)> {
+    fn values(&self, of: impl Fn(&Measurement) -> Option<Number>) -> Vec<(String, Number)> {
         let all = self.directories.iter();
-        all.filter_map(|directory| Some((directory.name.to_owned(), of(&directory.seen.lock())?))).collect()
+        all.filter_map(|directory| Some((directory.name.to_owned(), of(&directory.latest.lock())?))).collect()
     }
 }
 

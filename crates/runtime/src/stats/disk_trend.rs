@@ -11,9 +11,9 @@ use ostler_engine::Millis;
 /// The least free space is remembered for each span of this length.
 const SPAN_MS: Millis = 10 * 60_000;
 /// As many as a day has.
-const MOST_SPANS: usize = 144;
+const MAX_SPANS: usize = 144;
 /// With less than an hour nothing can be said.
-const LEAST_SPANS: usize = 6;
+const MIN_SPANS: usize = 6;
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Trend {
             _ => {
                 self.since = Some(now);
                 self.least.push_back(free);
-                if self.least.len() > MOST_SPANS {
+                if self.least.len() > MAX_SPANS {
                     self.least.pop_front();
                 }
             }
@@ -42,7 +42,7 @@ impl Trend {
     /// snapshots take and give back.
     pub(super) fn full_in(&self, free: u64, noise: u64) -> Option<Duration> {
         let spans = self.least.len();
-        if spans < LEAST_SPANS {
+        if spans < MIN_SPANS {
             return None;
         }
         let least = |half: std::ops::Range<usize>| self.least.range(half).min().copied().unwrap_or(0);

@@ -8,11 +8,11 @@ use hdrhistogram::Histogram;
 use super::{Distribution, Quantiles};
 
 /// Quantiles cover the last one to two of these: ZooKeeper's Prometheus summaries cover ten minutes.
-const AGE: Duration = Duration::from_secs(300);
+const WINDOW: Duration = Duration::from_secs(300);
 /// Quantiles are exact to two digits.
 const DIGITS: u8 = 2;
 /// Longest time that quantiles tell from longer ones, in microseconds: an hour.
-const LONGEST_US: u64 = 3_600_000_000;
+const MAX_US: u64 = 3_600_000_000;
 
 /// Durations as several threads may record and read them. Count, sum, least and greatest are of all since the start
 /// or the last [`reset`](Series::reset), quantiles of the last five to ten minutes.
@@ -65,8 +65,7 @@ impl Default for Series {
 
 impl Inner {
     fn new(now: Instant) -> Self {
-        let histogram =
-            || Histogram::new_with_bounds(1, LONGEST_US, DIGITS).expect("constant bounds, in order");
+        let histogram = || Histogram::new_with_bounds(1, MAX_US, DIGITS).expect("constant bounds, in order");
         Inner {
             count: 0,
             sum: Duration::ZERO,
@@ -89,8 +88,8 @@ impl Inner {
     /// Drops old measurements.
     fn age(&mut self, now: Instant) {
         let age = now.saturating_duration_since(self.current_since);
-        if age >= AGE {
-            if age >= 2 * AGE {
+        if age >= WINDOW {
+            if age >= 2 * WINDOW {
                 self.recent[0].reset();
             }
             self.recent.swap(0, 1);
@@ -147,7 +146,7 @@ mod tests {
         for took in 1..=100 {
             series.record(ms(took), start);
         }
-        let first = series.distribution(start + AGE / 2);
+        let first = series.distribution(start + WINDOW / 2);
         assert_eq!((first.count, first.sum, first.min, first.max), (100, 5050.0, 1.0, 100.0));
         assert_eq!(first.average(), 50.5);
         for (quantile, near) in
@@ -157,12 +156,12 @@ mod tests {
         }
 
         // An age later both count; two ages later only newer measurements do.
-        series.record(ms(1000), start + AGE);
-        assert!(series.distribution(start + AGE).recent.p50 < 60.0);
-        let late = series.distribution(start + 2 * AGE);
+        series.record(ms(1000), start + WINDOW);
+        assert!(series.distribution(start + WINDOW).recent.p50 < 60.0);
+        let late = series.distribution(start + 2 * WINDOW);
         assert!((late.recent.p50 / 1000.0 - 1.0).abs() < 0.01, "{}", late.recent.p50);
         assert_eq!((late.count, late.max), (101, 1000.0));
-        let later = series.distribution(start + 9 * AGE);
+        let later = series.distribution(start + 9 * WINDOW);
         assert!(later.recent.p50.is_nan() && later.count == 101);
     }
 

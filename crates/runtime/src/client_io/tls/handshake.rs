@@ -20,14 +20,14 @@ use ostler_types::AuthId;
 use socket2::SockRef;
 
 use super::TlsStats;
-use super::judge::{Judge, Refusal};
 use super::keys::Keys;
-use super::lookup::{NameLookup, Nameless};
+use super::lookup::{NameLookup, PendingLookup};
+use super::verifier::{ClientVerifier, HandshakeFailure};
 use crate::audit::AuditLog;
-use crate::client_io::worker::Dealer;
-use crate::limits::admission::Place;
-use crate::messages::Arrival;
-use crate::tls_stream::{Encryption, Failure, Reading, Secured};
+use crate::client_io::worker::ConnectionDispatcher;
+use crate::limits::admission::ConnectionPermit;
+use crate::messages::AcceptedConnection;
+use crate::tls_stream::{ReadOutcome, TlsSession, TlsStream, TlsStreamError};
 
 const WAKE: Token = Token(usize::MAX);
 const EVENTS: usize = 256;
@@ -40,10 +40,10 @@ const NICE: i32 = 5;
 const LINGER_MS: Millis = 1_000;
 
 /// Somebody who begins a TLS connection.
-pub struct Beginner {
+pub struct PendingHandshake {
     pub stream: std::net::TcpStream,
     pub peer: SocketAddr,
-    pub place: Place,
+    pub place: ConnectionPermit,
     pub is_linearizable: bool,
     /// What has been read already.
     pub received: Vec<u8>,
@@ -51,7 +51,7 @@ pub struct Beginner {
 
 /// How connections get to the threads that do handshakes.
 pub struct Handshakes {
-    threads: Vec<(Sender<(Beginner, InProgress)>, Waker)>,
+    threads: Vec<(Sender<(PendingHandshake, InProgress)>, Waker)>,
     next: AtomicUsize,
     limit: Option<u64>,
     stats: Arc<TlsStats>,
@@ -68,20 +68,21 @@ impl Handshakes {
         audit: Option<&Arc<AuditLog>>,
     ) -> std::io::Result<(Arc<Handshakes>, Vec<HandshakeThread>, Option<NameLookup>)> {
         let (stats, stop) = (Arc::new(TlsStats::default()), Arc::new(AtomicBool::new(false)));
-        let judge = Arc::new(Judge::new(config, keys.trust_store(), stats.clone(), audit.cloned()));
-        let lookup = config.looks_names_up.then(|| NameLookup::new(judge.clone()));
-        let (nameless, lookup) = lookup.unzip();
-        let (mut ways, mut all) = (Vec::new(), Vec::new());
+        let verifier =
+            Arc::new(ClientVerifier::new(config, keys.trust_store(), stats.clone(), audit.cloned()));
+        let lookup = config.looks_names_up.then(|| NameLookup::new(verifier.clone()));
+        let (lookups, lookup) = lookup.unzip();
+        let (mut senders, mut all) = (Vec::new(), Vec::new());
         for _ in 0..threads {
             let poll = Poll::new()?;
-            let (sender, beginners) = channel();
-            ways.push((sender, Waker::new(poll.registry(), WAKE)?));
+            let (sender, incoming) = channel();
+            senders.push((sender, Waker::new(poll.registry(), WAKE)?));
             all.push(HandshakeThread {
                 poll,
-                beginners,
+                incoming,
                 keys: keys.clone(),
-                judge: judge.clone(),
-                nameless: nameless.clone(),
+                verifier: verifier.clone(),
+                lookups: lookups.clone(),
                 timeout_ms: timeout.as_millis() as Millis,
                 stop: stop.clone(),
                 pending: BTreeMap::new(),
@@ -91,26 +92,26 @@ impl Handshakes {
             });
         }
         let limit = config.max_handshakes.map(|limit| u64::from(limit.get()));
-        let handshakes = Handshakes { threads: ways, next: AtomicUsize::new(0), limit, stats, stop };
+        let handshakes = Handshakes { threads: senders, next: AtomicUsize::new(0), limit, stats, stop };
         Ok((Arc::new(handshakes), all, lookup))
     }
 
     /// Begins a handshake, unless too many are in progress.
-    pub fn begin(&self, beginner: Beginner) {
+    pub fn begin(&self, handshake: PendingHandshake) {
         if let Some(limit) = self.limit.filter(|&limit| self.stats.outstanding() >= limit) {
             self.stats.exceeded.fetch_add(1, Ordering::Relaxed);
             let line = "too many TLS handshakes at a time (netty.server.outstandingHandshake.limit)";
             if let Some(text) = log_rate_limit::due(Line::warning(line)) {
-                tracing::warn!(peer = %beginner.peer, limit, "{text}");
+                tracing::warn!(peer = %handshake.peer, limit, "{text}");
             }
             // A reset tells the client at once, and leaves nothing behind here.
-            let _ = SockRef::from(&beginner.stream).set_linger(Some(Duration::ZERO));
+            let _ = SockRef::from(&handshake.stream).set_linger(Some(Duration::ZERO));
             return;
         }
         let progress = InProgress::new(&self.stats);
         let (thread, waker) = &self.threads[self.next.fetch_add(1, Ordering::Relaxed) % self.threads.len()];
         // Both fail only if the thread has ended with the server.
-        let _ = thread.send((beginner, progress));
+        let _ = thread.send((handshake, progress));
         let _ = waker.wake();
     }
 
@@ -147,15 +148,15 @@ impl Drop for InProgress {
 /// One of the threads.
 pub struct HandshakeThread {
     poll: Poll,
-    beginners: Receiver<(Beginner, InProgress)>,
+    incoming: Receiver<(PendingHandshake, InProgress)>,
     keys: Arc<Keys>,
-    judge: Arc<Judge>,
+    verifier: Arc<ClientVerifier>,
     /// For clients whose names are to be looked up, if they may be.
-    nameless: Option<Sender<Nameless>>,
+    lookups: Option<Sender<PendingLookup>>,
     timeout_ms: Millis,
     stop: Arc<AtomicBool>,
     /// By token; none is used twice.
-    pending: BTreeMap<usize, Pending>,
+    pending: BTreeMap<usize, Handshake>,
     /// When each client must have answered, oldest first. One that has is there once more.
     deadlines: VecDeque<(Millis, usize)>,
     /// When those are dropped that were refused, oldest first.
@@ -164,22 +165,22 @@ pub struct HandshakeThread {
 }
 
 /// A client in the middle of a handshake.
-struct Pending {
+struct Handshake {
     stream: TcpStream,
     peer: SocketAddr,
-    place: Place,
+    place: ConnectionPermit,
     is_linearizable: bool,
     /// `None` before it has said anything: a silent one costs little.
-    encryption: Option<Encryption>,
+    encryption: Option<TlsStream>,
     deadline: Millis,
     /// `None` once it is refused, and reads why.
     progress: Option<InProgress>,
 }
 
 /// How a handshake stands.
-enum Step {
+enum HandshakeStep {
     /// The client is to go on.
-    Waits,
+    Waiting,
     /// The same, after an answer.
     Answered,
     /// It is over, and this has come behind it.
@@ -188,7 +189,7 @@ enum Step {
 
 impl HandshakeThread {
     /// Runs until told to stop, and gives the workers their connections.
-    pub fn run(&mut self, mut dealer: Dealer) {
+    pub fn run(&mut self, mut dispatcher: ConnectionDispatcher) {
         // On Linux this is about the calling thread alone. Without it handshakes compete with requests.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::nice(NICE);
@@ -204,22 +205,28 @@ impl HandshakeThread {
                 tracing::error!(%error, "cannot wait for TLS handshakes, stopping");
                 ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
             }
-            while let Ok((beginner, progress)) = self.beginners.try_recv() {
-                self.begin(beginner, progress, &mut scratch, &mut dealer);
+            while let Ok((handshake, progress)) = self.incoming.try_recv() {
+                self.begin(handshake, progress, &mut scratch, &mut dispatcher);
             }
             for event in events.iter().filter(|event| event.token() != WAKE) {
                 let is_closed = event.is_read_closed() || event.is_error();
-                self.go_on(event.token().0, is_closed, &mut scratch, &mut dealer);
+                self.handle_event(event.token().0, is_closed, &mut scratch, &mut dispatcher);
             }
             // The poll has found every connection that had said something by then.
             if events.iter().count() < EVENTS {
-                self.end_overdue(now);
+                self.close_overdue(now);
             }
         }
     }
 
-    fn begin(&mut self, beginner: Beginner, progress: InProgress, scratch: &mut [u8], dealer: &mut Dealer) {
-        let Beginner { stream, peer, place, is_linearizable, received } = beginner;
+    fn begin(
+        &mut self,
+        handshake: PendingHandshake,
+        progress: InProgress,
+        scratch: &mut [u8],
+        dispatcher: &mut ConnectionDispatcher,
+    ) {
+        let PendingHandshake { stream, peer, place, is_linearizable, received } = handshake;
         let progress = Some(progress);
         let mut stream = TcpStream::from_std(stream);
         let token = self.next;
@@ -235,21 +242,27 @@ impl HandshakeThread {
         }
         let deadline = clock::now() + self.timeout_ms;
         let mut pending =
-            Pending { stream, peer, place, is_linearizable, encryption: None, deadline, progress };
+            Handshake { stream, peer, place, is_linearizable, encryption: None, deadline, progress };
         self.deadlines.push_back((deadline, token));
         if !received.is_empty() {
             scratch[..received.len()].copy_from_slice(&received);
             let step = pending.hello(&self.keys, &mut scratch[..received.len()]);
-            return self.conclude(token, pending, step, dealer);
+            return self.conclude(token, pending, step, dispatcher);
         }
         self.pending.insert(token, pending);
     }
 
     /// A socket has something to read, takes more, or is closed.
-    fn go_on(&mut self, token: usize, is_closed: bool, scratch: &mut [u8], dealer: &mut Dealer) {
+    fn handle_event(
+        &mut self,
+        token: usize,
+        is_closed: bool,
+        scratch: &mut [u8],
+        dispatcher: &mut ConnectionDispatcher,
+    ) {
         let Some(mut pending) = self.pending.remove(&token) else { return };
         if pending.progress.is_none() {
-            if pending.is_read_out(scratch) {
+            if pending.drain(scratch) {
                 return;
             }
             self.pending.insert(token, pending);
@@ -257,43 +270,45 @@ impl HandshakeThread {
         }
         // A client that has given up before its turn came is not worth the work.
         let step = if is_closed && pending.encryption.is_none() {
-            Err(Refusal::Left)
+            Err(HandshakeFailure::ClosedEarly)
         } else {
             pending.read(&self.keys, scratch)
         };
-        self.conclude(token, pending, step, dealer);
+        self.conclude(token, pending, step, dispatcher);
     }
 
     fn conclude(
         &mut self,
         token: usize,
-        mut pending: Pending,
-        step: Result<Step, Refusal>,
-        dealer: &mut Dealer,
+        mut pending: Handshake,
+        step: Result<HandshakeStep, HandshakeFailure>,
+        dispatcher: &mut ConnectionDispatcher,
     ) {
         let refusal = match step {
-            Ok(Step::Waits) => {
+            Ok(HandshakeStep::Waiting) => {
                 self.pending.insert(token, pending);
                 return;
             }
-            Ok(Step::Answered) => {
+            Ok(HandshakeStep::Answered) => {
                 // The client has the whole time again: what it had to wait for us is not its fault.
                 pending.deadline = clock::now() + self.timeout_ms;
                 self.deadlines.push_back((pending.deadline, token));
                 self.pending.insert(token, pending);
                 return;
             }
-            Ok(Step::Done(early)) => {
-                match self.judge.identities(pending.encryption.as_ref(), pending.peer.ip(), None) {
-                    Ok(identities) => return self.hand_over(pending, identities, early, dealer),
-                    Err(Refusal::Name(_)) if self.nameless.is_some() => return self.look_up(pending, early),
+            Ok(HandshakeStep::Done(early)) => {
+                match self.verifier.identities(pending.encryption.as_ref(), pending.peer.ip(), None) {
+                    Ok(identities) => return self.hand_over(pending, identities, early, dispatcher),
+                    Err(HandshakeFailure::NameMismatch(_)) if self.lookups.is_some() => {
+                        return self.look_up(pending, early);
+                    }
                     Err(refusal) => refusal,
                 }
             }
             Err(refusal) => refusal,
         };
-        self.judge.refuse(&refusal, pending.peer);
-        if pending.say_why() {
+        self.verifier.refuse(&refusal, pending.peer);
+        if pending.send_alert() {
             pending.deadline = clock::now() + LINGER_MS;
             self.lingering.push_back((pending.deadline, token));
             self.pending.insert(token, pending);
@@ -301,30 +316,43 @@ impl HandshakeThread {
     }
 
     /// The certificate names no address, but may name the host that has it.
-    fn look_up(&self, pending: Pending, early: Vec<u8>) {
-        let Pending { mut stream, peer, place, is_linearizable, encryption, progress, deadline } = pending;
+    fn look_up(&self, pending: Handshake, early: Vec<u8>) {
+        let Handshake { mut stream, peer, place, is_linearizable, encryption, progress, deadline } = pending;
         // It fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut stream);
         let stream = stream.into();
-        if let (Some(lookup), Some(encryption)) = (&self.nameless, encryption) {
+        if let (Some(lookup), Some(encryption)) = (&self.lookups, encryption) {
             // The threads that look names up end after this one.
             let client =
-                Nameless { stream, peer, place, is_linearizable, encryption, early, progress, deadline };
+                PendingLookup { stream, peer, place, is_linearizable, encryption, early, progress, deadline };
             let _ = lookup.send(client);
         }
     }
 
-    fn hand_over(&self, pending: Pending, identities: Vec<AuthId>, early: Vec<u8>, dealer: &mut Dealer) {
-        let Pending { mut stream, peer, place, is_linearizable, encryption, .. } = pending;
+    fn hand_over(
+        &self,
+        pending: Handshake,
+        identities: Vec<AuthId>,
+        early: Vec<u8>,
+        dispatcher: &mut ConnectionDispatcher,
+    ) {
+        let Handshake { mut stream, peer, place, is_linearizable, encryption, .. } = pending;
         // It fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut stream);
-        let secured = encryption.map(|encryption| Box::new(Secured { encryption, early }));
-        dealer.give(Arrival { stream: stream.into(), peer, place, is_linearizable, secured, identities });
-        dealer.wake();
+        let secured = encryption.map(|encryption| Box::new(TlsSession { encryption, early }));
+        dispatcher.give(AcceptedConnection {
+            stream: stream.into(),
+            peer,
+            place,
+            is_linearizable,
+            secured,
+            identities,
+        });
+        dispatcher.wake();
     }
 
     /// Closes connections that have said nothing for too long.
-    fn end_overdue(&mut self, now: Millis) {
+    fn close_overdue(&mut self, now: Millis) {
         let due = |queue: &mut VecDeque<(Millis, usize)>| queue.pop_front_if(|&mut (at, _)| at <= now);
         while let Some((at, token)) = due(&mut self.deadlines).or_else(|| due(&mut self.lingering)) {
             let is_overdue = self.pending.get(&token).is_some_and(|pending| pending.deadline == at);
@@ -332,72 +360,76 @@ impl HandshakeThread {
                 && let Some(pending) = self.pending.remove(&token)
                 && pending.progress.is_some()
             {
-                self.judge.refuse(&Refusal::Silent(self.timeout_ms), pending.peer);
+                self.verifier.refuse(&HandshakeFailure::TimedOut(self.timeout_ms), pending.peer);
             }
         }
     }
 }
 
-impl Pending {
+impl Handshake {
     /// Reads the socket empty.
-    fn read(&mut self, keys: &Keys, scratch: &mut [u8]) -> Result<Step, Refusal> {
+    fn read(&mut self, keys: &Keys, scratch: &mut [u8]) -> Result<HandshakeStep, HandshakeFailure> {
         let Some(encryption) = &mut self.encryption else {
             return match self.stream.read(scratch) {
-                Ok(0) => Err(Refusal::Left),
+                Ok(0) => Err(HandshakeFailure::ClosedEarly),
                 Ok(count) => self.hello(keys, &mut scratch[..count]),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(Step::Waits),
-                Err(_) => Err(Refusal::Left),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(HandshakeStep::Waiting),
+                Err(_) => Err(HandshakeFailure::ClosedEarly),
             };
         };
         let mut early = Vec::new();
-        while encryption.facts().is_handshaking() {
+        while encryption.tls_state().is_handshaking() {
             match encryption.read(&mut self.stream, scratch, &mut early) {
-                Ok(Reading::Nothing) => break,
-                Ok(Reading::End) if encryption.facts().is_handshaking() => return Err(Refusal::Gone),
+                Ok(ReadOutcome::Nothing) => break,
+                Ok(ReadOutcome::End) if encryption.tls_state().is_handshaking() => {
+                    return Err(HandshakeFailure::Closed);
+                }
                 Ok(_) => {}
-                Err(Failure::Socket) => return Err(Refusal::Gone),
-                Err(Failure::Tls(error)) => return Err(Refusal::Tls(error)),
+                Err(TlsStreamError::Socket) => return Err(HandshakeFailure::Closed),
+                Err(TlsStreamError::Tls(error)) => return Err(HandshakeFailure::Tls(error)),
             }
         }
         self.answer(early)
     }
 
     /// Takes the first that a client says.
-    fn hello(&mut self, keys: &Keys, bytes: &mut [u8]) -> Result<Step, Refusal> {
+    fn hello(&mut self, keys: &Keys, bytes: &mut [u8]) -> Result<HandshakeStep, HandshakeFailure> {
         if bytes[0] != FIRST_BYTE {
-            return Err(Refusal::Tls(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)));
+            return Err(HandshakeFailure::Tls(rustls::Error::InvalidMessage(
+                InvalidMessage::InvalidContentType,
+            )));
         }
-        let mut encryption = Encryption::new(keys.current()).map_err(Refusal::Tls)?;
+        let mut encryption = TlsStream::new(keys.current()).map_err(HandshakeFailure::Tls)?;
         let mut early = Vec::new();
         let opened = encryption.open(bytes, &mut early);
         self.encryption = Some(encryption);
-        opened.map_err(Refusal::Tls)?;
+        opened.map_err(HandshakeFailure::Tls)?;
         self.answer(early)
     }
 
-    fn answer(&mut self, early: Vec<u8>) -> Result<Step, Refusal> {
-        let Some(encryption) = &mut self.encryption else { return Ok(Step::Waits) };
+    fn answer(&mut self, early: Vec<u8>) -> Result<HandshakeStep, HandshakeFailure> {
+        let Some(encryption) = &mut self.encryption else { return Ok(HandshakeStep::Waiting) };
         let has_answer = encryption.has_unsent();
-        encryption.flush(&mut self.stream).map_err(|_| Refusal::Gone)?;
-        Ok(match encryption.facts().is_handshaking() {
-            false => Step::Done(early),
-            true if has_answer => Step::Answered,
-            true => Step::Waits,
+        encryption.flush(&mut self.stream).map_err(|_| HandshakeFailure::Closed)?;
+        Ok(match encryption.tls_state().is_handshaking() {
+            false => HandshakeStep::Done(early),
+            true if has_answer => HandshakeStep::Answered,
+            true => HandshakeStep::Waiting,
         })
     }
 
     /// Tells the client why it is refused, if there are words for it. Returns whether it has to be waited for: closing with
     /// unread input could destroy them.
-    fn say_why(&mut self) -> bool {
+    fn send_alert(&mut self) -> bool {
         self.progress = None;
-        let has_said = self.encryption.take().is_some_and(|mut encryption| {
+        let has_sent = self.encryption.take().is_some_and(|mut encryption| {
             encryption.has_unsent() && encryption.flush(&mut self.stream).is_ok_and(|is_all| is_all)
         });
-        has_said && self.stream.shutdown(Shutdown::Write).is_ok()
+        has_sent && self.stream.shutdown(Shutdown::Write).is_ok()
     }
 
     /// Whether a refused client is gone.
-    fn is_read_out(&mut self, scratch: &mut [u8]) -> bool {
+    fn drain(&mut self, scratch: &mut [u8]) -> bool {
         loop {
             match self.stream.read(scratch) {
                 Ok(0) => return true,

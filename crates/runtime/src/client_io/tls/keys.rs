@@ -10,7 +10,7 @@ use ostler_tls::{Reloader, TlsError, TlsSettings};
 use parking_lot::Mutex;
 
 /// How often the files are looked at. A change counts at the second look.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the next handshake uses. Connections keep what they began with.
 pub struct Keys {
@@ -55,13 +55,13 @@ impl Keys {
 impl KeyWatch {
     /// Looks until `stop` is dropped.
     pub fn run(&mut self, stop: &Receiver<()>) {
-        while stop.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout) {
-            self.look();
+        while stop.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            self.reload();
             self.ends.warn(SystemTime::now());
         }
     }
 
-    fn look(&mut self) {
+    fn reload(&mut self) {
         match self.reloader.check() {
             Some(Ok(loaded)) => {
                 tell(&loaded, "new connections use the new key and trust stores");
@@ -99,18 +99,18 @@ mod tests {
         };
         let (keys, mut watch) = Keys::load(&settings, Arc::default()).unwrap();
         let first = keys.current();
-        watch.look();
+        watch.reload();
         assert!(Arc::ptr_eq(&first, &keys.current()), "nothing has changed");
         let left = watch.ends.seconds_left(SystemTime::now()).unwrap();
         assert!((3_000..=3_600).contains(&left), "{left}");
         write("b");
-        watch.look();
-        watch.look();
+        watch.reload();
+        watch.reload();
         let second = keys.current();
         assert!(!Arc::ptr_eq(&first, &second));
         std::fs::write(&file, "half a fi").unwrap();
-        watch.look();
-        watch.look();
+        watch.reload();
+        watch.reload();
         assert!(Arc::ptr_eq(&second, &keys.current()));
     }
 }

@@ -12,19 +12,19 @@ use ostler_platform::clock;
 use parking_lot::Mutex;
 
 use super::handshake::InProgress;
-use super::judge::{Judge, Refusal};
-use crate::client_io::worker::Dealer;
-use crate::limits::admission::Place;
-use crate::messages::Arrival;
-use crate::tls_stream::{Encryption, Secured};
+use super::verifier::{ClientVerifier, HandshakeFailure};
+use crate::client_io::worker::ConnectionDispatcher;
+use crate::limits::admission::ConnectionPermit;
+use crate::messages::AcceptedConnection;
+use crate::tls_stream::{TlsSession, TlsStream};
 
 /// A client whose handshake is over, except for its name.
-pub(super) struct Nameless {
+pub(super) struct PendingLookup {
     pub(super) stream: std::net::TcpStream,
     pub(super) peer: SocketAddr,
-    pub(super) place: Place,
+    pub(super) place: ConnectionPermit,
     pub(super) is_linearizable: bool,
-    pub(super) encryption: Encryption,
+    pub(super) encryption: TlsStream,
     pub(super) early: Vec<u8>,
     pub(super) progress: Option<InProgress>,
     /// It has given up by then.
@@ -34,39 +34,46 @@ pub(super) struct Nameless {
 /// Looks names up.
 #[derive(Clone)]
 pub struct NameLookup {
-    clients: Arc<Mutex<Receiver<Nameless>>>,
-    judge: Arc<Judge>,
+    clients: Arc<Mutex<Receiver<PendingLookup>>>,
+    verifier: Arc<ClientVerifier>,
 }
 
 impl NameLookup {
     /// How many may wait for the name server at a time.
     pub const THREADS: usize = 4;
 
-    pub(super) fn new(judge: Arc<Judge>) -> (Sender<Nameless>, NameLookup) {
+    pub(super) fn new(verifier: Arc<ClientVerifier>) -> (Sender<PendingLookup>, NameLookup) {
         let (sender, clients) = channel();
-        (sender, NameLookup { clients: Arc::new(Mutex::new(clients)), judge })
+        (sender, NameLookup { clients: Arc::new(Mutex::new(clients)), verifier })
     }
 
     /// Serves the threads that do handshakes, until they have ended.
-    pub fn run(&self, mut dealer: Dealer) {
+    pub fn run(&self, mut dispatcher: ConnectionDispatcher) {
         loop {
             let next = self.clients.lock().recv();
             let Ok(client) = next else { return };
-            let Nameless { stream, peer, place, is_linearizable, encryption, early, progress, deadline } =
+            let PendingLookup { stream, peer, place, is_linearizable, encryption, early, progress, deadline } =
                 client;
             // Requests that waited behind slow answers of the name server give their places back at once.
             if clock::now() > deadline {
-                self.judge.refuse(&Refusal::Unnamed, peer);
+                self.verifier.refuse(&HandshakeFailure::LookupTimedOut, peer);
                 continue;
             }
             let host = host_at(peer.ip().to_canonical());
-            match self.judge.identities(Some(&encryption), peer.ip(), host.as_deref()) {
+            match self.verifier.identities(Some(&encryption), peer.ip(), host.as_deref()) {
                 Ok(identities) => {
-                    let secured = Some(Box::new(Secured { encryption, early }));
-                    dealer.give(Arrival { stream, peer, place, is_linearizable, secured, identities });
-                    dealer.wake();
+                    let secured = Some(Box::new(TlsSession { encryption, early }));
+                    dispatcher.give(AcceptedConnection {
+                        stream,
+                        peer,
+                        place,
+                        is_linearizable,
+                        secured,
+                        identities,
+                    });
+                    dispatcher.wake();
                 }
-                Err(refusal) => self.judge.refuse(&refusal, peer),
+                Err(refusal) => self.verifier.refuse(&refusal, peer),
             }
             drop(progress);
         }

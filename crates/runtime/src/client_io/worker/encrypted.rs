@@ -6,24 +6,24 @@ use ostler_engine::{ConnId, ConnectionEnd, Millis};
 use ostler_platform::log_rate_limit::{self, Line};
 
 use super::Worker;
-use crate::client_io::tls::Beginner;
-use crate::tls_stream::{Failure, Reading, SEAL_BYTES, Secured};
+use crate::client_io::tls::PendingHandshake;
+use crate::tls_stream::{CIPHERTEXT_BYTES, ReadOutcome, TlsSession, TlsStreamError};
 
 /// Room for what was in records is kept up to this size, bytes.
-const KEEP_OPENED: usize = 128 << 10;
+const MAX_IDLE_PLAINTEXT: usize = 128 << 10;
 
 impl Worker {
     /// Goes on where the handshake has ended.
-    pub(super) fn begin_encrypted(&mut self, id: ConnId, secured: Secured, now: Millis) {
-        let Secured { encryption, early } = secured;
-        if self.sealed.is_empty() {
-            self.sealed = vec![0; SEAL_BYTES].into();
+    pub(super) fn begin_encrypted(&mut self, id: ConnId, secured: TlsSession, now: Millis) {
+        let TlsSession { encryption, early } = secured;
+        if self.ciphertext.is_empty() {
+            self.ciphertext = vec![0; CIPHERTEXT_BYTES].into();
         }
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
-        let (has_unsent, has_ended) = (encryption.has_unsent(), encryption.has_peer_ended());
+        let (has_unsent, has_ended) = (encryption.has_unsent(), encryption.has_peer_closed());
         socket.encryption = Some(Box::new(encryption));
         if !early.is_empty() {
-            socket.reads.note(now, self.turn);
+            socket.reads.note(now, self.iteration);
             self.frontend.receive(id, &early, now);
         }
         if has_ended {
@@ -43,28 +43,28 @@ impl Worker {
     pub(super) fn read_encrypted(&mut self, id: ConnId, scratch: &mut [u8], now: Millis) {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return };
         let Some(encryption) = &mut socket.encryption else { return };
-        let mut opened = std::mem::take(&mut self.opened);
-        let reading = encryption.read(&mut socket.stream, scratch, &mut opened);
+        let mut plaintext = std::mem::take(&mut self.plaintext);
+        let reading = encryption.read(&mut socket.stream, scratch, &mut plaintext);
         let must_write = encryption.has_unsent();
-        if !opened.is_empty() {
-            socket.reads.note(now, self.turn);
-            self.readers.note(id);
-            self.frontend.receive(id, &opened, now);
+        if !plaintext.is_empty() {
+            socket.reads.note(now, self.iteration);
+            self.sole_client.note(id);
+            self.frontend.receive(id, &plaintext, now);
         }
-        opened.clear();
-        opened.shrink_to(KEEP_OPENED);
-        self.opened = opened;
+        plaintext.clear();
+        plaintext.shrink_to(MAX_IDLE_PLAINTEXT);
+        self.plaintext = plaintext;
         match reading {
-            Ok(Reading::End) if self.frontend.input_ended(id) => socket.readable = false,
-            Ok(Reading::End) => return self.drop_connection(id, ConnectionEnd::PeerClosed, now),
-            Ok(Reading::Part) => self.unfinished.push(id),
+            Ok(ReadOutcome::End) if self.frontend.input_ended(id) => socket.readable = false,
+            Ok(ReadOutcome::End) => return self.drop_connection(id, ConnectionEnd::PeerClosed, now),
+            Ok(ReadOutcome::Part) => self.unfinished.push(id),
             // No edge tells of the end of what it has sent.
-            Ok(Reading::All) if socket.read_closed => self.unfinished.push(id),
-            Ok(Reading::All | Reading::Nothing) => socket.readable = false,
+            Ok(ReadOutcome::All) if socket.read_closed => self.unfinished.push(id),
+            Ok(ReadOutcome::All | ReadOutcome::Nothing) => socket.readable = false,
             Err(failure) => {
                 // With the reason, if it can have it.
                 let _ = encryption.flush(&mut socket.stream);
-                if let Failure::Tls(error) = failure
+                if let TlsStreamError::Tls(error) = failure
                     && let Some(text) =
                         log_rate_limit::due(Line::warning("what a client sends is no TLS any more"))
                 {
@@ -81,7 +81,7 @@ impl Worker {
     /// A client speaks TLS where others speak plain text.
     pub(super) fn begin_handshake(&mut self, id: ConnId, received: &[u8], now: Millis) {
         let Some(mut socket) = self.sockets.get_mut(id.0 as usize).and_then(Option::take) else { return };
-        self.is_gone();
+        self.count_closed();
         // What has come is no ConnectRequest.
         self.frontend.remove(id, ConnectionEnd::BadHandshake, now);
         let Some(handshakes) = &self.handshakes else {
@@ -96,7 +96,7 @@ impl Worker {
         };
         // It fails only for a socket that is not registered.
         let _ = self.poll.registry().deregister(&mut socket.stream);
-        handshakes.begin(Beginner {
+        handshakes.begin(PendingHandshake {
             stream: socket.stream.into(),
             peer: socket.peer,
             place: socket.place,
@@ -106,7 +106,7 @@ impl Worker {
     }
 
     /// Whether a connection has been told everything, also that nothing more comes.
-    pub(super) fn has_said_goodbye(&mut self, id: ConnId) -> bool {
+    pub(super) fn has_sent_close_notify(&mut self, id: ConnId) -> bool {
         let Some(Some(socket)) = self.sockets.get_mut(id.0 as usize) else { return true };
         let stream = &mut socket.stream;
         socket.lingering || socket.encryption.as_mut().is_none_or(|encryption| encryption.end(stream))

@@ -2,7 +2,7 @@
 //!
 //! A process is killed when its control group has no memory left, or a group around that, or the machine. The kernel first
 //! drops copies of files, so these do not count. What is mapped and in use does, such as the busy parts of the program itself:
-//! without them it would crawl. [`Bounds`] knows the groups of both versions (cgroup v1 and v2).
+//! without them it would crawl. [`MemoryLimits`] knows the groups of both versions (cgroup v1 and v2).
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,15 @@ use ostler_config::MemoryLimit;
 
 /// A limit, and what counts towards it, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Room {
+pub struct MemoryUsage {
     pub limit: u64,
     pub used: u64,
-    pub whose: Whose,
+    pub whose: LimitSource,
 }
 
 /// Who sets a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whose {
+pub enum LimitSource {
     /// `ostler.memoryLimit`.
     Setting,
     /// A control group.
@@ -35,7 +35,7 @@ const RESERVE: (u64, u64) = (8 << 20, 512 << 20);
 /// fifth of the limit.
 const FIXED_BUFFERS: u64 = 12 << 20;
 
-impl Room {
+impl MemoryUsage {
     pub fn left(&self) -> u64 {
         self.limit.saturating_sub(self.used)
     }
@@ -52,81 +52,85 @@ impl Room {
 }
 
 /// `55 of 64 MiB`.
-impl fmt::Display for Room {
+impl fmt::Display for MemoryUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {} MiB", self.used >> 20, self.limit >> 20)
     }
 }
 
-impl fmt::Display for Whose {
+impl fmt::Display for LimitSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Whose::Setting => "ostler.memoryLimit",
-            Whose::Container => "the limit of the container",
-            Whose::Machine => "the machine's memory",
+            LimitSource::Setting => "ostler.memoryLimit",
+            LimitSource::Container => "the limit of the container",
+            LimitSource::Machine => "the machine's memory",
         })
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Version {
+enum CgroupVersion {
     V1,
     V2,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Group {
+struct Cgroup {
     directory: PathBuf,
-    version: Version,
+    version: CgroupVersion,
 }
 
 /// Everything that limits this process. Limits may change while it runs.
 #[derive(Debug)]
-pub(crate) struct Bounds {
+pub(crate) struct MemoryLimits {
     /// Of the file system; another directory in tests.
     root: PathBuf,
     setting: Option<NonZeroU64>,
     /// The process's own groups, and all around them that can be seen.
-    groups: Vec<Group>,
+    groups: Vec<Cgroup>,
 }
 
-impl Bounds {
+impl MemoryLimits {
     /// Of this process; `None` if it is to have no limit.
-    pub fn of(limit: MemoryLimit) -> Option<Bounds> {
+    pub fn of(limit: MemoryLimit) -> Option<MemoryLimits> {
         let setting = match limit {
             MemoryLimit::Found => None,
             MemoryLimit::AtMost(bytes) => Some(bytes),
             MemoryLimit::None => return None,
         };
-        Some(Bounds::find(Path::new("/"), setting))
+        Some(MemoryLimits::find(Path::new("/"), setting))
     }
 
-    fn find(root: &Path, setting: Option<NonZeroU64>) -> Bounds {
+    fn find(root: &Path, setting: Option<NonZeroU64>) -> MemoryLimits {
         let read = |file: &str| fs::read_to_string(root.join(file)).unwrap_or_default();
         let own = read("proc/self/cgroup");
         let mounts = read("proc/self/mountinfo");
         let groups = mounts.lines().filter_map(Mount::read).flat_map(|mount| mount.groups(root, &own));
-        Bounds { root: root.to_owned(), setting, groups: groups.collect() }
+        MemoryLimits { root: root.to_owned(), setting, groups: groups.collect() }
     }
 
     /// The limit that will be met first; `None` if there is none that can be read.
-    pub fn read(&self) -> Option<Room> {
+    pub fn read(&self) -> Option<MemoryUsage> {
         let machine = self.fields("proc/meminfo");
         let own = kib(&self.fields("proc/self/status"), "VmRSS:").unwrap_or(0);
         let total = kib(&machine, "MemTotal:");
-        let setting = self.setting.map(|limit| Room { limit: limit.get(), used: own, whose: Whose::Setting });
+        let setting = self.setting.map(|limit| MemoryUsage {
+            limit: limit.get(),
+            used: own,
+            whose: LimitSource::Setting,
+        });
         let groups = self.groups.iter().filter_map(|group| group.read(total, own));
         let machine = total.map(|total| {
             let free = kib(&machine, "MemAvailable:")
                 .map(|free| free + kib(&machine, "SwapFree:").unwrap_or(0))
-                .filter(|_| is_most(own, total));
-            Room {
+                .filter(|_| uses_majority(own, total));
+            MemoryUsage {
                 limit: total,
                 used: free.map_or(own, |free| total.saturating_sub(free).max(own)),
-                whose: Whose::Machine,
+                whose: LimitSource::Machine,
             }
         });
-        groups.chain(setting).chain(machine).min_by_key(Room::spare)
+        groups.chain(setting).chain(machine).min_by_key(MemoryUsage::spare)
     }
 
     fn fields(&self, file: &str) -> String {
@@ -135,7 +139,7 @@ impl Bounds {
 }
 
 /// Whether this process has most of the memory. If others have, it is not this server's tree that must not grow.
-fn is_most(own: u64, limit: u64) -> bool {
+fn uses_majority(own: u64, limit: u64) -> bool {
     own > limit / 2
 }
 
@@ -144,7 +148,7 @@ struct Mount<'a> {
     /// The group that is seen at the mount point.
     top: &'a str,
     point: &'a str,
-    version: Version,
+    version: CgroupVersion,
 }
 
 impl Mount<'_> {
@@ -155,21 +159,21 @@ impl Mount<'_> {
         let mut fields = file_system.split(' ');
         let (kind, _, options) = (fields.next()?, fields.next()?, fields.next()?);
         let version = match kind {
-            "cgroup2" => Version::V2,
-            "cgroup" if options.split(',').any(|option| option == "memory") => Version::V1,
+            "cgroup2" => CgroupVersion::V2,
+            "cgroup" if options.split(',').any(|option| option == "memory") => CgroupVersion::V1,
             _ => return None,
         };
         Some(Mount { top, point, version })
     }
 
     /// The process's group in this hierarchy, and those around it. `own` is `/proc/self/cgroup`.
-    fn groups(&self, root: &Path, own: &str) -> Vec<Group> {
+    fn groups(&self, root: &Path, own: &str) -> Vec<Cgroup> {
         let of_line = |line: &str| {
             let mut fields = line.splitn(3, ':').skip(1);
             let (controllers, path) = (fields.next()?, fields.next()?);
             let is_here = match self.version {
-                Version::V1 => controllers.split(',').any(|controller| controller == "memory"),
-                Version::V2 => controllers.is_empty(),
+                CgroupVersion::V1 => controllers.split(',').any(|controller| controller == "memory"),
+                CgroupVersion::V2 => controllers.is_empty(),
             };
             is_here.then(|| path.to_owned())
         };
@@ -178,19 +182,19 @@ impl Mount<'_> {
         // In a container the mount point may be the container's own group, and the path the one outside.
         let below = Path::new(&path).strip_prefix(self.top).unwrap_or(Path::new(""));
         let below = if point.join(below).is_dir() { below } else { Path::new("") };
-        let group = |path: &Path| Group { directory: point.join(path), version: self.version };
+        let group = |path: &Path| Cgroup { directory: point.join(path), version: self.version };
         below.ancestors().map(group).collect()
     }
 }
 
-impl Group {
+impl Cgroup {
     /// Its limit, if it has one below what the machine has. This process has `own` bytes.
-    fn read(&self, total: Option<u64>, own: u64) -> Option<Room> {
+    fn read(&self, total: Option<u64>, own: u64) -> Option<MemoryUsage> {
         let read = |file: &str| fs::read_to_string(self.directory.join(file)).ok();
         let number = |file: &str| read(file)?.trim().parse::<u64>().ok();
         let is_limit = |limit: &u64| total.is_none_or(|total| *limit < total);
         let (limit, taken, stat, names) = match self.version {
-            Version::V2 => {
+            CgroupVersion::V2 => {
                 // Beyond `high` the kernel slows the process down until it cannot serve anybody.
                 let limit = number("memory.max").into_iter().chain(number("memory.high")).min();
                 (
@@ -200,7 +204,7 @@ impl Group {
                     ["file", "shmem", "file_mapped", "active_file", "anon"],
                 )
             }
-            Version::V1 => {
+            CgroupVersion::V1 => {
                 let stat = read("memory.stat")?;
                 // Of groups around it that cannot be seen, too.
                 let around = field(&stat, "hierarchical_memory_limit");
@@ -213,9 +217,9 @@ impl Group {
         let [all, shared, mapped, active, of_processes] = names.map(|name| field(&stat, name).unwrap_or(0));
         let droppable = all.saturating_sub(shared).saturating_sub(mapped.min(active));
         let droppable = droppable + field(&stat, "slab_reclaimable").unwrap_or(0);
-        let others = if is_most(own, limit) { 0 } else { of_processes.saturating_sub(own) };
+        let others = if uses_majority(own, limit) { 0 } else { of_processes.saturating_sub(own) };
         let used = taken.saturating_sub(droppable).saturating_sub(others);
-        Some(Room { limit, used, whose: Whose::Container })
+        Some(MemoryUsage { limit, used, whose: LimitSource::Container })
     }
 }
 
@@ -266,8 +270,8 @@ mod tests {
                 .with(&file("stat"), stat)
         }
 
-        fn read(&self, setting: Option<u64>) -> Option<Room> {
-            Bounds::find(self.0.path(), setting.and_then(NonZeroU64::new)).read()
+        fn read(&self, setting: Option<u64>) -> Option<MemoryUsage> {
+            MemoryLimits::find(self.0.path(), setting.and_then(NonZeroU64::new)).read()
         }
     }
 
@@ -279,7 +283,7 @@ mod tests {
         let root = root.with_group("", "134217728\n", 64, stat).with("sys/fs/cgroup/memory.high", "max\n");
         let room = root.read(None).unwrap();
         // 20 MiB are files, of which 1 is in memory alone and 5 are mapped and in use. The kernel can give 1 more back.
-        assert_eq!(room, Room { limit: 128 * MIB, used: 49 * MIB, whose: Whose::Container });
+        assert_eq!(room, MemoryUsage { limit: 128 * MIB, used: 49 * MIB, whose: LimitSource::Container });
         assert_eq!((room.left(), room.reserve(), room.spare()), (79 * MIB, 16 * MIB, 63 * MIB as i64));
         assert_eq!(format!("{room} ({})", room.whose), "49 of 128 MiB (the limit of the container)");
         let slowed = root.with("sys/fs/cgroup/memory.high", "104857600\n");
@@ -318,7 +322,7 @@ mod tests {
             .with(&memory("limit_in_bytes"), "9223372036854771712\n")
             .with(&memory("usage_in_bytes"), "41943040\n")
             .with(&memory("stat"), stat);
-        let expected = Room { limit: 64 * MIB, used: 30 * MIB, whose: Whose::Container };
+        let expected = MemoryUsage { limit: 64 * MIB, used: 30 * MIB, whose: LimitSource::Container };
         assert_eq!(root.read(None), Some(expected), "a group outside the container has the limit");
         let own = root.with(&memory("limit_in_bytes"), "50331648\n");
         assert_eq!(own.read(None).unwrap().limit, 48 * MIB);
@@ -326,9 +330,9 @@ mod tests {
 
     #[test]
     fn without_a_group_the_machine_and_the_setting_count() {
-        let machine = Room { limit: 16 << 30, used: 50 * MIB, whose: Whose::Machine };
+        let machine = MemoryUsage { limit: 16 << 30, used: 50 * MIB, whose: LimitSource::Machine };
         assert_eq!(Root::new().read(None), Some(machine), "others use the other half");
-        let set = Room { limit: 100 * MIB, used: 50 * MIB, whose: Whose::Setting };
+        let set = MemoryUsage { limit: 100 * MIB, used: 50 * MIB, whose: LimitSource::Setting };
         assert_eq!(Root::new().read(Some(100 * MIB)), Some(set));
         // The process with the most memory is the one to be killed.
         let largest = Root::new().with("proc/self/status", "VmRSS: 9437184 kB\n");

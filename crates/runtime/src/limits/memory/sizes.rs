@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use ostler_config::ServerConfig;
 
-use super::bounds::{Bounds, Whose};
+use super::bounds::{LimitSource, MemoryLimits};
 
 /// What memory is shared out to, bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,27 +40,30 @@ const MIB: usize = 1 << 20;
 const PAGE: u64 = 4 << 10;
 
 /// Where jemalloc looks for its settings when a program begins.
-const ALLOCATOR: &str = "_RJEM_MALLOC_CONF";
+const ALLOCATOR_VARIABLE: &str = "_RJEM_MALLOC_CONF";
 /// Freed memory returns to the arena that it came from, and a thread allocates from one arena only. Any thread may apply the log, and a
 /// snapshot is restored by yet another, so with several arenas new znodes cannot use the memory of deleted ones.
-const ONE_ARENA: &str = "narenas:1";
+const ONE_ARENA_CONF: &str = "narenas:1";
 /// In addition it returns memory after half a second instead of ten: under load that is a sixth of what a container of 64 MiB has.
 /// Writes take a little more of the processor for it.
-const SPARING: &str = "narenas:1,dirty_decay_ms:500";
+const LOW_MEMORY_CONF: &str = "narenas:1,dirty_decay_ms:500";
 /// With more memory the delay does not matter.
-const LITTLE: u64 = 1 << 30;
+const LOW_MEMORY_BYTES: u64 = 1 << 30;
 
 /// The variable that the environment lacks for an allocator that is sparing, and its value. `None` if the server has a large machine to
 /// itself, or if an operator has set the variable.
 pub fn allocator_environment(config: &ServerConfig) -> Option<(&'static str, &'static str)> {
-    let room = Bounds::of(config.memory_limit)?.read()?;
-    let value =
-        if room.limit < LITTLE { Some(SPARING) } else { (room.whose != Whose::Machine).then_some(ONE_ARENA) };
-    value.filter(|_| std::env::var_os(ALLOCATOR).is_none()).map(|value| (ALLOCATOR, value))
+    let room = MemoryLimits::of(config.memory_limit)?.read()?;
+    let value = if room.limit < LOW_MEMORY_BYTES {
+        Some(LOW_MEMORY_CONF)
+    } else {
+        (room.whose != LimitSource::Machine).then_some(ONE_ARENA_CONF)
+    };
+    value.filter(|_| std::env::var_os(ALLOCATOR_VARIABLE).is_none()).map(|value| (ALLOCATOR_VARIABLE, value))
 }
 
 fn limit(config: &ServerConfig) -> Option<u64> {
-    Some(Bounds::of(config.memory_limit)?.read()?.limit)
+    Some(MemoryLimits::of(config.memory_limit)?.read()?.limit)
 }
 
 impl Sizes {

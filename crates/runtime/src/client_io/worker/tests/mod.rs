@@ -1,7 +1,7 @@
 //! Workers whose turns and clock are in the hands of the test. Their sockets are pairs of Unix sockets: there the other end has
 //! the bytes when a write returns.
 
-mod ends;
+mod closing;
 mod threads;
 mod traffic;
 
@@ -20,21 +20,21 @@ use socket2::SockRef;
 
 use super::*;
 use crate::core::core_thread::tests::Server;
-use crate::limits::admission::{Door, Gate};
-use crate::tls_stream::Secured;
+use crate::limits::admission::{PortKind, ResourceLimits};
+use crate::tls_stream::TlsSession;
 
 const TIMEOUT_MS: u32 = 600_000;
 /// More than a socket holds.
-const MUCH: usize = 4 * FLUSH_BYTES;
+const LARGE_BYTES: usize = 4 * FLUSH_BYTES;
 
 /// The worker of a standalone server, and the other ends of its channels.
-struct Desk {
+struct Fixture {
     worker: Box<Worker>,
     handle: WorkerHandle,
-    room: Room,
+    buffers: Buffers,
     now: Millis,
-    questions: Receiver<Question>,
-    archive: Receiver<ArchiveEvent>,
+    questions: Receiver<FourLetterRequest>,
+    archive: Receiver<DownloadEvent>,
 }
 
 struct Client {
@@ -45,7 +45,7 @@ struct Client {
 }
 
 /// A connection in plain text, and its client.
-fn arrival() -> (Arrival, Client) {
+fn arrival() -> (AcceptedConnection, Client) {
     let (ours, theirs) = UnixStream::pair().unwrap();
     for end in [&ours, &theirs] {
         end.set_nonblocking(true).unwrap();
@@ -53,15 +53,21 @@ fn arrival() -> (Arrival, Client) {
     // The kernel doubles it.
     SockRef::from(&ours).set_send_buffer_size(FLUSH_BYTES * 3 / 4).unwrap();
     let peer = SocketAddr::from(([127, 0, 0, 1], 7));
-    let place = gate().admit(Door::Plain, peer.ip()).unwrap();
+    let place = gate().admit(PortKind::Plain, peer.ip()).unwrap();
     let stream = OwnedFd::from(ours).into();
-    let arrival =
-        Arrival { stream, peer, place, is_linearizable: false, secured: None, identities: Vec::new() };
+    let arrival = AcceptedConnection {
+        stream,
+        peer,
+        place,
+        is_linearizable: false,
+        secured: None,
+        identities: Vec::new(),
+    };
     (arrival, Client { stream: theirs, tls: None, has_ended: false })
 }
 
 /// A connection whose handshake is over, and its client. What he does `early` is read with the end of the handshake.
-fn encrypted(early: impl FnOnce(&mut Client)) -> (Arrival, Client) {
+fn encrypted(early: impl FnOnce(&mut Client)) -> (AcceptedConnection, Client) {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("test", FAILED * 60).unwrap());
     let store = |name: &str, pem: &str| {
         std::fs::write(dir.path().join(name), pem).unwrap();
@@ -77,8 +83,8 @@ fn encrypted(early: impl FnOnce(&mut Client)) -> (Arrival, Client) {
     let (mut arrival, mut client) = arrival();
     let tls = ClientConnection::new(settings.client().unwrap().config, "localhost".try_into().unwrap());
     client.tls = Some(tls.unwrap());
-    let encryption = Encryption::new(settings.server().unwrap().config).unwrap();
-    let (mut secured, mut scratch) = (Secured { encryption, early: Vec::new() }, vec![0; READ_BYTES]);
+    let encryption = TlsStream::new(settings.server().unwrap().config).unwrap();
+    let (mut secured, mut scratch) = (TlsSession { encryption, early: Vec::new() }, vec![0; READ_BYTES]);
     client.send(b"");
     while client.tls.as_ref().unwrap().is_handshaking() {
         assert!(secured.encryption.read(&mut arrival.stream, &mut scratch, &mut secured.early).is_ok());
@@ -93,12 +99,12 @@ fn encrypted(early: impl FnOnce(&mut Client)) -> (Arrival, Client) {
 }
 
 /// A connection of each kind.
-fn both() -> [(Arrival, Client); 2] {
+fn both() -> [(AcceptedConnection, Client); 2] {
     [arrival(), encrypted(|_| {})]
 }
 
-fn gate() -> Arc<Gate> {
-    Arc::new(Gate::new(&crate::limits::admission::tests::listen(), None, 0))
+fn gate() -> Arc<ResourceLimits> {
+    Arc::new(ResourceLimits::new(&crate::limits::admission::tests::listen(), None, 0))
 }
 
 fn write() -> Request<'static> {
@@ -161,21 +167,21 @@ fn errors(mut replies: &[u8]) -> Vec<i32> {
     errors
 }
 
-impl Desk {
-    fn new() -> Desk {
-        Desk::of(Server::serving())
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture::of(Server::serving())
     }
 
-    fn of(server: Server) -> Desk {
+    fn of(server: Server) -> Fixture {
         let (reached, state, inbox) = server.for_a_worker();
         let settings = FrontendSettings {
             server: 1.into(),
-            max_frame: MUCH,
+            max_frame: LARGE_BYTES,
             limits: Default::default(),
             session_timeout_ms: TIMEOUT_MS..=TIMEOUT_MS,
             outstanding_limit: 1_000,
-            held_limit: MUCH,
-            unsent_limit: 64 * MUCH,
+            held_limit: LARGE_BYTES,
+            unsent_limit: 64 * LARGE_BYTES,
             sessionless_timeout_ms: TIMEOUT_MS.into(),
             auth: AuthSettings::default(),
             admission: gate(),
@@ -192,21 +198,21 @@ impl Desk {
         let frontend = |now| Frontend::new(id, settings, state, inbox, Arc::default(), now);
         let (worker, handle) =
             Worker::new(id, reached, to_reporter, (to_archive, channel().0), None, frontend).unwrap();
-        let room = Room { events: Events::with_capacity(EVENTS), scratch: vec![0; READ_BYTES] };
-        Desk { worker: Box::new(worker), handle, room, now: clock::now(), questions, archive }
+        let buffers = Buffers { events: Events::with_capacity(EVENTS), scratch: vec![0; READ_BYTES] };
+        Fixture { worker: Box::new(worker), handle, buffers, now: clock::now(), questions, archive }
     }
 
     /// One turn, which does not wait.
-    fn turn(&mut self) -> Next {
+    fn iterate(&mut self) -> Next {
         self.worker.has_messages = true;
-        self.worker.turn(&mut self.room, || self.now)
+        self.worker.iterate(&mut self.buffers, || self.now)
     }
 
     /// Takes turns until it would rest.
     fn settle(&mut self) {
         for _ in 0..1_000 {
-            self.turn();
-            if !self.worker.rest(self.now).is_zero() {
+            self.iterate();
+            if !self.worker.poll_timeout(self.now).is_zero() {
                 return;
             }
         }
@@ -221,7 +227,7 @@ impl Desk {
     /// Does what the log's thread does.
     fn write_log(&mut self) {
         self.worker.log.begin().unwrap().write();
-        self.worker.core.turn(None);
+        self.worker.core.run_inline(None);
     }
 
     /// Has what was sent carried out and answered.
@@ -231,13 +237,13 @@ impl Desk {
         self.settle();
     }
 
-    fn admit(&mut self, (arrival, client): (Arrival, Client)) -> Client {
+    fn admit(&mut self, (arrival, client): (AcceptedConnection, Client)) -> Client {
         self.handle.give(arrival);
         self.settle();
         client
     }
 
-    fn with_session(&mut self, connection: (Arrival, Client)) -> Client {
+    fn with_session(&mut self, connection: (AcceptedConnection, Client)) -> Client {
         let (mut client, mut bytes) = (self.admit(connection), Vec::new());
         ConnectRequest {
             protocol_version: 0,
@@ -257,12 +263,12 @@ impl Desk {
     /// Answers the four-letter word that was sent with so many bytes, which the worker has not seen yet.
     fn answer(&mut self, bytes: usize) {
         self.settle();
-        let Question { connection, .. } = self.questions.try_recv().expect("a word has come");
+        let FourLetterRequest { connection, .. } = self.questions.try_recv().expect("a word has come");
         self.handle.send(WorkerMessage::Answer(connection, vec![7; bytes]));
     }
 
     /// A client whose four-letter word has an answer of so many bytes.
-    fn answered(&mut self, connection: (Arrival, Client), bytes: usize) -> Client {
+    fn answered(&mut self, connection: (AcceptedConnection, Client), bytes: usize) -> Client {
         let mut client = self.admit(connection);
         client.send(b"ruok");
         self.answer(bytes);
@@ -270,7 +276,7 @@ impl Desk {
     }
 
     /// Lets a client read until nothing more comes.
-    fn pour(&mut self, client: &mut Client) -> Vec<u8> {
+    fn drain(&mut self, client: &mut Client) -> Vec<u8> {
         let mut all = Vec::new();
         loop {
             self.settle();
@@ -291,7 +297,7 @@ impl Desk {
 
     /// Whether it was woken since the last look.
     fn is_woken(&mut self) -> bool {
-        self.worker.poll.poll(&mut self.room.events, Some(Duration::ZERO)).unwrap();
-        self.room.events.iter().any(|event| event.token() == WAKE)
+        self.worker.poll.poll(&mut self.buffers.events, Some(Duration::ZERO)).unwrap();
+        self.buffers.events.iter().any(|event| event.token() == WAKE)
     }
 }

@@ -10,25 +10,25 @@ use super::*;
 
 #[test]
 fn a_crowd_of_new_connections_is_taken_over_in_several_turns() {
-    let mut desk = Desk::new();
-    let (arrivals, _clients): (Vec<_>, Vec<_>) = (0..=ACCEPTS_PER_TURN).map(|_| arrival()).unzip();
-    arrivals.into_iter().for_each(|arrival| desk.handle.give(arrival));
-    desk.turn();
-    assert_eq!(desk.worker.frontend.connection_ids().len(), ACCEPTS_PER_TURN);
-    assert!(!desk.worker.is_idle());
-    desk.turn();
-    assert_eq!(desk.connections(), ACCEPTS_PER_TURN + 1);
+    let mut fixture = Fixture::new();
+    let (arrivals, _clients): (Vec<_>, Vec<_>) = (0..=ACCEPTS_PER_ITERATION).map(|_| arrival()).unzip();
+    arrivals.into_iter().for_each(|arrival| fixture.handle.give(arrival));
+    fixture.iterate();
+    assert_eq!(fixture.worker.frontend.connection_ids().len(), ACCEPTS_PER_ITERATION);
+    assert!(!fixture.worker.is_idle());
+    fixture.iterate();
+    assert_eq!(fixture.connections(), ACCEPTS_PER_ITERATION + 1);
 }
 
 #[test]
 fn more_than_is_read_at_once_is_read_to_its_end_and_so_is_what_comes_later() {
     for connection in both() {
-        let mut desk = Desk::new();
-        let mut client = desk.with_session(connection);
+        let mut fixture = Fixture::new();
+        let mut client = fixture.with_session(connection);
         // The second one fills the room for a read exactly.
         for bytes in [2 * READ_BYTES + 100, READ_BYTES - 25, 0] {
             client.ask(&[Request::SetData { path: "/".into(), data: Some(&vec![7; bytes]), version: -1 }]);
-            desk.commit();
+            fixture.commit();
             assert_eq!(client.replies(), [0], "{bytes}");
         }
     }
@@ -36,13 +36,13 @@ fn more_than_is_read_at_once_is_read_to_its_end_and_so_is_what_comes_later() {
 
 #[test]
 fn a_long_answer_goes_out_in_parts_and_its_connection_has_one_in_each_turn() {
-    let mut desk = Desk::new();
-    let mut client = desk.answered(arrival(), MUCH);
-    for _ in 0..MUCH / FLUSH_BYTES {
+    let mut fixture = Fixture::new();
+    let mut client = fixture.answered(arrival(), LARGE_BYTES);
+    for _ in 0..LARGE_BYTES / FLUSH_BYTES {
         assert!(!client.has_ended);
-        desk.turn();
+        fixture.iterate();
         assert_eq!(client.take().len(), FLUSH_BYTES);
-        assert_eq!(desk.worker.flushes.is_empty(), client.has_ended);
+        assert_eq!(fixture.worker.flushes.is_empty(), client.has_ended);
     }
     assert!(client.has_ended);
 }
@@ -50,127 +50,127 @@ fn a_long_answer_goes_out_in_parts_and_its_connection_has_one_in_each_turn() {
 #[test]
 fn a_client_that_does_not_read_is_not_read_from_until_it_does() {
     for connection in both() {
-        let mut desk = Desk::new();
-        let mut client = desk.with_session(connection);
+        let mut fixture = Fixture::new();
+        let mut client = fixture.with_session(connection);
         client.ask(&[Request::SetData { path: "/".into(), data: Some(&[7; READ_BYTES]), version: -1 }]);
-        desk.commit();
+        fixture.commit();
         client.take();
         client.ask(&vec![read("/"); 32]);
-        desk.settle();
-        let received = |desk: &Desk| desk.worker.frontend.connection_facts(desk.now)[0].received;
-        let before = received(&desk);
+        fixture.settle();
+        let received = |fixture: &Fixture| fixture.worker.frontend.connection_facts(fixture.now)[0].received;
+        let before = received(&fixture);
         client.ask(&[read("/none")]);
-        desk.settle();
-        assert!(received(&desk) == before && desk.worker.sockets[0].as_ref().unwrap().readable);
-        let replies = errors(&desk.pour(&mut client));
+        fixture.settle();
+        assert!(received(&fixture) == before && fixture.worker.sockets[0].as_ref().unwrap().readable);
+        let replies = errors(&fixture.drain(&mut client));
         assert_eq!(replies, [&[0; 32][..], &[ErrorCode::NoNode as i32]].concat());
     }
 }
 
 #[test]
 fn who_has_just_asked_is_answered_at_once_and_who_is_at_work_before_a_crowd() {
-    let mut desk = Desk::new();
-    let mut crowd: Vec<_> = (0..40).map(|_| desk.with_session(arrival())).collect();
-    let mut busy = desk.with_session(arrival());
+    let mut fixture = Fixture::new();
+    let mut idle_clients: Vec<_> = (0..40).map(|_| fixture.with_session(arrival())).collect();
+    let mut busy = fixture.with_session(arrival());
     let watch = [Request::Exists { path: "/".into(), watch: true }];
-    desk.pass(2_000);
+    fixture.pass(2_000);
     for _ in 0..2 {
         busy.ask(&watch);
-        desk.turn();
+        fixture.iterate();
         assert_eq!(busy.replies(), [0]);
     }
-    let served = |crowd: &mut [Client]| crowd.iter_mut().flat_map(Client::replies).count();
-    crowd.iter_mut().for_each(|client| client.ask(&watch));
+    let served = |idle_clients: &mut [Client]| idle_clients.iter_mut().flat_map(Client::replies).count();
+    idle_clients.iter_mut().for_each(|client| client.ask(&watch));
     busy.ask(&watch);
-    desk.turn();
-    let first = served(&mut crowd);
-    assert!(busy.replies() == [0] && first < crowd.len(), "{first}");
-    desk.settle();
-    assert_eq!(first + served(&mut crowd), crowd.len());
+    fixture.iterate();
+    let first = served(&mut idle_clients);
+    assert!(busy.replies() == [0] && first < idle_clients.len(), "{first}");
+    fixture.settle();
+    assert_eq!(first + served(&mut idle_clients), idle_clients.len());
 
-    desk.pass(2_000);
+    fixture.pass(2_000);
     busy.ask(&[write()]);
-    desk.settle();
-    desk.write_log();
-    desk.turn();
-    let first = served(&mut crowd);
-    assert!(busy.replies() == [0, 0] && first < crowd.len(), "{first}");
-    desk.settle();
-    assert_eq!(first + served(&mut crowd), crowd.len(), "each has its event");
+    fixture.settle();
+    fixture.write_log();
+    fixture.iterate();
+    let first = served(&mut idle_clients);
+    assert!(busy.replies() == [0, 0] && first < idle_clients.len(), "{first}");
+    fixture.settle();
+    assert_eq!(first + served(&mut idle_clients), idle_clients.len(), "each has its event");
 }
 
 #[test]
 fn clients_count_as_heard_through_the_beginning_of_a_poll_that_has_found_them_all() {
-    let mut desk = Desk::new();
+    let mut fixture = Fixture::new();
     let (core, events) = CoreSender::new();
-    let mut clients = [(); 3].map(|()| desk.admit(arrival()));
-    (desk.worker.core, desk.room.events) = (core, Events::with_capacity(2));
+    let mut clients = [(); 3].map(|()| fixture.admit(arrival()));
+    (fixture.worker.core, fixture.buffers.events) = (core, Events::with_capacity(2));
     clients.iter_mut().for_each(|client| client.send(b"r"));
     // The first poll has no room for the third socket.
     for (began, heard_through) in [(1_000, 0), (2_000, 2_000)] {
-        let time = Cell::new(desk.now + began);
-        desk.worker.turn(&mut desk.room, || time.replace(time.get() + 50));
+        let time = Cell::new(fixture.now + began);
+        fixture.worker.iterate(&mut fixture.buffers, || time.replace(time.get() + 50));
         let Ok(CoreEvent::Frontend(requests)) = events.try_recv() else { panic!("it is time for a report") };
-        assert_eq!(requests.heard_through, desk.now + heard_through);
+        assert_eq!(requests.heard_through, fixture.now + heard_through);
     }
 }
 
 #[test]
 fn the_super_users_read_of_a_snapshot_goes_to_the_archive_and_its_answer_comes_back() {
-    let (mut desk, (mut arrival, client)) = (Desk::new(), arrival());
+    let (mut fixture, (mut arrival, client)) = (Fixture::new(), arrival());
     arrival.identities = vec![AuthId::new("super", "")];
-    let mut client = desk.with_session((arrival, client));
+    let mut client = fixture.with_session((arrival, client));
     client.ask(&[read("/zookeeper/ostler/snapshots/new")]);
-    desk.settle();
-    let Ok(ArchiveEvent::Asked(Asker::Client { connection, .. }, SnapshotRead::New)) =
-        desk.archive.try_recv()
+    fixture.settle();
+    let Ok(DownloadEvent::Asked(SnapshotRequester::Client { connection, .. }, SnapshotRead::New)) =
+        fixture.archive.try_recv()
     else {
         panic!("the archive is asked")
     };
-    desk.handle.send(WorkerMessage::Snapshot(connection, Err(ErrorCode::ThrottledOp)));
-    assert!(desk.is_woken());
-    desk.settle();
+    fixture.handle.send(WorkerMessage::Snapshot(connection, Err(ErrorCode::ThrottledOp)));
+    assert!(fixture.is_woken());
+    fixture.settle();
     assert_eq!(client.replies(), [ErrorCode::ThrottledOp as i32]);
 }
 
 #[test]
 fn it_tells_who_speaks_tls_and_resets_the_counters_of_its_connections() {
-    let mut desk = Desk::new();
+    let mut fixture = Fixture::new();
     let ((mut secure, client), peer) = (encrypted(|_| {}), SocketAddr::from(([127, 0, 0, 1], 8)));
     secure.peer = peer;
-    let _clients = [desk.with_session(arrival()), desk.admit((secure, client))];
+    let _clients = [fixture.with_session(arrival()), fixture.admit((secure, client))];
     let ((tell, peers), (reply, replies)) = (sync_channel(1), sync_channel(2));
-    desk.handle.send(WorkerMessage::Encrypted(tell));
-    desk.handle.send(WorkerMessage::ResetConnections(reply.clone()));
-    desk.handle.send(WorkerMessage::Pulse(reply));
-    desk.turn();
+    fixture.handle.send(WorkerMessage::Encrypted(tell));
+    fixture.handle.send(WorkerMessage::ResetConnections(reply.clone()));
+    fixture.handle.send(WorkerMessage::Pulse(reply));
+    fixture.iterate();
     assert_eq!((peers.try_recv(), replies.try_iter().count()), (Ok(vec![peer]), 2));
-    assert_eq!(desk.worker.frontend.connection_facts(desk.now)[0].received, 0);
+    assert_eq!(fixture.worker.frontend.connection_facts(fixture.now)[0].received, 0);
 }
 
 #[test]
 fn what_has_come_with_the_end_of_a_handshake_counts_as_read() {
-    let mut desk = Desk::new();
-    let mut client = desk.admit(encrypted(|client| client.send(b"ruok")));
+    let mut fixture = Fixture::new();
+    let mut client = fixture.admit(encrypted(|client| client.send(b"ruok")));
     assert!(
-        !desk.worker.sockets[0].as_ref().unwrap().encryption.as_ref().unwrap().has_unsent(),
+        !fixture.worker.sockets[0].as_ref().unwrap().encryption.as_ref().unwrap().has_unsent(),
         "its tickets"
     );
-    desk.answer(4);
-    assert_eq!(desk.pour(&mut client), [7; 4]);
+    fixture.answer(4);
+    assert_eq!(fixture.drain(&mut client), [7; 4]);
     drop(client);
-    let _silent = desk.admit(encrypted(|client| {
+    let _silent = fixture.admit(encrypted(|client| {
         client.tls.as_mut().unwrap().send_close_notify();
         client.send(b"");
     }));
-    assert_eq!(desk.connections(), 0);
+    assert_eq!(fixture.connections(), 0);
 }
 
 #[test]
 fn a_write_that_a_quota_refuses_is_logged_and_counted_but_not_when_it_is_replayed() {
     let (log, server) = (Log::start(), Server::serving());
-    let (stats, disk, mut desk) = (server.stats(), server.log_disk.clone(), Desk::of(server));
-    let mut client = desk.with_session(arrival());
+    let (stats, disk, mut fixture) = (server.stats(), server.log_disk.clone(), Fixture::of(server));
+    let mut client = fixture.with_session(arrival());
     let create = |(path, data): (&'static str, &'static str)| {
         let acl =
             vec![AclEntry { perms: Perms::ALL, scheme: Some("world".into()), id: Some("anyone".into()) }];
@@ -185,7 +185,7 @@ fn a_write_that_a_quota_refuses_is_logged_and_counted_but_not_when_it_is_replaye
         ("/q/a", ""),
     ];
     client.ask(&znodes.map(create));
-    desk.commit();
+    fixture.commit();
     assert_eq!(client.replies(), [0, 0, 0, 0, ErrorCode::QuotaExceeded as i32]);
     assert_eq!((log.count("a write went over a quota"), stats.counts().quota_errors["q"]), (1, 1));
     let again = Server::replaying(&disk);
@@ -195,19 +195,19 @@ fn a_write_that_a_quota_refuses_is_logged_and_counted_but_not_when_it_is_replaye
 
 #[test]
 fn it_describes_its_connections_watches_and_paths() {
-    fn ask<T>(desk: &mut Desk, message: impl FnOnce(SyncSender<T>) -> WorkerMessage) -> T {
+    fn ask<T>(fixture: &mut Fixture, message: impl FnOnce(SyncSender<T>) -> WorkerMessage) -> T {
         let (reply, replies) = sync_channel(1);
-        desk.handle.send(message(reply));
-        desk.turn();
+        fixture.handle.send(message(reply));
+        fixture.iterate();
         replies.try_recv().unwrap()
     }
-    let desk = &mut Desk::new();
-    let mut client = desk.with_session(arrival());
+    let fixture = &mut Fixture::new();
+    let mut client = fixture.with_session(arrival());
     client.ask(&[Request::Exists { path: "/".into(), watch: true }]);
-    desk.settle();
-    assert_eq!(ask(desk, WorkerMessage::Connections).len(), 1);
-    assert_eq!(ask(desk, WorkerMessage::Watches).len(), 1);
-    assert_eq!(ask(desk, |reply| WorkerMessage::WatchersOf("/".into(), reply)).len(), 1);
-    assert_eq!(ask(desk, |reply| WorkerMessage::WatchedMost(0, 1, reply)).0, [("/".to_owned(), 1)]);
-    assert!(ask(desk, WorkerMessage::Paths).iter().all(|facts| &*facts.path == "/"));
+    fixture.settle();
+    assert_eq!(ask(fixture, WorkerMessage::Connections).len(), 1);
+    assert_eq!(ask(fixture, WorkerMessage::Watches).len(), 1);
+    assert_eq!(ask(fixture, |reply| WorkerMessage::WatchersOf("/".into(), reply)).len(), 1);
+    assert_eq!(ask(fixture, |reply| WorkerMessage::WatchedMost(0, 1, reply)).0, [("/".to_owned(), 1)]);
+    assert!(ask(fixture, WorkerMessage::Paths).iter().all(|facts| &*facts.path == "/"));
 }

@@ -25,10 +25,10 @@ fn a_session_is_counted_as_ended_by_the_leader_and_as_expired_by_the_server_that
     let mut ensemble = Ensemble::serving();
     ensemble.servers.iter_mut().for_each(Server::tick);
     for cause in [EndCause::Killed, EndCause::Expired, EndCause::Expired] {
-        ensemble.servers[1].put(new_session());
+        ensemble.servers[1].enqueue(new_session());
         ensemble.until("the session", |servers| servers.iter().all(|server| server.sessions().len() == 1));
         let requests = end(ensemble.servers[1].sessions()[0], cause);
-        ensemble.servers[0].put(CoreEvent::Frontend(requests));
+        ensemble.servers[0].enqueue(CoreEvent::Frontend(requests));
         ensemble.until("its end", |servers| servers.iter().all(|server| server.sessions().is_empty()));
     }
     for (server, (ended, expired)) in ensemble.servers.iter().zip([(2, 0u64), (0, 2), (0, 0)]) {
@@ -60,8 +60,8 @@ fn a_leader_that_stops_does_not_wait_long_for_silent_servers_and_not_at_all_with
         assert_eq!(done.try_recv().is_ok(), is_done);
     }
     let done = hand_over(leader, now + NEVER);
-    leader.put(down(2));
-    leader.hear(down(3));
+    leader.enqueue(down(2));
+    leader.deliver(down(3));
     assert!(done.try_recv().is_ok() && leader.status().is_leader);
 }
 
@@ -81,8 +81,8 @@ fn writes_do_not_take_a_new_link_before_the_core_knows_of_it_and_are_passed_on_w
     let mut ensemble = Ensemble::serving();
     let follower = &mut ensemble.servers[1];
     let link = follower.core.links[&node(1)];
-    follower.hear(link_to_leader(u64::MAX, Standing::Member));
-    follower.hear(new_session());
+    follower.deliver(link_to_leader(u64::MAX, Standing::Member));
+    follower.deliver(new_session());
     // Frames arrive in the order in which they were sent.
     let (peers, _) = follower.core.peers.as_ref().unwrap();
     peers.send(node(1).0, vec![PeerFrame::Memory { is_short: true }.encode()], Delivery::MayDrop);
@@ -90,8 +90,8 @@ fn writes_do_not_take_a_new_link_before_the_core_knows_of_it_and_are_passed_on_w
     let leader = ensemble.servers[0].status();
     assert!(leader.last == leader.applied && ensemble.servers[0].sessions().is_empty());
 
-    ensemble.servers[1].put(down(1));
-    ensemble.servers[1].put(link_to_leader(link, Standing::Member));
+    ensemble.servers[1].enqueue(down(1));
+    ensemble.servers[1].enqueue(link_to_leader(link, Standing::Member));
     ensemble.until("the session", |servers| servers[1].sessions().len() == 1);
 }
 
@@ -119,21 +119,21 @@ fn the_tree_grows_nowhere_while_one_voter_is_short_of_memory() {
 fn whom_a_server_dials_follows_the_membership_and_who_has_called() {
     let mut ensemble = Ensemble::serving();
     let (follower, caller) = (&mut ensemble.servers[1], TcpListener::bind("127.0.0.1:0").unwrap());
-    let (_, roster) = follower.core.peers.clone().unwrap();
+    let (_, address_book) = follower.core.peers.clone().unwrap();
     let dials = |follower: &mut Server, servers: &[u8]| {
         follower.tick();
-        assert_eq!(roster.dialed(), Vec::from_iter(servers.iter().map(|&id| ServerId::from(id))));
+        assert_eq!(address_book.dialed(), Vec::from_iter(servers.iter().map(|&id| ServerId::from(id))));
     };
-    roster.met(&hello(4, &format!("self={}:9", caller.local_addr().unwrap())));
+    address_book.met(&hello(4, &format!("self={}:9", caller.local_addr().unwrap())));
     dials(follower, &[1, 3, 4]);
-    follower.put(CoreEvent::Peer(PeerEvent::Gone { server_id: 4.into(), node_id: node(4).0 }));
+    follower.enqueue(CoreEvent::Peer(PeerEvent::Gone { server_id: 4.into(), node_id: node(4).0 }));
     dials(follower, &[1, 3]);
 
-    let [smaller, other] = [[1, 2], [2, 3]].map(|servers| follower.founded_by(&servers));
+    let [smaller, other] = [[1, 2], [2, 3]].map(|servers| follower.bootstrapped_by(&servers));
     *follower.core.state.write() = smaller;
     dials(follower, &[1]);
     // Neither the version nor the number of members tells this one from the last.
     *follower.core.state.write() = other;
-    follower.core.tell(News::Installed { index: LogIndex(1) });
+    follower.core.handle_news(News::Installed { index: LogIndex(1) });
     dials(follower, &[3]);
 }

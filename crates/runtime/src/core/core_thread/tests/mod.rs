@@ -1,9 +1,9 @@
 //! Cores whose turns, ticks, log and snapshots are in the hands of the test. Those of an ensemble talk over sockets on loopback.
 
-mod alone;
-mod ends;
 mod ensemble;
+mod fatal_errors;
 mod snapshots;
+mod standalone;
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -31,7 +31,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::combiner::CoreSender;
 use crate::core::peer_addresses::tests::config_of;
-use crate::disk::log_writer::{LogSharer, LogWriter};
+use crate::disk::log_writer::{InlineLogWriter, LogWriter};
 use crate::disk::session_records::SessionRecords;
 use crate::disk::snapshots::SnapshotWriter;
 
@@ -48,13 +48,13 @@ pub(crate) struct Server {
     pub(crate) log_writer: Option<LogWriter>,
     pub(crate) serving: Receiver<()>,
     /// Who takes the turns when it is [left to itself](Server::settle).
-    by: By,
+    by: RunBy,
     identity: Identity,
     config: ServerConfig,
     pub(crate) log_disk: SimDisk,
     snapshot_disk: SimDisk,
     jobs: Receiver<SnapshotJob>,
-    archive: Receiver<ArchiveEvent>,
+    archive: Receiver<DownloadEvent>,
     /// Of frontend 0.
     inbox: Arc<Inbox>,
     /// Of its two workers.
@@ -66,7 +66,7 @@ pub(crate) struct Server {
 struct Ensemble {
     servers: Vec<Server>,
     /// Rings when one of them has heard something.
-    bell: Receiver<()>,
+    wakeups: Receiver<()>,
 }
 
 fn node(server: u8) -> NodeId {
@@ -137,7 +137,7 @@ impl Server {
         state: State,
         voters: Vec<NodeId>,
         channel: (CoreSender, Receiver<CoreEvent>),
-        peers: Option<(Arc<Peers>, Arc<Roster>)>,
+        peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     ) -> Server {
         Server::on(SimDisk::new(1), id, state, voters, channel, peers)
     }
@@ -148,7 +148,7 @@ impl Server {
         state: State,
         voters: Vec<NodeId>,
         (sender, events): (CoreSender, Receiver<CoreEvent>),
-        peers: Option<(Arc<Peers>, Arc<Roster>)>,
+        peers: Option<(Arc<Peers>, Arc<PeerAddressBook>)>,
     ) -> Server {
         let data_dir = tempfile::tempdir().unwrap();
         let overrides = Overrides { data_dir: Some(data_dir.path().to_owned()), ..Overrides::default() };
@@ -166,15 +166,15 @@ impl Server {
         let data = dir.recover(ExpectIdentity::OrCreate(identity), options).unwrap();
         let Recovered { log, log_tail, snapshots, .. } =
             Recovered::read(dir, data, 7, &mut |_, _| ()).unwrap();
-        let gate = Arc::new(Gate::new(&config.listen, None, 0));
+        let gate = Arc::new(ResourceLimits::new(&config.listen, None, 0));
         let links = peers.as_ref().map(|(peers, _)| peers.clone());
         let budget = crate::disk::disk_budget::tests::budget(&log, snapshots);
         let (log_writer, log) =
             LogWriter::new(log, budget, sender.clone(), links, gate.clone(), Arc::default(), FAILED);
 
         let (state, store): (SharedState, _) = (Arc::new(state.into()), store_on(&snapshot_disk));
-        if let Some((peers, roster)) = &peers {
-            roster.set_state(state.clone());
+        if let Some((peers, address_book)) = &peers {
+            address_book.set_state(state.clone());
             peers.serve_snapshots(store.clone());
         }
         let recorder =
@@ -235,7 +235,7 @@ impl Server {
             sender,
             log_writer: Some(log_writer),
             serving,
-            by: By::ItsThread,
+            by: RunBy::OwnThread,
             identity,
             config,
             log_disk,
@@ -249,27 +249,27 @@ impl Server {
     }
 
     /// Leaves its turns to visitors. Returns what the worker of frontend 0 needs.
-    pub(crate) fn for_a_worker(self) -> ((CoreSender, LogSharer), SharedState, Arc<Inbox>) {
+    pub(crate) fn for_a_worker(self) -> ((CoreSender, InlineLogWriter), SharedState, Arc<Inbox>) {
         let (log, state) = (self.core.log.sharer(), self.core.state.clone());
-        self.sender.seat(self.core);
+        self.sender.install_core(self.core);
         ((self.sender, log), state, self.inbox)
     }
 
-    fn put(&self, event: CoreEvent) {
-        self.sender.put(event).unwrap();
+    fn enqueue(&self, event: CoreEvent) {
+        self.sender.enqueue(event).unwrap();
     }
 
     /// One turn of its own thread, after this event.
-    pub(crate) fn hear(&mut self, event: CoreEvent) {
-        self.put(event);
-        self.core.turn(By::ItsThread);
+    pub(crate) fn deliver(&mut self, event: CoreEvent) {
+        self.enqueue(event);
+        self.core.iterate(RunBy::OwnThread);
     }
 
     /// A turn in which it is time for a tick.
     fn tick(&mut self) {
-        self.core.turns = CoreTurns::new(0, 0);
-        self.core.turn(self.by);
-        self.core.turns = CoreTurns::new(NEVER, clock::now());
+        self.core.schedule = CoreTurns::new(0, 0);
+        self.core.iterate(self.by);
+        self.core.schedule = CoreTurns::new(NEVER, clock::now());
     }
 
     pub(crate) fn write_log(&self) {
@@ -280,7 +280,7 @@ impl Server {
     fn settle(&mut self) {
         loop {
             self.write_log();
-            if !self.core.turn(self.by).has_rounds {
+            if !self.core.iterate(self.by).has_rounds {
                 return;
             }
         }
@@ -307,7 +307,7 @@ impl Server {
     }
 
     /// The state of a cluster that was founded just now by these of its members.
-    fn founded_by(&self, servers: &[u8]) -> State {
+    fn bootstrapped_by(&self, servers: &[u8]) -> State {
         let state = self.core.state.read();
         let member = |&id: &u8| (id.into(), state.membership().members[&Slot(id)].clone());
         ostler_node::founded(servers.iter().map(member).collect(), 7, 1)
@@ -319,43 +319,43 @@ impl Server {
 }
 
 impl Ensemble {
-    /// Three voters, of which the first leads. Those after the first `founders` have joined, and have no data yet.
-    fn new(founders: u8) -> Ensemble {
+    /// Three voters, of which the first leads. Those after the first `bootstrapping` have joined, and have no data yet.
+    fn new(bootstrapping: u8) -> Ensemble {
         let listeners = [1, 2, 3].map(|id: u8| (id, TcpListener::bind("127.0.0.1:0").unwrap()));
         let lines = listeners.each_ref().map(|(_, listener)| format!("{}:9", listener.local_addr().unwrap()));
         let member = |(id, line): (u8, &String)| {
             (id.into(), Member { node: Some(node(id)), spec: ServerSpec::parse(line).unwrap() })
         };
         let members: BTreeMap<ServerId, Member> = (1..=3).zip(&lines).map(member).collect();
-        let ((ring, bell), links) = (channel(), Arc::new(AtomicUsize::new(0)));
+        let ((wake, wakeups), links) = (channel(), Arc::new(AtomicUsize::new(0)));
         let start = |(id, listener): (u8, TcpListener)| {
             let (sender, events) = CoreSender::new();
-            let (to_core, ring, links) = (sender.clone(), ring.clone(), links.clone());
+            let (to_core, wake, links) = (sender.clone(), wake.clone(), links.clone());
             let on_event = move |event| {
                 let is_up = matches!(event, PeerEvent::Up { .. });
                 // The test may be over.
-                let _ = to_core.put(CoreEvent::Peer(event));
+                let _ = to_core.enqueue(CoreEvent::Peer(event));
                 links.fetch_add(is_up.into(), Ordering::SeqCst);
-                let _ = ring.send(());
+                let _ = wake.send(());
             };
-            let roster = Arc::new(Roster::new(config_of(id, &lines)));
+            let address_book = Arc::new(PeerAddressBook::new(config_of(id, &lines)));
             let myself = Myself { cluster_id: Some(CLUSTER), ..hello(id, "").from };
             let peers =
-                Peers::start(PeerSettings::default(), vec![listener], myself, roster.clone(), on_event);
-            let (state, voters) = if id <= founders {
+                Peers::start(PeerSettings::default(), vec![listener], myself, address_book.clone(), on_event);
+            let (state, voters) = if id <= bootstrapping {
                 (ostler_node::founded(members.clone(), 7, 1), (1..=3).map(node).collect())
             } else {
                 (State::new(), Vec::new())
             };
-            Server::new(id, state, voters, (sender, events), Some((Arc::new(peers.unwrap()), roster)))
+            Server::new(id, state, voters, (sender, events), Some((Arc::new(peers.unwrap()), address_book)))
         };
-        let mut ensemble = Ensemble { servers: listeners.map(start).into(), bell };
+        let mut ensemble = Ensemble { servers: listeners.map(start).into(), wakeups };
         // The only request for votes must find the links up.
-        for (peers, roster) in ensemble.servers.iter().flat_map(|server| &server.core.peers) {
-            roster.tell(peers);
+        for (peers, address_book) in ensemble.servers.iter().flat_map(|server| &server.core.peers) {
+            address_book.update_peers(peers);
         }
         while links.load(Ordering::SeqCst) < 6 {
-            ensemble.bell.recv_timeout(FAILED).unwrap();
+            ensemble.wakeups.recv_timeout(FAILED).unwrap();
         }
         ensemble.until("a leader", |servers| servers[0].core.core.is_serving());
         ensemble
@@ -372,13 +372,13 @@ impl Ensemble {
     fn until(&mut self, what: &str, mut holds: impl FnMut(&[Server]) -> bool) {
         let since = Instant::now();
         loop {
-            self.bell.try_iter().for_each(drop);
+            self.wakeups.try_iter().for_each(drop);
             self.servers.iter_mut().for_each(Server::settle);
             if holds(&self.servers) {
                 return;
             }
             assert!(since.elapsed() < FAILED, "waited for {what}");
-            if self.bell.recv_timeout(Duration::from_millis(20)).is_err() {
+            if self.wakeups.recv_timeout(Duration::from_millis(20)).is_err() {
                 self.servers.iter_mut().for_each(Server::tick);
             }
         }

@@ -6,16 +6,21 @@ use super::*;
 
 /// A client of this frontend wants a snapshot.
 fn save(frontend: u16) -> CoreEvent {
-    CoreEvent::SaveSnapshot(Asker::Client { frontend: FrontendId(frontend), connection: CONNECTION })
+    CoreEvent::SaveSnapshot(SnapshotRequester::Client {
+        frontend: FrontendId(frontend),
+        connection: CONNECTION,
+    })
 }
 
 /// The frontends whose clients were answered, and with which snapshot.
 fn answered(server: &Server) -> Vec<(u16, Option<LogIndex>)> {
     let mut answers = Vec::new();
     for event in server.archive.try_iter() {
-        let ArchiveEvent::Written(askers, index) = event else { panic!("the core asks nothing") };
-        for asker in askers {
-            let Asker::Client { frontend, .. } = asker else { panic!("no operator has asked") };
+        let DownloadEvent::Written(requesters, index) = event else { panic!("the core asks nothing") };
+        for requester in requesters {
+            let SnapshotRequester::Client { frontend, .. } = requester else {
+                panic!("no operator has asked")
+            };
             answers.push((frontend.0, index));
         }
     }
@@ -32,7 +37,7 @@ fn with_an_offer() -> Ensemble {
 
 /// Waits until the third server begins to fetch a snapshot.
 fn begin_to_fetch(ensemble: &mut Ensemble) {
-    assert!(matches!(ensemble.job(2), SnapshotJob::MakeRoom(1..)));
+    assert!(matches!(ensemble.job(2), SnapshotJob::FreeSpace(1..)));
 }
 
 /// Does the jobs of the third server until it has the leader's state in the place of its own.
@@ -49,12 +54,12 @@ fn install(ensemble: &mut Ensemble) {
 #[test]
 fn who_asks_for_a_snapshot_gets_one_that_has_everything_from_before_he_asked() {
     let mut server = Server::serving();
-    server.hear(save(1));
+    server.deliver(save(1));
     let (first, early) = (server.jobs.try_recv().unwrap(), server.status().applied);
-    server.put(new_session());
+    server.enqueue(new_session());
     server.settle();
-    server.hear(save(2));
-    server.hear(save(3));
+    server.deliver(save(2));
+    server.deliver(save(3));
     let late = server.status().applied;
     assert!(early < late && server.jobs.try_recv().is_err(), "one is written at a time");
     assert_eq!(answered(&server), []);
@@ -74,12 +79,12 @@ fn who_asks_for_a_snapshot_gets_one_that_has_everything_from_before_he_asked() {
 #[test]
 fn a_snapshot_that_has_failed_is_told_to_who_asked_and_can_be_tried_again() {
     let mut server = Server::serving();
-    server.hear(save(1));
+    server.deliver(save(1));
     server.snapshot_disk.fail_from(0, Fault::Eio);
     server.work(server.jobs.try_recv().unwrap());
     server.settle();
     assert_eq!(answered(&server), [(1, None)]);
-    server.hear(CoreEvent::SnapshotWanted);
+    server.deliver(CoreEvent::RetrySnapshot);
     // After the pause.
     server.core.advance(clock::now() + 2_000);
     assert!(matches!(server.jobs.try_recv(), Ok(SnapshotJob::Write(_))));
@@ -88,11 +93,11 @@ fn a_snapshot_that_has_failed_is_told_to_who_asked_and_can_be_tried_again() {
 #[test]
 fn an_empty_server_gets_the_leaders_snapshot_and_no_visitor_makes_the_file() {
     let mut ensemble = with_an_offer();
-    ensemble.servers[2].by = By::Visitor(None);
-    ensemble.until("the offer", |servers| !servers[2].core.later.is_empty());
+    ensemble.servers[2].by = RunBy::Inline(None);
+    ensemble.until("the offer", |servers| !servers[2].core.deferred.is_empty());
     let third = &mut ensemble.servers[2];
-    assert_eq!((third.jobs.try_iter().count(), third.core.next_turn()), (0, 0));
-    third.by = By::ItsThread;
+    assert_eq!((third.jobs.try_iter().count(), third.core.next_iteration()), (0, 0));
+    third.by = RunBy::OwnThread;
     begin_to_fetch(&mut ensemble);
     install(&mut ensemble);
 }

@@ -9,26 +9,31 @@ use ostler_types::ServerId;
 use crate::stats::Mode;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Duty {
+pub(super) enum WriterRole {
     /// It is this server's turn.
-    Mine,
+    Writer,
     /// It is another one's. This server writes if that one does not.
-    Theirs,
+    Standby,
     /// This server is out of touch, and what it knows may be old.
-    Nobodys,
+    Inactive,
 }
 
 /// For the server `me`, which sees a leader and has links to some others.
-pub(super) fn judge(mode: Option<Mode>, me: ServerId, leader: Option<ServerId>, linked: &[ServerId]) -> Duty {
+pub(super) fn decide(
+    mode: Option<Mode>,
+    me: ServerId,
+    leader: Option<ServerId>,
+    linked: &[ServerId],
+) -> WriterRole {
     let is_mine = match mode {
-        None | Some(Mode::ReadOnly) => return Duty::Nobodys,
+        None | Some(Mode::ReadOnly) => return WriterRole::Inactive,
         Some(Mode::Standalone) => true,
         Some(Mode::Leader) => linked.is_empty(),
         Some(Mode::Follower | Mode::Observer) => {
             !linked.iter().any(|&other| other < me && Some(other) != leader)
         }
     };
-    if is_mine { Duty::Mine } else { Duty::Theirs }
+    if is_mine { WriterRole::Writer } else { WriterRole::Standby }
 }
 
 #[cfg(test)]
@@ -46,15 +51,19 @@ mod tests {
                     .filter(|other| up.contains(&other.get()) && other.get() != *me)
                     .collect();
                 let mode = if *me == leader { Mode::Leader } else { Mode::Follower };
-                judge(Some(mode), id(*me), Some(id(leader)), &linked) == Duty::Mine
+                decide(Some(mode), id(*me), Some(id(leader)), &linked) == WriterRole::Writer
             };
             up.iter().copied().filter(judged).collect::<Vec<i64>>()
         };
         assert_eq!(writers(1, &[1, 2, 3]), [2]);
         assert_eq!(writers(2, &[1, 2, 3]), [1]);
         assert_eq!(writers(3, &[2, 3]), [2]);
-        assert_eq!(judge(Some(Mode::Leader), id(1), Some(id(1)), &[]), Duty::Mine, "with nobody else");
-        assert_eq!(judge(Some(Mode::Standalone), id(1), None, &[]), Duty::Mine);
-        assert_eq!(judge(None, id(1), None, &servers), Duty::Nobodys);
+        assert_eq!(
+            decide(Some(Mode::Leader), id(1), Some(id(1)), &[]),
+            WriterRole::Writer,
+            "with nobody else"
+        );
+        assert_eq!(decide(Some(Mode::Standalone), id(1), None, &[]), WriterRole::Writer);
+        assert_eq!(decide(None, id(1), None, &servers), WriterRole::Inactive);
     }
 }

@@ -2,11 +2,11 @@
 
 use ostler_tree::footprint;
 
-use super::bounds::Room;
+use super::bounds::MemoryUsage;
 
 /// How much memory there is for a larger tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Supply {
+pub enum MemoryPressure {
     #[default]
     Enough,
     /// People should know.
@@ -20,8 +20,8 @@ pub enum Supply {
 /// Deletes return little memory to the system: the allocator keeps it for the next znodes. So the tree may grow back to its largest
 /// size although the process is inside the reserve.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
-    supply: Supply,
+pub(super) struct PressureDetector {
+    supply: MemoryPressure,
     /// The largest size of the tree since memory was last plentiful.
     peak: u64,
     /// The size of the tree when memory became short.
@@ -34,18 +34,18 @@ pub(crate) fn tree_bytes(znodes: u64, data_bytes: u64) -> u64 {
     znodes * footprint::ZNODE + data_bytes
 }
 
-impl Judge {
+impl PressureDetector {
     /// `tree` returns the size of the tree; it is not called while memory is plentiful.
-    pub(super) fn judge(&mut self, room: &Room, tree: impl FnOnce() -> u64) -> Supply {
+    pub(super) fn update(&mut self, room: &MemoryUsage, tree: impl FnOnce() -> u64) -> MemoryPressure {
         let (left, reserve) = (room.left(), room.reserve());
-        let enough = if self.supply > Supply::Enough { reserve * 5 / 2 } else { reserve * 2 };
+        let enough = if self.supply > MemoryPressure::Enough { reserve * 5 / 2 } else { reserve * 2 };
         if left >= reserve * 3 {
-            *self = Judge::default();
+            *self = PressureDetector::default();
             return self.supply;
         }
         let tree = tree();
         self.peak = self.peak.max(tree);
-        let was_short = self.supply == Supply::Short;
+        let was_short = self.supply == MemoryPressure::Short;
         // Leaving a shortage takes more than avoiding one.
         let is_short = if was_short {
             left < reserve * 5 / 8 || left < reserve * 3 / 2 && tree + reserve / 16 >= self.peak
@@ -57,9 +57,9 @@ impl Judge {
         }
         self.is_overdrawn = left < reserve / 2 && tree > self.short_at + reserve / 4;
         self.supply = match left {
-            _ if is_short => Supply::Short,
-            left if left < enough => Supply::Low,
-            _ => Supply::Enough,
+            _ if is_short => MemoryPressure::Short,
+            left if left < enough => MemoryPressure::Low,
+            _ => MemoryPressure::Enough,
         };
         self.supply
     }
@@ -74,73 +74,84 @@ impl Judge {
 
 #[cfg(test)]
 mod tests {
-    use super::super::bounds::Whose;
+    use super::super::bounds::LimitSource;
     use super::*;
 
     const MIB: u64 = 1 << 20;
 
     /// With 100 MiB the reserve is 12.5.
-    fn judge(judge: &mut Judge, used_mib: u64, tree_mib: u64) -> Supply {
-        let room = Room { limit: 100 * MIB, used: used_mib * MIB, whose: Whose::Container };
-        judge.judge(&room, || tree_mib * MIB)
+    fn pressure(detector: &mut PressureDetector, used_mib: u64, tree_mib: u64) -> MemoryPressure {
+        let room = MemoryUsage { limit: 100 * MIB, used: used_mib * MIB, whose: LimitSource::Container };
+        detector.update(&room, || tree_mib * MIB)
     }
 
     #[test]
     fn people_hear_early_and_growth_ends_before_the_limit() {
-        let mut all = Judge::default();
+        let mut all = PressureDetector::default();
         let supplies = [(20, 10), (74, 50), (76, 51), (80, 55), (87, 60), (88, 61)]
-            .map(|(used, tree)| judge(&mut all, used, tree));
+            .map(|(used, tree)| pressure(&mut all, used, tree));
         assert_eq!(
             supplies,
-            [Supply::Enough, Supply::Enough, Supply::Low, Supply::Low, Supply::Low, Supply::Short]
+            [
+                MemoryPressure::Enough,
+                MemoryPressure::Enough,
+                MemoryPressure::Low,
+                MemoryPressure::Low,
+                MemoryPressure::Low,
+                MemoryPressure::Short
+            ]
         );
     }
 
     #[test]
     fn a_decision_at_the_limit_stays() {
-        let mut all = Judge::default();
-        assert_eq!(judge(&mut all, 88, 61), Supply::Short);
+        let mut all = PressureDetector::default();
+        assert_eq!(pressure(&mut all, 88, 61), MemoryPressure::Short);
         for used in [87, 88, 86, 82] {
-            assert_eq!(judge(&mut all, used, 61), Supply::Short, "{used}");
+            assert_eq!(pressure(&mut all, used, 61), MemoryPressure::Short, "{used}");
         }
-        assert_eq!(judge(&mut all, 81, 61), Supply::Low);
-        assert_eq!(judge(&mut all, 84, 61), Supply::Low, "only the reserve counts again");
-        assert_eq!(judge(&mut all, 70, 61), Supply::Low);
-        assert_eq!(judge(&mut all, 68, 61), Supply::Enough);
+        assert_eq!(pressure(&mut all, 81, 61), MemoryPressure::Low);
+        assert_eq!(pressure(&mut all, 84, 61), MemoryPressure::Low, "only the reserve counts again");
+        assert_eq!(pressure(&mut all, 70, 61), MemoryPressure::Low);
+        assert_eq!(pressure(&mut all, 68, 61), MemoryPressure::Enough);
     }
 
     #[test]
     fn what_is_deleted_can_be_created_again_although_the_system_gets_nothing_back() {
-        let mut all = Judge::default();
-        assert_eq!(judge(&mut all, 88, 61), Supply::Short);
-        assert_eq!(judge(&mut all, 88, 60), Supply::Low);
-        assert_eq!(judge(&mut all, 88, 60), Supply::Low);
-        assert_eq!(judge(&mut all, 88, 61), Supply::Short);
-        assert_eq!(judge(&mut all, 88, 50), Supply::Low);
+        let mut all = PressureDetector::default();
+        assert_eq!(pressure(&mut all, 88, 61), MemoryPressure::Short);
+        assert_eq!(pressure(&mut all, 88, 60), MemoryPressure::Low);
+        assert_eq!(pressure(&mut all, 88, 60), MemoryPressure::Low);
+        assert_eq!(pressure(&mut all, 88, 61), MemoryPressure::Short);
+        assert_eq!(pressure(&mut all, 88, 50), MemoryPressure::Low);
         // Other data does not fit into the freed memory, or buffers are large for a moment.
-        assert_eq!(judge(&mut all, 94, 55), Supply::Short);
-        assert_eq!(judge(&mut all, 93, 55), Supply::Short);
-        assert_eq!(judge(&mut all, 90, 55), Supply::Low);
-        assert_eq!(judge(&mut all, 90, 61), Supply::Short);
+        assert_eq!(pressure(&mut all, 94, 55), MemoryPressure::Short);
+        assert_eq!(pressure(&mut all, 93, 55), MemoryPressure::Short);
+        assert_eq!(pressure(&mut all, 90, 55), MemoryPressure::Low);
+        assert_eq!(pressure(&mut all, 90, 61), MemoryPressure::Short);
     }
 
     #[test]
     fn deletes_count_although_memory_was_not_short_since_the_start() {
-        let mut all = Judge::default();
-        assert_eq!(judge(&mut all, 78, 61), Supply::Low);
-        assert_eq!(judge(&mut all, 89, 30), Supply::Low, "the buffers for the deletes are in use now");
-        assert_eq!(judge(&mut all, 89, 60), Supply::Low);
-        assert_eq!(judge(&mut all, 89, 61), Supply::Short);
+        let mut all = PressureDetector::default();
+        assert_eq!(pressure(&mut all, 78, 61), MemoryPressure::Low);
+        assert_eq!(
+            pressure(&mut all, 89, 30),
+            MemoryPressure::Low,
+            "the buffers for the deletes are in use now"
+        );
+        assert_eq!(pressure(&mut all, 89, 60), MemoryPressure::Low);
+        assert_eq!(pressure(&mut all, 89, 61), MemoryPressure::Short);
         // The memory goes back to the system, and something else takes it.
-        assert_eq!(judge(&mut all, 20, 5), Supply::Enough);
-        assert_eq!(judge(&mut all, 89, 5), Supply::Short);
+        assert_eq!(pressure(&mut all, 20, 5), MemoryPressure::Enough);
+        assert_eq!(pressure(&mut all, 89, 5), MemoryPressure::Short);
     }
 
     #[test]
     fn a_tree_that_grows_far_into_the_reserve_while_memory_is_short_is_overdrawn() {
-        let mut all = Judge::default();
+        let mut all = PressureDetector::default();
         let overdrawn = [(88, 61), (96, 61), (90, 63), (94, 66), (94, 61)].map(|(used, tree)| {
-            assert_eq!(judge(&mut all, used, tree), Supply::Short);
+            assert_eq!(pressure(&mut all, used, tree), MemoryPressure::Short);
             all.is_overdrawn()
         });
         assert_eq!(overdrawn, [false, false, false, true, false]);

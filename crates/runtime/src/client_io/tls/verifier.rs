@@ -12,10 +12,10 @@ use ostler_types::AuthId;
 
 use super::TlsStats;
 use crate::audit::AuditLog;
-use crate::tls_stream::Encryption;
+use crate::tls_stream::TlsStream;
 
 /// Judges clients, on any thread.
-pub(super) struct Judge {
+pub(super) struct ClientVerifier {
     checks_names: bool,
     super_user: Option<String>,
     /// For messages.
@@ -25,28 +25,28 @@ pub(super) struct Judge {
 }
 
 /// Why a handshake comes to nothing.
-pub(super) enum Refusal {
+pub(super) enum HandshakeFailure {
     /// The client has gone before its turn came. Whatever looks whether a port is open does that.
-    Left,
+    ClosedEarly,
     /// The client has gone later.
-    Gone,
+    Closed,
     /// It has said nothing for so many milliseconds.
-    Silent(Millis),
+    TimedOut(Millis),
     /// The name of its host could not be looked up in time.
-    Unnamed,
+    LookupTimedOut,
     /// Its certificate is for somebody else.
-    Name(String),
+    NameMismatch(String),
     Tls(rustls::Error),
 }
 
-impl Judge {
+impl ClientVerifier {
     pub(super) fn new(
         config: &ClientTls,
         trust_store: &str,
         stats: Arc<TlsStats>,
         audit: Option<Arc<AuditLog>>,
-    ) -> Judge {
-        Judge {
+    ) -> ClientVerifier {
+        ClientVerifier {
             checks_names: config.checks_client_names,
             super_user: config.super_user.clone(),
             trust_store: trust_store.to_owned(),
@@ -58,25 +58,25 @@ impl Judge {
     /// What the client's certificate proves. `host` is the name that belongs to its address, if that has been looked up.
     pub(super) fn identities(
         &self,
-        encryption: Option<&Encryption>,
+        encryption: Option<&TlsStream>,
         peer: IpAddr,
         host: Option<&str>,
-    ) -> Result<Vec<AuthId>, Refusal> {
-        let certificates = encryption.and_then(|encryption| encryption.facts().peer_certificates());
+    ) -> Result<Vec<AuthId>, HandshakeFailure> {
+        let certificates = encryption.and_then(|encryption| encryption.tls_state().peer_certificates());
         let Some([certificate, ..]) = certificates else { return Ok(Vec::new()) };
         let Some(name) = x509_id(certificate) else { return Ok(Vec::new()) };
         if self.checks_names && !is_for_client(certificate, peer, host) {
-            return Err(Refusal::Name(name));
+            return Err(HandshakeFailure::NameMismatch(name));
         }
         Ok(identities_of(name, self.super_user.as_deref()))
     }
 
     /// Counts a client that is refused, and tells the logs.
-    pub(super) fn refuse(&self, refusal: &Refusal, peer: SocketAddr) {
+    pub(super) fn refuse(&self, refusal: &HandshakeFailure, peer: SocketAddr) {
         let Some(line) = refusal.line() else { return };
         let cause = refusal.cause(&self.trust_store);
         self.stats.failed.fetch_add(1, Ordering::Relaxed);
-        if refusal.is_of_certificate() {
+        if refusal.is_certificate_error() {
             self.stats.refused.fetch_add(1, Ordering::Relaxed);
             if let Some(audit) = &self.audit {
                 audit.record(AuditEntry::of_stranger(peer.ip(), &cause));
@@ -95,38 +95,42 @@ pub fn identities_of(name: String, super_user: Option<&str>) -> Vec<AuthId> {
     super_user.into_iter().chain([AuthId::new("x509", name)]).collect()
 }
 
-impl Refusal {
-    fn is_of_certificate(&self) -> bool {
-        let Refusal::Tls(error) = self else { return matches!(self, Refusal::Name(_)) };
+impl HandshakeFailure {
+    fn is_certificate_error(&self) -> bool {
+        let HandshakeFailure::Tls(error) = self else {
+            return matches!(self, HandshakeFailure::NameMismatch(_));
+        };
         matches!(error, rustls::Error::NoCertificatesPresented | rustls::Error::InvalidCertificate(_))
     }
 
     /// The lines of each kind are counted apart, so that a crowd of one kind does not hide another.
     fn line(&self) -> Option<&'static str> {
         Some(match self {
-            Refusal::Left => return None,
-            Refusal::Gone | Refusal::Tls(rustls::Error::AlertReceived(_)) => {
+            HandshakeFailure::ClosedEarly => return None,
+            HandshakeFailure::Closed | HandshakeFailure::Tls(rustls::Error::AlertReceived(_)) => {
                 "a client ended its TLS handshake"
             }
-            Refusal::Silent(_) | Refusal::Unnamed => "a TLS handshake took too long",
-            Refusal::Tls(rustls::Error::InvalidMessage(_)) => "what a client sends is no TLS",
-            _ if self.is_of_certificate() => "a client's certificate is refused",
+            HandshakeFailure::TimedOut(_) | HandshakeFailure::LookupTimedOut => {
+                "a TLS handshake took too long"
+            }
+            HandshakeFailure::Tls(rustls::Error::InvalidMessage(_)) => "what a client sends is no TLS",
+            _ if self.is_certificate_error() => "a client's certificate is refused",
             _ => "a TLS handshake failed",
         })
     }
 
     fn cause(&self, trust_store: &str) -> String {
         match self {
-            Refusal::Left | Refusal::Gone => explain_closed(Side::Server).to_owned(),
-            Refusal::Silent(ms) => format!("the client has said nothing for {ms} ms"),
-            Refusal::Unnamed => "the name server does not tell the names of clients in time; look at it, or issue certificates for their \
+            HandshakeFailure::ClosedEarly | HandshakeFailure::Closed => explain_closed(Side::Server).to_owned(),
+            HandshakeFailure::TimedOut(ms) => format!("the client has said nothing for {ms} ms"),
+            HandshakeFailure::LookupTimedOut => "the name server does not tell the names of clients in time; look at it, or issue certificates for their \
                                  addresses"
                 .to_owned(),
-            Refusal::Name(name) => format!(
+            HandshakeFailure::NameMismatch(name) => format!(
                 "{name} is not for the address that it comes from; issue it for that, or remove \
                  ssl.clientHostnameVerification"
             ),
-            Refusal::Tls(error) => explain(error, Side::Server, trust_store),
+            HandshakeFailure::Tls(error) => explain(error, Side::Server, trust_store),
         }
     }
 }

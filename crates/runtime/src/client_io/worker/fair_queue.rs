@@ -10,23 +10,23 @@ const SHORT_BATCH: usize = 16;
 /// Every second turn is an urgent one's and every second one of the others', as long as there are both. So nobody waits
 /// for ever, and when ten thousand things come at one instant that are not urgent, the urgent hardly notice.
 #[derive(Debug)]
-pub(super) struct Turns<T> {
+pub(super) struct FairQueue<T> {
     /// With when each came, counted in things; oldest first.
     urgent: VecDeque<(u64, T)>,
     others: VecDeque<(u64, T)>,
-    came: u64,
+    pushed: u64,
     is_urgent_next: bool,
 }
 
-impl<T> Turns<T> {
-    pub(super) fn new() -> Turns<T> {
-        Turns { urgent: VecDeque::new(), others: VecDeque::new(), came: 0, is_urgent_next: false }
+impl<T> FairQueue<T> {
+    pub(super) fn new() -> FairQueue<T> {
+        FairQueue { urgent: VecDeque::new(), others: VecDeque::new(), pushed: 0, is_urgent_next: false }
     }
 
-    pub(super) fn push(&mut self, thing: T, is_urgent: bool) {
+    pub(super) fn push(&mut self, item: T, is_urgent: bool) {
         let queue = if is_urgent { &mut self.urgent } else { &mut self.others };
-        queue.push_back((self.came, thing));
-        self.came += 1;
+        queue.push_back((self.pushed, item));
+        self.pushed += 1;
     }
 
     pub(super) fn next(&mut self) -> Option<T> {
@@ -35,14 +35,14 @@ impl<T> Turns<T> {
             true => [&mut self.urgent, &mut self.others],
             false => [&mut self.others, &mut self.urgent],
         };
-        first.pop_front().or_else(|| second.pop_front()).map(|(_, thing)| thing)
+        first.pop_front().or_else(|| second.pop_front()).map(|(_, item)| item)
     }
 
-    /// The next of a batch that has so many already. It ends after `most`, or after a few if no urgent one waits: one may have come
+    /// The next of a batch that has so many already. It ends after `max`, or after a few if no urgent one waits: one may have come
     /// meanwhile, of which only the next look at the sockets tells.
-    pub(super) fn next_of_batch(&mut self, taken: usize, most: usize) -> Option<T> {
-        let goes_on = taken < if self.urgent.is_empty() { SHORT_BATCH } else { most };
-        goes_on.then(|| self.next()).flatten()
+    pub(super) fn next_of_batch(&mut self, taken: usize, max: usize) -> Option<T> {
+        let continues = taken < if self.urgent.is_empty() { SHORT_BATCH } else { max };
+        continues.then(|| self.next()).flatten()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -51,12 +51,14 @@ impl<T> Turns<T> {
 
     /// Now, for [`has_served`](Self::has_served).
     pub(super) fn mark(&self) -> u64 {
-        self.came
+        self.pushed
     }
 
     /// Whether everything that had come at `mark` has had its turn.
     pub(super) fn has_served(&self, mark: u64) -> bool {
-        [&self.urgent, &self.others].iter().all(|queue| queue.front().is_none_or(|&(came, _)| came >= mark))
+        [&self.urgent, &self.others]
+            .iter()
+            .all(|queue| queue.front().is_none_or(|&(pushed, _)| pushed >= mark))
     }
 }
 
@@ -66,9 +68,9 @@ mod tests {
 
     #[test]
     fn urgent_ones_and_others_in_turn() {
-        let mut turns = Turns::new();
-        for (thing, is_urgent) in [(0, false), (1, false), (2, false), (3, true), (4, true)] {
-            turns.push(thing, is_urgent);
+        let mut turns = FairQueue::new();
+        for (item, is_urgent) in [(0, false), (1, false), (2, false), (3, true), (4, true)] {
+            turns.push(item, is_urgent);
         }
         assert_eq!(std::iter::from_fn(|| turns.next()).collect::<Vec<_>>(), [3, 0, 4, 1, 2]);
         assert!(turns.is_empty());
@@ -76,9 +78,9 @@ mod tests {
 
     #[test]
     fn the_others_are_served_however_many_urgent_ones_come() {
-        let mut turns = Turns::new();
-        for thing in 0..100 {
-            turns.push(thing, false);
+        let mut turns = FairQueue::new();
+        for item in 0..100 {
+            turns.push(item, false);
         }
         let mark = turns.mark();
         let mut waited = 0;
@@ -98,8 +100,8 @@ mod tests {
     #[test]
     fn a_batch_is_long_only_while_urgent_ones_wait() {
         let batch = |urgent, others| {
-            let mut turns = Turns::new();
-            (0..urgent + others).for_each(|thing| turns.push(thing, thing < urgent));
+            let mut turns = FairQueue::new();
+            (0..urgent + others).for_each(|item| turns.push(item, item < urgent));
             (0..).map_while(|taken| turns.next_of_batch(taken, 100)).count()
         };
         assert_eq!([batch(0, 5), batch(1, 500), batch(30, 500), batch(500, 500)], [5, SHORT_BATCH, 59, 100]);
@@ -108,7 +110,7 @@ mod tests {
     #[test]
     fn a_mark_counts_what_came_before_it_only() {
         for is_urgent in [true, false] {
-            let mut turns = Turns::new();
+            let mut turns = FairQueue::new();
             assert!(turns.has_served(turns.mark()));
             turns.push('a', is_urgent);
             let mark = turns.mark();

@@ -15,11 +15,11 @@ use ostler_peers::Peers;
 use ostler_storage::{Disk as _, Identity, LogReader, RealDisk, SnapshotInfo, SnapshotStore};
 use ostler_types::ServerId;
 
-use super::duty::{self, Duty};
+use super::role::{self, WriterRole};
 use super::stats::BackupStats;
-use crate::limits::admission::Gate;
+use crate::limits::admission::ResourceLimits;
 use crate::limits::memory::{Sizes, tree_bytes};
-use crate::messages::ArchiveEvent;
+use crate::messages::DownloadEvent;
 use crate::stats::ServerStatus;
 
 /// The parts of the running server that backups read.
@@ -28,14 +28,14 @@ pub struct BackupSources {
     pub id: ServerId,
     pub state: SharedState,
     pub status: Arc<dyn ServerStatus>,
-    pub gate: Arc<Gate>,
+    pub gate: Arc<ResourceLimits>,
     /// Weak, so that a backup that waits for its store does not keep the peer port open after a stop.
     pub peers: Weak<Peers>,
-    pub archive: Sender<ArchiveEvent>,
+    pub archive: Sender<DownloadEvent>,
     pub snapshots: SnapshotStore,
 }
 
-pub(super) struct Office {
+pub(super) struct BackupContext {
     pub(super) server: BackupSources,
     pub(super) identity: Identity,
     pub(super) config: BackupConfig,
@@ -48,20 +48,20 @@ pub(super) struct Office {
     /// The store has a history of this cluster that is not this server's.
     pub(super) has_other_history: AtomicBool,
     /// There is a hole in the archived log, behind which a snapshot is needed.
-    is_snapshot_wanted: AtomicBool,
+    is_snapshot_requested: AtomicBool,
 }
 
-impl Office {
+impl BackupContext {
     pub(super) fn new(
         server: BackupSources,
         identity: Identity,
         config: BackupConfig,
         stats: Arc<BackupStats>,
-    ) -> Office {
+    ) -> BackupContext {
         let (_, log_dir) = recovery::directories(&server.config.data);
-        let (is_writer, has_other_history, is_snapshot_wanted) = Default::default();
+        let (is_writer, has_other_history, is_snapshot_requested) = Default::default();
         let buffer_bytes = Sizes::new(&server.config).backup;
-        Office {
+        BackupContext {
             server,
             identity,
             config,
@@ -70,7 +70,7 @@ impl Office {
             log_dir,
             is_writer,
             has_other_history,
-            is_snapshot_wanted,
+            is_snapshot_requested,
         }
     }
 
@@ -80,12 +80,12 @@ impl Office {
     }
 
     /// Fails if a file of so many bytes would take room from the server's own data.
-    pub(super) fn leave_room(&self, bytes: u64) -> Result<(), StoreError> {
+    pub(super) fn check_free_space(&self, bytes: u64) -> Result<(), StoreError> {
         let StoreAddress::Directory(store) = &self.config.to else { return Ok(()) };
         let data = &self.server.config.data;
         // If that cannot be told, the attempt will.
         let needed = RoomMaker::new(self.server.snapshots.clone(), data).needed().unwrap_or(0);
-        leave_room(store, [&data.data_dir, &data.data_log_dir], needed.saturating_add(bytes))
+        check_free_space(store, [&data.data_dir, &data.data_log_dir], needed.saturating_add(bytes))
     }
 
     fn linked(&self) -> Vec<ServerId> {
@@ -97,14 +97,14 @@ impl Office {
         self.linked().is_empty()
     }
 
-    pub(super) fn duty(&self) -> Duty {
+    pub(super) fn role(&self) -> WriterRole {
         let status = self.server.status.core();
         let leader = status.leader.and_then(|node| {
             let state = self.server.state.read();
             let membership = state.membership();
             Some(membership.id_of(membership.server_of(node)?))
         });
-        duty::judge(self.server.status.mode(), self.server.id, leader, &self.linked())
+        role::decide(self.server.status.mode(), self.server.id, leader, &self.linked())
     }
 
     /// The last entry that this server has applied: it is committed, and in the log on the disk.
@@ -127,23 +127,23 @@ impl Office {
         room.is_none_or(|room| needed <= room.left().saturating_sub(room.reserve() * 2))
     }
 
-    pub(super) fn want_snapshot(&self) {
-        self.is_snapshot_wanted.store(true, Ordering::Relaxed);
+    pub(super) fn request_snapshot(&self) {
+        self.is_snapshot_requested.store(true, Ordering::Relaxed);
     }
 
     /// Whether somebody wants one.
-    pub(super) fn is_snapshot_wanted(&self) -> bool {
-        self.is_snapshot_wanted.load(Ordering::Relaxed)
+    pub(super) fn is_snapshot_requested(&self) -> bool {
+        self.is_snapshot_requested.load(Ordering::Relaxed)
     }
 
     /// A snapshot is about to be begun.
     pub(super) fn begin_snapshot(&self) {
-        self.is_snapshot_wanted.store(false, Ordering::Relaxed);
+        self.is_snapshot_requested.store(false, Ordering::Relaxed);
     }
 }
 
 /// Fails if a store is on the disk of one of these directories, and that has less than `needed` bytes.
-fn leave_room(store: &Path, data: [&Path; 2], needed: u64) -> Result<(), StoreError> {
+fn check_free_space(store: &Path, data: [&Path; 2], needed: u64) -> Result<(), StoreError> {
     // The store's directory may not be there yet.
     let disk = |path: &Path| path.ancestors().find_map(|path| Some(path.metadata().ok()?.dev()));
     let beside = data.into_iter().find(|directory| disk(directory) == disk(store));
@@ -164,9 +164,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [store, data] = ["new/backups", "data"].map(|name| dir.path().join(name));
         std::fs::create_dir(&data).unwrap();
-        assert!(leave_room(&store, [&data, &data], 1).is_ok());
-        let error = leave_room(&store, [&data, &data], u64::MAX).unwrap_err().to_string();
+        assert!(check_free_space(&store, [&data, &data], 1).is_ok());
+        let error = check_free_space(&store, [&data, &data], u64::MAX).unwrap_err().to_string();
         assert!(error.contains("new/backups") && error.contains("ostler.backup.keep"), "{error}");
-        assert!(leave_room(Path::new("/proc"), [&data, &data], u64::MAX).is_ok(), "it is another disk");
+        assert!(check_free_space(Path::new("/proc"), [&data, &data], u64::MAX).is_ok(), "it is another disk");
     }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use ostler_engine::Millis;
 
-use super::turns::Turns;
+use super::fair_queue::FairQueue;
 
 /// *Heard-through*: a client that has said nothing by then was silent, for its bytes would have been read.
 ///
@@ -23,12 +23,12 @@ impl HeardThrough {
     }
 
     /// A poll that began then has found every socket with something to read, and all are in `ready`.
-    pub(super) fn found_all<T>(&mut self, began: Millis, ready: &Turns<T>) {
+    pub(super) fn record_complete_poll<T>(&mut self, began: Millis, ready: &FairQueue<T>) {
         self.polls.push_back((began, ready.mark()));
     }
 
     /// How far it is, now that some of `ready` have been read.
-    pub(super) fn after<T>(&mut self, ready: &Turns<T>) -> Millis {
+    pub(super) fn after<T>(&mut self, ready: &FairQueue<T>) -> Millis {
         while let Some((began, _)) = self.polls.pop_front_if(|&mut (_, mark)| ready.has_served(mark)) {
             self.at = began;
         }
@@ -42,22 +42,22 @@ mod tests {
 
     #[test]
     fn it_moves_on_to_the_beginning_of_a_poll_when_the_last_socket_of_it_is_read() {
-        let (mut heard, mut ready) = (HeardThrough::new(100), Turns::new());
+        let (mut heard, mut ready) = (HeardThrough::new(100), FairQueue::new());
         assert_eq!(heard.after(&ready), 100);
         ready.push('a', false);
         ready.push('b', true);
-        heard.found_all(200, &ready);
+        heard.record_complete_poll(200, &ready);
         ready.push('c', false);
-        heard.found_all(300, &ready);
+        heard.record_complete_poll(300, &ready);
         let seen = [(); 3].map(|()| (ready.next(), heard.after(&ready)));
         assert_eq!(seen, [(Some('b'), 100), (Some('a'), 200), (Some('c'), 300)]);
     }
 
     #[test]
     fn polls_that_find_nothing_move_it_on_at_once() {
-        let (mut heard, ready) = (HeardThrough::new(0), Turns::<()>::new());
-        heard.found_all(50, &ready);
-        heard.found_all(60, &ready);
+        let (mut heard, ready) = (HeardThrough::new(0), FairQueue::<()>::new());
+        heard.record_complete_poll(50, &ready);
+        heard.record_complete_poll(60, &ready);
         assert_eq!(heard.after(&ready), 60);
     }
 }

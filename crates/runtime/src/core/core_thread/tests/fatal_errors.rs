@@ -12,14 +12,14 @@ impl Server {
         self.core.rejoin = Rejoin::new(&self.config).unwrap();
     }
 
-    fn has_given_its_data_up(&self) -> bool {
+    fn has_discarded_its_data(&self) -> bool {
         lost_data::find(&self.config.data.data_dir).unwrap().is_some_and(|lost| lost.is_void)
     }
 }
 
 /// The third server of this ensemble as it was at the founding, without links.
 fn old_copy(ensemble: &Ensemble) -> Server {
-    let state = ensemble.servers[2].founded_by(&[1, 2, 3]);
+    let state = ensemble.servers[2].bootstrapped_by(&[1, 2, 3]);
     let mut old = Server::new(3, state, (1..=3).map(node).collect(), CoreSender::new(), None);
     old.configure_with_others();
     old
@@ -30,8 +30,8 @@ fn a_server_whose_state_differs_ends_and_gives_its_data_up_if_there_are_others()
     let mut server = Server::serving();
     for (code, is_given_up) in [(EXIT_DATA, false), (EXIT_FAILURE, true)] {
         let news = News::Diverged { index: LogIndex(1), ours: 1, expected: 2 };
-        assert_eq!(exit_code(|| server.core.tell(news)), Some(code));
-        assert_eq!(server.has_given_its_data_up(), is_given_up);
+        assert_eq!(exit_code(|| server.core.handle_news(news)), Some(code));
+        assert_eq!(server.has_discarded_its_data(), is_given_up);
         server.configure_with_others();
     }
 }
@@ -46,7 +46,7 @@ fn a_server_that_has_lost_what_it_had_acknowledged_gives_its_data_up() {
     std::mem::swap(&mut old.core.events, &mut ensemble.servers[2].core.events);
     std::mem::swap(&mut old, &mut ensemble.servers[2]);
     assert_eq!(exit_code(|| ensemble.until("its end", |_| false)), Some(EXIT_FAILURE));
-    assert!(ensemble.servers[2].has_given_its_data_up());
+    assert!(ensemble.servers[2].has_discarded_its_data());
 }
 
 #[test]
@@ -58,18 +58,18 @@ fn an_entry_that_cannot_be_applied_ends_the_server_and_its_data_stays() {
     let frame = PeerFrame::Forward { term: server.status().term, commands: commands.into() };
     server.core.core.frame(node(2), frame.encode(), clock::now()).unwrap();
     assert_eq!(exit_code(|| server.settle()), Some(EXIT_DATA));
-    assert!(!server.has_given_its_data_up());
+    assert!(!server.has_discarded_its_data());
 }
 
 #[test]
 fn a_founder_gives_its_data_up_while_most_others_have_another_cluster() {
-    let mut founder = old_copy(&Ensemble::serving());
+    let mut bootstrapped = old_copy(&Ensemble::serving());
     let elsewhere = |id: u8| CoreEvent::Peer(PeerEvent::Elsewhere { server_id: id.into(), cluster_id: 9 });
     for event in [elsewhere(1), link_to_leader(1, Standing::Member), elsewhere(2)] {
-        founder.core.handle(event, clock::now());
+        bootstrapped.core.handle(event, clock::now());
     }
-    assert_eq!(exit_code(|| founder.core.handle(elsewhere(1), clock::now())), Some(EXIT_FAILURE));
-    assert!(founder.has_given_its_data_up());
+    assert_eq!(exit_code(|| bootstrapped.core.handle(elsewhere(1), clock::now())), Some(EXIT_FAILURE));
+    assert!(bootstrapped.has_discarded_its_data());
 }
 
 #[test]
@@ -77,8 +77,8 @@ fn a_server_that_is_removed_ends_only_if_an_earlier_start_has_asked_for_its_repl
     let mut server = Server::serving();
     for code in [None, Some(EXIT_FAILURE)] {
         server.configure_with_others();
-        assert_eq!(exit_code(|| server.core.tell(News::Removed)), code);
-        assert_eq!(server.has_given_its_data_up(), code.is_some());
+        assert_eq!(exit_code(|| server.core.handle_news(News::Removed)), code);
+        assert_eq!(server.has_discarded_its_data(), code.is_some());
         lost_data::mark(&server.config.data.data_dir, false, "a bit flipped").unwrap();
     }
 }

@@ -11,77 +11,77 @@ use parking_lot::{Condvar, Mutex};
 use super::Worker;
 
 /// Connections wait no longer than about twice this for a disk.
-const PATIENCE: Duration = Duration::from_millis(2);
+const TAKEOVER_DELAY: Duration = Duration::from_millis(2);
 /// Looks without anything left here, after which whoever stands by sleeps until something is.
-const CALM_LOOKS: u32 = 50;
+const IDLE_POLLS: u32 = 50;
 
 #[derive(Default)]
-pub struct StandIn {
-    place: Mutex<Place>,
+pub struct StandbySlot {
+    slot: Mutex<Slot>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Place {
+struct Slot {
     /// At most one, since one thread at a time writes the log.
     worker: Option<(Instant, Box<Worker>)>,
     /// How often one was left.
-    times: u64,
+    deposits: u64,
     /// Workers that have not ended.
     running: usize,
     is_asleep: bool,
 }
 
-impl StandIn {
+impl StandbySlot {
     /// For so many workers.
-    pub fn new(running: usize) -> StandIn {
-        StandIn { place: Mutex::new(Place { running, ..Place::default() }), changed: Condvar::new() }
+    pub fn new(running: usize) -> StandbySlot {
+        StandbySlot { slot: Mutex::new(Slot { running, ..Slot::default() }), changed: Condvar::new() }
     }
 
     pub(super) fn leave(&self, worker: Box<Worker>) {
-        let mut place = self.place.lock();
-        place.worker = Some((Instant::now(), worker));
-        place.times += 1;
-        if place.is_asleep {
+        let mut slot = self.slot.lock();
+        slot.worker = Some((Instant::now(), worker));
+        slot.deposits += 1;
+        if slot.is_asleep {
             self.changed.notify_one();
         }
     }
 
     /// The worker that was left, unless another thread goes on with it.
     pub(super) fn take_back(&self) -> Option<Box<Worker>> {
-        self.place.lock().worker.take().map(|(_, worker)| worker)
+        self.slot.lock().worker.take().map(|(_, worker)| worker)
     }
 
     /// Nobody stands by any more: not all workers could begin.
     pub fn dismiss(&self) {
-        self.place.lock().running = 0;
+        self.slot.lock().running = 0;
         self.changed.notify_all();
     }
 
     /// A worker has ended.
     pub(super) fn ended(&self) {
-        let mut place = self.place.lock();
-        place.running = place.running.saturating_sub(1);
-        drop(place);
+        let mut slot = self.slot.lock();
+        slot.running = slot.running.saturating_sub(1);
+        drop(slot);
         self.changed.notify_all();
     }
 
     /// Waits for a worker that was left for too long. `None` when all have ended.
     pub(super) fn wait(&self) -> Option<Box<Worker>> {
-        let mut place = self.place.lock();
-        let (mut times, mut calm) = (place.times, 0);
-        while place.running > 0 {
-            if let Some((_, worker)) = place.worker.take_if(|(since, _)| since.elapsed() >= PATIENCE) {
+        let mut slot = self.slot.lock();
+        let (mut deposits, mut idle) = (slot.deposits, 0);
+        while slot.running > 0 {
+            if let Some((_, worker)) = slot.worker.take_if(|(since, _)| since.elapsed() >= TAKEOVER_DELAY) {
                 return Some(worker);
             }
-            calm = if place.times == times { calm + 1 } else { 0 };
-            times = place.times;
-            if place.worker.is_some() || calm < CALM_LOOKS {
-                self.changed.wait_for(&mut place, PATIENCE);
+            idle = if slot.deposits == deposits { idle + 1 } else { 0 };
+            deposits = slot.deposits;
+            if slot.worker.is_some() || idle < IDLE_POLLS {
+                self.changed.wait_for(&mut slot, TAKEOVER_DELAY);
             } else {
-                place.is_asleep = true;
-                self.changed.wait(&mut place);
-                (place.is_asleep, calm) = (false, 0);
+                slot.is_asleep = true;
+                self.changed.wait(&mut slot);
+                (slot.is_asleep, idle) = (false, 0);
             }
         }
         None
@@ -89,12 +89,12 @@ impl StandIn {
 }
 
 #[cfg(test)]
-impl StandIn {
+impl StandbySlot {
     pub(super) fn wait_until_asleep(&self) {
         let since = Instant::now();
-        while !self.place.lock().is_asleep {
+        while !self.slot.lock().is_asleep {
             assert!(since.elapsed() < ostler_platform::testing::FAILED, "he never sleeps");
-            std::thread::sleep(PATIENCE);
+            std::thread::sleep(TAKEOVER_DELAY);
         }
     }
 }

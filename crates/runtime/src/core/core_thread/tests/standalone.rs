@@ -16,8 +16,8 @@ fn woken(server: &mut Server) -> [bool; 2] {
 /// A server that was told to stop while a round waits for the disk.
 fn stopping() -> Server {
     let mut server = Server::serving();
-    server.hear(new_session());
-    server.hear(CoreEvent::Stop);
+    server.deliver(new_session());
+    server.deliver(CoreEvent::Stop);
     server
 }
 
@@ -34,22 +34,22 @@ fn a_server_says_once_that_it_serves_and_not_before_its_start_is_durable() {
 
 #[test]
 fn a_worker_sees_to_the_log_and_to_its_own_inbox_and_all_others_are_woken() {
-    let worker = |id| By::Visitor(Some(FrontendId(id)));
-    for by in [By::ItsThread, By::Visitor(None), worker(0), worker(1)] {
+    let worker = |id| RunBy::Inline(Some(FrontendId(id)));
+    for by in [RunBy::OwnThread, RunBy::Inline(None), worker(0), worker(1)] {
         let mut server = Server::serving();
         let log_thread = server.core.log.sleeper();
-        server.put(new_session());
-        let asked = server.core.turn(by);
-        assert!(asked.has_rounds && !asked.has_mail, "{by:?}");
-        if matches!(by, By::ItsThread | By::Visitor(None)) {
+        server.enqueue(new_session());
+        let asked = server.core.iterate(by);
+        assert!(asked.has_rounds && !asked.has_inbox_work, "{by:?}");
+        if matches!(by, RunBy::OwnThread | RunBy::Inline(None)) {
             log_thread.wait_until_woken();
         }
-        assert!(!server.core.turn(by).has_rounds);
+        assert!(!server.core.iterate(by).has_rounds);
         assert_eq!((server.sessions().len(), woken(&mut server)), (0, [false; 2]), "nothing is durable yet");
 
         server.write_log();
         let is_his = by == worker(0);
-        assert_eq!(server.core.turn(by).has_mail, is_his, "{by:?}");
+        assert_eq!(server.core.iterate(by).has_inbox_work, is_his, "{by:?}");
         assert_eq!((server.sessions().len(), woken(&mut server)), (1, [!is_his, false]), "{by:?}");
     }
 }
@@ -59,25 +59,25 @@ fn events_that_a_visitor_leaves_do_not_wait_for_a_timer() {
     let mut server = Server::serving();
     let most = CoreTurns::events(true);
     let (reply, replies) = sync_channel(3 * most);
-    (0..3 * most).for_each(|_| server.put(CoreEvent::Pulse(reply.clone())));
-    server.core.turn(By::Visitor(None));
-    assert_eq!((replies.try_iter().count(), server.core.next_turn()), (most, 0));
+    (0..3 * most).for_each(|_| server.enqueue(CoreEvent::Pulse(reply.clone())));
+    server.core.iterate(RunBy::Inline(None));
+    assert_eq!((replies.try_iter().count(), server.core.next_iteration()), (most, 0));
     let before = clock::now();
-    server.core.turn(By::ItsThread);
+    server.core.iterate(RunBy::OwnThread);
     assert_eq!(replies.try_iter().count(), 2 * most);
-    assert!(server.core.next_turn() > before, "its thread may rest");
+    assert!(server.core.next_iteration() > before, "its thread may rest");
 }
 
 #[test]
 fn its_own_thread_tells_in_how_long_sessions_expire() {
     let mut server = Server::serving();
-    server.put(new_session());
+    server.enqueue(new_session());
     server.settle();
     let (reply, replies) = sync_channel(2);
-    server.put(CoreEvent::Deadlines(reply));
-    server.core.turn(By::Visitor(None));
-    assert_eq!((replies.try_iter().count(), server.core.next_turn()), (0, 0));
-    server.core.turn(By::ItsThread);
+    server.enqueue(CoreEvent::Deadlines(reply));
+    server.core.iterate(RunBy::Inline(None));
+    assert_eq!((replies.try_iter().count(), server.core.next_iteration()), (0, 0));
+    server.core.iterate(RunBy::OwnThread);
     let [(in_ms, session)] = replies.try_recv().unwrap()[..] else { panic!("there is one session") };
     assert_eq!([session], server.sessions()[..]);
     let timeout = Millis::from(TIMEOUT_MS);
@@ -89,36 +89,36 @@ fn reports_follow_with_each_tick_and_a_reset_at_once() {
     let mut server = Server::serving();
     let commits = |server: &Server| server.core.status.lock().commits;
     let before = commits(&server);
-    server.put(new_session());
+    server.enqueue(new_session());
     server.settle();
     server.tick();
     assert_eq!(commits(&server), before + 1);
-    server.hear(CoreEvent::ResetProposals);
+    server.deliver(CoreEvent::ResetProposals);
     assert_eq!(commits(&server), 0);
 }
 
 #[test]
 fn a_stop_waits_until_the_log_is_durable() {
-    assert!(!Server::serving().core.is_over(), "nobody has said so");
+    assert!(!Server::serving().core.has_stopped(), "nobody has said so");
     let mut server = stopping();
     // The test may stand still for longer than a stop waits.
     server.core.stop_by = Some(Millis::MAX);
-    assert!(!server.core.is_over());
-    let (before, next) = (clock::now(), server.core.next_turn());
+    assert!(!server.core.has_stopped());
+    let (before, next) = (clock::now(), server.core.next_iteration());
     assert!(before < next && next <= clock::now() + 1, "it rests, and looks again soon");
     server.settle();
-    assert!(server.core.is_over());
+    assert!(server.core.has_stopped());
 }
 
 #[test]
 fn a_stop_does_not_wait_for_ever_for_a_disk_that_hangs() {
     let mut server = stopping();
     let before = clock::now();
-    assert!(!server.core.is_over());
+    assert!(!server.core.has_stopped());
     let stop_by = server.core.stop_by.unwrap();
     assert!((before + STOP_MS..=clock::now() + STOP_MS).contains(&stop_by));
     server.core.stop_by = Some(before);
-    assert!(server.core.is_over());
+    assert!(server.core.has_stopped());
 }
 
 #[test]
@@ -132,8 +132,8 @@ fn a_stop_does_not_wait_for_room_on_a_full_disk() {
         ends.send(())
     });
     ended.recv_timeout(FAILED).unwrap();
-    server.core.turn(By::ItsThread);
-    assert!(server.core.is_over() && server.sessions().is_empty());
+    server.core.iterate(RunBy::OwnThread);
+    assert!(server.core.has_stopped() && server.sessions().is_empty());
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn an_empty_server_gets_the_place_of_a_member_only_if_it_is_trusted() {
             [(1.into(), member(Some(node(1)), "a:1:9")), (2.into(), member(None, "b:1:9:observer"))];
         let state = ostler_node::founded(members.into(), 7, 1);
         let mut server = Server::new(1, state, vec![node(1)], CoreSender::new(), None);
-        server.put(CoreEvent::Peer(PeerEvent::Heard { hello: hello(2, ""), standing: None, is_trusted }));
+        server.enqueue(CoreEvent::Peer(PeerEvent::Heard { hello: hello(2, ""), standing: None, is_trusted }));
         server.settle();
         assert_eq!(server.status().membership.learners, Vec::from_iter(is_trusted.then(|| node(2))));
     }
@@ -153,11 +153,11 @@ fn an_empty_server_gets_the_place_of_a_member_only_if_it_is_trusted() {
 #[test]
 fn news_and_the_end_of_a_session_are_logged_once() {
     let (log, mut server) = (Log::start(), Server::serving());
-    server.put(new_session());
+    server.enqueue(new_session());
     server.settle();
-    server.put(CoreEvent::Frontend(end(server.sessions()[0], EndCause::Killed)));
+    server.enqueue(CoreEvent::Frontend(end(server.sessions()[0], EndCause::Killed)));
     server.settle();
-    server.core.tell(News::PeerDiverged { node: node(2), index: LogIndex(1) });
+    server.core.handle_news(News::PeerDiverged { node: node(2), index: LogIndex(1) });
     assert_eq!(["session ended", "another server differs"].map(|line| log.count(line)), [1, 1]);
     assert_eq!(server.core.stats.counts().differences, 1);
 }
@@ -169,9 +169,9 @@ fn the_way_of_an_entry_is_measured_once_and_in_the_turn_that_applies_it() {
     let before = measured(&server);
     // The next entry may be of the same millisecond.
     server.core.newest_ms = 0;
-    server.hear(new_session());
+    server.deliver(new_session());
     assert_eq!(measured(&server), before);
     server.settle();
-    server.core.note_propagation();
+    server.core.record_propagation();
     assert_eq!(measured(&server), before + 1);
 }

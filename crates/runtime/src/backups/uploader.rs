@@ -18,27 +18,27 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 
-use super::check::{self, Checked};
-use super::duty::Duty;
-use super::office::Office;
-use crate::messages::{ArchiveEvent, Asker};
+use super::check::{self, CheckLevel};
+use super::context::BackupContext;
+use super::role::WriterRole;
+use crate::messages::{DownloadEvent, SnapshotRequester};
 
 /// Pause between two looks at the store.
-const LOOK: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Least pause between two snapshots, whatever asks for them, and after a look that has failed.
-const REST: Duration = Duration::from_secs(10);
+const MIN_PAUSE: Duration = Duration::from_secs(10);
 /// Pauses after snapshots that were in vain.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3_600));
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3_600));
 /// For how long a server whose turn it is not leaves a snapshot to the others: half an interval, and at least this time.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TAKEOVER_DELAY: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(100);
 
-pub(super) struct Keeper {
-    office: Arc<Office>,
+pub(super) struct SnapshotUploader {
+    context: Arc<BackupContext>,
     store: Option<Store>,
     started_ms: i64,
     /// When to look next.
-    look_at: Option<Instant>,
+    poll_at: Option<Instant>,
     /// Whether this server wrote at the last look.
     was_writer: bool,
     /// Snapshots that were in vain since the last good one.
@@ -46,7 +46,7 @@ pub(super) struct Keeper {
     /// Since when a snapshot has been due and none was made, in Unix milliseconds.
     due_since_ms: Option<u64>,
     /// Whether expired files remain to be removed after the last snapshot.
-    must_clear: bool,
+    must_prune: bool,
     /// No snapshot is made before.
     not_before: Option<Instant>,
     pace: Pace,
@@ -66,112 +66,112 @@ enum BackupError {
     Gone,
     /// What is in the store is not what was sent.
     #[error("the copy in the store is not good, and was removed: {0}")]
-    Bad(DataError),
+    Corrupt(DataError),
     #[error("the server stops")]
     Stopped,
 }
 
 /// What matters here of the description of a snapshot.
 #[derive(Deserialize)]
-struct Written {
+struct SnapshotDescription {
     index: u64,
 }
 
-impl Keeper {
-    pub(super) fn new(office: Arc<Office>) -> Keeper {
-        let pace = Pace::new(office.server.config.snapshot_bytes_per_second);
-        Keeper {
-            office,
+impl SnapshotUploader {
+    pub(super) fn new(context: Arc<BackupContext>) -> SnapshotUploader {
+        let pace = Pace::new(context.server.config.snapshot_bytes_per_second);
+        SnapshotUploader {
+            context,
             store: None,
             started_ms: clock::wall_ms(),
-            look_at: None,
+            poll_at: None,
             was_writer: false,
             failed: 0,
             due_since_ms: None,
-            must_clear: false,
+            must_prune: false,
             not_before: None,
             pace,
         }
     }
 
     /// To be called about once a second.
-    pub(super) fn turn(&mut self, stopped: &Receiver<()>, now: Instant) {
-        let is_writer = self.office.is_writer.load(Ordering::Relaxed);
-        let is_called = is_writer && (!self.was_writer || self.office.is_snapshot_wanted());
+    pub(super) fn tick(&mut self, stopped: &Receiver<()>, now: Instant) {
+        let is_writer = self.context.is_writer.load(Ordering::Relaxed);
+        let is_triggered = is_writer && (!self.was_writer || self.context.is_snapshot_requested());
         let is_early = |at: Option<Instant>| at.is_some_and(|at| now < at);
-        if is_early(self.not_before) || is_early(self.look_at) && !is_called {
+        if is_early(self.not_before) || is_early(self.poll_at) && !is_triggered {
             return;
         }
-        if self.office.duty() == Duty::Nobodys {
+        if self.context.role() == WriterRole::Inactive {
             return;
         }
         self.was_writer = is_writer;
-        self.look_at = Some(now + LOOK.min(self.office.config.interval));
-        match self.keep(stopped, is_writer) {
-            Ok(true) => self.office.stats.snapshot_is_well(),
+        self.poll_at = Some(now + POLL_INTERVAL.min(self.context.config.interval));
+        match self.back_up(stopped, is_writer) {
+            Ok(true) => self.context.stats.snapshot_succeeded(),
             Ok(false) | Err(BackupError::Stopped) => {}
             Err(error) => {
-                self.not_before = self.not_before.max(Some(Instant::now() + REST));
-                self.office.stats.snapshot_failed(&error.to_string());
+                self.not_before = self.not_before.max(Some(Instant::now() + MIN_PAUSE));
+                self.context.stats.snapshot_failed(&error.to_string());
             }
         }
     }
 
     /// Returns whether backups are known to work. A successful listing alone does not show that.
-    fn keep(&mut self, stopped: &Receiver<()>, is_writer: bool) -> Result<bool, BackupError> {
-        if self.office.has_other_history.load(Ordering::Relaxed) {
+    fn back_up(&mut self, stopped: &Receiver<()>, is_writer: bool) -> Result<bool, BackupError> {
+        if self.context.has_other_history.load(Ordering::Relaxed) {
             return Err(StoreError::OtherHistory.into());
         }
         let store = match &self.store {
             Some(store) => store.clone(),
-            None => self.store.insert(self.office.open()?).clone(),
+            None => self.store.insert(self.context.open()?).clone(),
         };
-        let snapshots = store.snapshots(self.office.identity.cluster_id)?;
+        let snapshots = store.snapshots(self.context.identity.cluster_id)?;
         // One with a date to come would hold up the next one until then.
         let now_ms = clock::wall_ms() as u64;
         let newest = snapshots.iter().filter(|saved| saved.is_checked && saved.is_dated_by(now_ms)).max();
         if let Some(newest) = newest {
-            self.office.stats.seen(newest);
+            self.context.stats.seen(newest);
         }
         if !self.is_due(is_writer, newest) {
-            if self.must_clear {
-                self.clear(&store)?;
-                self.must_clear = false;
+            if self.must_prune {
+                self.prune(&store)?;
+                self.must_prune = false;
             }
             // Another server may have made the snapshot that failed here.
             return Ok(newest.is_some_and(|newest| Some(newest.created_ms) >= self.due_since_ms));
         }
         self.due_since_ms.get_or_insert(now_ms);
         // A store that is full may have old ones. If they cannot be removed, there may be room all the same.
-        let _ = self.clear(&store);
-        self.office.leave_room(newest.map_or(0, |newest| newest.bytes))?;
-        self.office.begin_snapshot();
+        let _ = self.prune(&store);
+        self.context.check_free_space(newest.map_or(0, |newest| newest.bytes))?;
+        self.context.begin_snapshot();
         let saved = self.save(&store, stopped);
         let pause = match &saved {
-            Ok(()) => REST,
+            Ok(()) => MIN_PAUSE,
             Err(_) => {
                 // The hole, if there is one, is still there.
-                self.office.want_snapshot();
+                self.context.request_snapshot();
                 self.failed += 1;
-                PAUSES.0.saturating_mul(2u32.saturating_pow(self.failed - 1)).min(PAUSES.1)
+                RETRY_BACKOFF.0.saturating_mul(2u32.saturating_pow(self.failed - 1)).min(RETRY_BACKOFF.1)
             }
         };
-        self.not_before = Some(Instant::now() + pause.min(self.office.config.interval));
+        self.not_before = Some(Instant::now() + pause.min(self.context.config.interval));
         saved?;
-        (self.failed, self.due_since_ms, self.must_clear) = (0, None, true);
-        self.clear(&store)?;
-        self.must_clear = false;
+        (self.failed, self.due_since_ms, self.must_prune) = (0, None, true);
+        self.prune(&store)?;
+        self.must_prune = false;
         Ok(true)
     }
 
     fn is_due(&self, is_writer: bool, newest: Option<&SavedSnapshot>) -> bool {
-        let interval = self.office.config.interval;
+        let interval = self.context.config.interval;
         let since_ms = newest.map_or(self.started_ms, |newest| newest.created_ms as i64);
         let age = Duration::from_millis(clock::wall_ms().saturating_sub(since_ms).max(0) as u64);
         if is_writer {
-            newest.is_none() || self.office.is_snapshot_wanted() || age >= interval
+            newest.is_none() || self.context.is_snapshot_requested() || age >= interval
         } else {
-            age >= interval + (interval / 2).max(PATIENCE)
+            age >= interval + (interval / 2).max(TAKEOVER_DELAY)
         }
     }
 
@@ -188,32 +188,32 @@ impl Keeper {
             bytes: file_bytes,
             is_checked: true,
         };
-        store.write(&saved.name(), &mut Source { file, at: 0, pace: &mut self.pace, stopped })?;
+        store.write(&saved.name(), &mut ThrottledReader { file, at: 0, pace: &mut self.pace, stopped })?;
         let copied = started.elapsed();
-        let checked = match check::check(store.place(), &saved, self.office.buffer_bytes, |info| {
-            self.office.has_memory_for(info)
+        let checked = match check::check(store.place(), &saved, self.context.buffer_bytes, |info| {
+            self.context.has_memory_for(info)
         }) {
             Ok(checked) => checked,
             Err(error) => {
                 // Nobody should trust it. If it cannot be removed it lacks the note that it is good.
                 let _ = store.remove(&saved.name());
-                return Err(BackupError::Bad(error));
+                return Err(BackupError::Corrupt(error));
             }
         };
         let note = json!({
             "checked_ms": clock::wall_ms(),
-            "restored": checked == Checked::Restored,
+            "restored": checked == CheckLevel::Restored,
             "digest": format!("{digest:032x}"),
         });
         store.write(&saved.checked_name(), &mut format!("{note}\n").as_bytes())?;
         let check_took = started.elapsed() - copied;
-        self.office.stats.saved(&saved, copied, check_took);
+        self.context.stats.saved(&saved, copied, check_took);
         tracing::info!(
             name = saved.name(),
             bytes = file_bytes,
             took_ms = copied.as_millis() as u64,
             check_took_ms = check_took.as_millis() as u64,
-            restored = checked == Checked::Restored,
+            restored = checked == CheckLevel::Restored,
             "backup made and checked"
         );
         Ok(())
@@ -222,8 +222,8 @@ impl Keeper {
     /// A new snapshot of this server's state.
     fn snapshot(&self, stopped: &Receiver<()>) -> Result<SnapshotFile, BackupError> {
         let (sender, mut answer) = oneshot::channel();
-        let asked = ArchiveEvent::Asked(Asker::Operator(sender), SnapshotRead::New);
-        self.office.server.archive.send(asked).map_err(|_| BackupError::Stopped)?;
+        let asked = DownloadEvent::Asked(SnapshotRequester::Operator(sender), SnapshotRead::New);
+        self.context.server.archive.send(asked).map_err(|_| BackupError::Stopped)?;
         let written = loop {
             match answer.try_recv() {
                 Ok(written) => break written.map_err(BackupError::NotWritten)?,
@@ -231,22 +231,23 @@ impl Keeper {
                 Err(TryRecvError::Empty) => pause(stopped, POLL)?,
             }
         };
-        let Written { index } = serde_json::from_slice(&written).expect("the archive describes it");
-        self.office.server.snapshots.open_file_at(index)?.ok_or(BackupError::Gone)
+        let SnapshotDescription { index } =
+            serde_json::from_slice(&written).expect("the archive describes it");
+        self.context.server.snapshots.open_file_at(index)?.ok_or(BackupError::Gone)
     }
 
     /// Removes what is too old.
-    fn clear(&self, store: &Store) -> Result<(), BackupError> {
-        let contents = store.contents(self.office.identity.cluster_id)?;
+    fn prune(&self, store: &Store) -> Result<(), BackupError> {
+        let contents = store.contents(self.context.identity.cluster_id)?;
         if !contents.is_whole() {
-            self.office.want_snapshot();
+            self.context.request_snapshot();
         }
-        let (keep, interval) = (self.office.config.keep, self.office.config.interval);
-        let going = retention::expired(&contents, keep, interval, clock::wall_ms() as u64);
-        going.iter().try_for_each(|name| store.remove(name))?;
-        store.tidy(self.office.identity.cluster_id);
-        if !going.is_empty() {
-            tracing::info!(files = going.len(), "removed old backups");
+        let (keep, interval) = (self.context.config.keep, self.context.config.interval);
+        let expired = retention::expired(&contents, keep, interval, clock::wall_ms() as u64);
+        expired.iter().try_for_each(|name| store.remove(name))?;
+        store.tidy(self.context.identity.cluster_id);
+        if !expired.is_empty() {
+            tracing::info!(files = expired.len(), "removed old backups");
         }
         Ok(())
     }
@@ -261,14 +262,14 @@ fn pause(stopped: &Receiver<()>, time: Duration) -> Result<(), BackupError> {
 }
 
 /// A snapshot file as a stream, no faster than it may be sent, which ends with an error when the server stops.
-struct Source<'s> {
+struct ThrottledReader<'s> {
     file: SnapshotFile,
     at: u64,
     pace: &'s mut Pace,
     stopped: &'s Receiver<()>,
 }
 
-impl Read for Source<'_> {
+impl Read for ThrottledReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let read = self.file.read_at(buf, self.at).map_err(io::Error::other)?;
         let now = Instant::now();

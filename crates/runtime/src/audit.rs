@@ -33,8 +33,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Why there would be no audit log.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the audit log {} cannot be written: {source}; make its directory, let this user write there, or name another file in \
-     ostler.audit.file", file.display()
+    "the audit log {} cannot be written: {source}; create its directory, grant this user write permission, \
+     or set ostler.audit.file to another path", file.display()
 )]
 pub struct AuditError {
     file: PathBuf,
@@ -172,7 +172,7 @@ impl Drop for AuditThread {
         // It fails only if the thread has panicked.
         let _ = self.log.messages.send(Message::End);
         if self.ended.get_mut().recv_timeout(FLUSH_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
-            tracing::error!("the disk does not take the last lines of the audit log; they may be lost");
+            tracing::error!("timed out flushing the audit log; its last lines may be lost");
         }
     }
 }
@@ -257,7 +257,7 @@ impl Writer {
         let Err(LostLines { lines, error }) = written else { return };
         self.stats.lost.fetch_add(lines, Ordering::Relaxed);
         if let Some(text) = log_rate_limit::due(Line::warning("the audit log cannot be written")) {
-            tracing::error!(file = %self.files.path().display(), %error, "{text}, and its lines are lost until it can");
+            tracing::error!(file = %self.files.path().display(), %error, "{text}; lines are dropped until the error is fixed");
         }
     }
 
@@ -273,7 +273,7 @@ impl Writer {
         if self.files.push(line).and_then(|()| self.files.flush()).is_ok() {
             self.reported_lost = lost;
             let file = self.files.path().display();
-            tracing::warn!(%file, lines, "lines of the audit log were lost: its disk was too slow, or took none");
+            tracing::warn!(%file, lines, "lines of the audit log were lost: its disk was too slow or writes failed");
         }
     }
 }

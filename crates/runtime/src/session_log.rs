@@ -16,9 +16,9 @@ pub(crate) fn session_ended(end: &SessionEnd) {
     let SessionEnd { session, cause, zxid, owner, timeout_ms, silent_ms, stalled_ms, ephemerals } = end;
     let cause = match cause {
         EndCause::Closed => "closed by its client",
-        EndCause::Expired => "expired: nothing heard for its timeout",
-        EndCause::Killed => "ended by an operator",
-        EndCause::Replaced => "replaced: its ClickHouse server has started again",
+        EndCause::Expired => "expired: no heartbeat within the session timeout",
+        EndCause::Killed => "killed by an operator",
+        EndCause::Replaced => "replaced: its ClickHouse server has restarted",
     };
     if log_rate_limit::due(Line::event(cause)).is_none() {
         return;
@@ -40,23 +40,25 @@ pub fn news(news: &News) {
         News::SessionEnded(end) => session_ended(end),
         News::Stalled(gap_ms) => tracing::warn!(
             gap_ms,
-            "this server stood still: the machine was suspended or is overloaded; sessions get the time back"
+            "this server stalled: the machine was suspended or is overloaded; the stall does not count \
+             towards session timeouts"
         ),
         News::ExpiryAlarm(Some(ExpiryAlarm { sessions, of, longest_silence_ms })) => tracing::error!(
             sessions,
             of,
             percent = sessions * 100 / of.max(&1),
             longest_silence_ms,
-            "a large share of all sessions is about to expire: less than a third of their timeouts is left. It is \
-             hardly all their clients that have died: look at the network between them and the servers, and at the \
-             machines they run on"
+            "a large share of all sessions is about to expire: less than a third of their timeouts is \
+             left. This is probably a network fault, not client crashes: check the network between clients \
+             and servers, and the client machines"
         ),
         News::ExpiryAlarm(None) => {
-            tracing::info!("no large share of the sessions is about to expire any more")
+            tracing::info!("sessions are no longer about to expire in large numbers")
         }
         News::ClockAlarm(off_ms) => tracing::error!(
             off_ms,
-            "this machine's clock differs from those of most servers. Znodes are dated by theirs; set this one right"
+            "this machine's clock differs from those of most servers. Znode timestamps follow the \
+             majority; correct this clock"
         ),
         News::Diverged { index, .. } => {
             tracing::error!(%index, "this server's state differs from that of most servers");
@@ -64,11 +66,11 @@ pub fn news(news: &News) {
         News::PeerDiverged { node, index } => tracing::error!(
             %node,
             %index,
-            "the state of another server differs from this one's; the one that most servers contradict stops serving"
+            "the state of another server differs from this one's; the server in the minority stops serving"
         ),
         News::BadFrame { node, error } => {
             if let Some(text) =
-                log_rate_limit::due(Line::warning("a server sent what cannot be read; it was dropped"))
+                log_rate_limit::due(Line::warning("dropped an invalid frame from another server"))
             {
                 tracing::warn!(%node, %error, "{text}");
             }
@@ -78,16 +80,19 @@ pub fn news(news: &News) {
             %index,
             "this server is behind and fetches a snapshot from the leader"
         ),
-        News::Installed { index } => tracing::info!(%index, "a snapshot is in place; its clients come again"),
+        News::Installed { index } => {
+            tracing::info!(%index, "installed the leader's snapshot; clients of this server must reconnect")
+        }
         News::Removed => tracing::warn!(
-            "this server's disk has been removed from the ensemble: by reconfig, or because an empty disk with its number \
-             took its place while it was away. It serves no clients. After a reconfig: add it again and it goes on with \
-             the data it has, or stop it. After a replacement: see that no other server has its myid, empty its dataDir \
-             and dataLogDir (myid stays) and start it again"
+            "this server's disk has been removed from the ensemble: by reconfig, or because an empty \
+             server with its id replaced it while it was down. It serves no clients. After a reconfig: add \
+             it again to resume with its data, or stop it. After a replacement: check that no other server \
+             has its myid, empty its dataDir and dataLogDir (keep myid) and restart it"
         ),
         News::DiskStuck { for_ms } => tracing::error!(
             for_ms,
-            "the disk of dataLogDir does not answer, or is full, and this server leads: another one takes over. Check the disk"
+            "the disk of dataLogDir is unresponsive or full: transferring leadership to another server. \
+             Check the disk"
         ),
         News::Nodes(membership) => tracing::info!(
             voters = membership.voters.len(),
@@ -162,7 +167,7 @@ impl QuotaLog {
 
 /// Says why a client cannot log in by SASL, of which it is told nothing.
 pub fn login_failed(peer: SocketAddr, failure: &Failure) {
-    if let Some(text) = log_rate_limit::due(Line::warning("a client cannot log in by SASL")) {
+    if let Some(text) = log_rate_limit::due(Line::warning("SASL authentication of a client failed")) {
         tracing::warn!(%peer, "{text}: {failure}");
     }
 }
@@ -175,32 +180,36 @@ pub(crate) fn connection_closed(closed: &ClosedConnection) {
     let why = match end {
         ConnectionEnd::PeerClosed => "closed by the client",
         ConnectionEnd::SocketError => "socket error",
-        ConnectionEnd::NoSession => "no session asked for in time",
-        ConnectionEnd::BadHandshake => "first bytes are no ConnectRequest",
+        ConnectionEnd::NoSession => "timed out waiting for a ConnectRequest",
+        ConnectionEnd::BadHandshake => "first bytes are not a ConnectRequest",
         ConnectionEnd::BadFrame => "malformed frame",
         ConnectionEnd::Throttled => {
-            "not admitted: too many sessions opened at once (connection_throttle), the log has no room and only \
-             sessions that return are taken, or there is no memory for a new session, more watches or a stalled request \
-             (raise the memory limit)"
+            "not admitted: too many sessions opened at once (connection_throttle), the log is out of disk \
+             space and only existing sessions are accepted, or there is no memory for a new session, more \
+             watches or a stalled request (raise the memory limit)"
         }
         ConnectionEnd::ClientAhead => "client has seen a newer zxid than this server",
-        ConnectionEnd::SessionRefused => "session unknown or secret wrong, client told it expired",
+        ConnectionEnd::SessionRefused => {
+            "unknown session or wrong password; reported to the client as expired"
+        }
         ConnectionEnd::AttachLost => "another connection attached the session first",
         ConnectionEnd::Moved => "session is served on a newer connection",
         ConnectionEnd::SessionEnded(_) => "session ended",
         ConnectionEnd::AuthFailed => "authentication failed, or the client has to log in first",
-        ConnectionEnd::NotReading => "client does not read what it is sent",
+        ConnectionEnd::NotReading => "client is not reading its replies",
         ConnectionEnd::ReadTooLarge => {
             "a multiRead or a list exceeds the limits for long reads; read fewer znodes at once, or give the server more memory"
         }
         ConnectionEnd::LeaseOver => {
-            "out of touch with a majority of servers for too long, or out of disk space; the client may find a server that \
-             is not"
+            "no contact with a quorum for too long, or out of disk space; the client should try another \
+             server"
         }
         ConnectionEnd::ReadOnlyOver => {
-            "read-only, and there is a majority again: the client can have a real session"
+            "quorum restored: the read-only client can reconnect for a read-write session"
         }
-        ConnectionEnd::SnapshotInstalled => "a snapshot replaced this server's state; the client comes again",
+        ConnectionEnd::SnapshotInstalled => {
+            "a snapshot replaced this server's state; the client must reconnect"
+        }
         ConnectionEnd::TextAnswered => "four-letter word answered",
         ConnectionEnd::Shutdown => "server is stopping",
     };

@@ -101,7 +101,7 @@ impl TlsStream {
             let (mut is_done, mut failed) = (false, None);
             #[expect(
                 clippy::blocks_in_conditions,
-                reason = "moved, so that the connection is free again behind it"
+                reason = "the block moves `state`, which ends the borrow of the connection"
             )]
             match { state } {
                 Ok(ConnectionState::ReadTraffic(mut traffic)) => {

@@ -35,7 +35,7 @@ pub(super) fn check(
     )?;
     let info = reader.info();
     if info.meta.index != snapshot.index || info.meta.identity.cluster_id != snapshot.cluster_id {
-        return Err(DataError::Inconsistent(format!("{name} is another snapshot than its name says")));
+        return Err(DataError::Inconsistent(format!("the contents of {name} do not match its name")));
     }
     if !may_restore(&info) {
         reader.verify()?;
@@ -188,6 +188,6 @@ mod tests {
             assert!(checked(&saved, &bytes[..bytes.len() - 1], may_restore).is_err());
         }
         let another = SavedSnapshot { index: 6, ..saved };
-        assert!(checked(&another, &bytes, true).unwrap_err().to_string().contains("another snapshot"));
+        assert!(checked(&another, &bytes, true).unwrap_err().to_string().contains("do not match its name"));
     }
 }

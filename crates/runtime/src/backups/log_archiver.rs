@@ -142,7 +142,7 @@ impl LogArchiver {
         } else if !self.has_taken_over && end < self.checkpoint.applied {
             self.has_taken_over = now.duration_since(self.checkpoint.at) > self.takeover_delay();
             if self.has_taken_over {
-                tracing::info!("no other server archives the log into this store: this one does");
+                tracing::info!("taking over log archiving: no other server is writing to this backup store");
             }
         }
         let is_writer = is_mine || self.has_taken_over;
@@ -270,7 +270,7 @@ impl LogArchiver {
             && let Err(error) = store.remove(&replaced.name())
         {
             // It only takes room, until it is too old.
-            tracing::debug!(%error, "cannot remove a file whose entries are in a longer one");
+            tracing::debug!(%error, "failed to remove a superseded log file from the backup store");
         }
         let size: usize = log.entries.iter().map(|entry| entry.data.len() + size_of::<Entry>()).sum();
         self.newest = (size < SHORT_BYTES).then_some(ShortFile { file, begun, entries: log.entries });
@@ -284,8 +284,8 @@ impl LogArchiver {
     fn report_gap(&self, after: u64) {
         tracing::warn!(
             after,
-            "entries of the log are missing in the store of backups, because it could not be written for too long: what \
-             came then cannot be brought back, and a new snapshot is made so that everything later can"
+            "the archived log has a gap because the backup store was unwritable for too long: points in \
+             time within the gap cannot be restored; taking a new snapshot so that later ones can"
         );
         self.context.request_snapshot();
     }

@@ -88,11 +88,11 @@ impl BackupStats {
     }
 
     pub(super) fn snapshot_failed(&self, text: &str) {
-        self.failed(&self.snapshot_failure, "backups fail, and are tried again", text);
+        self.failed(&self.snapshot_failure, "backup failed; will retry", text);
     }
 
     pub(super) fn log_failed(&self, text: &str) {
-        self.failed(&self.log_failure, "the log cannot be archived, and it is tried again", text);
+        self.failed(&self.log_failure, "failed to archive the log; will retry", text);
     }
 
     pub(super) fn snapshot_succeeded(&self) {
@@ -103,7 +103,7 @@ impl BackupStats {
 
     pub(super) fn log_succeeded(&self) {
         if self.log_failure.lock().take().is_some() {
-            tracing::info!("the log is archived again");
+            tracing::info!("log archiving has resumed");
         }
     }
 

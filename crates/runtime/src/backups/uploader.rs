@@ -58,16 +58,16 @@ enum BackupError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// Its log says why.
-    #[error("this server could not write a snapshot ({0:?}); its log says why")]
+    #[error("this server could not write a snapshot ({0:?}); see its log for the cause")]
     NotWritten(ErrorCode),
     #[error("the snapshot cannot be read: {0}")]
     Snapshot(#[from] SnapshotError),
-    #[error("the snapshot is gone before it was copied")]
+    #[error("the snapshot was purged before it was uploaded")]
     Gone,
     /// What is in the store is not what was sent.
-    #[error("the copy in the store is not good, and was removed: {0}")]
+    #[error("the uploaded snapshot failed verification and was removed: {0}")]
     Corrupt(DataError),
-    #[error("the server stops")]
+    #[error("the server is stopping")]
     Stopped,
 }
 
@@ -232,7 +232,7 @@ impl SnapshotUploader {
             }
         };
         let SnapshotDescription { index } =
-            serde_json::from_slice(&written).expect("the archive describes it");
+            serde_json::from_slice(&written).expect("the description is valid JSON");
         self.context.server.snapshots.open_file_at(index)?.ok_or(BackupError::Gone)
     }
 

@@ -138,7 +138,7 @@ fn initialize(
                     member.begin_life(unborn, identity, Some(Box::new(state)))?
                 }
             };
-            tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "founded a cluster");
+            tracing::info!(cluster = format_args!("{:016x}", identity.cluster_id), "bootstrapped a cluster");
             recovered
         }
         Some(Birth::Joined(identity)) => {
@@ -149,9 +149,7 @@ fn initialize(
         }
         None => ostler_platform::process::die(
             ostler_platform::process::EXIT_FAILURE,
-            format_args!(
-                "somebody has brought other data, or removed the mark of what was lost: start this server again"
-            ),
+            format_args!("the data was replaced or the lost-data marker was removed: restart this server"),
         ),
     };
     take_over::note(&config.data)?;

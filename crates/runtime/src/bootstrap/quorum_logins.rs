@@ -49,8 +49,9 @@ pub(crate) fn secrets(config: &QuorumLogins) -> Result<Vec<Secret>, QuorumLogins
     let (own, users) = (file.section(&config.learner), file.section(&config.server));
     if [own, users].into_iter().flatten().any(asks_for_kerberos) {
         tracing::warn!(
-            "quorum.auth.enableSasl has no effect: the JAAS file asks for Kerberos, which there is none of between servers; they prove to \
-             each other that they know a secret, on which they agree by themselves or which quorum.secretFile names"
+            "quorum.auth.enableSasl has no effect: the JAAS file asks for Kerberos, which is not supported \
+             between servers; they authenticate with a shared secret, negotiated automatically or read \
+             from quorum.secretFile"
         );
         return Ok(Vec::new());
     }

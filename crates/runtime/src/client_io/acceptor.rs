@@ -177,7 +177,7 @@ impl Acceptor {
             if let Err(error) = self.poll.poll(&mut events, retry)
                 && error.kind() != ErrorKind::Interrupted
             {
-                tracing::error!(%error, "cannot wait for connections, stopping");
+                tracing::error!(%error, "failed to poll the client ports, stopping");
                 ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
             }
             retry = None;

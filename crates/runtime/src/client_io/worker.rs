@@ -225,7 +225,7 @@ impl Worker {
             && error.kind() != ErrorKind::Interrupted
         {
             // Nothing a caller could do: the poll descriptor itself is broken.
-            tracing::error!(%error, frontend = self.frontend_id.0, "cannot wait for sockets, stopping");
+            tracing::error!(%error, frontend = self.frontend_id.0, "failed to poll client sockets, stopping");
             ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
         }
         let now = clock();
@@ -372,9 +372,9 @@ impl Worker {
         };
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.poll.registry().register(&mut stream, Token(id.0 as usize), interest) {
-            if let Some(text) =
-                log_rate_limit::due(Line::warning("cannot watch a new connection, closing it"))
-            {
+            if let Some(text) = log_rate_limit::due(Line::warning(
+                "failed to register a new connection for polling, closing it",
+            )) {
                 tracing::warn!(%peer, %error, "{text}");
             }
             self.frontend.remove(id, ConnectionEnd::SocketError, now);

@@ -333,7 +333,10 @@ impl CoreThread {
                 self.core.link_down(NodeId(node_id), false, now);
             }
             PeerEvent::Gone { server_id, node_id } => {
-                tracing::info!(server = server_id.get(), "no process listens at that server any more");
+                tracing::info!(
+                    server = server_id.get(),
+                    "the server's process has exited: its port refuses connections"
+                );
                 if let Some((_, address_book)) = &self.peers {
                     address_book.peer_exited(server_id);
                 }
@@ -372,7 +375,7 @@ impl CoreThread {
                 let _ = self.snapshots.send(SnapshotJob::Restore { ticket, file, gate });
             }
             PeerEvent::SnapshotFailed { ticket, error, .. } => {
-                tracing::warn!(index = ticket.index, %error, "cannot fetch the leader's snapshot; it offers another");
+                tracing::warn!(index = ticket.index, %error, "failed to fetch the leader's snapshot; waiting for the next offer");
                 self.core.fetch_failed(LogIndex(ticket.index));
             }
         }
@@ -533,7 +536,7 @@ impl CoreThread {
         match self.store.receive(ticket.index) {
             Ok(file) => peers.fetch_snapshot(server, node.0, ticket, file),
             Err(error) => {
-                tracing::error!(%error, "cannot make a file for the leader's snapshot");
+                tracing::error!(%error, "failed to create a file for the leader's snapshot");
                 self.core.fetch_failed(offer.index);
             }
         }
@@ -571,8 +574,9 @@ impl CoreThread {
         }
         if let News::Diverged { index, ours, expected } = news {
             let why = format!(
-                "after log entry {index} this server's state (digest {ours:016x}) differs from that of most servers \
-                 ({expected:016x}), so nothing more is served from it; please report this as a bug, with a copy of the data"
+                "after log entry {index} this server's state (digest {ours:016x}) differs from that of \
+                 most servers ({expected:016x}), so it stops serving; please report this as a bug, with a \
+                 copy of the data"
             );
             self.rejoin.die(&why);
         }

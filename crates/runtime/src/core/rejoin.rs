@@ -28,19 +28,17 @@ impl Rejoin {
         match self.data_dir.as_deref().map(|data_dir| lost_data::mark(data_dir, true, why)) {
             Some(Ok(_)) => ostler_platform::process::die(
                 ostler_platform::process::EXIT_FAILURE,
-                format_args!(
-                    "{why}. The next start sets this data aside and takes everything from the others"
-                ),
+                format_args!("{why}. The next start sets this data aside and resyncs from the other servers"),
             ),
             Some(Err(error)) => ostler_platform::process::die(
                 ostler_platform::process::EXIT_DATA,
-                format_args!("{why}; and this cannot be noted for the next start: {error}"),
+                format_args!("{why}; failed to record this for the next start: {error}"),
             ),
             None => ostler_platform::process::die(
                 ostler_platform::process::EXIT_DATA,
                 format_args!(
-                    "{why}. Remedy: write the server.N lines of all members into the configuration of this server, and it takes \
-                     everything from them"
+                    "{why}. Remedy: add the server.N lines of all members to this server's configuration, \
+                     so that it can resync from them"
                 ),
             ),
         }

@@ -255,7 +255,8 @@ impl LogWriter {
                 WriteOutcome::Done { .. } => _ = core.run_inline(None),
                 WriteOutcome::Blocked if shared.abandons_if_full.load(Ordering::Relaxed) => {
                     tracing::warn!(
-                        "stopping while the log cannot grow: the last writes, none of them acknowledged, are given up"
+                        "stopping while the log cannot grow: dropping the last writes, none of which was \
+                         acknowledged"
                     );
                     // The core may have ended for another reason.
                     let _ = core.send(CoreEvent::LogAbandoned);
@@ -295,8 +296,8 @@ impl Writer {
                 ostler_platform::process::die(
                     ostler_platform::process::EXIT_DATA,
                     format_args!(
-                        "the log cannot be made durable: {cause}; stopping so that nothing is acknowledged \
-                         that may be lost. Check the disk before starting again"
+                        "the log cannot be made durable: {cause}; stopping to avoid acknowledging writes \
+                         that may be lost. Check the disk before restarting"
                     ),
                 );
             }
@@ -379,8 +380,9 @@ impl Writer {
                 None => tracing::info!("the log has space again: writes are accepted"),
                 Some(Shortage { obstacle, cause }) => tracing::error!(
                     cause,
-                    "{}: writes are refused (THROTTLEDOP, not executed), except deletes while the log's reserve lasts; \
-                     reads, heartbeats and reconnects go on; {} and writes resume by themselves",
+                    "{}: writes are refused (THROTTLEDOP, not executed), except deletes while the log's \
+                     reserve lasts; reads, heartbeats and reconnects continue; {} and writes resume \
+                     automatically",
                     obstacle.at(LOG_DIR),
                     obstacle.remedy()
                 ),

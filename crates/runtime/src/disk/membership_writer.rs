@@ -101,8 +101,8 @@ impl MembershipWatch {
             Some(ClientAddressChange::Changed) => tracing::warn!(
                 setting = format_args!("server.{server}"),
                 value = %member.spec,
-                "reconfig has changed this server's own address for clients: it goes on listening on the old one, and the \
-                 new one takes effect when this server is restarted"
+                "reconfig has changed this server's own address for clients: it keeps listening on the old \
+                 one, and the new one takes effect when this server is restarted"
             ),
             Some(ClientAddressChange::Reverted) => tracing::info!(
                 setting = format_args!("server.{server}"),
@@ -194,7 +194,7 @@ impl MembershipWriter {
                 (Ok(()), Job::Commit(members, _)) => tracing::info!(
                     version = format_args!("{:x}", version.0),
                     members = members.len(),
-                    "the configuration files have the ensemble's membership"
+                    "wrote the ensemble's membership to the configuration files"
                 ),
                 (Ok(()), Job::Propose(..)) => {}
             }

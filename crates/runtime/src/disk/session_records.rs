@@ -42,7 +42,7 @@ impl SessionRecords {
         if let Err(why) = records.load() {
             tracing::warn!(
                 file = %records.file.display(),
-                "what was known of earlier sessions cannot be read and is forgotten: {why}"
+                "discarding the unreadable records of earlier sessions: {why}"
             );
         }
         records
@@ -51,16 +51,16 @@ impl SessionRecords {
     fn load(&self) -> std::result::Result<(), String> {
         let length = fs::metadata(&self.file).map(|file| file.len());
         if length.as_ref().is_ok_and(|&length| length > MAX_FILE_BYTES) {
-            return Err("it is too large to be the server's".to_owned());
+            return Err("the file is too large".to_owned());
         }
         let bytes = match length.and_then(|_| fs::read(&self.file)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(error.to_string()),
         };
-        let (bytes, checksum) = bytes.split_last_chunk::<4>().ok_or("it is too short")?;
+        let (bytes, checksum) = bytes.split_last_chunk::<4>().ok_or("the file is too short")?;
         if crc32c::crc32c(bytes).to_le_bytes() != *checksum {
-            return Err("its checksum is wrong".to_owned());
+            return Err("checksum mismatch".to_owned());
         }
         self.recorder.load(bytes).map_err(|error| error.to_string())
     }
@@ -76,7 +76,7 @@ impl SessionRecords {
             Ok(()) => *saved = Some(changes),
             // The log reports a full disk, and the next save tries again.
             Err(error) => {
-                tracing::debug!(file = %self.file.display(), %error, "cannot write what is known of sessions")
+                tracing::debug!(file = %self.file.display(), %error, "failed to save the session records")
             }
         }
     }

@@ -135,11 +135,11 @@ impl SnapshotDownloads {
         match open.file.read_at(&mut answer, offset) {
             Ok(read) if read == answer.len() => Ok(answer),
             Ok(_) => {
-                tracing::error!(file = %open.file.info().path.display(), "a snapshot has become shorter");
+                tracing::error!(file = %open.file.info().path.display(), "a snapshot file was truncated during a download");
                 Err(ErrorCode::ThrottledOp)
             }
             Err(error) => {
-                tracing::error!(%error, "a snapshot cannot be read for the super user");
+                tracing::error!(%error, "failed to read a snapshot for download");
                 Err(ErrorCode::ThrottledOp)
             }
         }
@@ -149,11 +149,11 @@ impl SnapshotDownloads {
         match self.store.open_file_at(index.0) {
             Ok(file) => file.ok_or(ErrorCode::NoNode),
             Err(SnapshotError::Disk(error)) => {
-                tracing::error!(%error, "a snapshot cannot be read for the super user");
+                tracing::error!(%error, "failed to read a snapshot for download");
                 Err(ErrorCode::ThrottledOp)
             }
             Err(error) => {
-                tracing::error!(%error, "a snapshot is damaged");
+                tracing::error!(%error, "a snapshot requested for download is corrupt");
                 Err(ErrorCode::NoNode)
             }
         }

@@ -196,7 +196,7 @@ impl SnapshotWriter {
                     %error,
                     %index,
                     remedy = error.obstacle().map(Obstacle::remedy),
-                    "snapshot failed; the log keeps everything, and it is tried again"
+                    "snapshot failed; no data is lost, and it will be retried"
                 );
                 CoreEvent::SnapshotDone { offer: None, log_may_go_up_to: None }
             }
@@ -211,7 +211,8 @@ impl SnapshotWriter {
             if tree_bytes(info.records, info.raw_bytes) > memory.second_tree_limit() {
                 // From here on a start goes on with this snapshot, as after a crash.
                 ostler_platform::process::start_again(format_args!(
-                    "memory is too short for the old data and the leader's snapshot together: starting again with the snapshot"
+                    "not enough memory for both the old data and the leader's snapshot: restarting from \
+                     the snapshot"
                 ));
             }
             recovery::restore(self.store.read(&info)?, &info)
@@ -219,11 +220,11 @@ impl SnapshotWriter {
         match restored {
             Ok(state) => {
                 let took_ms = started.elapsed().as_millis() as u64;
-                tracing::info!(%index, bytes = ticket.file_bytes, took_ms, "the leader's snapshot is read");
+                tracing::info!(%index, bytes = ticket.file_bytes, took_ms, "loaded the leader's snapshot");
                 CoreEvent::SnapshotRestored { index, state: Some(Box::new(state)) }
             }
             Err(error) => {
-                tracing::error!(%error, %index, "the leader's snapshot cannot be used; it offers another");
+                tracing::error!(%error, %index, "the leader's snapshot cannot be used; waiting for the next offer");
                 CoreEvent::SnapshotRestored { index, state: None }
             }
         }
@@ -239,12 +240,13 @@ impl SnapshotWriter {
                 Written::More => {}
                 Written::Whole(offer) => break offer,
                 Written::GivenUp if snapshot.has_overflowed() => {
-                    tracing::warn!(%index, "snapshot given up for another: no memory for the znodes that changed meanwhile");
+                    tracing::warn!(%index, "snapshot aborted and restarted: not enough memory for the znodes that changed \
+                         meanwhile");
                     self.retry_at = Some(Instant::now());
                     return Ok(None);
                 }
                 Written::GivenUp => {
-                    tracing::info!(%index, "snapshot given up: the leader's has replaced the state");
+                    tracing::info!(%index, "snapshot aborted: the leader's snapshot has replaced the state");
                     return Ok(None);
                 }
             }
@@ -264,7 +266,7 @@ impl SnapshotWriter {
 
     fn log_may_go_up_to(&self) -> Option<u64> {
         self.store.log_may_go_up_to(self.retain).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot list the snapshots; the log keeps everything until the next one");
+            tracing::warn!(%error, "cannot list the snapshots; the log is not purged until the next snapshot");
             None
         })
     }

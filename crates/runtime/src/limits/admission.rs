@@ -96,8 +96,8 @@ impl Refusal {
             Refusal::Total(limit) => (limit, "too many connections (maxCnxns)"),
             Refusal::Descriptors(limit) => (
                 limit,
-                "too many connections for the limit on open files, of which log, snapshots and other servers need some; \
-                 raise it (ulimit -n, LimitNOFILE= of a systemd unit)",
+                "too many connections for the limit on open files, part of which is reserved for the log, \
+                 snapshots and peers; raise it (ulimit -n, LimitNOFILE= of a systemd unit)",
             ),
         };
         if let Some(text) = log_rate_limit::due(Line::warning(text)) {
@@ -152,7 +152,7 @@ impl ResourceLimits {
             return Err(Refusal::Descriptors(descriptors));
         }
         if let Some(max) = self.max_per_address {
-            let mut by_address = by_address.lock().expect("no panic while counting");
+            let mut by_address = by_address.lock().expect("the lock is not poisoned");
             let count = by_address.entry(address).or_default();
             if *count >= max {
                 return Err(Refusal::PerAddress(max));
@@ -167,7 +167,7 @@ impl ResourceLimits {
         let Connections { total, by_address } = &self.connections[kind as usize];
         total.fetch_sub(1, Ordering::Relaxed);
         if self.max_per_address.is_some() {
-            let mut by_address = by_address.lock().expect("no panic while counting");
+            let mut by_address = by_address.lock().expect("the lock is not poisoned");
             if let Some(count) = by_address.get_mut(&address) {
                 *count -= 1;
                 if *count == 0 {
@@ -184,7 +184,7 @@ impl ResourceLimits {
 
     /// What keeps the log from growing, while it refuses writes.
     pub fn log_obstacle(&self) -> Option<Obstacle> {
-        *self.log_obstacle.lock().expect("no panic while looking")
+        *self.log_obstacle.lock().expect("the lock is not poisoned")
     }
 
     /// The server whose full log makes this one refuse writes.
@@ -224,7 +224,7 @@ impl ResourceLimits {
         let obstacle = obstacle.filter(|_| space != Space::Ok);
         let before = self.log_space.swap(space as u8, Ordering::Relaxed);
         let old =
-            std::mem::replace(&mut *self.log_obstacle.lock().expect("no panic while looking"), obstacle);
+            std::mem::replace(&mut *self.log_obstacle.lock().expect("the lock is not poisoned"), obstacle);
         old != obstacle || (before == Space::Ok as u8) != (space == Space::Ok)
     }
 }
@@ -265,7 +265,7 @@ impl Admission for ResourceLimits {
             return false;
         }
         let Some((throttle, bucket)) = &self.throttle else { return true };
-        let mut bucket = bucket.lock().expect("no panic while counting");
+        let mut bucket = bucket.lock().expect("the lock is not poisoned");
         let interval = throttle.fill_interval.as_millis() as Millis;
         let elapsed = now.saturating_sub(bucket.filled_at);
         if elapsed > interval {

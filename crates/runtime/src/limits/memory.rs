@@ -172,14 +172,15 @@ impl Memory {
             MemoryPressure::Short => tracing::error!(
                 used = %room,
                 %limit,
-                "memory is short: creates and other writes that make the tree larger are refused (THROTTLEDOP, not executed), and \
-                 everything else goes on. Delete znodes, or raise the limit"
+                "memory is short: creates and other writes that make the tree larger are refused \
+                 (THROTTLEDOP, not executed); all other requests are served. Delete znodes, or raise the \
+                 limit"
             ),
             MemoryPressure::Low if before == MemoryPressure::Enough => {
-                tracing::warn!(used = %room, %limit, "memory is low: before the limit is met, the tree must not grow any more")
+                tracing::warn!(used = %room, %limit, "memory is low: writes that make the tree larger will be refused near the limit")
             }
             MemoryPressure::Low => {
-                tracing::info!(used = %room, %limit, "there is memory for a larger tree again")
+                tracing::info!(used = %room, %limit, "memory has recovered: writes that make the tree larger are accepted again")
             }
             MemoryPressure::Enough => tracing::info!(used = %room, %limit, "there is enough memory again"),
         }

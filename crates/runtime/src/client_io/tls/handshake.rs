@@ -202,7 +202,7 @@ impl HandshakeThread {
             if let Err(error) = self.poll.poll(&mut events, timeout)
                 && error.kind() != ErrorKind::Interrupted
             {
-                tracing::error!(%error, "cannot wait for TLS handshakes, stopping");
+                tracing::error!(%error, "failed to poll TLS handshakes, stopping");
                 ostler_platform::process::exit(ostler_platform::process::EXIT_FAILURE);
             }
             while let Ok((handshake, progress)) = self.incoming.try_recv() {
@@ -233,9 +233,9 @@ impl HandshakeThread {
         self.next += 1;
         let interest = Interest::READABLE | Interest::WRITABLE;
         if let Err(error) = self.poll.registry().register(&mut stream, Token(token), interest) {
-            if let Some(text) =
-                log_rate_limit::due(Line::warning("cannot watch a new connection, closing it"))
-            {
+            if let Some(text) = log_rate_limit::due(Line::warning(
+                "failed to register a new connection for polling, closing it",
+            )) {
                 tracing::warn!(%peer, %error, "{text}");
             }
             return;

@@ -69,7 +69,7 @@ impl KeyWatch {
                 *self.keys.current.lock() = loaded.config;
             }
             Some(Err(error)) => {
-                tracing::error!("the new key and trust stores cannot be used, the old ones stay: {error}");
+                tracing::error!("the new key and trust stores cannot be used, keeping the old ones: {error}");
             }
             None => {}
         }

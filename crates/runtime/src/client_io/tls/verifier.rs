@@ -108,27 +108,29 @@ impl HandshakeFailure {
         Some(match self {
             HandshakeFailure::ClosedEarly => return None,
             HandshakeFailure::Closed | HandshakeFailure::Tls(rustls::Error::AlertReceived(_)) => {
-                "a client ended its TLS handshake"
+                "a client aborted its TLS handshake"
             }
-            HandshakeFailure::TimedOut(_) | HandshakeFailure::LookupTimedOut => {
-                "a TLS handshake took too long"
-            }
-            HandshakeFailure::Tls(rustls::Error::InvalidMessage(_)) => "what a client sends is no TLS",
-            _ if self.is_certificate_error() => "a client's certificate is refused",
+            HandshakeFailure::TimedOut(_) | HandshakeFailure::LookupTimedOut => "a TLS handshake timed out",
+            HandshakeFailure::Tls(rustls::Error::InvalidMessage(_)) => "a client sent data that is not TLS",
+            _ if self.is_certificate_error() => "a client's certificate was refused",
             _ => "a TLS handshake failed",
         })
     }
 
     fn cause(&self, trust_store: &str) -> String {
         match self {
-            HandshakeFailure::ClosedEarly | HandshakeFailure::Closed => explain_closed(Side::Server).to_owned(),
-            HandshakeFailure::TimedOut(ms) => format!("the client has said nothing for {ms} ms"),
-            HandshakeFailure::LookupTimedOut => "the name server does not tell the names of clients in time; look at it, or issue certificates for their \
-                                 addresses"
-                .to_owned(),
+            HandshakeFailure::ClosedEarly | HandshakeFailure::Closed => {
+                explain_closed(Side::Server).to_owned()
+            }
+            HandshakeFailure::TimedOut(ms) => format!("the client sent nothing for {ms} ms"),
+            HandshakeFailure::LookupTimedOut => {
+                "reverse DNS lookups of clients time out; check the name server, or issue certificates for \
+                 the clients' addresses"
+                    .to_owned()
+            }
             HandshakeFailure::NameMismatch(name) => format!(
-                "{name} is not for the address that it comes from; issue it for that, or remove \
-                 ssl.clientHostnameVerification"
+                "{name} does not match the client's address; issue a certificate for that address, or \
+                 remove ssl.clientHostnameVerification"
             ),
             HandshakeFailure::Tls(error) => explain(error, Side::Server, trust_store),
         }

@@ -66,7 +66,7 @@ impl Worker {
                 let _ = encryption.flush(&mut socket.stream);
                 if let TlsStreamError::Tls(error) = failure
                     && let Some(text) =
-                        log_rate_limit::due(Line::warning("what a client sends is no TLS any more"))
+                        log_rate_limit::due(Line::warning("TLS error on a client connection, closing it"))
                 {
                     tracing::warn!(peer = %socket.peer, %error, "{text}");
                 }
@@ -85,11 +85,12 @@ impl Worker {
         // What has come is no ConnectRequest.
         self.frontend.remove(id, ConnectionEnd::BadHandshake, now);
         let Some(handshakes) = &self.handshakes else {
-            let line = "a client speaks TLS on a port for plain text";
+            let line = "a client started TLS on a plaintext port";
             if let Some(text) = log_rate_limit::due(Line::warning(line)) {
                 tracing::warn!(
                     peer = %socket.peer,
-                    "{text}: it must connect to secureClientPort, or client.portUnification=true lets this port take both"
+                    "{text}: connect it to secureClientPort, or set client.portUnification=true to accept \
+                     both here"
                 );
             }
             return;

@@ -96,7 +96,7 @@ impl Sizes {
 
     /// The size of a log segment for which `configured` is wanted.
     pub fn segment(&self, configured: NonZeroU64) -> NonZeroU64 {
-        configured.min(NonZeroU64::new(self.segment).expect("it has a least size"))
+        configured.min(NonZeroU64::new(self.segment).expect("the size has a minimum"))
     }
 }
 
